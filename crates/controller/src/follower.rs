@@ -49,6 +49,7 @@ enum Dirty {
     Quota(String),
     Acls(ResourcePattern),
     Token(String),
+    ClientMetrics(String),
     DeleteTopic(String),
     Controller,
     ControllerEpoch,
@@ -109,6 +110,7 @@ impl Follower {
             (layout::USERS, Dirty::User),
             ("/config/clients", |client| Dirty::Quota(format!("clients/{client}"))),
             ("/config/ips", |ip| Dirty::Quota(format!("ips/{ip}"))),
+            ("/config/client-metrics", Dirty::ClientMetrics),
             (layout::TOKENS, Dirty::Token),
             (layout::TOPICS, Dirty::Topic),
             (layout::DELETE_TOPICS, Dirty::DeleteTopic),
@@ -258,6 +260,15 @@ impl Follower {
                 let data = found.map(|(data, _)| data.unwrap_or_default());
                 Arc::make_mut(&mut self.view.access).set_token(id, data.as_deref());
             }
+            Dirty::ClientMetrics(name) => {
+                let known = self.view.client_metrics.get(name);
+                let found = self.overrides(&format!("client-metrics/{name}"), known).await?;
+                let subscriptions = Arc::make_mut(&mut self.view.client_metrics);
+                match found.filter(|configs| !configs.is_empty()) {
+                    Some(configs) => subscriptions.insert(name.clone(), configs),
+                    None => subscriptions.remove(name),
+                };
+            }
             Dirty::Acls(pattern) => {
                 let found = self.coordinator.get(&layout::acl_path(pattern)).await?;
                 let data = found.map(|(data, _)| data.unwrap_or_default());
@@ -316,6 +327,7 @@ impl Follower {
             | Dirty::Quota(_)
             | Dirty::Acls(_)
             | Dirty::Token(_)
+            | Dirty::ClientMetrics(_)
             | Dirty::ClusterId
             | Dirty::PreferredElection
             | Dirty::ReassignmentRequest => {}
@@ -614,6 +626,7 @@ fn dirty_of(path: &str) -> Option<Dirty> {
             _ => return None,
         },
         ("config", Some(kind @ ("clients" | "ips")), Some(name)) => Dirty::Quota(format!("{kind}/{name}")),
+        ("config", Some("client-metrics"), Some(name)) => Dirty::ClientMetrics(name.to_owned()),
         ("kafka-acl" | "kafka-acl-extended", ..) => Dirty::Acls(layout::acl_pattern(path)?),
         ("delegation_token", Some("tokens"), Some(id)) => Dirty::Token(id.to_owned()),
         ("admin", Some("delete_topics"), Some(topic)) => Dirty::DeleteTopic(topic.to_owned()),

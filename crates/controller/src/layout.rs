@@ -12,7 +12,7 @@ use tree::AclList;
 use uuid::Uuid;
 
 /// Paths that exist from the first start on (`ZkData.PersistentZkPaths` and the config types).
-pub const PERSISTENT_PATHS: [&str; 22] = [
+pub const PERSISTENT_PATHS: [&str; 23] = [
     "/consumers",
     "/brokers",
     BROKER_IDS,
@@ -22,6 +22,7 @@ pub const PERSISTENT_PATHS: [&str; 22] = [
     CONFIG_CHANGES,
     "/config/topics",
     "/config/clients",
+    "/config/client-metrics",
     USERS,
     "/config/brokers",
     "/config/ips",

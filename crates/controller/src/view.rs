@@ -34,6 +34,8 @@ pub struct ClusterView {
     pub preferred_election: Option<Arc<[NamedPartition]>>,
     /// What `/admin/reassign_partitions` asks for, if it is there.
     pub reassignment_request: Option<Arc<[WantedReplicas]>>,
+    /// Subscriptions to clients' metrics by name; none is without settings.
+    pub client_metrics: Arc<BTreeMap<String, Arc<ConfigMap>>>,
     /// Dynamic broker settings by entity: a broker's id or `<default>`.
     pub broker_overrides: BTreeMap<String, Arc<ConfigMap>>,
     /// Settings of groups.

@@ -223,11 +223,25 @@ apis! {
     FetchSnapshot = 59, FetchSnapshotRequest, FetchSnapshotResponse;
     DescribeCluster = 60, DescribeClusterRequest, DescribeClusterResponse;
     UnregisterBroker = 64, UnregisterBrokerRequest, UnregisterBrokerResponse;
+    GetTelemetrySubscriptions = 71, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse;
+    PushTelemetry = 72, PushTelemetryRequest, PushTelemetryResponse;
     ListConfigResources = 74, ListConfigResourcesRequest, ListConfigResourcesResponse;
     DescribeTopicPartitions = 75, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
+    ShareGroupHeartbeat = 76, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    ShareGroupDescribe = 77, ShareGroupDescribeRequest, ShareGroupDescribeResponse;
+    ShareFetch = 78, ShareFetchRequest, ShareFetchResponse;
+    ShareAcknowledge = 79, ShareAcknowledgeRequest, ShareAcknowledgeResponse;
     AddRaftVoter = 80, AddRaftVoterRequest, AddRaftVoterResponse;
     RemoveRaftVoter = 81, RemoveRaftVoterRequest, RemoveRaftVoterResponse;
     UpdateRaftVoter = 82, UpdateRaftVoterRequest, UpdateRaftVoterResponse;
+    InitializeShareGroupState = 83, InitializeShareGroupStateRequest, InitializeShareGroupStateResponse;
+    ReadShareGroupState = 84, ReadShareGroupStateRequest, ReadShareGroupStateResponse;
+    WriteShareGroupState = 85, WriteShareGroupStateRequest, WriteShareGroupStateResponse;
+    DeleteShareGroupState = 86, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse;
+    ReadShareGroupStateSummary = 87, ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse;
+    DescribeShareGroupOffsets = 90, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    AlterShareGroupOffsets = 91, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsets = 92, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
 }
 
 impl ApiKey {

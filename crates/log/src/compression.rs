@@ -57,6 +57,17 @@ impl Codec {
         }
     }
 
+    /// What `input` expands to; `None` if that is more than `bytes_max`.
+    ///
+    /// # Errors
+    /// If it is not of this codec.
+    pub fn expand(self, input: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, RecordFault> {
+        let mut output = Vec::new();
+        let mut limited = reader(self, input)?.take(bytes_max.saturating_add(1));
+        limited.read_to_end(&mut output).map_err(|error| RecordFault::Undecodable(error.to_string()))?;
+        Ok((output.len() as u64 <= bytes_max).then_some(output))
+    }
+
     /// The name that `compression.type` uses. `none` is also known as `uncompressed`.
     pub fn from_name(name: &str) -> Option<Codec> {
         match name {

@@ -8,6 +8,7 @@
 pub mod authorizer;
 mod id;
 pub mod jaas;
+mod java_pattern;
 mod java_regex;
 mod mapping;
 mod principal;
@@ -19,6 +20,7 @@ mod token;
 
 pub use authorizer::Authorizer;
 pub use id::Id;
+pub use java_pattern::JavaPattern;
 pub use mapping::{MappingRuleError, MappingRules};
 pub use principal::{ParsePrincipalError, Principal, parse_super_users};
 pub use secret::{Passwords, Secret};

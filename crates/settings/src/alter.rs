@@ -3,6 +3,7 @@
 //! Both compute the whole new set of overrides of a resource and check it; nothing is stored here.
 use super::bounds::{GroupConfig, check_group_configs};
 use super::broker::{BrokerConfig, DynamicScope, check_dynamic};
+use super::client_metrics::{self, MetricsSubscription};
 use super::def::{ConfigDef, ConfigType};
 use super::error::ConfigError;
 use super::layers::ConfigMap;
@@ -24,6 +25,8 @@ pub enum AlteredResource {
     Broker,
     /// The defaults of all brokers.
     ClusterDefault,
+    /// A subscription to clients' metrics.
+    ClientMetrics,
 }
 
 /// What an incremental change does (`AlterConfigOp.OpType`).
@@ -142,6 +145,7 @@ fn validate_overrides(
         });
     }
     match resource {
+        AlteredResource::ClientMetrics => MetricsSubscription::new(configs).map(drop),
         AlteredResource::Topic => validate_topic_config(broker, configs),
         AlteredResource::Group => validate_group_config(broker, configs),
         AlteredResource::Broker | AlteredResource::ClusterDefault => {
@@ -254,6 +258,7 @@ fn current_elements(
 
 fn row(resource: AlteredResource, key: &str) -> Option<&'static ConfigDef> {
     match resource {
+        AlteredResource::ClientMetrics => client_metrics::row(key),
         AlteredResource::Topic => topic_config(key),
         AlteredResource::Group => group_config(key),
         AlteredResource::Broker | AlteredResource::ClusterDefault => broker_config_or_listener_override(key),

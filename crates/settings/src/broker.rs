@@ -10,7 +10,7 @@ use super::def::UpdateMode;
 use super::error::ConfigError;
 use super::fields::{
     GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings, QuotaSettings,
-    ReplicationSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
+    ReplicationSettings, ShareSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
 };
 use super::layers::{ConfigMap, Layers};
 use super::listener::{
@@ -64,6 +64,8 @@ pub struct BrokerConfig {
     pub offsets: OffsetsSettings,
     /// Producer ids and transactions.
     pub transactions: TransactionSettings,
+    /// Share groups.
+    pub share: ShareSettings,
     /// The consensus of nodes.
     pub quorum: QuorumSettings,
     /// Quotas of clients.
@@ -195,6 +197,7 @@ impl BrokerConfig {
             groups: GroupSettings::read(&layers),
             offsets: OffsetsSettings::read(&layers),
             transactions: TransactionSettings::read(&layers),
+            share: ShareSettings::read(&layers),
             quorum: QuorumSettings::read(&layers),
             quotas: QuotaSettings::read(&layers),
             zookeeper: ZooKeeperSettings::read(&layers),

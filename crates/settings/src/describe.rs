@@ -80,6 +80,8 @@ pub enum DescribedResource<'a> {
     Broker,
     /// The dynamic settings of all brokers.
     ClusterDefault,
+    /// A subscription to clients' metrics with these settings.
+    ClientMetrics(&'a ConfigMap),
     /// A topic with these overrides.
     Topic(&'a ConfigMap),
     /// A group with these overrides.
@@ -105,6 +107,9 @@ pub fn describe(
             .filter(|(name, _)| is_wanted(&name.as_str()))
             .map(|(name, value)| cluster_default_entry(broker, name, value))
             .collect(),
+        DescribedResource::ClientMetrics(configs) => {
+            super::client_metrics::entries(configs).filter(|entry| is_wanted(&entry.name.as_str())).collect()
+        }
         DescribedResource::Topic(overrides) => listed(topic_configs(), overrides)
             .filter(is_wanted)
             .map(|name| topic_entry(broker, overrides, name))

@@ -18,7 +18,7 @@ pub enum ConfigError {
     /// The resource has no such key.
     #[error("Unknown {scope} config name: {key}")]
     UnknownKey {
-        /// `topic` or `group`.
+        /// `topic`, `group` or `client metrics`.
         scope: &'static str,
         /// The key.
         key: String,

@@ -160,6 +160,24 @@ settings! {
 }
 
 settings! {
+    /// Share groups and the topic that their state lives in. What single groups can set is in `GroupConfig`.
+    ShareSettings {
+        max_size: i32 = "group.share.max.size",
+        sessions_max: i32 = "group.share.max.share.sessions",
+        initialize_retry_ms: i32 = "group.share.initialize.retry.interval.ms",
+        updates_per_snapshot: i32 = "share.coordinator.snapshot.update.records.per.snapshot",
+        cold_snapshot_interval_ms: i32 = "share.coordinator.cold.partition.snapshot.interval.ms",
+        prune_interval_ms: i32 = "share.coordinator.state.topic.prune.interval.ms",
+        write_timeout_ms: i32 = "share.coordinator.write.timeout.ms",
+        topic_partitions: i32 = "share.coordinator.state.topic.num.partitions",
+        topic_replication_factor: i16 = "share.coordinator.state.topic.replication.factor",
+        topic_min_insync_replicas: i16 = "share.coordinator.state.topic.min.isr",
+        topic_segment_bytes: i32 = "share.coordinator.state.topic.segment.bytes",
+        topic_compression_codec: i32 = "share.coordinator.state.topic.compression.codec",
+    }
+}
+
+settings! {
     /// The consensus of nodes and its snapshots.
     QuorumSettings {
         election_timeout_ms: i32 = "controller.quorum.election.timeout.ms",

@@ -12,6 +12,7 @@ mod access;
 mod alter;
 mod bounds;
 mod broker;
+mod client_metrics;
 mod def;
 mod describe;
 mod effect;
@@ -33,6 +34,7 @@ pub use alter::{
 };
 pub use bounds::GroupConfig;
 pub use broker::BrokerConfig;
+pub use client_metrics::{CLIENT_PROPERTIES, MetricsSubscription};
 pub use def::{
     CONFIG_TYPE_CODE_UNKNOWN, ConfigDef, ConfigType, Conversion, ListRule, Listing, Origin, ServerSynonym,
     UpdateMode, Validator,
@@ -42,7 +44,7 @@ pub use effect::Effect;
 pub use error::ConfigError;
 pub use fields::{
     GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings, ReplicationSettings,
-    ServerSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
+    ServerSettings, ShareSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
 };
 pub use layers::ConfigMap;
 pub use listener::{Listener, QuorumVoter, SecurityProtocol};

@@ -15,6 +15,8 @@ use tree::{CreateMode, TreeError};
 /// Whose settings are meant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ConfigResource {
+    /// Those of a subscription to clients' metrics.
+    ClientMetrics(String),
     /// A topic's.
     Topic(String),
     /// One broker's, or with `None` the defaults of all.
@@ -42,6 +44,9 @@ impl Controller {
         let view = self.view();
         let broker = &view.broker_config;
         Ok(match resource {
+            ConfigResource::ClientMetrics(name) => {
+                describe(broker, DescribedResource::ClientMetrics(&*subscription(&view, name)?), keys)
+            }
             ConfigResource::Topic(name) => {
                 super::validate_topic_name(name)?;
                 let topic = view.topic(name).ok_or_else(|| AdminError::UnknownTopic(name.clone()))?;
@@ -105,7 +110,8 @@ impl Controller {
         let defaults =
             view.broker_overrides.contains_key(DEFAULT_ENTITY).then_some(ConfigResource::Broker(None));
         let groups = view.group_overrides.keys().map(|name| ConfigResource::Group(name.clone()));
-        topics.chain(brokers).chain(defaults).chain(groups).collect()
+        let subscriptions = view.client_metrics.keys().cloned().map(ConfigResource::ClientMetrics);
+        topics.chain(brokers).chain(defaults).chain(groups).chain(subscriptions).collect()
     }
 
     /// The kind of a resource, its entity path, and its present overrides.
@@ -115,6 +121,9 @@ impl Controller {
         resource: &ConfigResource,
     ) -> Result<(AlteredResource, String, Arc<ConfigMap>), AdminError> {
         Ok(match resource {
+            ConfigResource::ClientMetrics(name) => {
+                (AlteredResource::ClientMetrics, format!("client-metrics/{name}"), subscription(view, name)?)
+            }
             ConfigResource::Topic(name) => {
                 super::validate_topic_name(name)?;
                 let topic = view.topic(name).ok_or_else(|| AdminError::UnknownTopic(name.clone()))?;
@@ -154,6 +163,16 @@ impl Controller {
             self.node_id()
         )))
     }
+}
+
+/// The settings of a subscription to clients' metrics, which are none unless somebody has made it.
+fn subscription(view: &ClusterView, name: &str) -> Result<Arc<ConfigMap>, AdminError> {
+    if name.is_empty() || name.contains('/') || !tree::is_valid_path(&format!("/{name}")) {
+        return Err(AdminError::InvalidRequest(format!(
+            "{name:?} is no name for a subscription to client metrics: it must be that of a znode, not empty and without a slash"
+        )));
+    }
+    Ok(view.client_metrics.get(name).cloned().unwrap_or_default())
 }
 
 /// Names settings that were taken and do nothing: an answer to the request has no place for that.

@@ -23,6 +23,11 @@ const UNKNOWN_TO_THEM: &[(ApiKey, i16)] = &[
     (ApiKey::OffsetFetch, 10),
     (ApiKey::DescribeLogDirs, 5),
     (ApiKey::AddRaftVoter, 1),
+    (ApiKey::ShareFetch, 2),
+    (ApiKey::ShareAcknowledge, 2),
+    (ApiKey::WriteShareGroupState, 1),
+    (ApiKey::ReadShareGroupStateSummary, 1),
+    (ApiKey::DescribeShareGroupOffsets, 1),
 ];
 
 /// What became of bytes that kafka-protocol decoded and encoded again.

@@ -21,10 +21,7 @@ pub(super) fn from_wire(resource_type: i8, name: &str) -> Result<ConfigResource,
             let reason = format!("Node id must be an integer, but it is: {name}");
             Failure::new(ErrorCode::INVALID_REQUEST, reason)
         }),
-        CLIENT_METRICS => {
-            let reason = "This server takes no metrics of clients, so there is nothing to subscribe to.";
-            Err(Failure::new(ErrorCode::INVALID_REQUEST, reason))
-        }
+        CLIENT_METRICS => Ok(ConfigResource::ClientMetrics(name.to_owned())),
         other => {
             let reason = format!("Unsupported resource type: {other}");
             Err(Failure::new(ErrorCode::INVALID_REQUEST, reason))
@@ -56,6 +53,7 @@ pub(super) fn to_wire(resource: &ConfigResource) -> (i8, Str) {
     match resource {
         ConfigResource::Topic(name) => (TOPIC, Str::from(name.as_str())),
         ConfigResource::Group(name) => (GROUP, Str::from(name.as_str())),
+        ConfigResource::ClientMetrics(name) => (CLIENT_METRICS, Str::from(name.as_str())),
         ConfigResource::Broker(Some(id)) => (BROKER, Str::from(id.to_string())),
         ConfigResource::Broker(None) => (BROKER, Str::default()),
     }
@@ -70,13 +68,14 @@ mod tests {
         for resource in [
             ConfigResource::Topic("t".to_owned()),
             ConfigResource::Group("g".to_owned()),
+            ConfigResource::ClientMetrics("m".to_owned()),
             ConfigResource::Broker(Some(7)),
             ConfigResource::Broker(None),
         ] {
             let (resource_type, name) = to_wire(&resource);
             assert_eq!(from_wire(resource_type, &name), Ok(resource));
         }
-        for (resource_type, name) in [(BROKER, "x"), (BROKER_LOGGER, "0"), (CLIENT_METRICS, "m"), (0, "")] {
+        for (resource_type, name) in [(BROKER, "x"), (BROKER_LOGGER, "0"), (0, "")] {
             let refused = from_wire(resource_type, name).err().map(|failure| failure.code);
             assert_eq!(refused, Some(ErrorCode::INVALID_REQUEST));
         }

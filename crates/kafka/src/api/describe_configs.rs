@@ -1,5 +1,5 @@
 //! DescribeConfigs: every setting of a resource, with where its value comes from.
-use super::config_resources::{self, BROKER_LOGGER, CLIENT_METRICS};
+use super::config_resources::{self, BROKER_LOGGER};
 use super::{Call, broker_loggers, keep_first};
 use crate::errors::Failure;
 use controller::config::ConfigEntry;
@@ -66,12 +66,6 @@ fn entries(
     let name = &*wanted.resource_name;
     let entries = match wanted.resource_type {
         BROKER_LOGGER => broker_loggers::describe(call, name, keys.as_deref())?,
-        // Nobody subscribes to clients' metrics here.
-        CLIENT_METRICS if !name.is_empty() => Vec::new(),
-        CLIENT_METRICS => {
-            let reason = "Client metrics subscription name must not be empty";
-            return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
-        }
         kind => {
             let resource = config_resources::from_wire(kind, name)?;
             call.door.node.controller.describe_configs(&resource, keys.as_deref())?

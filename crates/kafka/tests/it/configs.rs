@@ -294,6 +294,6 @@ async fn kafka_levels_of_the_log_are_shown_and_changed_at_run_time() {
     let levels = applied.lock().clone().expect("carried out");
     assert_eq!((levels.of("broker"), levels.of("kafka")), (Some(Level::Debug), Some(Level::Info)));
     let metrics = describe(&mut client, 4, CLIENT_METRICS, "m", None).await;
-    assert_eq!((metrics.error_code, metrics.configs.len()), (ErrorCode::NONE, 0));
+    assert_eq!((metrics.error_code, metrics.configs.len()), (ErrorCode::NONE, 3));
     node.stop().await;
 }

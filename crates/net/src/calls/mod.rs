@@ -31,6 +31,8 @@ pub enum Lane {
     Forward,
     /// Fetches of partitions; the number is the fetcher's (`num.replica.fetchers`).
     ReplicaFetch(u16),
+    /// Reads and writes of the state of share groups, which wait for their replicas; the number tells apart those that need no order.
+    ShareState(u8),
     /// Whatever brokers ask each other besides fetching.
     Broker,
 }

@@ -21,39 +21,30 @@ derived_rows! { GROUP, Kafka, Always, Acts;
     "share.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
         [("group.share.assignment.interval.ms", Same)],
         "The shortest time between two assignments computed for this share group, in milliseconds; 0 \
-         computes one for every change.",
-        Nothing(NO_SHARE_GROUPS);
+         computes one for every change.";
     "share.auto.offset.reset", String, Some("latest"), ShareOffsetReset, [],
         "Where this share group starts on a partition that it has no position for: `latest`, `earliest`, \
-         or `by_duration:` followed by an ISO 8601 duration back from now.",
-        Nothing(NO_SHARE_GROUPS);
+         or `by_duration:` followed by an ISO 8601 duration back from now.";
     "share.delivery.count.limit", Int, Some("5"), AtLeast(2), [("group.share.delivery.count.limit", Same)],
-        "How many times a record is handed out to this share group before it is given up.",
-        Nothing(NO_SHARE_GROUPS);
+        "How many times a record is handed out to this share group before it is given up.";
     "share.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
         [("group.share.heartbeat.interval.ms", Same)],
-        "How often members of this share group send a heartbeat, in milliseconds.",
-        Nothing(NO_SHARE_GROUPS);
+        "How often members of this share group send a heartbeat, in milliseconds.";
     "share.isolation.level", String, Some("read_uncommitted"), OneOf(&["read_committed", "read_uncommitted"]),
         [],
         "Whether this share group sees only committed transactional records (read_committed) or all of \
-         them (read_uncommitted).",
-        Nothing(NO_SHARE_GROUPS);
+         them (read_uncommitted).";
     "share.partition.max.record.locks", Int, Some("2000"), AtLeast(100),
         [("group.share.partition.max.record.locks", Same)],
-        "How many records of one partition may be out for processing in this share group at a time.",
-        Nothing(NO_SHARE_GROUPS);
+        "How many records of one partition may be out for processing in this share group at a time.";
     "share.record.lock.duration.ms", Int, Some("30000"), AtLeast(1000),
         [("group.share.record.lock.duration.ms", Same)],
         "How long a member of this share group may keep a record before it is offered to another one, in \
-         milliseconds.",
-        Nothing(NO_SHARE_GROUPS);
+         milliseconds.";
     "share.renew.acknowledge.enable", Boolean, Some("true"), Any, [],
-        "Whether members of this share group may renew the lock of a record instead of settling it.",
-        Nothing(NO_SHARE_GROUPS);
+        "Whether members of this share group may renew the lock of a record instead of settling it.";
     "share.session.timeout.ms", Int, Some("45000"), AtLeast(1), [("group.share.session.timeout.ms", Same)],
-        "How long a member of this share group may stay silent before it is removed, in milliseconds.",
-        Nothing(NO_SHARE_GROUPS);
+        "How long a member of this share group may stay silent before it is removed, in milliseconds.";
     "streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
         [("group.streams.assignment.interval.ms", Same)],
         "The shortest time between two assignments computed for this streams group, in milliseconds; 0 \

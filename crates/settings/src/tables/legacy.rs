@@ -30,10 +30,10 @@ server_rows! { LEGACY, OlderKafka, WhenSet, Acts;
         Nothing("there is one coordinator for groups");
     "group.share.enable", Boolean, Some("false"), Any, ReadOnly,
         "Whether share groups were offered.",
-        Only(&["false"], NO_SHARE_GROUPS);
+        Nothing("the feature share.version says whether share groups are offered; kafka-features.sh changes it");
     "group.share.max.groups", Short, Some("10"), Between(1, 100), ReadOnly,
         "How many share groups a broker accepted.",
-        Nothing(NO_SHARE_GROUPS);
+        Nothing("the number of share groups has no limit");
     "inter.broker.protocol.version", String, Some("3.9-IV0"), Any, ReadOnly,
         "The version in which ZooKeeper-mode brokers talked to each other.",
         Nothing("nodes agree on the versions of requests by themselves");

@@ -2,6 +2,7 @@
 //!
 //! Invariants, held by tests: names, types, defaults, ranges and flags are those of a running Kafka 4.3.1, except for
 //! [`DEFAULTS_OF_OUR_OWN`]; every default passes its own validator; no key is in two tables of one kind.
+mod client_metrics;
 mod coordinator;
 mod group;
 mod legacy;
@@ -170,6 +171,9 @@ pub const TOPIC_SECTIONS: &[Section] = &[
 
 /// The group keys.
 pub const GROUP_SECTIONS: &[Section] = &[Section::new("Groups", &[group::GROUP])];
+
+/// The keys of a subscription to clients' metrics.
+pub(super) const CLIENT_METRICS_KEYS: &[ConfigDef] = client_metrics::CLIENT_METRICS;
 
 /// The broker keys.
 pub const BROKER_SECTIONS: &[Section] = &[

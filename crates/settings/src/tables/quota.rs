@@ -46,8 +46,7 @@ server_rows! { QUOTA, Kafka, Always, Acts;
         "The length of each sample of a replication quota, in seconds.",
         Nothing(FIXED_WINDOW);
     "telemetry.max.bytes", Int, Some("1048576"), AtLeast(1), ReadOnly,
-        "The largest compressed metrics payload accepted from a client, in bytes.",
-        Nothing("the metrics of clients are not taken");
+        "The largest compressed metrics payload accepted from a client, in bytes.";
 }
 
 server_rows! { QUOTA_DYNAMIC_ONLY, Kafka, WhenSet, Acts;

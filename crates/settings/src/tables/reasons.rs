@@ -13,8 +13,6 @@ pub(super) const COORDINATORS_PACE: &str =
 /// Groups of the newer protocol.
 pub(super) const NO_CONSUMER_PROTOCOL: &str = "group.protocol=consumer is not served; clients use the classic protocol, whose limits are group.min.session.timeout.ms, \
      group.max.session.timeout.ms and group.max.size";
-/// Share groups.
-pub(super) const NO_SHARE_GROUPS: &str = "share groups are not served";
 /// Streams groups.
 pub(super) const NO_STREAMS_GROUPS: &str =
     "group.protocol=streams is not served; Kafka Streams uses the classic protocol unless told otherwise";

@@ -51,7 +51,7 @@ server_rows! { SERVER, Kafka, Always, Acts;
         Nothing(NO_PURGATORY);
     "share.fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly,
         "After how many finished requests the waiting list of ShareFetch is tidied.",
-        Nothing(NO_SHARE_GROUPS);
+        Nothing(NO_PURGATORY);
 }
 
 server_rows! { SERVER_INTERNAL, Kafka, WhenSet, Acts;

@@ -3,12 +3,13 @@
 //! Names, types, defaults and ranges are those of Kafka 4.3; the sentences are our own.
 use super::server_rows;
 
-server_rows! { SHARE, Kafka, Always, Nothing(NO_SHARE_GROUPS);
+server_rows! { SHARE, Kafka, Always, Acts;
     "group.share.assignment.interval.ms", Int, Some("1000"), AtLeast(0), ClusterWide,
         "Server default of share.assignment.interval.ms: the shortest time between two assignments of a \
          group, in milliseconds.";
     "group.share.assignors", List, Some("simple"), NON_EMPTY_LIST, ReadOnly,
-        "The server-side assignors for share groups.";
+        "The server-side assignors for share groups.",
+        Only(&["simple"], NO_JAVA);
     "group.share.delivery.count.limit", Int, Some("5"), Between(2, 10), ReadOnly,
         "Server default of share.delivery.count.limit: how many times a record is handed out before it is \
          given up.";
@@ -52,36 +53,42 @@ server_rows! { SHARE, Kafka, Always, Nothing(NO_SHARE_GROUPS);
         "Server default of share.session.timeout.ms: how long a member may stay silent, in milliseconds.";
     "share.coordinator.append.linger.ms", Int, Some("-1"), AtLeast(-1), ReadOnly,
         "How long the share coordinator gathers changes before it writes them, in milliseconds; -1 adapts \
-         by itself.";
+         by itself.",
+        Nothing(COORDINATORS_PACE);
     "share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524288), ClusterWide,
-        "The largest write buffer that the share coordinator keeps for its next use, in bytes.";
+        "The largest write buffer that the share coordinator keeps for its next use, in bytes.",
+        Nothing(COORDINATORS_PACE);
     "share.coordinator.load.buffer.size", Int, Some("5242880"), AtLeast(1), ReadOnly,
-        "How many bytes of the share state topic are read at once when a coordinator loads its state.";
+        "How many bytes of the share state topic are read at once when a coordinator loads its state.",
+        Nothing(COORDINATORS_PACE);
     "share.coordinator.snapshot.update.records.per.snapshot", Int, Some("500"), Between(0, 500), ReadOnly,
         "How many update records the share coordinator writes between two snapshots.";
     "share.coordinator.state.topic.compression.codec", Int, Some("0"), Any, ReadOnly,
         "The codec of the share state topic's batches, by its number in the batch format.";
     "share.coordinator.state.topic.min.isr", Short, Some("2"), AtLeast(1), ReadOnly,
-        "The min.insync.replicas that the share state topic is created with.";
+        "The min.insync.replicas that the share state topic is created with, at most its replicas.";
     "share.coordinator.state.topic.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly,
         "How many partitions the share state topic is created with. Do not change it afterwards.";
     "share.coordinator.state.topic.replication.factor", Short, Some("3"), AtLeast(1), ReadOnly,
-        "How many replicas the share state topic is created with.";
+        "How many replicas the share state topic is created with. A smaller cluster uses as many as it has \
+         brokers.";
     "share.coordinator.state.topic.segment.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "The segment size of the share state topic, in bytes.";
     "share.coordinator.threads", Int, Some("1"), AtLeast(1), ReadOnly,
-        "How many threads run share coordinators.";
+        "How many threads run share coordinators.",
+        Nothing(ONE_POOL);
     "share.coordinator.write.timeout.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
         "How long a write of share state waits to be replicated before it fails, in milliseconds.";
 }
 
-server_rows! { SHARE_INTERNAL, Kafka, WhenSet, Nothing(NO_SHARE_GROUPS);
+server_rows! { SHARE_INTERNAL, Kafka, WhenSet, Acts;
     "group.share.initialize.retry.interval.ms", Int, Some("30000"), AtLeast(1), ReadOnly,
         "How long a share group waits before it tries again to set up the state of a partition, in \
          milliseconds.";
     "group.share.persister.class.name", String, Some("org.apache.kafka.server.share.persister.DefaultStatePersister"),
         Any, ReadOnly,
-        "The class that stores the state of share groups.";
+        "The class that stores the state of share groups.",
+        Only(&["org.apache.kafka.server.share.persister.DefaultStatePersister"], NO_JAVA);
     "share.coordinator.cold.partition.snapshot.interval.ms", Int, Some("300000"), AtLeast(1), ReadOnly,
         "How often idle share partitions get a snapshot of their state, in milliseconds.";
     "share.coordinator.state.topic.prune.interval.ms", Int, Some("300000"), AtLeast(1), ReadOnly,

@@ -1,0 +1,37 @@
+//! InitializeShareGroupState, key 83: the tables of its request and its response.
+
+use crate::table::messages;
+use crate::{ErrorCode, Str, Uuid};
+
+messages! {
+    InitializeShareGroupStateRequest [0] flexible [0+] {
+        group_id: Str [0+];
+        topics: Vec<InitializeStateData> [0+];
+    }
+
+    InitializeStateData {
+        topic_id: Uuid [0+];
+        partitions: Vec<PartitionData> [0+];
+    }
+
+    PartitionData {
+        partition: i32 [0+];
+        state_epoch: i32 [0+];
+        start_offset: i64 [0+];
+    }
+
+    InitializeShareGroupStateResponse [0] flexible [0+] {
+        results: Vec<InitializeStateResult> [0+];
+    }
+
+    InitializeStateResult {
+        topic_id: Uuid [0+];
+        partitions: Vec<PartitionResult> [0+];
+    }
+
+    PartitionResult {
+        partition: i32 [0+];
+        error_code: ErrorCode [0+];
+        error_message: Option<Str> [0+] null[0+];
+    }
+}
