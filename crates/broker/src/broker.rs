@@ -347,7 +347,7 @@ impl Broker {
         note_uncommitted: impl FnOnce(&Appended),
     ) -> ProducedPartition {
         let now = self.world.clock.wall_ms();
-        match source.produce(&partition.records, request.acks, request.allows_zstd, now) {
+        match source.produce(&partition.records, request.acks, request.allows_zstd, now, None) {
             Err(refused) => {
                 source.traffic().refused_batch();
                 refused

@@ -173,6 +173,7 @@ impl Znodes {
             preferred: None,
             records: kafka_wire::Records::EMPTY,
             next_offset: None,
+            aborted: Vec::new(),
         };
         if request.last_fetched_epoch >= 0 {
             let (epoch, end) = self.feed.end_offset_for_epoch(request.last_fetched_epoch);

@@ -1,27 +1,35 @@
 //! Compaction: of every key, only the latest record stays, at its own offset.
 //!
 //! A cleaning reads the keys of the dirty part into a map, then rewrites all segments before its end, several small ones
-//! into one, and swaps the results in. What it keeps: tombstones until their delete horizon (KIP-534), control records,
-//! and the last batch of every active producer even if nothing is left in it. Never touched: the active segment,
+//! into one, and swaps the results in. What it keeps: tombstones until their delete horizon (KIP-534), markers
+//! until such a horizon behind the last record of their transaction, other control records, and the last batch of every active producer
+//! even if nothing is left in it. Records of aborted transactions go, and displace no others. Never touched: the active segment,
 //! anything at or behind the last stable offset, and records younger than `min.compaction.lag.ms`.
 //!
 //! Crash safety: results are written as `.cleaned`, which a restart throws away; made durable; renamed to `.swap`, from
 //! which on a restart completes the swap.
+mod transactions;
+
+use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::builder::BatchBuilder;
 use crate::compression::{Codec, Compression};
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::header::{BatchHeader, CONTROL_BIT, LOG_APPEND_TIME_BIT, TRANSACTIONAL_BIT};
+use crate::marker::Verdict;
 use crate::offset_map::OffsetMap;
 use crate::partition_log::{Log, Writer};
 use crate::records::{RecordView, Scratch};
+use crate::replay::read_snapshot;
 use crate::scan::{BatchScan, Step};
 use crate::segment::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX, Segment, with_suffix};
 use base::Space;
 use bytes::Bytes;
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
+use transactions::Transactions;
 
 /// Bytes of rewritten batches that are written together.
 const WRITE_BYTES: usize = 1 << 20;
@@ -76,9 +84,18 @@ struct Judge {
     map: OffsetMap,
     now_ms: i64,
     delete_retention_ms: i64,
-    /// Last data offset of every active producer.
-    producers: HashMap<i64, i64>,
+    producers: HashMap<i64, LastOfProducer>,
+    transactions: Transactions,
     removed: u64,
+}
+
+/// What the state of an active producer is restored from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LastOfProducer {
+    /// The batch that ends at this offset.
+    Batch(i64),
+    /// A marker, as it has written nothing in this epoch.
+    Marker(i16),
 }
 
 impl Log {
@@ -127,8 +144,13 @@ impl Log {
         self.check_open()?;
         let config = self.config();
         let truncations = self.writer.lock().truncations;
+        // A truncation since `dirty` was judged may have opened a transaction again.
+        let first_uncleanable = dirty.first_uncleanable.min(self.last_stable_offset());
+        let dirty = &Cleanable { first_uncleanable, ..*dirty };
+        let transactions = Transactions::new(self.collect_aborted(0, first_uncleanable)?);
         let mut judge = Judge {
-            map: self.build_map(dirty, dedupe_bytes, truncations)?,
+            map: self.build_map(dirty, &transactions, dedupe_bytes, truncations)?,
+            transactions,
             now_ms: self.world.clock.wall_ms(),
             delete_retention_ms: config.delete_retention_ms,
             producers: self.active_producers(),
@@ -156,16 +178,21 @@ impl Log {
         Ok(cleaned)
     }
 
-    fn active_producers(&self) -> HashMap<i64, i64> {
+    fn active_producers(&self) -> HashMap<i64, LastOfProducer> {
         let writer = self.writer.lock();
         let entries = writer.producers.entries().iter();
-        entries.filter_map(|(id, entry)| Some((*id, entry.batches.back()?.last_offset))).collect()
+        let lasts = entries.map(|(id, entry)| match entry.batches.back() {
+            Some(batch) => (*id, LastOfProducer::Batch(batch.last_offset)),
+            None => (*id, LastOfProducer::Marker(entry.epoch)),
+        });
+        lasts.collect()
     }
 
     /// Reads the keys of the dirty part.
     fn build_map(
         &self,
         dirty: &Cleanable,
+        transactions: &Transactions,
         dedupe_bytes: u64,
         truncations: u64,
     ) -> Result<OffsetMap, LogError> {
@@ -184,6 +211,7 @@ impl Log {
                     return Ok(map);
                 }
                 if !header.is_control()
+                    && !transactions.is_aborted(header)
                     && !map_batch(&mut map, &segment, position, &batch, dirty.first_dirty)?
                 {
                     return Ok(map);
@@ -250,9 +278,16 @@ impl Log {
         let mut pending = Vec::new();
         let mut pending_bytes = 0;
         for segment in group {
+            let aborted = aborted_by_marker(segment)?;
             let mut scan = segment.batches();
             while let Some((position, batch)) = self.next_batch(segment, &mut scan, truncations)? {
                 let Some(kept) = judge.filter(segment, position, batch)? else { continue };
+                // Without its marker, an entry would hide the producer's later transactions from readers.
+                if let Some(aborted) =
+                    Verdict::of(&kept).and_then(|_| aborted.get(&kept.header().base_offset))
+                {
+                    result.aborted.append(*aborted)?;
+                }
                 pending_bytes += kept.size();
                 pending.push(kept);
                 if pending_bytes >= WRITE_BYTES {
@@ -283,7 +318,7 @@ impl Log {
 
     /// Removes a result that isn't put in place.
     fn remove_result(&self, base: i64) -> Result<(), LogError> {
-        let kinds = [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex];
+        let kinds = [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
         let path = |kind: FileKind| with_suffix(&kind.path(&self.dir, base), CLEANED_SUFFIX);
         kinds.into_iter().try_for_each(|kind| self.remove_file(&path(kind)))
     }
@@ -310,9 +345,9 @@ impl Log {
             self.remove_result(base)?;
             return Ok(None);
         }
-        let size = result.size();
+        let (size, has_aborted) = (result.size(), result.aborted.exists());
         drop(result);
-        self.swap(&mut writer, group, config).map_err(|error| self.fail(error))?;
+        self.swap(&mut writer, group, has_aborted, config).map_err(|error| self.fail(error))?;
         Ok(Some(size))
     }
 
@@ -323,8 +358,20 @@ impl Log {
         })
     }
 
+    /// Whether the producers' snapshot at `offset` stays true when markers behind it go: a transaction that is open in it would never end.
+    fn outlasts_markers(&self, offset: i64) -> bool {
+        read_snapshot(&*self.world.disk, &self.dir, offset)
+            .is_ok_and(|entries| entries.iter().all(|(_, entry)| entry.transaction_first_offset.is_none()))
+    }
+
     /// Puts the result for `group` in its place.
-    fn swap(&self, writer: &mut Writer, group: &[Arc<Segment>], config: &LogConfig) -> Result<(), LogError> {
+    fn swap(
+        &self,
+        writer: &mut Writer,
+        group: &[Arc<Segment>],
+        has_aborted: bool,
+        config: &LogConfig,
+    ) -> Result<(), LogError> {
         let base = group[0].base_offset;
         let rename = |kind: FileKind, from: &str, to: &str| {
             let path = kind.path(&self.dir, base);
@@ -336,11 +383,12 @@ impl Log {
             self.world.disk.sync_dir(&self.dir).map_err(|error| LogError::io("flushing", &self.dir, error))
         };
         // The log file last: with it under the name .swap, a restart takes the result for whole.
-        let kinds = [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log];
+        let kinds = [FileKind::TransactionIndex, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log];
+        let kinds = &kinds[usize::from(!has_aborted)..];
         sync_dir()?;
-        kinds.into_iter().try_for_each(|kind| rename(kind, CLEANED_SUFFIX, SWAP_SUFFIX))?;
+        kinds.iter().try_for_each(|kind| rename(*kind, CLEANED_SUFFIX, SWAP_SUFFIX))?;
         sync_dir()?;
-        let keep_producers = writer.snapshots.contains(&base);
+        let keep_producers = writer.snapshots.contains(&base) && self.outlasts_markers(base);
         let snapshot = FileKind::Producers.path(&self.dir, base);
         let kept = with_suffix(&snapshot, SWAP_SUFFIX);
         if keep_producers {
@@ -359,7 +407,7 @@ impl Log {
                 .map_err(|error| LogError::io("renaming", &kept, error))?;
             writer.snapshots.insert(base);
         }
-        kinds.into_iter().try_for_each(|kind| rename(kind, SWAP_SUFFIX, ""))?;
+        kinds.iter().try_for_each(|kind| rename(*kind, SWAP_SUFFIX, ""))?;
         sync_dir()?;
         let fresh = Arc::new(Segment::open(&self.world, &self.dir, base, "")?);
         let mut segments = self.segments.write();
@@ -373,6 +421,15 @@ impl Log {
 
 fn corrupt(segment: &Segment, position: u64, reason: impl ToString) -> LogError {
     LogError::corrupt(segment.path(), position, reason)
+}
+
+fn aborted_by_marker(segment: &Segment) -> Result<HashMap<i64, Aborted>, LogError> {
+    let mut found = HashMap::new();
+    segment.aborted.visit_from(segment.base_offset, |aborted| {
+        found.insert(aborted.last_offset, aborted);
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
 }
 
 /// Enters a batch's keys; false if the map is full.
@@ -400,8 +457,16 @@ impl Judge {
     /// What stays of a batch: all of it, a batch with fewer records, an empty one, or nothing.
     fn filter(&mut self, segment: &Segment, position: u64, batch: Batch) -> Result<Option<Batch>, LogError> {
         let header = *batch.header();
-        if header.base_offset > self.map.latest() || header.is_control() {
+        if header.base_offset > self.map.latest() {
             return Ok(Some(batch));
+        }
+        if header.is_control() {
+            return self.filter_control(batch).map_err(|reason| corrupt(segment, position, reason));
+        }
+        self.transactions.note_batch(&header);
+        if self.transactions.is_aborted(&header) {
+            self.removed += header.record_count.max(0).unsigned_abs() as u64;
+            return Ok(self.emptied(&header));
         }
         let mut scratch = Scratch::new();
         let mut kept = Vec::new();
@@ -417,7 +482,7 @@ impl Judge {
         }
         self.removed += seen - kept.len() as u64;
         if kept.is_empty() {
-            return Ok(self.is_last_of_producer(&header).then(|| empty_batch(&header)));
+            return Ok(self.emptied(&header));
         }
         let horizon = match header.delete_horizon_ms() {
             None if tombstones => Some(self.now_ms.saturating_add(self.delete_retention_ms)),
@@ -427,6 +492,33 @@ impl Judge {
             return Ok(Some(batch.clone()));
         }
         rebuild(&header, &kept, horizon).map(Some).map_err(|error| corrupt(segment, position, error))
+    }
+
+    /// What stays of a control batch. A marker whose transaction has no batch left gets a delete horizon, and goes behind it.
+    fn filter_control(&mut self, batch: Batch) -> Result<Option<Batch>, String> {
+        let header = *batch.header();
+        if header.is_transactional() && header.record_count == 0 {
+            return Ok(self.emptied(&header));
+        }
+        let is_last =
+            self.producers.get(&header.producer_id) == Some(&LastOfProducer::Marker(header.producer_epoch));
+        if Verdict::of(&batch).is_none() || self.transactions.note_marker(&header) || is_last {
+            return Ok(Some(batch));
+        }
+        match header.delete_horizon_ms() {
+            Some(horizon) if self.now_ms < horizon => Ok(Some(batch)),
+            Some(_) => {
+                self.removed += 1;
+                Ok(self.emptied(&header))
+            }
+            None => {
+                let mut scratch = Scratch::new();
+                let records: Result<Vec<_>, _> = batch.records(&mut scratch).and_then(Iterator::collect);
+                let horizon = self.now_ms.saturating_add(self.delete_retention_ms);
+                let rebuilt = rebuild(&header, &records.map_err(|fault| fault.to_string())?, Some(horizon));
+                rebuilt.map(Some).map_err(|error| error.to_string())
+            }
+        }
     }
 
     fn keeps(&self, header: &BatchHeader, record: &RecordView<'_>) -> bool {
@@ -441,9 +533,14 @@ impl Judge {
         latest && lasting
     }
 
-    /// Whether the batch holds what its producer's state is restored from.
-    fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
-        header.has_producer_id() && self.producers.get(&header.producer_id) == Some(&header.last_offset())
+    /// What stays of a batch whose records all go: its header, if its producer's state is restored from that, or if it is a
+    /// transaction's and ends what is cleaned. By that one a reader gets past offsets of which nothing is left (KAFKA-17076).
+    fn emptied(&self, header: &BatchHeader) -> Option<Batch> {
+        let last = header.last_offset();
+        let is_last_of_producer =
+            self.producers.get(&header.producer_id) == Some(&LastOfProducer::Batch(last));
+        (is_last_of_producer || (header.is_transactional() && last == self.map.latest()))
+            .then(|| empty_batch(header))
     }
 }
 
@@ -472,6 +569,9 @@ fn rebuild(
         .last_offset(header.last_offset());
     if header.is_transactional() {
         builder = builder.transactional();
+    }
+    if header.is_control() {
+        builder = builder.control();
     }
     if header.is_log_append_time() {
         builder = builder.append_time(header.max_timestamp);

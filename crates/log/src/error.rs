@@ -79,6 +79,32 @@ pub enum LogError {
         /// The newest epoch seen.
         current: i16,
     },
+    /// A batch would begin a transaction that was not verified, or that has ended since (error 48).
+    #[error("producer {producer_id} has no open transaction that includes this partition")]
+    NotInTransaction {
+        /// The producer.
+        producer_id: i64,
+    },
+    /// A batch that belongs to no transaction came while its producer has one open (error 48).
+    #[error(
+        "producer {producer_id} has a transaction open since offset {first_offset}, and sent a batch outside of it"
+    )]
+    InTransaction {
+        /// The producer.
+        producer_id: i64,
+        /// Where the transaction began.
+        first_offset: i64,
+    },
+    /// A marker comes from a coordinator that has been replaced (error 52).
+    #[error("the coordinator of producer {producer_id} has epoch {current}, a marker came with {got}")]
+    CoordinatorFenced {
+        /// The producer.
+        producer_id: i64,
+        /// The epoch that came.
+        got: i32,
+        /// The newest epoch seen.
+        current: i32,
+    },
     /// A stored batch can't be read.
     #[error("{} is corrupt at byte {position}: {reason}", path.display())]
     Corrupt {

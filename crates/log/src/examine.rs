@@ -7,6 +7,7 @@ use crate::batch::Batch;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::load::{EPOCHS_FILE, remove_file, remove_segment_files};
+use crate::marker::Verdict;
 use crate::partition_log::{Log, LogOptions};
 use crate::scan::{HeaderScan, Step};
 use crate::segment::{CLEANED_SUFFIX, DELETED_SUFFIX, Demands, FileKind, SWAP_SUFFIX, Segment, with_suffix};
@@ -87,6 +88,8 @@ pub struct Examined {
     gapless: bool,
     /// The segments whose batches were read, so that their indexes are new.
     checked: BTreeSet<i64>,
+    /// Those of them that hold the marker of an abort.
+    aborting: BTreeSet<i64>,
 }
 
 impl Log {
@@ -111,6 +114,7 @@ impl Log {
             damage: None,
             gapless: trust != Trust::Flushed,
             checked: BTreeSet::new(),
+            aborting: BTreeSet::new(),
         };
         examined.finish_swaps()?;
         examined.find_files()?;
@@ -324,11 +328,14 @@ impl Examined {
         let (mut position, mut offset) = (0, segment.base_offset);
         loop {
             segment.begin_check(position, offset)?;
-            let epochs = &mut self.epochs;
+            let (epochs, aborting) = (&mut self.epochs, &mut self.aborting);
             let checked = segment.check(position, offset, demands, |batch| {
                 let header = batch.header();
                 if epochs.latest().is_none_or(|latest| header.partition_leader_epoch > latest.epoch) {
                     epochs.assign(header.partition_leader_epoch, header.base_offset);
+                }
+                if Verdict::of(batch).is_some_and(|verdict| !verdict.commits) {
+                    aborting.insert(segment.base_offset);
                 }
             })?;
             let end = (checked.position, checked.next_offset);
@@ -376,7 +383,10 @@ impl Examined {
     fn is_trusted(&self, segment: &Segment, next_base: Option<i64>) -> Result<bool, LogError> {
         let LogOptions { clean_shutdown, recovery_point, .. } = self.options;
         let is_flushed = clean_shutdown || next_base.is_some_and(|next| next <= recovery_point);
-        Ok(is_flushed && self.indexes_are_sane(segment, next_base.is_none())?)
+        let offsets = segment.base_offset..next_base.unwrap_or(i64::MAX);
+        Ok(is_flushed
+            && self.indexes_are_sane(segment, next_base.is_none())?
+            && segment.aborted.is_sane(offsets)?)
     }
 
     fn indexes_are_sane(&self, segment: &Segment, is_last: bool) -> Result<bool, LogError> {
@@ -402,6 +412,8 @@ impl Examined {
         if let Some(damage) = self.damage.clone() {
             self.cut(&damage)?;
         }
+        // Before the other indexes are written, by which the next start would trust the segment.
+        self.rebuild_aborted(&self.checked, &self.aborting)?;
         let last = self.segments.last_key_value().map(|(base, _)| *base);
         for base in &self.checked {
             let Some(segment) = self.segments.get(base) else { continue };

@@ -1,4 +1,5 @@
-//! The two sparse indexes of a segment: `.index` (offset to file position) and `.timeindex` (timestamp to offset).
+//! The two sparse indexes of a segment: `.index` (offset to file position) and `.timeindex` (timestamp to offset). The file of
+//! `aborted` is kept the same way.
 //!
 //! Kafka maps these files into memory; here new entries are collected in a small buffer, written in one piece when it
 //! is full, and older ones are found by positioned reads, so that an idle partition costs no memory. Invariant: keys
@@ -6,6 +7,7 @@
 use base::{Disk, File, Mutex, OpenMode};
 use std::io;
 use std::marker::PhantomData;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ const PENDING_BYTES: usize = 4096;
 /// A search reads the rest at once when this many entries are left.
 const SEARCH_BLOCK: u64 = 512;
 /// The largest entry of any index, in bytes.
-const ENTRY_SIZE_MAX: usize = 12;
+const ENTRY_SIZE_MAX: usize = 34;
 
 /// An entry of fixed size with a key to search by.
 pub(crate) trait IndexEntry: Copy {
@@ -228,19 +230,47 @@ impl<E: IndexEntry> Index<E> {
             }
             (self.load(&mut state)?, state.written)
         };
-        // Entries below `low` belong, those from `high` on don't.
-        let (mut low, mut high) = (0, written);
-        while high - low > SEARCH_BLOCK {
-            let middle = low + (high - low) / 2;
-            if belongs(&read_entry::<E>(&*file, middle)?) {
-                low = middle;
-            } else {
-                high = middle;
-            }
-        }
+        let (low, high) = narrow(&*file, written, &belongs)?;
         let mut block = vec![0; (high - low) as usize * E::SIZE];
         file.read_exact_at(&mut block, low * E::SIZE as u64)?;
         Ok(last_in(&block, &belongs))
+    }
+
+    /// Visits the entries whose key is at least `key`, in their order. A truncation meanwhile ends that early.
+    pub(crate) fn visit_from(&self, key: i64, visit: impl FnMut(E) -> ControlFlow<()>) -> io::Result<()> {
+        match self.walk(key, visit) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+            result => result,
+        }
+    }
+
+    fn walk(&self, key: i64, mut visit: impl FnMut(E) -> ControlFlow<()>) -> io::Result<()> {
+        let (file, written, pending) = {
+            let mut state = self.state.lock();
+            (self.load(&mut state)?, state.written, state.pending.clone())
+        };
+        let mut visit_all = |entries: &[u8]| {
+            let entries = entries.chunks_exact(E::SIZE).map(E::decode);
+            entries.filter(|entry| entry.key() >= key).try_for_each(&mut visit)
+        };
+        // Who reads at the end of the log finds all that he needs in memory.
+        let is_recent = pending.get(..E::SIZE).is_some_and(|first| E::decode(first).key() <= key);
+        let mut next = match is_recent {
+            true => written,
+            false => narrow(&*file, written, &|entry: &E| entry.key() < key)?.0,
+        };
+        let mut block = Vec::new();
+        while next < written {
+            let count = SEARCH_BLOCK.min(written - next);
+            block.resize(count as usize * E::SIZE, 0);
+            file.read_exact_at(&mut block, next * E::SIZE as u64)?;
+            if visit_all(&block).is_break() {
+                return Ok(());
+            }
+            next += count;
+        }
+        let _ended = visit_all(&pending);
+        Ok(())
     }
 
     /// Removes entries for which `keep` is false, from the end on, up to the first to keep.
@@ -279,6 +309,24 @@ impl<E: IndexEntry> State<E> {
     fn count(&self) -> u64 {
         self.written + (self.pending.len() / E::SIZE) as u64
     }
+}
+
+/// A block of entries: those below it belong, those from its end on don't.
+fn narrow<E: IndexEntry>(
+    file: &dyn File,
+    count: u64,
+    belongs: &impl Fn(&E) -> bool,
+) -> io::Result<(u64, u64)> {
+    let (mut low, mut high) = (0, count);
+    while high - low > SEARCH_BLOCK {
+        let middle = low + (high - low) / 2;
+        if belongs(&read_entry::<E>(file, middle)?) {
+            low = middle;
+        } else {
+            high = middle;
+        }
+    }
+    Ok((low, high))
 }
 
 fn read_entry<E: IndexEntry>(file: &dyn File, index: u64) -> io::Result<E> {
@@ -324,6 +372,15 @@ mod tests {
                 let found = index.floor(i64::from(number * 10 + key)).expect("a search");
                 assert_eq!(found, Some(entry(number)));
             }
+        }
+        for from in [0, 1, 511, 512, count - 2, count] {
+            let mut found = Vec::new();
+            let visit = |entry| {
+                found.push(entry);
+                ControlFlow::Continue(())
+            };
+            index.visit_from(i64::from(from * 10), visit).expect("a walk");
+            assert_eq!(found, (from..count).map(entry).collect::<Vec<_>>());
         }
         assert_eq!(index.last().expect("an entry"), Some(entry(count - 1)));
         assert_eq!(index.count().expect("a count"), u64::from(count));

@@ -9,6 +9,7 @@
 //! example `append_cost` measures it: some 30 to 40 ns to validate a record of 100 bytes, 70 ns for one of 1 KiB, and per
 //! append one vectored write. Compressed records are decoded for the check, through a window of fixed size, and thrown
 //! away. Small batches (up to 2 KiB) are copied once into the tail cache; of larger ones only the place is kept.
+mod aborted;
 pub mod batch;
 pub mod builder;
 pub mod checkpoint;
@@ -21,11 +22,13 @@ pub mod error;
 pub mod examine;
 mod flush;
 pub mod folder;
+pub mod guard;
 pub mod header;
 pub mod id;
 pub mod identity;
 mod index;
 mod load;
+mod marker;
 pub mod meta;
 mod offset_map;
 pub mod partition_log;
@@ -33,6 +36,7 @@ pub mod producer;
 mod producer_snapshot;
 pub mod read;
 pub mod records;
+mod replay;
 mod retention;
 mod scan;
 mod segment;
@@ -43,6 +47,7 @@ pub mod validate;
 mod varint;
 mod zstd_reader;
 
+pub use aborted::Aborted;
 pub use batch::{Batch, BatchIter};
 pub use builder::{BatchBuilder, EncodedHeaders};
 pub use checkpoint::TopicPartition;
@@ -53,8 +58,10 @@ pub use dir::{Checkpoint, FoundLog, LogDir, LogDirError};
 pub use epochs::EpochStart;
 pub use error::LogError;
 pub use examine::{Behind, Damage, Examined, Trust};
+pub use guard::{Candidate, Guard};
 pub use header::{BatchHeader, HeaderFault};
 pub use identity::Identity;
+pub use marker::{Marker, Verdict};
 pub use meta::MetaProperties;
 pub use partition_log::{AppendInfo, Log, LogOptions};
 pub use producer::{Origin, ProducerEntry};

@@ -6,8 +6,7 @@ use crate::error::LogError;
 use crate::examine::{Examined, Trust};
 use crate::partition_log::{Log, LogOptions, Writer};
 use crate::producer::Producers;
-use crate::producer_snapshot;
-use crate::scan::Step;
+use crate::replay::{read_snapshot, replay};
 use crate::segment::FileKind;
 use crate::tail::TailCache;
 use base::{Mutex, OpenMode, RwLock, World};
@@ -18,8 +17,6 @@ use std::sync::{Arc, OnceLock};
 
 /// The file with the leader epochs.
 pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
-/// The largest producer snapshot that is read: over 6 million producers.
-const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 impl Log {
     /// Opens or creates a partition's folder. That a new folder is there is the caller's to make durable, once for many of them.
@@ -52,42 +49,42 @@ impl Log {
         let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
         writer.producers.clear();
         let expiration = self.config().producer_id_expiration_ms;
-        let mut from = log_start;
-        for offset in std::mem::take(&mut writer.snapshots).into_iter().rev() {
-            let path = FileKind::Producers.path(&self.dir, offset);
-            if offset > log_end {
-                self.remove_file(&path)?;
-                continue;
+        let void = writer.snapshots.split_off(&log_end.saturating_add(1));
+        void.iter().try_for_each(|offset| self.remove_file(&FileKind::Producers.path(&self.dir, *offset)))?;
+        if !void.is_empty() {
+            // If one came back once the log has grown again, it would tell of other transactions.
+            self.sync_dir()?;
+        }
+        let from = self.restore_producers(writer)?.unwrap_or(log_start);
+        if from < log_end {
+            for segment in self.segments_from(from) {
+                replay(&segment, from, &mut writer.producers, self.high_watermark(), |_| ())?;
             }
-            writer.snapshots.insert(offset);
-            if from > log_start || offset <= log_start {
-                continue;
-            }
-            match self
-                .world
-                .disk
-                .read_file(&path, SNAPSHOT_BYTES_MAX)
-                .map_err(|error| error.to_string())
-                .and_then(|content| producer_snapshot::decode(&content))
-            {
+        }
+        self.find_last_aborted()?;
+        self.remove_stray_snapshots(writer)?;
+        writer.producers.expire(self.world.clock.wall_ms(), expiration);
+        self.update_first_unstable(writer);
+        Ok(())
+    }
+
+    /// Takes over the newest good snapshot that the log continues; its offset.
+    fn restore_producers(&self, writer: &mut Writer) -> Result<Option<i64>, LogError> {
+        while let Some(offset) = writer.snapshots.range(self.log_start_offset()..).next_back().copied() {
+            match read_snapshot(&*self.world.disk, &self.dir, offset) {
                 Ok(entries) => {
-                    for (id, entry) in entries {
-                        writer.producers.restore(id, entry);
-                    }
-                    from = offset;
+                    entries.into_iter().for_each(|(id, entry)| writer.producers.restore(id, entry));
+                    return Ok(Some(offset));
                 }
                 Err(reason) => {
+                    let path = FileKind::Producers.path(&self.dir, offset);
                     tracing::warn!(file = %path.display(), reason, "ignoring a producer snapshot");
                     writer.snapshots.remove(&offset);
                     self.remove_file(&path)?;
                 }
             }
         }
-        self.replay_producers(writer, from, log_end)?;
-        self.remove_stray_snapshots(writer)?;
-        writer.producers.expire(self.world.clock.wall_ms(), expiration);
-        self.update_first_unstable(writer);
-        Ok(())
+        Ok(None)
     }
 
     /// Of the snapshots that were written at a shutdown, only the newest is of use; those of segments stay with them.
@@ -100,31 +97,6 @@ impl Log {
         writer.snapshots = kept;
         let stray: BTreeSet<i64> = stray;
         stray.iter().try_for_each(|offset| self.remove_file(&FileKind::Producers.path(&self.dir, *offset)))
-    }
-
-    fn replay_producers(&self, writer: &mut Writer, from: i64, log_end: i64) -> Result<(), LogError> {
-        if from >= log_end {
-            return Ok(());
-        }
-        for segment in self.segments_from(from) {
-            let mut scan = segment.headers_from(from.max(segment.base_offset))?;
-            while let Step::Found(found) = scan.step().map_err(|error| segment.io("reading", error))? {
-                if found.header.last_offset() < from || !found.header.has_producer_id() {
-                    continue;
-                }
-                if !found.header.is_control() {
-                    // Their headers say all; only markers have more to tell.
-                    writer.producers.add_batch(&found.header);
-                    continue;
-                }
-                let bytes = segment.read(found.position, found.header.size())?;
-                match crate::batch::Batch::parse_one(&bytes) {
-                    Ok(batch) => writer.producers.apply(&batch),
-                    Err(fault) => return Err(LogError::corrupt(segment.path(), found.position, fault)),
-                }
-            }
-        }
-        Ok(())
     }
 
     pub(crate) fn remove_file(&self, path: &Path) -> Result<(), LogError> {
@@ -208,6 +180,7 @@ impl Examined {
             flushed: AtomicI64::new(flushed.max(0)),
             high_watermark: AtomicI64::new(options.high_watermark.clamp(log_start, log_end)),
             first_unstable: AtomicI64::new(i64::MAX),
+            last_aborted: AtomicI64::new(-1),
             flushed_at_ms: AtomicU64::new(world.clock.monotonic_ms()),
             dir_changed: AtomicBool::new(true),
             offline: OnceLock::new(),

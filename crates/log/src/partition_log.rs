@@ -5,14 +5,17 @@
 //!
 //! Locks, in the order they may be taken: cleaning, writer (appends, truncation, deletion), flush, segments, then the short ones
 //! (tail, epochs, config). Readers take none of the first two.
+use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::checkpoint::TopicPartition;
 use crate::config::{LogConfig, TimestampType};
 use crate::epochs::{EpochStart, LeaderEpochs};
 use crate::error::LogError;
 use crate::folder::PartitionMetadata;
+use crate::guard::{Candidate, Guard};
 use crate::header::NO_TIMESTAMP;
-use crate::producer::{Origin, ProducerEntry, Producers};
+use crate::marker::Marker;
+use crate::producer::{Claim, Origin, ProducerEntry, Producers};
 use crate::segment::{FileKind, SEGMENT_SIZE_MIN, Segment};
 use crate::tail::{TailBudget, TailCache};
 use base::{Mutex, OpenMode, RwLock, World};
@@ -104,6 +107,8 @@ pub struct Log {
     pub(crate) high_watermark: AtomicI64,
     /// First offset of an open transaction; the largest number if there is none.
     pub(crate) first_unstable: AtomicI64,
+    /// No marker of an aborted transaction lies behind this offset.
+    pub(crate) last_aborted: AtomicI64,
     /// Monotonic time of the last flush, in milliseconds.
     pub(crate) flushed_at_ms: std::sync::atomic::AtomicU64,
     /// Whether files were created or removed since the folder was last synced.
@@ -176,9 +181,13 @@ impl Log {
     }
 
     /// Where readers of committed data must stop: the first offset of a transaction that is undecided, or whose marker is
-    /// not below the high watermark; else the high watermark.
+    /// not below the high watermark; else the high watermark. Never below the log start.
     pub fn last_stable_offset(&self) -> i64 {
-        self.high_watermark().min(self.first_unstable.load(Ordering::Acquire))
+        let high_watermark = self.high_watermark();
+        match self.first_unstable.load(Ordering::Acquire) {
+            first if first < high_watermark => first.max(self.log_start_offset()).min(high_watermark),
+            _ => high_watermark,
+        }
     }
 
     pub(crate) fn update_first_unstable(&self, writer: &mut Writer) {
@@ -336,14 +345,54 @@ impl Log {
         self.append_all(vec![batch], leader_epoch, origin)
     }
 
+    /// What a transactional batch needs before it is appended: nothing if its transaction is open here, else a guard, with which it
+    /// comes to [`Log::append_guarded`] once the coordinator has confirmed the transaction.
+    ///
+    /// # Errors
+    /// The producer has a newer epoch.
+    pub fn guard(&self, candidate: Candidate) -> Result<Option<Guard>, LogError> {
+        let mut writer = self.writer.lock();
+        self.check_open()?;
+        writer.producers.guard(candidate, self.world.clock.monotonic_ms())
+    }
+
+    /// As [`Log::append`], for a batch that may begin a transaction.
+    pub fn append_guarded(
+        &self,
+        batch: Batch,
+        leader_epoch: i32,
+        origin: Origin,
+        guard: Option<Guard>,
+    ) -> Result<AppendInfo, LogError> {
+        self.append_claimed(vec![batch], leader_epoch, Claim::Data(origin, guard))
+    }
+
+    /// Ends a producer's transaction, as the leader. A marker without a transaction is appended, too: it fences older epochs.
+    pub fn append_marker(&self, marker: Marker, leader_epoch: i32) -> Result<AppendInfo, LogError> {
+        self.append_claimed(
+            vec![marker.batch(self.world.clock.wall_ms())],
+            leader_epoch,
+            Claim::Marker(marker),
+        )
+    }
+
     /// Appends several batches as the leader, with one vectored write as long as they fit a segment. Either all are
     /// accepted or none; if one is a repetition, nothing is written. Sequences are judged against what the log held
     /// before, so a client's batches come one at a time.
     pub fn append_all(
         &self,
-        mut batches: Vec<Batch>,
+        batches: Vec<Batch>,
         leader_epoch: i32,
         origin: Origin,
+    ) -> Result<AppendInfo, LogError> {
+        self.append_claimed(batches, leader_epoch, Claim::Data(origin, None))
+    }
+
+    fn append_claimed(
+        &self,
+        mut batches: Vec<Batch>,
+        leader_epoch: i32,
+        claim: Claim,
     ) -> Result<AppendInfo, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
@@ -352,7 +401,7 @@ impl Log {
         let mut offset = start;
         let mut log_append_time = NO_TIMESTAMP;
         for batch in &mut batches {
-            if let Some(original) = writer.producers.check(batch.header(), offset, origin)? {
+            if let Some(original) = writer.producers.check(batch.header(), offset, &claim)? {
                 return Ok(AppendInfo {
                     first_offset: original.first_offset(),
                     last_offset: original.last_offset,
@@ -464,7 +513,9 @@ impl Log {
         let now = self.world.clock.monotonic_ms();
         let mut tail = self.tail.lock();
         for batch in group {
-            writer.producers.apply(batch);
+            if let Some(aborted) = writer.producers.apply(batch) {
+                self.note_aborted(active, aborted)?;
+            }
             tail.push(batch, active, position, now);
             position += batch.size() as u64;
         }
@@ -473,6 +524,14 @@ impl Log {
             self.update_first_unstable(writer);
             self.log_end.store(last.header().next_offset(), Ordering::Release);
         }
+        Ok(())
+    }
+
+    fn note_aborted(&self, active: &Segment, aborted: Aborted) -> Result<(), LogError> {
+        let is_new = !active.aborted.exists();
+        active.aborted.append(aborted).map_err(|error| self.fail(error))?;
+        self.dir_changed.fetch_or(is_new, Ordering::AcqRel);
+        self.last_aborted.store(aborted.last_offset, Ordering::Release);
         Ok(())
     }
 

@@ -2,11 +2,13 @@
 //!
 //! Invariant: the state is a function of the log alone (up to expiry), so a follower or a restarted node that replays
 //! the same batches judges the next batch as the old leader would have.
+use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::error::LogError;
+use crate::guard::{Candidate, Guard, Guards};
 use crate::header::{BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, increment_sequence};
-use crate::records::{Records, Scratch};
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use crate::marker::{Marker, Verdict};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 /// Batches per producer that a repeated send is recognized from.
 pub const BATCHES_KEPT: usize = 5;
@@ -18,8 +20,16 @@ const NO_COORDINATOR_EPOCH: i32 = -1;
 pub enum Origin {
     /// A producer: epoch and sequence are checked.
     Client,
-    /// A coordinator of this node (offset commits, transaction markers): only the epoch is checked.
+    /// A coordinator of this node (offset commits): sequences are not checked.
     Coordinator,
+}
+
+/// What a leader's append is judged by, beyond its header.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Claim {
+    /// Records, with the guard that lets them begin a transaction.
+    Data(Origin, Option<Guard>),
+    Marker(Marker),
 }
 
 /// A batch that a repeated send is recognized from.
@@ -96,25 +106,50 @@ impl ProducerEntry {
         self.batches.iter().find(same).copied()
     }
 
+    fn is_in_transaction(&self, epoch: i16) -> bool {
+        self.transaction_first_offset.is_some() && self.epoch == epoch
+    }
+
+    fn check_epoch(&self, producer_id: i64, got: i16) -> Result<(), LogError> {
+        match got < self.epoch {
+            true => Err(LogError::InvalidProducerEpoch { producer_id, got, current: self.epoch }),
+            false => Ok(()),
+        }
+    }
+
+    fn check_marker(&self, marker: &Marker) -> Result<(), LogError> {
+        let Marker { producer_id, producer_epoch: got, coordinator_epoch, is_v2, .. } = *marker;
+        self.check_epoch(producer_id, got)?;
+        // In version 2 a marker has the epoch behind its transaction's. With that of an open one it is a late copy of the marker before
+        // (KIP-1228); with nothing open it is a harmless repetition (KAFKA-19999). The last epoch has none behind it.
+        if is_v2 && self.is_in_transaction(got) && got < i16::MAX {
+            return Err(LogError::InvalidProducerEpoch { producer_id, got, current: self.epoch });
+        }
+        match self.coordinator_epoch {
+            current if coordinator_epoch < current => {
+                Err(LogError::CoordinatorFenced { producer_id, got: coordinator_epoch, current })
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
         self.transaction_first_offset.is_none() && now_ms.saturating_sub(self.last_timestamp) >= expiration_ms
     }
 }
 
-/// A transaction whose outcome readers of committed data may not know yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct OpenTransaction {
-    producer_id: i64,
-    /// Offset of the marker once there is one.
-    marker: Option<i64>,
-}
-
 /// The producers of one log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct Producers {
     entries: HashMap<i64, ProducerEntry>,
-    /// Transactions by first offset: undecided ones, and decided ones whose marker isn't below the high watermark.
-    transactions: BTreeMap<i64, OpenTransaction>,
+    /// First offsets of the transactions without a marker.
+    open: BTreeSet<i64>,
+    /// First offsets of those, and of the transactions whose marker isn't below the high watermark.
+    unstable: BTreeSet<i64>,
+    /// The latter, in the order of their markers: offset of the marker, first offset.
+    decided: VecDeque<(i64, i64)>,
+    /// Unlike all else they are not in the log: another leader has the first batch verified again.
+    guards: Guards,
 }
 
 impl Producers {
@@ -123,47 +158,72 @@ impl Producers {
         &self,
         header: &BatchHeader,
         offset: i64,
-        origin: Origin,
+        claim: &Claim,
     ) -> Result<Option<BatchMemory>, LogError> {
-        let Some(entry) = self.entries.get(&header.producer_id).filter(|_| header.has_producer_id()) else {
-            // A producer that the partition doesn't know may start anywhere: retention may have taken its past.
-            return Ok(None);
+        let producer_id = header.producer_id;
+        if !header.has_producer_id() {
+            return match header.is_transactional() {
+                true => Err(LogError::NotInTransaction { producer_id }),
+                false => Ok(None),
+            };
+        }
+        let entry = self.entries.get(&producer_id);
+        let (origin, guard) = match claim {
+            Claim::Data(origin, guard) => (*origin, *guard),
+            Claim::Marker(marker) => {
+                return entry.map_or(Ok(()), |entry| entry.check_marker(marker)).map(|()| None);
+            }
         };
-        if origin == Origin::Client
-            && let Some(batch) = entry.duplicate(header)
+        if let Some(entry) = entry {
+            if origin == Origin::Client
+                && let Some(batch) = entry.duplicate(header)
+            {
+                return Ok(Some(batch));
+            }
+            entry.check_epoch(producer_id, header.producer_epoch)?;
+            if let Some(first_offset) = entry.transaction_first_offset.filter(|_| !header.is_transactional())
+            {
+                return Err(LogError::InTransaction { producer_id, first_offset });
+            }
+        }
+        if header.is_transactional()
+            && !entry.is_some_and(|entry| entry.is_in_transaction(header.producer_epoch))
         {
-            return Ok(Some(batch));
+            let given = self.guards.of(producer_id).filter(|given| Some(given.guard) == guard);
+            let first = given.ok_or(LogError::NotInTransaction { producer_id })?.first;
+            if origin == Origin::Client {
+                check_first_sequence(entry, first, header, offset)?;
+            }
         }
-        if header.producer_epoch < entry.epoch {
-            return Err(LogError::InvalidProducerEpoch {
-                producer_id: header.producer_id,
-                got: header.producer_epoch,
-                current: entry.epoch,
-            });
-        }
-        if origin == Origin::Client && !header.is_control() {
+        // A producer that the partition doesn't know may start anywhere: retention may have taken its past.
+        if let Some(entry) = entry.filter(|_| origin == Origin::Client) {
             check_sequence(entry, header, offset)?;
         }
         Ok(None)
     }
 
-    /// Takes an appended batch into account; its offsets are final.
-    pub(crate) fn apply(&mut self, batch: &Batch) {
+    /// The guard that a batch has to bring; none if its transaction is open.
+    pub(crate) fn guard(&mut self, candidate: Candidate, now_ms: u64) -> Result<Option<Guard>, LogError> {
+        if let Some(entry) = self.entries.get(&candidate.producer_id) {
+            entry.check_epoch(candidate.producer_id, candidate.producer_epoch)?;
+            if entry.is_in_transaction(candidate.producer_epoch) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(self.guards.give(candidate, now_ms)))
+    }
+
+    /// Takes an appended batch into account; its offsets are final. Returns the transaction that it aborts.
+    pub(crate) fn apply(&mut self, batch: &Batch) -> Option<Aborted> {
         let header = batch.header();
         if !header.has_producer_id() {
-            return;
+            return None;
         }
         if header.is_control() {
-            let mut scratch = Scratch::new();
-            let first = Records::new(batch, &mut scratch).ok().and_then(|mut records| records.next()?.ok());
-            if let Some((coordinator_epoch, timestamp)) =
-                first.and_then(|record| Some((marker_epoch(record.key?, record.value?)?, record.timestamp)))
-            {
-                self.end_transaction(header, coordinator_epoch, timestamp);
-            }
-        } else {
-            self.add_batch(header);
+            return self.end_transaction(header, Verdict::of(batch)?);
         }
+        self.add_batch(header);
+        None
     }
 
     /// Takes an appended batch of data into account, whose producer has an id.
@@ -183,35 +243,54 @@ impl Producers {
             timestamp: header.max_timestamp,
         });
         entry.last_timestamp = header.max_timestamp;
-        if header.is_transactional() && entry.transaction_first_offset.is_none() {
-            entry.transaction_first_offset = Some(header.base_offset);
-            let open = OpenTransaction { producer_id: header.producer_id, marker: None };
-            self.transactions.insert(header.base_offset, open);
+        if header.is_transactional() {
+            self.guards.note(header);
+            if entry.transaction_first_offset.is_none() {
+                entry.transaction_first_offset = Some(header.base_offset);
+                self.begin_transaction(header.base_offset);
+            }
         }
     }
 
-    fn end_transaction(&mut self, header: &BatchHeader, coordinator_epoch: i32, timestamp: i64) {
-        let entry = self
-            .entries
-            .entry(header.producer_id)
-            .or_insert_with(|| ProducerEntry::new(header.producer_epoch));
+    fn begin_transaction(&mut self, first_offset: i64) {
+        self.open.insert(first_offset);
+        self.unstable.insert(first_offset);
+    }
+
+    fn end_transaction(&mut self, header: &BatchHeader, verdict: Verdict) -> Option<Aborted> {
+        let (producer_id, last_offset) = (header.producer_id, header.base_offset);
+        self.guards.note(header);
+        let entry =
+            self.entries.entry(producer_id).or_insert_with(|| ProducerEntry::new(header.producer_epoch));
         entry.set_epoch(header.producer_epoch);
-        entry.coordinator_epoch = coordinator_epoch;
-        entry.last_timestamp = timestamp;
-        if let Some(first) = entry.transaction_first_offset.take()
-            && let Some(open) = self.transactions.get_mut(&first)
-        {
-            open.marker = Some(header.base_offset);
+        entry.coordinator_epoch = verdict.coordinator_epoch;
+        entry.last_timestamp = header.max_timestamp;
+        let first_offset = entry.transaction_first_offset.take()?;
+        self.open.remove(&first_offset);
+        self.decided.push_back((last_offset, first_offset));
+        let last_stable_offset = self.open.first().copied().unwrap_or(last_offset + 1);
+        (!verdict.commits).then_some(Aborted { producer_id, first_offset, last_offset, last_stable_offset })
+    }
+
+    /// Forgets the transactions whose marker is below the high watermark.
+    pub(crate) fn settle(&mut self, high_watermark: i64) {
+        while let Some((_, first)) = self.decided.pop_front_if(|(marker, _)| *marker < high_watermark) {
+            self.unstable.remove(&first);
         }
     }
 
     /// The first offset that a reader of committed data must not pass while the high watermark is `high_watermark`.
     pub(crate) fn first_unstable_offset(&mut self, high_watermark: i64) -> Option<i64> {
-        if self.transactions.is_empty() {
+        if self.unstable.is_empty() {
             return None;
         }
-        self.transactions.retain(|_, open| open.marker.is_none_or(|marker| marker >= high_watermark));
-        self.transactions.first_key_value().map(|(first, _)| *first)
+        self.settle(high_watermark);
+        self.unstable.first().copied()
+    }
+
+    /// Forgets guards that were never used.
+    pub(crate) fn expire_guards(&mut self, now_ms: u64) {
+        self.guards.expire(now_ms);
     }
 
     /// Forgets producers that have been idle for `expiration_ms`.
@@ -221,8 +300,7 @@ impl Producers {
 
     /// Forgets everything.
     pub(crate) fn clear(&mut self) {
-        self.entries.clear();
-        self.transactions.clear();
+        *self = Producers::default();
     }
 
     /// All producers.
@@ -233,7 +311,7 @@ impl Producers {
     /// Takes over a producer from a snapshot.
     pub(crate) fn restore(&mut self, producer_id: i64, entry: ProducerEntry) {
         if let Some(first) = entry.transaction_first_offset {
-            self.transactions.insert(first, OpenTransaction { producer_id, marker: None });
+            self.begin_transaction(first);
         }
         self.entries.insert(producer_id, entry);
     }
@@ -252,10 +330,20 @@ fn check_sequence(entry: &ProducerEntry, header: &BatchHeader, offset: i64) -> R
     Err(LogError::OutOfOrderSequence { producer_id, offset, got, expected })
 }
 
-/// The coordinator epoch of a transaction marker; `None` if the control record is something else.
-fn marker_epoch(key: &[u8], value: &[u8]) -> Option<i32> {
-    // Key: version, type (0 abort, 1 commit). Value: version, coordinator epoch.
-    let kind = i16::from_be_bytes(*key.get(2..)?.first_chunk()?);
-    (kind == 0 || kind == 1).then_some(())?;
-    Some(i32::from_be_bytes(*value.get(2..)?.first_chunk()?))
+/// Judges the sequence of a batch that begins a transaction; `first` is the lowest that has asked for the guard.
+fn check_first_sequence(
+    entry: Option<&ProducerEntry>,
+    first: Candidate,
+    header: &BatchHeader,
+    offset: i64,
+) -> Result<(), LogError> {
+    // In version 2 every transaction has an epoch of its own, and so begins with 0.
+    let is_new = first.is_v2 && entry.is_none_or(|entry| entry.batches.is_empty());
+    let expected = if is_new { 0 } else { first.first_sequence };
+    match header.base_sequence {
+        got if got > expected => {
+            Err(LogError::OutOfOrderSequence { producer_id: header.producer_id, offset, got, expected })
+        }
+        _ => Ok(()),
+    }
 }

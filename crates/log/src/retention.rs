@@ -81,7 +81,7 @@ impl Log {
     /// Applies `retention.ms`, `retention.bytes` and the log start offset. Returns the number of removed segments.
     ///
     /// Age goes by record timestamp, and the active segment is not spared (it is closed first); only data below the high
-    /// watermark is removed.
+    /// watermark is removed. As in Kafka, an open transaction doesn't hold that up, or one that hangs would fill the disk; it stays open.
     pub fn enforce_retention(&self) -> Result<usize, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
@@ -170,10 +170,13 @@ impl Log {
         Ok(())
     }
 
-    /// Forgets idle producers. Idleness goes by the time of their records, so that who writes old ones is forgotten each time.
+    /// Forgets idle producers without an open transaction, and guards that were never used. Idleness goes by the time of their records,
+    /// so that who writes old ones is forgotten each time.
     pub fn expire_producers(&self) {
         let expiration = self.config().producer_id_expiration_ms;
-        self.writer.lock().producers.expire(self.world.clock.wall_ms(), expiration);
+        let mut writer = self.writer.lock();
+        writer.producers.expire(self.world.clock.wall_ms(), expiration);
+        writer.producers.expire_guards(self.world.clock.monotonic_ms());
     }
 
     /// Gives back the memory of cached batches older than `cache_age_ms`.

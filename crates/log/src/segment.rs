@@ -1,7 +1,8 @@
-//! A segment: a `.log` file of batches with its two indexes, for the offsets from its base to the next segment's.
+//! A segment: a `.log` file of batches with its indexes, for the offsets from its base to the next segment's.
 //!
 //! Invariant: `size` bytes of the file are whole batches in offset order; readers never look behind `size`, which is
 //! published after the bytes are written. Appending needs the log's append lock; reading needs none.
+use crate::aborted::AbortedIndex;
 use crate::batch::Batch;
 use crate::config::LogConfig;
 use crate::error::LogError;
@@ -31,7 +32,7 @@ pub(crate) enum FileKind {
     Log,
     OffsetIndex,
     TimeIndex,
-    /// Aborted transactions; written once transactions are served.
+    /// Aborted transactions; there only if the segment has the marker of one.
     TransactionIndex,
     /// The producers as of the base offset.
     Producers,
@@ -96,6 +97,7 @@ pub(crate) struct Segment {
     pub(crate) base_offset: i64,
     pub(crate) offset_index: Index<OffsetEntry>,
     pub(crate) time_index: Index<TimeEntry>,
+    pub(crate) aborted: AbortedIndex,
     path: PathBuf,
     file: Arc<dyn File>,
     size: AtomicU64,
@@ -136,6 +138,7 @@ impl Segment {
             base_offset,
             offset_index: Index::new(disk.clone(), index(FileKind::OffsetIndex)),
             time_index: Index::new(disk.clone(), index(FileKind::TimeIndex)),
+            aborted: AbortedIndex::new(disk.clone(), index(FileKind::TransactionIndex)),
             path,
             file,
             size: AtomicU64::new(size),
@@ -306,6 +309,7 @@ impl Segment {
         self.append_time(max)?;
         self.offset_index.write().map_err(|error| Segment::index_io(error, self.offset_index.path()))?;
         self.time_index.write().map_err(|error| Segment::index_io(error, self.time_index.path()))?;
+        self.aborted.write()?;
         let size = self.size();
         if self.file.length().map_err(|error| self.io("reading", error))? > size {
             self.file.set_len(size).map_err(|error| self.io("truncating", error))?;
@@ -313,12 +317,13 @@ impl Segment {
         Ok(())
     }
 
-    /// Makes the log file durable, and the indexes too if `sealed` (those of the active segment can be rebuilt).
+    /// Makes the log file and the aborted transactions durable, and the other indexes too if `sealed` (those of the active segment can be rebuilt).
     pub(crate) fn sync(&self, sealed: bool) -> Result<(), LogError> {
         if self.synced.load(Ordering::Acquire) {
             return Ok(());
         }
         self.file.sync_data().map_err(|error| self.io("flushing", error))?;
+        self.aborted.sync()?;
         if sealed {
             self.offset_index
                 .sync()
@@ -414,12 +419,14 @@ impl Segment {
 
     /// Opens the index files, so that readers of a segment whose files are renamed find them.
     pub(crate) fn hold_indexes(&self) -> Result<(), LogError> {
+        self.aborted.hold()?;
         self.offset_index.hold().map_err(|error| LogError::io("opening", self.offset_index.path(), error))?;
         self.time_index.hold().map_err(|error| LogError::io("opening", self.time_index.path(), error))
     }
 
     /// Closes the index files until they are used again, so that an idle log costs one descriptor.
     pub(crate) fn release_indexes(&self) -> Result<(), LogError> {
+        self.aborted.release()?;
         self.offset_index.release().map_err(|error| Segment::index_io(error, self.offset_index.path()))?;
         self.time_index.release().map_err(|error| Segment::index_io(error, self.time_index.path()))
     }
@@ -528,6 +535,7 @@ impl Segment {
         self.time_index
             .truncate_while(|entry| beyond(entry.relative_offset))
             .map_err(|error| Segment::index_io(error, self.time_index.path()))?;
+        self.aborted.truncate_to(base)?;
         self.size.store(found.position, Ordering::Release);
         self.zeroed.store(0, Ordering::Relaxed);
         self.synced.store(false, Ordering::Release);

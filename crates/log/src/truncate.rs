@@ -31,6 +31,10 @@ impl Log {
 
     fn cut(&self, writer: &mut Writer, offset: i64) -> Result<(), LogError> {
         writer.truncations += 1;
+        if self.last_aborted.load(Ordering::Acquire) >= offset {
+            // An aborted transaction is about to be open again. Until it is known which, nothing is stable.
+            self.first_unstable.store(i64::MIN, Ordering::Release);
+        }
         let removed = {
             let mut segments = self.segments.write();
             let keep = segments.range(..=offset).next_back().map_or(offset, |(base, _)| *base);
@@ -96,6 +100,7 @@ impl Log {
         self.tail.lock().reset(offset);
         writer.cut_to = writer.cut_to.min(offset);
         writer.producers.clear();
+        self.last_aborted.store(-1, Ordering::Release);
         self.update_first_unstable(writer);
         for snapshot in std::mem::take(&mut writer.snapshots) {
             self.remove_file(&crate::segment::FileKind::Producers.path(&self.dir, snapshot))?;

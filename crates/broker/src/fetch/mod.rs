@@ -292,7 +292,7 @@ fn answered(request: &FetchPartition, read: PartitionRead, limits: &FetchLimits)
             last_stable_offset: read.last_stable_offset,
             log_start_offset: read.log_start_offset,
             diverging: read.diverging,
-            aborted: limits.reader.is_read_committed().then(Vec::new),
+            aborted: limits.reader.is_read_committed().then_some(read.aborted),
             current_leader: None,
             preferred_read_replica: read.preferred.unwrap_or(-1),
             records: read.records,

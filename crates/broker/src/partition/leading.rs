@@ -24,8 +24,13 @@ impl Partition {
         if committed <= before && self.unseen_bytes.load(Ordering::Acquire) == 0 {
             return;
         }
+        let stable = self.log.last_stable_offset();
         let now = self.log.advance_high_watermark(committed);
         drop(leadership);
+        if stable < before && self.log.last_stable_offset() > stable {
+            // A marker of a few bytes shows readers of committed data all that waited behind its transaction.
+            self.waiters.changed();
+        }
         if now < end {
             if now > before {
                 // How many of the bytes have become visible nobody counts, so whoever waits looks for itself.

@@ -1,6 +1,7 @@
 //! One replica of a partition on this node: who leads it, what is committed, and every access to its log.
 //!
-//! `leadership` decides, `leading` and `following` act on it, `reading` serves. Invariants: only the leader appends for clients and
+//! `leadership` decides, `leading` and `following` act on it, `reading` serves, `transactions` lets producers' transactions in and ends them.
+//! Invariants: only the leader appends for clients and
 //! only a follower copies, each while the role's lock keeps the role as it is; the high watermark follows the in-sync replicas and
 //! goes back only with a truncation; it stays put while the ISR is smaller than `min.insync.replicas` (KIP-966). Whatever moves the
 //! high watermark or the log start, or changes the role, tells the waiters after the fact.
@@ -10,6 +11,7 @@ mod following;
 mod leadership;
 mod leading;
 mod reading;
+mod transactions;
 
 use crate::ErrorCode;
 use crate::replication::Neighbours;
@@ -19,7 +21,7 @@ use crate::waiters::{Waiter, Waiters};
 use base::RwLock;
 use bytes::Bytes;
 use controller::view::ClusterView;
-use log::{Batch, BatchBuilder, BatchError, Codec, Log, LogConfig, LogError, Origin, Rules};
+use log::{AppendInfo, Batch, BatchBuilder, BatchError, Codec, Log, LogConfig, LogError, Origin, Rules};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -29,6 +31,7 @@ use uuid::Uuid;
 pub(crate) use following::Copied;
 use leadership::Leadership;
 pub(crate) use leadership::{FollowerFetch, FollowerState, Role, Terms, Turn};
+pub(crate) use log::{Guard, Marker};
 pub(crate) use reading::{PartitionRead, Portion, Reader};
 
 /// A replica on this node.
@@ -141,11 +144,6 @@ impl Partition {
     }
 
     pub(crate) fn high_watermark(&self) -> i64 {
-        self.log.high_watermark()
-    }
-
-    /// Where readers of committed data stop. Producer transactions are refused on the way in, so nothing is undecided.
-    fn last_stable_offset(&self) -> i64 {
         self.log.high_watermark()
     }
 
@@ -264,7 +262,7 @@ impl Partition {
         reply
     }
 
-    /// Appends a producer's batch.
+    /// Appends a producer's batch. The first of a transaction needs the guard of [`Partition::verification`].
     ///
     /// # Errors
     /// The whole reply for this partition.
@@ -274,16 +272,15 @@ impl Partition {
         acks: Acks,
         allows_zstd: bool,
         now_ms: i64,
+        guard: Option<Guard>,
     ) -> Result<Appended, ProducedPartition> {
         let checked = self.check_append(&self.leadership.read(), acks);
         checked.map_err(|error| self.refuse(error))?;
         check_codec(records, allows_zstd)?;
         let batch = log::validate(records, &Rules::new(&self.log.config(), now_ms)).map_err(refused_batch)?;
-        if batch.header().is_transactional() {
-            let message = "producer transactions are not supported by this version of the broker";
-            return Err(ProducedPartition::refused(ErrorCode::INVALID_TXN_STATE, Some(message.to_owned())));
-        }
-        self.append(batch, acks, Origin::Client).map_err(|(code, error)| {
+        let size = batch.size();
+        let write = |epoch| self.log.append_guarded(batch, epoch, Origin::Client, guard);
+        self.append(size, acks, write).map_err(|(code, error)| {
             let mut reply = self.refuse(code);
             reply.message = error.map(|error| error.to_string());
             reply
@@ -295,26 +292,33 @@ impl Partition {
     /// # Errors
     /// As for a producer with acks=all.
     pub(crate) fn append_own(&self, batch: BatchBuilder) -> Result<i64, ErrorCode> {
+        self.append_built(batch, None)
+    }
+
+    fn append_built(&self, batch: BatchBuilder, guard: Option<Guard>) -> Result<i64, ErrorCode> {
         let batch = batch.build().map_err(|_| ErrorCode::MESSAGE_TOO_LARGE)?;
-        if batch.size() as u64 > self.log.config().max_message_bytes {
+        let size = batch.size();
+        if size as u64 > self.log.config().max_message_bytes {
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
-        let appended = self.append(batch, Acks::All, Origin::Coordinator);
+        let appended = self.append(size, Acks::All, |epoch| {
+            self.log.append_guarded(batch, epoch, Origin::Coordinator, guard)
+        });
         appended.map(|appended| appended.last_offset).map_err(|(code, _)| code)
     }
 
-    /// Appends as the leader, whose role holds until the batch is written.
+    /// Appends a batch of `size` bytes as the leader, whose role holds until `write` has written it in the leader epoch that it is given.
     fn append(
         &self,
-        batch: Batch,
+        size: usize,
         acks: Acks,
-        origin: Origin,
+        write: impl FnOnce(i32) -> Result<AppendInfo, LogError>,
     ) -> Result<Appended, (ErrorCode, Option<LogError>)> {
-        let size = batch.size() as u64;
+        let size = size as u64;
         self.note_idle_followers();
         let leadership = self.leadership.read();
         let epoch = self.check_append(&leadership, acks).map_err(|error| (error, None))?;
-        let append = || self.log.append(batch, epoch, origin);
+        let append = || write(epoch);
         let appended = match self.log.config().flush_messages {
             i64::MAX => append(),
             // The append may wait for the medium, which must not hold up the other connections of this thread.
@@ -460,6 +464,8 @@ pub(crate) fn error_code(error: &LogError) -> ErrorCode {
         LogError::TooLarge { .. } => ErrorCode::RECORD_LIST_TOO_LARGE,
         LogError::OutOfOrderSequence { .. } => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
         LogError::InvalidProducerEpoch { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
+        LogError::NotInTransaction { .. } | LogError::InTransaction { .. } => ErrorCode::INVALID_TXN_STATE,
+        LogError::CoordinatorFenced { .. } => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
         LogError::Corrupt { .. } => ErrorCode::CORRUPT_MESSAGE,
         LogError::UnexpectedOffset { .. } | LogError::BadFile { .. } => ErrorCode::UNKNOWN_SERVER_ERROR,
     }

@@ -5,7 +5,7 @@ use super::{FollowerFetch, Partition, error_code};
 use crate::ErrorCode;
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset, Replica};
 use kafka_wire::{BatchFile, FileRange, Records};
-use log::{Batch, FetchData, Lending, LentData, LentFile, ReadLimits, Scratch};
+use log::{Batch, FetchData, Lending, LentData, LentFile, LogError, ReadLimits, Scratch};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
@@ -83,6 +83,8 @@ pub(crate) struct PartitionRead {
     pub(crate) records: Records,
     /// The offset behind the records; none if there are none or the last batch is cut off.
     pub(crate) next_offset: Option<i64>,
+    /// For a reader of committed data, the aborted transactions among the records: producer id and first offset.
+    pub(crate) aborted: Vec<(i64, i64)>,
 }
 
 impl PartitionRead {
@@ -162,7 +164,7 @@ impl Partition {
         // Taken before the read, so that appends that come meanwhile don't keep a follower from having caught up.
         let log_end = self.log.log_end_offset();
         let high_watermark = self.log.high_watermark();
-        let last_stable_offset = self.last_stable_offset();
+        let last_stable_offset = self.log.last_stable_offset().min(high_watermark);
         let log_start_offset = self.log.log_start_offset();
         let until = match reader {
             Reader::Replica(_) => log_end,
@@ -178,6 +180,7 @@ impl Partition {
             preferred: None,
             records: Records::EMPTY,
             next_offset: None,
+            aborted: Vec::new(),
         };
         if let Reader::Consumer { rack, .. } = reader
             && leads
@@ -215,9 +218,14 @@ impl Partition {
             true => self.log.lend(request.fetch_offset, limits),
             false => self.log.read(request.fetch_offset, limits).map(Lending::Copied),
         };
-        match lending {
-            Ok(lending) => {
-                let size = read.take(lending);
+        let size = lending.map(|lending| read.take(lending)).and_then(|size| {
+            if size > 0 && reader.is_read_committed() {
+                self.add_aborted(&mut read, request.fetch_offset)?;
+            }
+            Ok(size)
+        });
+        match size {
+            Ok(size) => {
                 if throttled {
                     self.neighbours.note_sent(size);
                 }
@@ -229,6 +237,19 @@ impl Partition {
                 Err(error_code(&error))
             }
         }
+    }
+
+    /// Names the aborted transactions among the records that were read from `offset` on.
+    fn add_aborted(&self, read: &mut PartitionRead, offset: i64) -> Result<(), LogError> {
+        let end = read.next_offset.unwrap_or(read.until);
+        let aborted = self.log.aborted_between(offset, end)?;
+        if self.log.last_stable_offset() < end {
+            // This follower has taken back a marker meanwhile, and the list may lack its transaction.
+            (read.records, read.next_offset) = (Records::EMPTY, None);
+        } else {
+            read.aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset)).collect();
+        }
+        Ok(())
     }
 
     /// What a replica whose position is out of range needs to start over: (log start, high watermark, newest epoch, log end).
@@ -251,7 +272,7 @@ impl Partition {
         let leader_epoch = self.check_leader(current_leader_epoch)?;
         let end = match isolation {
             Isolation::ReadUncommitted => self.log.high_watermark(),
-            Isolation::ReadCommitted => self.last_stable_offset(),
+            Isolation::ReadCommitted => self.log.last_stable_offset(),
         };
         let found = |timestamp, offset, leader_epoch| {
             Ok(ListedOffset { error: ErrorCode::NONE, timestamp, offset, leader_epoch })

@@ -9,6 +9,7 @@ mod partition;
 mod partitions;
 mod replication;
 mod takeover;
+mod transactional;
 mod znodes;
 
 use crate::groups::{Groups, OFFSETS_TOPIC};

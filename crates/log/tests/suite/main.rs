@@ -12,3 +12,5 @@ mod maintenance;
 mod model;
 mod producers;
 mod recovery;
+mod transactions;
+mod transactions_model;

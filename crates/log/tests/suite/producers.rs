@@ -165,30 +165,6 @@ fn a_truncation_reads_headers_to_know_its_producers() {
 }
 
 #[test]
-fn kafka_2_14_the_last_stable_offset_waits_for_the_marker() {
-    let bench = Bench::new();
-    let log = bench.open();
-    let mut open = log::BatchBuilder::new(0).producer(1, 0, 0).transactional();
-    open.append(crate::common::NOW, Some(b"k"), Some(b"v"), &[]).expect("a record");
-    log.append(open.build().expect("a batch"), 0, Origin::Client).expect("append");
-    log.append(sequenced(2, 0, 0, 1), 0, Origin::Client).expect("append");
-    log.advance_high_watermark(2);
-    assert_eq!(log.last_stable_offset(), 0);
-    // The open transaction survives a restart.
-    log.close().expect("close");
-    let log = bench.open_with(true, 0);
-    log.advance_high_watermark(2);
-    assert_eq!(log.last_stable_offset(), 0);
-    let mut marker = log::BatchBuilder::new(0).producer(1, 0, -1).transactional().control();
-    marker.append(crate::common::NOW, Some(&[0, 0, 0, 1]), Some(&[0, 0, 0, 0, 0, 9]), &[]).expect("a marker");
-    log.append(marker.build().expect("a batch"), 0, Origin::Coordinator).expect("append");
-    assert_eq!(log.last_stable_offset(), 0, "a marker counts only below the high watermark");
-    log.advance_high_watermark(3);
-    assert_eq!(log.last_stable_offset(), 3);
-    assert_eq!(log.producer(1).expect("known").coordinator_epoch, 9);
-}
-
-#[test]
 fn snapshots_of_old_shutdowns_do_not_pile_up() {
     let bench = Bench::new();
     for sequence in 0..5 {

@@ -1,0 +1,55 @@
+//! Producers' transactions in a partition that this node leads: the guard for their first batch, and the markers that end them.
+//!
+//! The log judges; see `log::guard` for why a first batch needs a guard.
+use super::{Appended, Guard, Marker, Partition, error_code};
+use crate::ErrorCode;
+use crate::requests::Acks;
+use log::{BatchBuilder, Candidate};
+
+/// The size of a marker's batch, in bytes.
+const MARKER_BYTES: usize = 78;
+
+#[cfg_attr(not(test), expect(dead_code))]
+impl Partition {
+    /// What a transactional batch needs: nothing if its producer's transaction is open here at that epoch, which it is for a batch that
+    /// is sent again. Else a guard, which the append must bring after the coordinator was asked. For a batch of this node's own,
+    /// `first_sequence` doesn't matter.
+    ///
+    /// # Errors
+    /// 47 for an old epoch, 6 and 56.
+    pub(crate) fn verification(
+        &self,
+        producer_id: i64,
+        producer_epoch: i16,
+        first_sequence: i32,
+        is_v2: bool,
+    ) -> Result<Option<Guard>, ErrorCode> {
+        self.check_leader(-1)?;
+        let candidate = Candidate { producer_id, producer_epoch, first_sequence, is_v2 };
+        self.log.guard(candidate).map_err(|error| error_code(&error))
+    }
+
+    /// Appends a batch of this node's own to a producer's transaction; the offset of its last record.
+    ///
+    /// # Errors
+    /// 47 for an old epoch, 48 for a first batch without its guard, and those of [`Partition::append_own`].
+    pub(crate) fn append_own_transactional(
+        &self,
+        batch: BatchBuilder,
+        producer_id: i64,
+        producer_epoch: i16,
+        guard: Option<Guard>,
+    ) -> Result<i64, ErrorCode> {
+        // Nobody checks the sequence. Kafka writes 0, and its cleaner refuses a negative one.
+        self.append_built(batch.producer(producer_id, producer_epoch, 0).transactional(), guard)
+    }
+
+    /// Ends a producer's transaction here. It counts once it is committed: see [`Partition::wait_for_commit`].
+    ///
+    /// # Errors
+    /// 47 for an old epoch of the producer, 52 for one of the coordinator, and as for a producer with acks=all.
+    pub(crate) fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
+        self.append(MARKER_BYTES, Acks::All, |epoch| self.log.append_marker(marker, epoch))
+            .map_err(|(code, _)| code)
+    }
+}

@@ -1,0 +1,217 @@
+//! Random histories of transactions in a log, against a list of what was written and decided.
+use crate::common::Bench;
+use crate::transactions::{consume, end, write, write_plain};
+use log::{Batch, CleanupPolicy, Log, LogConfig, ReadLimits};
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// A producer writes a key in its transaction.
+    Write(i64, u8),
+    Plain(u8),
+    /// A producer commits or aborts, in version 2 or not.
+    End(i64, bool, bool),
+    /// The high watermark rises by this share of what lies behind it.
+    Replicate(u8),
+    /// This share of what lies behind the high watermark stays.
+    Truncate(u8),
+    /// This share of what is committed is deleted.
+    Delete(u8),
+    Roll,
+    Flush,
+    /// With memory for so many keys.
+    Compact(u64),
+    Restart(Stop),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stop {
+    Clean,
+    Crash,
+    /// Nothing but the batches is left.
+    Bare,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let stop = prop_oneof![Just(Stop::Clean), Just(Stop::Crash), Just(Stop::Bare)];
+    prop_oneof![
+        8 => (0..3i64, 0..6u8).prop_map(|(producer, key)| Step::Write(producer, key)),
+        2 => (0..6u8).prop_map(Step::Plain),
+        8 => (0..3i64, any::<bool>(), any::<bool>()).prop_map(|(producer, commits, is_v2)| Step::End(producer, commits, is_v2)),
+        4 => prop_oneof![any::<u8>(), Just(255)].prop_map(Step::Replicate),
+        2 => any::<u8>().prop_map(Step::Truncate),
+        1 => (0..100u8).prop_map(Step::Delete),
+        1 => Just(Step::Roll),
+        1 => Just(Step::Flush),
+        3 => prop_oneof![Just(2), Just(100)].prop_map(Step::Compact),
+        2 => stop.prop_map(Step::Restart),
+    ]
+}
+
+/// What lies at an offset.
+#[derive(Clone, Copy, Debug)]
+enum Entry {
+    Record { producer: Option<i64>, key: u8 },
+    Marker { producer: i64, commits: bool },
+}
+
+#[derive(Default)]
+struct Model {
+    /// By offset.
+    entries: Vec<Entry>,
+    high_watermark: i64,
+    start: i64,
+    is_compacted: bool,
+    /// A snapshot tells only of open transactions. Those whose marker is below this offset may pass for stable.
+    restored_to: i64,
+}
+
+impl Model {
+    /// The marker that decides over a record of a transaction: its offset, and whether it commits.
+    fn verdict(&self, offset: i64, of: i64) -> Option<(i64, bool)> {
+        (0..).zip(&self.entries).skip(offset as usize).find_map(|(at, entry)| match entry {
+            Entry::Marker { producer, commits } if *producer == of => Some((at, *commits)),
+            _ => None,
+        })
+    }
+
+    /// The first record from `from` on whose transaction has no marker below `decided`, or the high watermark.
+    fn stable(&self, from: i64, decided: i64) -> i64 {
+        let is_unstable = |offset: &i64| match self.entries[*offset as usize] {
+            Entry::Record { producer: Some(of), .. } => {
+                self.verdict(*offset, of).is_none_or(|(at, _)| at >= decided)
+            }
+            _ => false,
+        };
+        (from..self.high_watermark).find(is_unstable).unwrap_or(self.high_watermark).max(self.start)
+    }
+
+    /// Offset and key of the committed records that are still there, below `until`.
+    fn committed(&self, until: i64) -> Vec<(i64, u8)> {
+        let committed = |offset: i64| match self.entries[offset as usize] {
+            Entry::Record { producer, key } => {
+                let commits = |of| self.verdict(offset, of).is_some_and(|(_, commits)| commits);
+                producer.is_none_or(commits).then_some((offset, key))
+            }
+            Entry::Marker { .. } => None,
+        };
+        (self.start..until).filter_map(committed).collect()
+    }
+
+    fn check(&self, log: &Log) {
+        let stable = log.last_stable_offset();
+        // Of a transaction whose beginning is deleted, a log may or may not know.
+        let latest = self.stable(self.start, self.high_watermark.max(self.restored_to));
+        assert!((self.stable(0, self.high_watermark)..=latest).contains(&stable), "stable up to {stable}");
+        let committed = self.committed(stable);
+        let offsets: Vec<i64> = committed.iter().map(|(offset, _)| *offset).collect();
+        let seen = consume(log, self.start, 1 << 20);
+        if self.is_compacted {
+            assert!(seen.iter().all(|offset| offsets.contains(offset)), "{seen:?} of {offsets:?}");
+            let newest: BTreeMap<u8, i64> = committed.iter().map(|(offset, key)| (*key, *offset)).collect();
+            assert!(newest.values().all(|offset| seen.contains(offset)), "{seen:?} lacks one of {newest:?}");
+        } else {
+            assert_eq!(seen, offsets);
+        }
+        let middle = (self.start + stable) / 2;
+        let rest: Vec<i64> = seen.into_iter().filter(|offset| *offset >= middle).collect();
+        assert_eq!(consume(log, middle, 1), rest, "a batch at a time, from {middle} on");
+    }
+}
+
+fn share(from: i64, to: i64, part: u8) -> i64 {
+    from + (to - from) * i64::from(part) / 255
+}
+
+fn restart(bench: &Bench, log: Log, stop: Stop) -> Log {
+    let flushed = log.flushed_offset();
+    if matches!(stop, Stop::Clean) {
+        log.close().expect("close");
+    }
+    drop(log);
+    if matches!(stop, Stop::Bare) {
+        let rest = bench.files().into_iter().filter(|name| !name.ends_with(".log"));
+        rest.for_each(|name| std::fs::remove_file(bench.log_path().join(name)).expect("removed"));
+    }
+    bench.open_with(matches!(stop, Stop::Clean), flushed)
+}
+
+fn run(bench: &Bench, model: &mut Model, log: Log, step: Step) -> Log {
+    let mut push = |offset: i64, entry| {
+        assert_eq!(offset, model.entries.len() as i64);
+        model.entries.push(entry);
+    };
+    match step {
+        Step::Write(producer, key) => {
+            push(write(&log, producer, key), Entry::Record { producer: Some(producer), key })
+        }
+        Step::Plain(key) => push(write_plain(&log, key), Entry::Record { producer: None, key }),
+        Step::End(producer, commits, is_v2) => {
+            push(end(&log, producer, commits, is_v2), Entry::Marker { producer, commits })
+        }
+        Step::Replicate(part) => {
+            model.high_watermark =
+                log.advance_high_watermark(share(model.high_watermark, log.log_end_offset(), part));
+        }
+        Step::Truncate(part) => {
+            // A decision is never taken back, but the model's producers don't repeat theirs: what was stable once stays.
+            let kept = model.high_watermark.max(model.restored_to);
+            let end = log.truncate_to(share(kept, log.log_end_offset(), part)).expect("truncated");
+            model.entries.truncate(end as usize);
+            model.restored_to = model.restored_to.max(log.segment_offsets().last().copied().unwrap_or(0));
+        }
+        Step::Delete(part) => {
+            model.start =
+                log.delete_records_before(share(model.start, model.high_watermark, part)).expect("deleted");
+        }
+        Step::Roll => log.roll().expect("roll"),
+        Step::Flush => drop(log.flush().expect("flush")),
+        Step::Compact(keys) if bench.config.cleanup.compact => {
+            bench.advance(600);
+            log.clean(&log.cleanable(None).expect("cleanable"), keys * 64).expect("clean");
+            model.is_compacted = true;
+        }
+        Step::Compact(_) => {}
+        Step::Restart(stop) => {
+            let log = restart(bench, log, stop);
+            log.advance_high_watermark(model.high_watermark);
+            log.delete_records_before(model.start).expect("deleted");
+            model.restored_to = log.log_end_offset();
+            return log;
+        }
+    }
+    log
+}
+
+/// A follower that has copied all that the log holds now.
+fn follower(bench: &Bench, log: &Log) -> Log {
+    let copy = bench.open();
+    copy.truncate_fully_and_start_at(log.log_start_offset()).expect("empty");
+    let limits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: i64::MAX };
+    while copy.log_end_offset() < log.log_end_offset() {
+        let bytes = log.read(copy.log_end_offset(), limits).expect("read").into_bytes();
+        let batches: Vec<Batch> = Batch::iter(bytes).map(|batch| batch.expect("whole")).collect();
+        assert!(!batches.is_empty(), "nothing from {} on", copy.log_end_offset());
+        copy.append_with_offsets(&batches).expect("copied");
+    }
+    copy.advance_high_watermark(log.high_watermark());
+    copy
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn a_reader_of_committed_data_gets_just_that(steps in prop::collection::vec(step(), 1..90), compact: bool) {
+        let mut bench = Bench::new();
+        let cleanup = CleanupPolicy { delete: true, compact };
+        bench.config = LogConfig { segment_bytes: 500, cleanup, delete_retention_ms: 1000, ..bench.config };
+        let (mut log, mut model) = (bench.open(), Model::default());
+        for step in steps {
+            log = run(&bench, &mut model, log, step);
+            model.check(&log);
+        }
+        model.check(&follower(&Bench::new(), &log));
+    }
+}
