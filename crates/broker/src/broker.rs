@@ -167,7 +167,7 @@ impl Broker {
                     let _following = self.following.lock().await;
                     let step = work(Partitions::complete_move).await;
                     if let Ok(Step::Done(changes)) = &step {
-                        self.tell(changes.clone(), &self.partitions.neighbours().view());
+                        self.tell(changes.clone());
                     }
                     step
                 }
@@ -201,7 +201,7 @@ impl Broker {
             _ => None,
         };
         let gone: Vec<Arc<str>> = changes.iter().filter_map(is_gone).collect();
-        self.tell(changes, &view);
+        self.tell(changes);
         self.partitions.publish(view);
         drop(following);
         if !gone.is_empty() {
@@ -214,11 +214,11 @@ impl Broker {
     }
 
     /// Tells those who build on partitions what has changed.
-    fn tell(&self, changes: Vec<Change>, view: &Arc<ClusterView>) {
+    fn tell(&self, changes: Vec<Change>) {
         for change in changes {
             match change {
                 Change::Leads(partition) if &**partition.topic() == OFFSETS_TOPIC => {
-                    self.groups.lead(partition, view);
+                    self.groups.lead(partition);
                 }
                 Change::Resigned { topic, index } if &*topic == OFFSETS_TOPIC => self.groups.resign(index),
                 Change::Moved(partition) => {

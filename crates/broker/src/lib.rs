@@ -4,8 +4,8 @@
 //! authorization are the door's. Nothing here knows znode paths: what exists comes from the controller's view, and the
 //! znode log is one more source of records behind [`znodes::ZnodeFeed`].
 mod broker;
+mod coordinators;
 mod fetch;
-pub mod groups;
 mod internal_topics;
 mod partition;
 mod partitions;
@@ -21,6 +21,7 @@ mod waiters;
 pub mod znodes;
 
 pub use broker::{Broker, BrokerOptions, StartError};
+pub use coordinators::groups;
 pub use internal_topics::{Created, InternalTopics, NewTopic};
 pub use kafka_wire::{ErrorCode, Records};
 pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks, ProducerIdentity};

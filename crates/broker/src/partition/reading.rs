@@ -1,16 +1,13 @@
-//! Reading a partition: for consumers and replicas, by time, by epoch, and from end to end.
+//! Reading a partition: for consumers and replicas, by time, and by epoch.
 //!
 //! Consumers read what is committed, replicas up to the log's end. Nothing here changes the log.
 use super::{FollowerFetch, Partition, error_code};
 use crate::ErrorCode;
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset, Replica};
 use kafka_wire::{BatchFile, FileRange, Records};
-use log::{Batch, FetchData, Lending, LentData, LentFile, LogError, ReadLimits, Scratch};
+use log::{FetchData, Lending, LentData, LentFile, LogError, ReadLimits};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
-
-/// How much is read at a time when the whole log is scanned, in bytes.
-const SCAN_BYTES: usize = 4 << 20;
 
 /// ListOffsets' special timestamps.
 const LATEST: i64 = -1;
@@ -320,41 +317,5 @@ impl Partition {
         self.check_leader(current_leader_epoch)?;
         let (leader_epoch, end_offset) = self.log.end_offset_for_epoch(epoch);
         Ok(EpochEnd { error: ErrorCode::NONE, leader_epoch, end_offset })
-    }
-
-    /// Visits every record from the log's start to its end: offset, key, value. Control records are left out.
-    ///
-    /// # Errors
-    /// Why the log cannot be read to its end.
-    pub(crate) fn scan(
-        &self,
-        mut visit: impl FnMut(i64, Option<&[u8]>, Option<&[u8]>),
-    ) -> Result<(), String> {
-        let end = self.log.log_end_offset();
-        let mut offset = self.log.log_start_offset();
-        let mut scratch = Scratch::new();
-        while offset < end {
-            let limits = ReadLimits { max_bytes: SCAN_BYTES, at_least_one: true, until: end };
-            let data = self.log.read(offset, limits).map_err(|error| error.to_string())?;
-            let mut next = offset;
-            // The last batch may be cut off; it is read again as the first of the next piece.
-            for batch in Batch::iter(data.into_bytes()).map_while(Result::ok) {
-                next = batch.header().next_offset();
-                if batch.header().is_control() {
-                    continue;
-                }
-                for record in batch.records(&mut scratch).map_err(|fault| fault.to_string())? {
-                    let record = record.map_err(|fault| fault.to_string())?;
-                    if record.offset >= offset {
-                        visit(record.offset, record.key, record.value);
-                    }
-                }
-            }
-            if next <= offset {
-                return Err(format!("nothing can be read at offset {offset} of a log that ends at {end}"));
-            }
-            offset = next;
-        }
-        Ok(())
     }
 }

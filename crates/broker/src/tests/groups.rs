@@ -154,9 +154,8 @@ async fn a_member_that_syncs_during_a_load_is_told_to_join_again() {
     let groups = node.groups();
     let (joined, _) = stable_member(&node).await;
     let partition = node.broker.partition_for_test(OFFSETS_TOPIC, groups.partition_of("g"));
-    let view = node.broker.applied().borrow().clone();
     // Nobody runs it, so it stays as it is while it is being loaded.
-    let _loading = groups.install(partition, &view);
+    let _loading = groups.install(partition);
     assert_eq!(groups.heartbeat(&beat(&joined)), ErrorCode::NONE);
     let synced = groups.sync(sync_request(&joined, Vec::new())).await;
     assert_eq!(synced.error, ErrorCode::REBALANCE_IN_PROGRESS);
@@ -435,8 +434,7 @@ async fn offsets_of_topics_that_are_deleted_during_a_load_go_with_them() {
     let groups = node.groups();
     groups.commit(commit_request("", -1, &[("t", 0, 1), ("u", 0, 2)])).await;
     let partition = node.broker.partition_for_test(OFFSETS_TOPIC, groups.partition_of("g"));
-    let view = node.broker.applied().borrow().clone();
-    let shard = groups.install(partition, &view);
+    let shard = groups.install(partition);
     groups.topics_gone(&["t".into()]);
     tokio::spawn(shard.run());
     loaded(&node).await;

@@ -561,7 +561,8 @@ async fn kafka_2_21_compaction_keeps_the_latest_of_every_key_at_its_offset() {
     let node = restart(&setup, node, true).await;
     let partition = node.broker.partition_for_test("t", 0);
     let mut offsets = Vec::new();
-    partition.scan(|offset, _, _| offsets.push(offset)).expect("it can be read");
+    crate::coordinators::scan(partition.log(), 1 << 20, |offset, _| offsets.push(offset))
+        .expect("it can be read");
     assert!(offsets.len() < 40, "{offsets:?}");
     assert_eq!(offsets[offsets.len() - 2..], [38, 39]);
     assert_eq!(latest(&node, "t"), 40);

@@ -18,6 +18,13 @@ pub struct Protocol {
     pub metadata: Bytes,
 }
 
+impl Protocol {
+    /// A strategy with metadata of its own, copied out of the frame that it came in.
+    pub fn new(name: &str, metadata: &[u8]) -> Protocol {
+        Protocol { name: Arc::from(name), metadata: Bytes::copy_from_slice(metadata) }
+    }
+}
+
 /// The state that the coordinator keeps of one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {

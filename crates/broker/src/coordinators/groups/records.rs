@@ -2,6 +2,7 @@
 //!
 //! Written as Kafka 4.3 writes them: group metadata with key version 2 and value version 3, offset commits with key
 //! version 1 and value version 3 (1 where the client set a retention of its own). All older versions can be read.
+use crate::coordinators::machine::{Encoded, Record};
 use bytes::Bytes;
 use kafka_wire::messages::consumer_offsets::MemberMetadata;
 use kafka_wire::messages::{GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue};
@@ -65,19 +66,14 @@ pub(crate) enum GroupRecord {
     Offset { group_id: Arc<str>, topic: Arc<str>, partition: i32, value: Option<OffsetValue> },
 }
 
-/// A record's bytes.
-#[derive(Clone, Debug)]
-pub(crate) struct Encoded {
-    pub(crate) key: Bytes,
-    pub(crate) value: Option<Bytes>,
-}
+impl Record for GroupRecord {
+    fn entity(&self) -> Arc<str> {
+        match self {
+            GroupRecord::Group { group_id, .. } | GroupRecord::Offset { group_id, .. } => group_id.clone(),
+        }
+    }
 
-impl GroupRecord {
-    /// The record's key and value.
-    ///
-    /// # Errors
-    /// A string that is longer than the schema allows.
-    pub(crate) fn encode(&self) -> Result<Encoded, EncodeError> {
+    fn encode(&self) -> Result<Encoded, EncodeError> {
         match self {
             GroupRecord::Group { group_id, value } => {
                 let key = GroupMetadataKey { group: text(group_id) };
@@ -94,11 +90,7 @@ impl GroupRecord {
         }
     }
 
-    /// Reads a record. None if it is of a kind that this version does not know (another group protocol's).
-    ///
-    /// # Errors
-    /// Why the bytes are not what their version says.
-    pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, String> {
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<GroupRecord>, String> {
         let Some(version) = key.first_chunk::<2>().map(|version| i16::from_be_bytes(*version)) else {
             return Err(format!("a key of {} bytes has no version", key.len()));
         };

@@ -1,8 +1,9 @@
 //! Scripted stories of classic groups: time is a number, replies are collected.
-use super::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
-use super::group::{Effects, Group, Limits, Now, State, Then, Write};
+use super::group::{Effects, Group, Limits, State, Then, Write};
 use super::member::{Protocol, Ticket};
 use crate::ErrorCode;
+use crate::coordinators::machine::Now;
+use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Requests and replies of the classic group protocol in the coordinator's own words; the door translates them from and
 //! to every version of the wire format.
 use crate::ErrorCode;
-use crate::groups::member::Protocol;
+use crate::groups::Protocol;
 use bytes::Bytes;
 use std::sync::Arc;
 

@@ -14,9 +14,10 @@
 //! Invariants: `awaiting_joins` counts the members with a parked JoinGroup; every member supports at least one strategy
 //! that all members support; the leader, if any, is a member.
 //! Behaviour follows Kafka's ClassicGroup and GroupMetadataManager.
+use super::member::{Member, Protocol, Ticket};
 use crate::ErrorCode;
+use crate::coordinators::machine::Now;
 use crate::groups::api::{DescribedGroup, DescribedMember, JoinReply, JoinedMember, ListedGroup, SyncReply};
-use crate::groups::member::{Member, Protocol, Ticket};
 use crate::groups::records::{GroupValue, MemberValue};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -33,22 +34,6 @@ pub(crate) const REJOIN_WAIT_MS_MIN: i32 = 1_000;
 
 /// The most members of one group that were given an id and have not come back with it.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
-
-/// What time it is, as the shell read it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Now {
-    /// Monotonic milliseconds; timers run on it.
-    pub(crate) monotonic: u64,
-    /// Milliseconds since the epoch; records carry it.
-    pub(crate) wall: i64,
-}
-
-impl Now {
-    /// The monotonic time `ms` from now, at least one: a timer that is due at once would never let time pass.
-    pub(crate) fn plus(self, ms: i32) -> u64 {
-        self.monotonic + u64::from(ms.max(1).unsigned_abs())
-    }
-}
 
 /// The bounds that operators set on groups.
 #[derive(Clone, Copy, Debug)]

@@ -2,13 +2,14 @@
 //!
 //! Each move is a method that takes the time and the request and fills [`Effects`]; none of them waits or fails. A group
 //! record that a move asks for takes effect in [`Group::written`], once it is committed.
-use crate::ErrorCode;
-use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
-use crate::groups::group::{
-    Effects, Group, InitialDelay, JoinTimer, Limits, NEW_MEMBER_TIMEOUT_MS, Now, PENDING_MEMBERS_MAX,
+use super::group::{
+    Effects, Group, InitialDelay, JoinTimer, Limits, NEW_MEMBER_TIMEOUT_MS, PENDING_MEMBERS_MAX,
     REJOIN_WAIT_MS_MIN, State, StaticRejoin, Then, Write,
 };
-use crate::groups::member::{Member, Protocol, Ticket};
+use super::member::{Member, Protocol, Ticket};
+use crate::ErrorCode;
+use crate::coordinators::machine::Now;
+use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::Arc;
