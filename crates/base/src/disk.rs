@@ -220,6 +220,16 @@ fn is_held_back(_: &fs::File) -> bool {
     false
 }
 
+/// Whether another process holds a lock of fcntl(2) on a file, as Java's programs do: flock(2) doesn't see those. False if the system can't say.
+fn has_record_lock(file: &fs::File) -> bool {
+    // SAFETY: the structure is plain numbers, and zeros mean the whole file.
+    let mut wanted: libc::flock = unsafe { std::mem::zeroed() };
+    wanted.l_type = libc::F_WRLCK as libc::c_short;
+    // SAFETY: the descriptor is open as long as `file` is borrowed, and the structure outlives the call.
+    let answered = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut wanted) } == 0;
+    answered && wanted.l_type != libc::F_UNLCK as libc::c_short
+}
+
 /// Removes a file whose size makes it worth to free its space in steps. Its name goes first, so that nobody finds a part of it.
 fn remove_large(path: &Path, length: u64) -> io::Result<()> {
     let file = fs::OpenOptions::new().write(true).open(path)?;
@@ -418,6 +428,9 @@ impl Disk for SystemDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         let file = fs::OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+        if has_record_lock(&file) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
         file.try_lock().map_err(|error| match error {
             fs::TryLockError::WouldBlock => io::Error::from(io::ErrorKind::WouldBlock),
             fs::TryLockError::Error(error) => error,

@@ -36,7 +36,7 @@ impl QuotaEntity {
     }
 
     /// The entity whose configuration has this place.
-    fn at(path: &str) -> Option<QuotaEntity> {
+    pub fn at(path: &str) -> Option<QuotaEntity> {
         let parts: Vec<&str> = path.split('/').collect();
         Some(match parts[..] {
             ["users", user] => QuotaEntity::User(decoded(user)?),

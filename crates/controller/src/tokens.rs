@@ -91,7 +91,7 @@ impl DelegationToken {
     }
 
     /// The data of its znode.
-    pub(crate) fn encode(&self) -> bytes::Bytes {
+    pub fn encode(&self) -> bytes::Bytes {
         let encoded = |principal: &Principal| layout::sanitized(&principal.to_string());
         layout::encode(&Payload {
             version: 3,
@@ -106,7 +106,7 @@ impl DelegationToken {
     }
 
     /// Reads the data of the znode of a token; an error says what is wrong.
-    pub(crate) fn decode(id: &str, data: &[u8]) -> Result<DelegationToken, String> {
+    pub fn decode(id: &str, data: &[u8]) -> Result<DelegationToken, String> {
         let path = layout::token_path(id);
         let payload: Payload =
             layout::decode("delegation token", &path, data).map_err(|error| error.to_string())?;

@@ -22,6 +22,7 @@
 //!
 //! This crate knows no topic but `__znodes` and no socket. Whoever serves a protocol hands in a [`Subscriber`] and gets events and
 //! answers in the order of the log.
+mod at_rest;
 mod census;
 mod chroot;
 mod client;
@@ -45,6 +46,7 @@ mod topic;
 mod wakes;
 
 pub use crate::log::ZNODES_TOPIC;
+pub use at_rest::{Head, stored_tree};
 pub use census::Census;
 pub use chroot::Chroot;
 pub use client::EmbeddedClient;

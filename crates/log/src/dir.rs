@@ -80,6 +80,8 @@ pub struct LogDir {
     world: World,
     path: PathBuf,
     was_clean: bool,
+    /// Folders in it that are no partitions, whatever their names say.
+    left_alone: Vec<PathBuf>,
     /// Serializes writers of the checkpoint files.
     writing: Mutex<()>,
     _lock: Box<dyn Send + Sync>,
@@ -104,7 +106,13 @@ impl LogDir {
             _ => LogError::io("locking", &lock_file, error).into(),
         })?;
         let was_clean = world.disk.exists(&path.join(CLEAN_SHUTDOWN_FILE));
-        Ok(LogDir { world, path: path.to_owned(), was_clean, writing: Mutex::new(()), _lock: lock })
+        let (path, left_alone) = (path.to_owned(), Vec::new());
+        Ok(LogDir { world, path, was_clean, left_alone, writing: Mutex::new(()), _lock: lock })
+    }
+
+    /// Has these folders in it passed over: they are another program's, although they have names like partitions.
+    pub fn leaving_alone(self, folders: Vec<PathBuf>) -> LogDir {
+        LogDir { left_alone: folders, ..self }
     }
 
     /// The folder.
@@ -165,7 +173,8 @@ impl LogDir {
             let name = FolderName::parse(path.file_name()?.to_str()?)?;
             Some((path, name))
         };
-        Ok(entries.into_iter().filter(|entry| entry.is_dir).filter_map(|entry| named(entry.path)).collect())
+        let own = entries.into_iter().filter(|entry| entry.is_dir && !self.left_alone.contains(&entry.path));
+        Ok(own.filter_map(|entry| named(entry.path)).collect())
     }
 
     /// Where a partition's folder is.

@@ -52,6 +52,13 @@ impl FolderName {
     }
 }
 
+/// The partition whose log a folder holds, by its name, with the id of its topic if the folder says it. Nothing is locked or changed.
+pub fn partition_of(disk: &dyn Disk, dir: &Path) -> Result<Option<(TopicPartition, Option<Uuid>)>, LogError> {
+    let name = dir.file_name().and_then(|name| name.to_str()).and_then(FolderName::parse);
+    let Some(FolderName::Partition(partition)) = name else { return Ok(None) };
+    Ok(Some((partition, PartitionMetadata::read(disk, dir)?.map(|metadata| metadata.topic_id))))
+}
+
 /// The content of `partition.metadata` (KIP-516).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionMetadata {

@@ -58,6 +58,7 @@ pub use dir::{Checkpoint, FoundLog, LogDir, LogDirError};
 pub use epochs::EpochStart;
 pub use error::LogError;
 pub use examine::{Behind, Damage, Examined, Trust};
+pub use folder::partition_of;
 pub use guard::{Candidate, Guard};
 pub use header::{BatchHeader, HeaderFault};
 pub use identity::Identity;

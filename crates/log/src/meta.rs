@@ -71,6 +71,8 @@ impl MetaProperties {
         }
         match version.as_deref() {
             Some("0" | "1") => Ok(meta),
+            // Kafka reads a file without a version as one of version 0.
+            None if meta.node_id.is_some() => Ok(meta),
             version => Err(format!("version {:?} is unknown; 0 and 1 are", version.unwrap_or("(none)"))),
         }
     }

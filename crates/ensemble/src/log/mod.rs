@@ -18,7 +18,7 @@ mod znode_log;
 pub(crate) use origin::Origin;
 pub(crate) use records::{EncodeMemory, Entry, RecordFault, SnapshotRecord, encode_txn};
 pub(crate) use secrecy::Secrecy;
-pub(crate) use snapshot::{SnapshotFile, SnapshotReceiver, Summary};
+pub(crate) use snapshot::{SnapshotFile, SnapshotReceiver, SnapshotWriter, Summary};
 pub(crate) use upcoming::{Content, Logged, Upcoming};
 pub(crate) use view::View;
 pub(crate) use znode_log::{FOLDER, Restoring, ZnodeLog};
