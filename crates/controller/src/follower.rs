@@ -3,7 +3,7 @@
 //! Invariants: the picture only ever shows what was read from the tree; an entity whose znode makes no sense keeps its last good
 //! form and is reported; what did not change is shared with the picture before.
 use crate::access::AccessView;
-use crate::config::{BrokerConfig, ConfigMap, TopicConfig};
+use crate::config::{BrokerConfig, ConfigMap, TopicConfig, effective_group_config, validate_group_config};
 use crate::duties::Scope;
 use crate::layout::{
     self, BrokerRegistration, ClusterId, ConfigEntity, ControllerRegistration, DEFAULT_ENTITY, LayoutError,
@@ -11,7 +11,7 @@ use crate::layout::{
 };
 use crate::quotas;
 use crate::registration::is_foreign;
-use crate::view::{BrokerView, ClusterView, Endpoint, PartitionView, TopicView};
+use crate::view::{BrokerView, ClusterView, Endpoint, GroupView, PartitionView, TopicView};
 use ensemble::{Coordinator, CoordinatorError, WatchEvent};
 use security::authorizer::{PatternType, ResourcePattern, ResourceType};
 use std::collections::{BTreeMap, BTreeSet};
@@ -231,13 +231,7 @@ impl Follower {
                 self.refresh_broker_config(entity.clone()).await?;
                 self.rebuild_configs();
             }
-            Dirty::GroupConfig(name) => {
-                let known = self.view.group_overrides.get(name);
-                match self.overrides(&format!("groups/{name}"), known).await? {
-                    Some(overrides) => self.view.group_overrides.insert(name.clone(), overrides),
-                    None => self.view.group_overrides.remove(name),
-                };
-            }
+            Dirty::GroupConfig(name) => self.refresh_group_config(name).await?,
             Dirty::Users => {
                 let found = self.coordinator.get(layout::USERS).await?;
                 let data = found.and_then(|(data, _)| data);
@@ -498,6 +492,20 @@ impl Follower {
         Ok(())
     }
 
+    async fn refresh_group_config(&mut self, name: &str) -> Result<(), CoordinatorError> {
+        let known = self.view.groups.get(name).map(|group| &group.overrides);
+        let Some(overrides) = self.overrides(&format!("groups/{name}"), known).await? else {
+            Arc::make_mut(&mut self.view.groups).remove(name);
+            return Ok(());
+        };
+        if let Err(error) = validate_group_config(&self.view.broker_config, &overrides) {
+            tracing::warn!(group = name, %error, "a setting of the group is not allowed; the nearest value that is, or the default, counts");
+        }
+        let config = effective_group_config(&self.view.broker_config, &overrides);
+        Arc::make_mut(&mut self.view.groups).insert(name.to_owned(), GroupView { overrides, config });
+        Ok(())
+    }
+
     async fn refresh_broker_config(&mut self, entity: String) -> Result<(), CoordinatorError> {
         let known = self.view.broker_overrides.get(&entity);
         match self.overrides(&format!("brokers/{entity}"), known).await? {
@@ -515,7 +523,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Computes this broker's settings and all topics' from the overrides.
+    /// Computes this broker's settings and those of all topics and groups from the overrides.
     fn rebuild_configs(&mut self) {
         let none = Arc::new(ConfigMap::new());
         let of = |entity: &str| self.view.broker_overrides.get(entity).unwrap_or(&none).clone();
@@ -528,6 +536,9 @@ impl Follower {
             return;
         }
         self.view.broker_config = Arc::new(config);
+        for group in Arc::make_mut(&mut self.view.groups).values_mut() {
+            group.config = effective_group_config(&self.view.broker_config, &group.overrides);
+        }
         let topics: BTreeMap<_, _> = std::mem::take(&mut self.view.topics)
             .into_iter()
             .map(|(name, topic)| {

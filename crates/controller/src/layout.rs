@@ -7,6 +7,7 @@ use log::id::{format_id, parse_id};
 use security::authorizer::{PatternType, ResourcePattern, ResourceType};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use tree::AclList;
 use uuid::Uuid;
@@ -209,6 +210,17 @@ pub fn desanitized(name: &str) -> Option<String> {
         });
     }
     String::from_utf8(bytes).ok()
+}
+
+/// The name of the znode with a group's settings: the group's id, with what no such name can hold URL-encoded.
+pub fn group_entity(id: &str) -> Cow<'_, str> {
+    let is_unfit = |letter: char| matches!(letter, '/' | '%' | '\u{e000}'..) || letter.is_control();
+    if matches!(id, "." | "..") || id.contains(is_unfit) { sanitized(id).into() } else { id.into() }
+}
+
+/// The id of the group whose settings a znode of this name holds.
+pub fn group_of_entity(name: &str) -> String {
+    desanitized(name).filter(|id| group_entity(id) == name).unwrap_or_else(|| name.to_owned())
 }
 
 /// A payload that makes no sense.

@@ -1,7 +1,7 @@
 //! An immutable picture of Kafka's metadata at one moment, made from znodes and shared by everyone who asks.
 use crate::access::AccessView;
-use crate::config::{BrokerConfig, ConfigMap, TopicConfig};
-use crate::layout::{NamedPartition, OfflineReplicas, WantedReplicas};
+use crate::config::{BrokerConfig, ConfigMap, GroupConfig, TopicConfig};
+use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
 use crate::quotas::QuotaView;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -38,8 +38,8 @@ pub struct ClusterView {
     pub client_metrics: Arc<BTreeMap<String, Arc<ConfigMap>>>,
     /// Dynamic broker settings by entity: a broker's id or `<default>`.
     pub broker_overrides: BTreeMap<String, Arc<ConfigMap>>,
-    /// Settings of groups.
-    pub group_overrides: BTreeMap<String, Arc<ConfigMap>>,
+    /// The groups that have settings of their own, by the names of their znodes.
+    pub groups: Arc<BTreeMap<String, GroupView>>,
     /// The effective settings of this broker.
     pub broker_config: Arc<BrokerConfig>,
     /// Who may log in and who may do what.
@@ -59,6 +59,17 @@ impl ClusterView {
         self.topic_names.get(&id).and_then(|name| self.topics.get(name))
     }
 
+    /// The effective settings of a group, whether it exists or not.
+    pub fn group_config(&self, id: &str) -> &GroupConfig {
+        let own = self.groups.get(&*layout::group_entity(id));
+        own.map_or(&self.broker_config.group_defaults, |group| &group.config)
+    }
+
+    /// The settings that were given for a group.
+    pub fn group_overrides(&self, id: &str) -> Arc<ConfigMap> {
+        self.groups.get(&*layout::group_entity(id)).map(|group| group.overrides.clone()).unwrap_or_default()
+    }
+
     /// Whether a broker has ever registered and was not taken out since: each of them has the znode log.
     pub fn knows_broker(&self, id: i32) -> bool {
         let known = self.partition(ensemble::ZNODES_TOPIC, 0);
@@ -69,6 +80,15 @@ impl ClusterView {
     pub fn partition(&self, topic: &str, partition: i32) -> Option<&PartitionView> {
         self.topic(topic)?.partition(partition)
     }
+}
+
+/// The settings of a group that has some of its own.
+#[derive(Clone, Debug)]
+pub struct GroupView {
+    /// Those that were given for it.
+    pub overrides: Arc<ConfigMap>,
+    /// The effective ones.
+    pub config: GroupConfig,
 }
 
 /// A live broker.

@@ -223,6 +223,8 @@ apis! {
     FetchSnapshot = 59, FetchSnapshotRequest, FetchSnapshotResponse;
     DescribeCluster = 60, DescribeClusterRequest, DescribeClusterResponse;
     UnregisterBroker = 64, UnregisterBrokerRequest, UnregisterBrokerResponse;
+    ConsumerGroupHeartbeat = 68, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+    ConsumerGroupDescribe = 69, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     GetTelemetrySubscriptions = 71, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse;
     PushTelemetry = 72, PushTelemetryRequest, PushTelemetryResponse;
     ListConfigResources = 74, ListConfigResourcesRequest, ListConfigResourcesResponse;
@@ -239,6 +241,8 @@ apis! {
     WriteShareGroupState = 85, WriteShareGroupStateRequest, WriteShareGroupStateResponse;
     DeleteShareGroupState = 86, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse;
     ReadShareGroupStateSummary = 87, ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse;
+    StreamsGroupHeartbeat = 88, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse;
+    StreamsGroupDescribe = 89, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse;
     DescribeShareGroupOffsets = 90, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
     AlterShareGroupOffsets = 91, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
     DeleteShareGroupOffsets = 92, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;

@@ -1,11 +1,12 @@
 //! Changes of dynamic settings: IncrementalAlterConfigs and AlterConfigs.
 //!
 //! Both compute the whole new set of overrides of a resource and check it; nothing is stored here.
-use super::bounds::{GroupConfig, check_group_configs};
+use super::bounds::{GroupLayers, check_group_configs};
 use super::broker::{BrokerConfig, DynamicScope, check_dynamic};
 use super::client_metrics::{self, MetricsSubscription};
 use super::def::{ConfigDef, ConfigType};
 use super::error::ConfigError;
+use super::fields::GroupConfig;
 use super::layers::ConfigMap;
 use super::registry::{broker_config_or_listener_override, group_config, topic_config};
 use super::support::{ConfigWarning, find_refusal, idle_setting, is_static_here};
@@ -122,7 +123,7 @@ pub fn idle_overrides(resource: AlteredResource, before: &ConfigMap, now: &Confi
 
 /// The effective settings of a group with these overrides, brought into the broker's bounds.
 pub fn effective_group_config(broker: &BrokerConfig, overrides: &ConfigMap) -> GroupConfig {
-    GroupConfig::new(broker.layers(), overrides)
+    GroupConfig::read(&GroupLayers { broker: broker.layers(), own: overrides })
 }
 
 /// Refuses settings of a group that are unknown, not allowed, out of the broker's bounds or contradictory.

@@ -1,7 +1,7 @@
 //! The bounds that the broker sets to what groups may ask for (GroupCoordinatorConfig, ShareGroupConfig, GroupConfig).
 use super::error::ConfigError;
-use super::layers::{ConfigMap, Layers};
-use super::registry::{group_config, group_configs};
+use super::layers::{ConfigMap, FromValue, Layers};
+use super::registry::group_config;
 use super::value::{ConfigValue, parse_value};
 
 /// A group key whose value the broker bounds. The broker key of its default has the same bounds.
@@ -130,35 +130,20 @@ pub(super) fn group_value(layers: &Layers, configs: &ConfigMap, key: &str) -> Op
     given.or_else(|| layers.derived(def.synonyms)).or_else(|| parse_value(def, def.default?).ok())
 }
 
-/// The effective settings of a group by key.
-#[derive(Clone, Debug, PartialEq)]
-pub struct GroupConfig {
-    values: Vec<(&'static str, ConfigValue)>,
+/// Where the settings of a group come from.
+pub(super) struct GroupLayers<'a> {
+    /// The broker's settings, which give defaults and bounds.
+    pub(super) broker: &'a Layers,
+    /// What was set for the group.
+    pub(super) own: &'a ConfigMap,
 }
 
-impl GroupConfig {
-    pub(super) fn new(layers: &Layers, configs: &ConfigMap) -> GroupConfig {
-        let values = group_configs()
-            .iter()
-            .filter_map(|def| {
-                let value = group_value(layers, configs, def.name)?;
-                Some((def.name, clamp(layers, def.name, value)))
-            })
-            .collect();
-        GroupConfig { values }
-    }
-
-    /// The value of an integer key.
-    pub fn int(&self, key: &str) -> Option<i32> {
-        match self.value(key)? {
-            ConfigValue::Int(value) => Some(*value),
-            _ => None,
-        }
-    }
-
-    /// The value of any group key.
-    pub fn value(&self, key: &str) -> Option<&ConfigValue> {
-        self.values.iter().find(|(name, _)| *name == key).map(|(_, value)| value)
+impl GroupLayers<'_> {
+    /// The value within its bounds, as the type of a settings field.
+    pub(super) fn get<T: FromValue>(&self, key: &str) -> T {
+        let value = group_value(self.broker, self.own, key).map(|value| clamp(self.broker, key, value));
+        T::from_value(value)
+            .expect("the row of the key has the type of the field and a default; a test reads all")
     }
 }
 

@@ -5,11 +5,11 @@
 use std::net::IpAddr;
 
 use super::access::AccessSettings;
-use super::bounds::check_group_bounds;
+use super::bounds::{GroupLayers, check_group_bounds};
 use super::def::UpdateMode;
 use super::error::ConfigError;
 use super::fields::{
-    GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings, QuotaSettings,
+    GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings, QuotaSettings,
     ReplicationSettings, ShareSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
 };
 use super::layers::{ConfigMap, Layers};
@@ -60,6 +60,8 @@ pub struct BrokerConfig {
     pub replication: ReplicationSettings,
     /// Groups.
     pub groups: GroupSettings,
+    /// The settings of a group that has none of its own.
+    pub group_defaults: GroupConfig,
     /// Committed offsets.
     pub offsets: OffsetsSettings,
     /// Producer ids and transactions.
@@ -195,6 +197,7 @@ impl BrokerConfig {
             log: LogSettings::read(&layers),
             replication: ReplicationSettings::read(&layers),
             groups: GroupSettings::read(&layers),
+            group_defaults: GroupConfig::read(&GroupLayers { broker: &layers, own: &ConfigMap::new() }),
             offsets: OffsetsSettings::read(&layers),
             transactions: TransactionSettings::read(&layers),
             share: ShareSettings::read(&layers),
@@ -278,6 +281,14 @@ impl BrokerConfig {
         require(
             self.groups.rebalance_protocols.iter().any(|protocol| protocol == "classic"),
             "group.coordinator.rebalance.protocols must contain classic",
+        );
+        require(
+            self.groups.consumer_assignors.iter().all(|name| {
+                let class = name.strip_prefix("org.apache.kafka.coordinator.group.assignor.");
+                matches!(name.as_str(), "uniform" | "range")
+                    || matches!(class, Some("UniformAssignor" | "RangeAssignor"))
+            }),
+            "group.consumer.assignors can name uniform and range; Java classes cannot be loaded into this server",
         );
         conflicts
     }

@@ -1,7 +1,9 @@
 //! The settings as typed fields, those of the broker grouped by the part of the server that uses them.
 //!
 //! Each field names its key; its type, default and range are those of the key's row.
+use super::bounds::GroupLayers;
 use super::layers::Layers;
+use super::value::ShareOffsetReset;
 use super::zookeeper::ZooCfg;
 use security::Secret;
 
@@ -105,7 +107,7 @@ settings! {
 }
 
 settings! {
-    /// Groups of the classic and of the consumer protocol.
+    /// Groups of all kinds. What single groups can set is in `GroupConfig`.
     GroupSettings {
         rebalance_protocols: Vec<String> = "group.coordinator.rebalance.protocols",
         initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms",
@@ -114,12 +116,33 @@ settings! {
         max_size: i32 = "group.max.size",
         append_linger_ms: i32 = "group.coordinator.append.linger.ms",
         consumer_assignors: Vec<String> = "group.consumer.assignors",
-        consumer_assignment_interval_ms: i32 = "group.consumer.assignment.interval.ms",
-        consumer_heartbeat_interval_ms: i32 = "group.consumer.heartbeat.interval.ms",
-        consumer_session_timeout_ms: i32 = "group.consumer.session.timeout.ms",
         consumer_regex_refresh_interval_ms: i32 = "group.consumer.regex.refresh.interval.ms",
         consumer_max_size: i32 = "group.consumer.max.size",
         consumer_migration_policy: String = "group.consumer.migration.policy",
+        streams_max_size: i32 = "group.streams.max.size",
+    }
+}
+
+settings! {
+    /// The effective settings of one group, of whichever kind it is.
+    GroupConfig from GroupLayers<'_> {
+        consumer_assignment_interval_ms: i32 = "consumer.assignment.interval.ms",
+        consumer_heartbeat_interval_ms: i32 = "consumer.heartbeat.interval.ms",
+        consumer_session_timeout_ms: i32 = "consumer.session.timeout.ms",
+        share_assignment_interval_ms: i32 = "share.assignment.interval.ms",
+        share_auto_offset_reset: ShareOffsetReset = "share.auto.offset.reset",
+        share_delivery_count_limit: i32 = "share.delivery.count.limit",
+        share_heartbeat_interval_ms: i32 = "share.heartbeat.interval.ms",
+        share_isolation_level: String = "share.isolation.level",
+        share_partition_max_record_locks: i32 = "share.partition.max.record.locks",
+        share_record_lock_duration_ms: i32 = "share.record.lock.duration.ms",
+        share_renew_acknowledge_enable: bool = "share.renew.acknowledge.enable",
+        share_session_timeout_ms: i32 = "share.session.timeout.ms",
+        streams_assignment_interval_ms: i32 = "streams.assignment.interval.ms",
+        streams_heartbeat_interval_ms: i32 = "streams.heartbeat.interval.ms",
+        streams_initial_rebalance_delay_ms: i32 = "streams.initial.rebalance.delay.ms",
+        streams_num_standby_replicas: i32 = "streams.num.standby.replicas",
+        streams_session_timeout_ms: i32 = "streams.session.timeout.ms",
     }
 }
 

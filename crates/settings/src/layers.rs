@@ -3,7 +3,7 @@
 //! Invariant: every value in a layer whose key has a row is a valid value of that row. Values are checked where they enter.
 use super::def::{Conversion, ServerSynonym};
 use super::registry::{broker_config, broker_config_or_listener_override, hidden_by};
-use super::value::{ConfigValue, parse_value};
+use super::value::{ConfigValue, ShareOffsetReset, parse_value};
 use security::Secret;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -119,6 +119,12 @@ from_value! {
     f64: Double;
     String: String | Class;
     Vec<String>: List;
+}
+
+impl FromValue for ShareOffsetReset {
+    fn from_value(value: Option<ConfigValue>) -> Option<ShareOffsetReset> {
+        ShareOffsetReset::parse(&String::from_value(value)?)
+    }
 }
 
 impl FromValue for Secret {

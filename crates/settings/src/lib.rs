@@ -32,7 +32,6 @@ pub use alter::{
     AlterOperation, Alteration, AlteredResource, CONFIG_VALUE_BYTES_MAX, alter_incrementally,
     effective_group_config, idle_overrides, replace_all, validate_group_config,
 };
-pub use bounds::GroupConfig;
 pub use broker::BrokerConfig;
 pub use client_metrics::{CLIENT_PROPERTIES, MetricsSubscription};
 pub use def::{
@@ -43,8 +42,9 @@ pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, DescribedResource, 
 pub use effect::Effect;
 pub use error::ConfigError;
 pub use fields::{
-    GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings, ReplicationSettings,
-    ServerSettings, ShareSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
+    GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings,
+    ReplicationSettings, ServerSettings, ShareSettings, TopicSettings, TransactionSettings,
+    ZooKeeperSettings,
 };
 pub use layers::ConfigMap;
 pub use listener::{Listener, QuorumVoter, SecurityProtocol};
@@ -60,7 +60,7 @@ pub use tables::{
 pub use topic::{
     CleanupPolicy, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig, validate_topic_config,
 };
-pub use value::{ConfigValue, parse_value};
+pub use value::{ConfigValue, ShareOffsetReset, parse_value};
 pub use zookeeper::ZooCfg;
 
 #[cfg(test)]

@@ -171,7 +171,7 @@ fn validate_text(key: &str, rule: Validator, text: &str) -> Result<(), ConfigErr
             refuse(format!("String must be one of (case insensitive): {}", allowed.join(", ")))
         }
         Validator::NonEmptyText if text.is_empty() => refuse("String must be non-empty".to_owned()),
-        Validator::ShareOffsetReset if !is_share_offset_reset(text) => refuse(
+        Validator::ShareOffsetReset if ShareOffsetReset::parse(text).is_none() => refuse(
             "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
                 .to_owned(),
         ),
@@ -232,45 +232,51 @@ fn validate_throttled(key: &str, elements: &[String]) -> Result<(), ConfigError>
     ))
 }
 
-fn is_share_offset_reset(text: &str) -> bool {
-    match text.to_ascii_lowercase().strip_prefix("by_duration:") {
-        Some(duration) => is_iso_duration(duration),
-        None => matches!(text, "earliest" | "latest"),
+/// Where a share group starts on a partition that it has no position for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareOffsetReset {
+    /// At the first record that is kept.
+    Earliest,
+    /// At the end.
+    Latest,
+    /// At the first record that is at most so many milliseconds old.
+    ByDuration(i64),
+}
+
+impl ShareOffsetReset {
+    pub(super) fn parse(text: &str) -> Option<ShareOffsetReset> {
+        match (text.to_ascii_lowercase().strip_prefix("by_duration:"), text) {
+            (Some(duration), _) => iso_duration_ms(duration).map(ShareOffsetReset::ByDuration),
+            (None, "earliest") => Some(ShareOffsetReset::Earliest),
+            (None, "latest") => Some(ShareOffsetReset::Latest),
+            (None, _) => None,
+        }
     }
 }
 
-/// Whether `text` (in lower case) is a duration that is not negative: `PnDTnHnMn.nS` with at least one part.
-fn is_iso_duration(text: &str) -> bool {
-    let Some(rest) = text.strip_prefix('p') else { return false };
-    let (date, time) = match rest.split_once('t') {
-        Some((date, time)) => (date, Some(time)),
-        None => (rest, None),
-    };
-    let dated = parts_in_order(date, &['d']);
-    match time {
-        None => dated == Some(true),
-        Some(time) => dated.is_some() && parts_in_order(time, &['h', 'm', 's']) == Some(true),
-    }
+/// Reads a duration (in lower case) that is not negative: `PnDTnHnMn.nS` with at least one part.
+fn iso_duration_ms(text: &str) -> Option<i64> {
+    let rest = text.strip_prefix('p').filter(|rest| !rest.is_empty() && !rest.ends_with('t'))?;
+    let (date, time) = rest.split_once('t').unwrap_or((rest, ""));
+    let days = parts_in_order(date, &[('d', 86_400_000)])?;
+    Some(days.saturating_add(parts_in_order(time, &[('h', 3_600_000), ('m', 60_000), ('s', 1000)])?))
 }
 
-/// Reads numbers that end with the units in order; each unit may be missing, seconds may have a fraction. `None` if the
-/// text is anything else, else whether there was any part.
-fn parts_in_order(text: &str, units: &[char]) -> Option<bool> {
+/// Adds up numbers that end with the units in order, in milliseconds; each unit may be missing, seconds may have a fraction. `None` if
+/// the text is anything else.
+fn parts_in_order(text: &str, units: &[(char, i64)]) -> Option<i64> {
     let mut rest = text;
-    let mut any = false;
-    for &unit in units {
+    let mut sum = 0i64;
+    for &(unit, unit_ms) in units {
         let Some((number, after)) = rest.split_once(unit) else { continue };
         let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
         let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-        if whole.is_empty()
-            || !is_digits(whole)
-            || !is_digits(fraction)
-            || (number.contains('.') && unit != 's')
-        {
+        if !is_digits(whole) || !is_digits(fraction) || (number.contains('.') && unit != 's') {
             return None;
         }
-        any = true;
+        let whole_ms = whole.parse::<i64>().ok()?.saturating_mul(unit_ms);
+        sum = sum.saturating_add(whole_ms).saturating_add(format!("{fraction:0<3.3}").parse().ok()?);
         rest = after;
     }
-    rest.is_empty().then_some(any)
+    rest.is_empty().then_some(sum)
 }

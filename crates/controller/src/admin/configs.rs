@@ -58,8 +58,7 @@ impl Controller {
                 describe(broker, DescribedResource::Broker, keys)
             }
             ConfigResource::Group(name) => {
-                let overrides = view.group_overrides.get(name).cloned().unwrap_or_default();
-                describe(broker, DescribedResource::Group(&overrides), keys)
+                describe(broker, DescribedResource::Group(&view.group_overrides(name)), keys)
             }
         })
     }
@@ -109,7 +108,7 @@ impl Controller {
         let brokers = view.brokers.keys().map(|id| ConfigResource::Broker(Some(*id)));
         let defaults =
             view.broker_overrides.contains_key(DEFAULT_ENTITY).then_some(ConfigResource::Broker(None));
-        let groups = view.group_overrides.keys().map(|name| ConfigResource::Group(name.clone()));
+        let groups = view.groups.keys().map(|name| ConfigResource::Group(layout::group_of_entity(name)));
         let subscriptions = view.client_metrics.keys().cloned().map(ConfigResource::ClientMetrics);
         topics.chain(brokers).chain(defaults).chain(groups).chain(subscriptions).collect()
     }
@@ -143,13 +142,13 @@ impl Controller {
                 (kind, format!("brokers/{entity}"), current)
             }
             ConfigResource::Group(name) => {
-                if name.is_empty() || name.contains('/') {
+                if name.is_empty() {
                     return Err(AdminError::InvalidRequest(format!(
                         "{name:?} is no name that a group's settings can be kept under"
                     )));
                 }
-                let current = view.group_overrides.get(name).cloned().unwrap_or_default();
-                (AlteredResource::Group, format!("groups/{name}"), current)
+                let entity = format!("groups/{}", layout::group_entity(name));
+                (AlteredResource::Group, entity, view.group_overrides(name))
             }
         })
     }

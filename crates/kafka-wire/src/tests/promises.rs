@@ -63,12 +63,16 @@ fn apis_have_the_versions_of_kafka_4_3_and_controlled_shutdown_those_of_3_9() {
         47 OffsetDelete 0, 48 DescribeClientQuotas 0-1, 49 AlterClientQuotas 0-1, \
         50 DescribeUserScramCredentials 0, 51 AlterUserScramCredentials 0, 52 Vote 0-2, 53 BeginQuorumEpoch 0-1, 54 EndQuorumEpoch 0-1, 55 DescribeQuorum 0-2, \
         56 AlterPartition 2-3, 57 UpdateFeatures 0-2, 58 Envelope 0, 59 FetchSnapshot 0-1, 60 DescribeCluster 0-2, \
-        64 UnregisterBroker 0, 71 GetTelemetrySubscriptions 0, 72 PushTelemetry 0, \
+        64 UnregisterBroker 0, \
+        68 ConsumerGroupHeartbeat 0-1, 69 ConsumerGroupDescribe 0-1, \
+        71 GetTelemetrySubscriptions 0, 72 PushTelemetry 0, \
         74 ListConfigResources 0-1, 75 DescribeTopicPartitions 0, 76 ShareGroupHeartbeat 1, 77 ShareGroupDescribe 1, 78 ShareFetch 1-2, 79 ShareAcknowledge 1-2, \
         80 AddRaftVoter 0-1, \
         81 RemoveRaftVoter 0, 82 UpdateRaftVoter 0, \
         83 InitializeShareGroupState 0, 84 ReadShareGroupState 0, 85 WriteShareGroupState 0-1, \
-        86 DeleteShareGroupState 0, 87 ReadShareGroupStateSummary 0-1, 90 DescribeShareGroupOffsets 0-1, \
+        86 DeleteShareGroupState 0, 87 ReadShareGroupStateSummary 0-1, \
+        88 StreamsGroupHeartbeat 0, 89 StreamsGroupDescribe 0, \
+        90 DescribeShareGroupOffsets 0-1, \
         91 AlterShareGroupOffsets 0, 92 DeleteShareGroupOffsets 0";
     assert_eq!(listed.join(", "), expected);
     assert!(ApiKey::ALL.iter().all(|api| ApiKey::from_key(api.key()) == Some(*api)));

@@ -28,6 +28,8 @@ const UNKNOWN_TO_THEM: &[(ApiKey, i16)] = &[
     (ApiKey::WriteShareGroupState, 1),
     (ApiKey::ReadShareGroupStateSummary, 1),
     (ApiKey::DescribeShareGroupOffsets, 1),
+    (ApiKey::StreamsGroupHeartbeat, 0),
+    (ApiKey::StreamsGroupDescribe, 0),
 ];
 
 /// What became of bytes that kafka-protocol decoded and encoded again.

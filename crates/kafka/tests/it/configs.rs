@@ -199,6 +199,17 @@ async fn brokers_and_groups_have_dynamic_settings() {
         ErrorCode::NONE
     );
     assert_eq!(value(&mut client, GROUP, "g", "consumer.session.timeout.ms").await.as_deref(), Some("50000"));
+    let odd = "a/b 100%";
+    alter(&mut client, GROUP, odd, &[("streams.num.standby.replicas", SET, Some("2"))], false).await;
+    set_broker(&mut client, "", "group.streams.assignment.interval.ms", "7").await;
+    let view = node.controller.view();
+    let streams = |id| {
+        let config = view.group_config(id);
+        (config.streams_num_standby_replicas, config.streams_assignment_interval_ms)
+    };
+    assert_eq!([odd, "g", "other"].map(streams), [(2, 7), (0, 7), (0, 7)]);
+    let listed = node.controller.list_config_resources();
+    assert!(listed.contains(&controller::admin::ConfigResource::Group(odd.to_owned())), "{listed:?}");
     node.stop().await;
 }
 

@@ -6,42 +6,31 @@ use super::server_rows;
 server_rows! { COORDINATOR, Kafka, Always, Acts;
     "group.consumer.assignment.interval.ms", Int, Some("1000"), AtLeast(0), ClusterWide,
         "Server default of consumer.assignment.interval.ms: the shortest time between two assignments of \
-         a group, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+         a group, in milliseconds.";
     "group.consumer.assignors", List, Some("uniform,range"), NON_EMPTY_LIST, ReadOnly,
         "The server-side assignors for the consumer protocol; the first is used when a group names none.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        Differs("There are uniform and range; Java classes cannot be loaded.");
     "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
-        "Server default of consumer.heartbeat.interval.ms: how often members send heartbeats, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "Server default of consumer.heartbeat.interval.ms: how often members send heartbeats, in milliseconds.";
     "group.consumer.max.assignment.interval.ms", Int, Some("15000"), AtLeast(0), ReadOnly,
-        "The largest assignment interval that a consumer group may set, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "The largest assignment interval that a consumer group may set, in milliseconds.";
     "group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1), ReadOnly,
-        "The largest heartbeat interval that a consumer group may set, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "The largest heartbeat interval that a consumer group may set, in milliseconds.";
     "group.consumer.max.session.timeout.ms", Int, Some("60000"), AtLeast(1), ReadOnly,
-        "The largest session timeout that a consumer group may set, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "The largest session timeout that a consumer group may set, in milliseconds.";
     "group.consumer.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly,
-        "How many members a group of the consumer protocol may have.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "How many members a group of the consumer protocol may have.";
     "group.consumer.migration.policy", String, Some("bidirectional"),
         OneOfIgnoringCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]), ReadOnly,
-        "In which directions a group may move between the classic and the consumer protocol while it runs.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "In which directions a group may move between the classic and the consumer protocol while it runs.";
     "group.consumer.min.assignment.interval.ms", Int, Some("0"), AtLeast(0), ReadOnly,
-        "The smallest assignment interval that a consumer group may set, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "The smallest assignment interval that a consumer group may set, in milliseconds.";
     "group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
-        "The smallest heartbeat interval that a consumer group may set, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "The smallest heartbeat interval that a consumer group may set, in milliseconds.";
     "group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
-        "The smallest session timeout that a consumer group may set, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "The smallest session timeout that a consumer group may set, in milliseconds.";
     "group.consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
-        "Server default of consumer.session.timeout.ms: how long a member may stay silent, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "Server default of consumer.session.timeout.ms: how long a member may stay silent, in milliseconds.";
     "group.coordinator.append.linger.ms", Int, Some("-1"), AtLeast(-1), ReadOnly,
         "How long the coordinator gathers changes before it writes them, in milliseconds; -1 adapts by itself.",
         Nothing(COORDINATORS_PACE);
@@ -53,8 +42,7 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
         Nothing(COORDINATORS_PACE);
     "group.coordinator.rebalance.protocols", List, Some("classic,consumer,streams"),
         non_empty_list_of(&["consumer", "classic", "share", "streams"]), ReadOnly,
-        "Which group protocols are offered. The classic protocol cannot be switched off.",
-        Only(&["classic", "classic,consumer,streams"], "only the classic protocol is served");
+        "Which group protocols are offered. The classic protocol cannot be switched off.";
     "group.coordinator.threads", Int, Some("4"), AtLeast(1), ReadOnly,
         "How many threads run group coordinators.",
         Nothing(ONE_POOL);
@@ -68,46 +56,33 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
         "The shortest session timeout that a classic member may ask for, in milliseconds.";
     "group.streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0), ClusterWide,
         "Server default of streams.assignment.interval.ms: the shortest time between two assignments of a \
-         group, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+         group, in milliseconds.";
     "group.streams.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
-        "Server default of streams.heartbeat.interval.ms: how often members send heartbeats, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "Server default of streams.heartbeat.interval.ms: how often members send heartbeats, in milliseconds.";
     "group.streams.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0), ReadOnly,
         "Server default of streams.initial.rebalance.delay.ms: how long the first assignment waits for \
-         more members, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+         more members, in milliseconds.";
     "group.streams.max.assignment.interval.ms", Int, Some("15000"), AtLeast(0), ReadOnly,
-        "The largest assignment interval that a streams group may set, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "The largest assignment interval that a streams group may set, in milliseconds.";
     "group.streams.max.heartbeat.interval.ms", Int, Some("15000"), AtLeast(1), ReadOnly,
-        "The largest heartbeat interval that a streams group may set, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "The largest heartbeat interval that a streams group may set, in milliseconds.";
     "group.streams.max.session.timeout.ms", Int, Some("60000"), AtLeast(1), ReadOnly,
-        "The largest session timeout that a streams group may set, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "The largest session timeout that a streams group may set, in milliseconds.";
     "group.streams.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly,
-        "How many members a streams group may have.",
-        Nothing(NO_STREAMS_GROUPS);
+        "How many members a streams group may have.";
     "group.streams.max.standby.replicas", Int, Some("2"), AtLeast(0), ReadOnly,
-        "The largest number of standby copies that a streams group may set.",
-        Nothing(NO_STREAMS_GROUPS);
+        "The largest number of standby copies that a streams group may set.";
     "group.streams.min.assignment.interval.ms", Int, Some("0"), AtLeast(0), ReadOnly,
-        "The smallest assignment interval that a streams group may set, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "The smallest assignment interval that a streams group may set, in milliseconds.";
     "group.streams.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
-        "The smallest heartbeat interval that a streams group may set, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "The smallest heartbeat interval that a streams group may set, in milliseconds.";
     "group.streams.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
-        "The smallest session timeout that a streams group may set, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "The smallest session timeout that a streams group may set, in milliseconds.";
     "group.streams.num.standby.replicas", Int, Some("0"), AtLeast(0), ReadOnly,
         "Server default of streams.num.standby.replicas: how many standby copies of each task's state are \
-         kept.",
-        Nothing(NO_STREAMS_GROUPS);
+         kept.";
     "group.streams.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
-        "Server default of streams.session.timeout.ms: how long a member may stay silent, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "Server default of streams.session.timeout.ms: how long a member may stay silent, in milliseconds.";
     "offset.metadata.max.bytes", Int, Some("4096"), Any, ReadOnly,
         "The longest text that a client may attach to a committed offset, in bytes.";
     "offsets.commit.timeout.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
@@ -132,6 +107,5 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
 
 server_rows! { COORDINATOR_INTERNAL, Kafka, WhenSet, Acts;
     "group.consumer.regex.refresh.interval.ms", Int, Some("600000"), AtLeast(10000), ReadOnly,
-        "How often topic patterns of subscriptions are matched again, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "How often topic patterns of subscriptions are matched again although no topic came or went, in milliseconds.";
 }

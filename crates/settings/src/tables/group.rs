@@ -7,17 +7,14 @@ derived_rows! { GROUP, Kafka, Always, Acts;
     "consumer.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
         [("group.consumer.assignment.interval.ms", Same)],
         "The shortest time between two assignments computed for this consumer group, in milliseconds; 0 \
-         computes one for every change.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+         computes one for every change.";
     "consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
         [("group.consumer.heartbeat.interval.ms", Same)],
-        "How often members of this group under the consumer protocol send a heartbeat, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+        "How often members of this group under the consumer protocol send a heartbeat, in milliseconds.";
     "consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1),
         [("group.consumer.session.timeout.ms", Same)],
         "How long a member of this group under the consumer protocol may stay silent before it is \
-         removed, in milliseconds.",
-        Nothing(NO_CONSUMER_PROTOCOL);
+         removed, in milliseconds.";
     "share.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
         [("group.share.assignment.interval.ms", Same)],
         "The shortest time between two assignments computed for this share group, in milliseconds; 0 \
@@ -48,22 +45,17 @@ derived_rows! { GROUP, Kafka, Always, Acts;
     "streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0),
         [("group.streams.assignment.interval.ms", Same)],
         "The shortest time between two assignments computed for this streams group, in milliseconds; 0 \
-         computes one for every change.",
-        Nothing(NO_STREAMS_GROUPS);
+         computes one for every change.";
     "streams.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1),
         [("group.streams.heartbeat.interval.ms", Same)],
-        "How often members of this streams group send a heartbeat, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "How often members of this streams group send a heartbeat, in milliseconds.";
     "streams.initial.rebalance.delay.ms", Int, Some("3000"), AtLeast(0),
         [("group.streams.initial.rebalance.delay.ms", Same)],
-        "How long the first assignment of a new streams group waits for more members, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "How long the first assignment of a new streams group waits for more members, in milliseconds.";
     "streams.num.standby.replicas", Int, Some("0"), AtLeast(0),
         [("group.streams.num.standby.replicas", Same)],
-        "How many standby copies of each task's state this streams group keeps.",
-        Nothing(NO_STREAMS_GROUPS);
+        "How many standby copies of each task's state this streams group keeps.";
     "streams.session.timeout.ms", Int, Some("45000"), AtLeast(1),
         [("group.streams.session.timeout.ms", Same)],
-        "How long a member of this streams group may stay silent before it is removed, in milliseconds.",
-        Nothing(NO_STREAMS_GROUPS);
+        "How long a member of this streams group may stay silent before it is removed, in milliseconds.";
 }

@@ -10,12 +10,6 @@ pub(super) const ONE_POOL: &str = "one pool of threads does all work, as many as
 /// Memory and pace of loading and writing coordinators' state.
 pub(super) const COORDINATORS_PACE: &str =
     "coordinators write as soon as they can and read in pieces of a fixed size";
-/// Groups of the newer protocol.
-pub(super) const NO_CONSUMER_PROTOCOL: &str = "group.protocol=consumer is not served; clients use the classic protocol, whose limits are group.min.session.timeout.ms, \
-     group.max.session.timeout.ms and group.max.size";
-/// Streams groups.
-pub(super) const NO_STREAMS_GROUPS: &str =
-    "group.protocol=streams is not served; Kafka Streams uses the classic protocol unless told otherwise";
 /// Transactions.
 pub(super) const NO_TRANSACTIONS: &str = "transactions are not served; idempotent producers are";
 /// Tiered storage.

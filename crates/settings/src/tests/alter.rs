@@ -234,11 +234,14 @@ fn group_settings_are_brought_into_bounds_that_became_narrower() {
         ("group.consumer.session.timeout.ms", "46000"),
     ]);
     let group = effective_group_config(&broker, &configs(&[("consumer.session.timeout.ms", "60000")]));
-    assert_eq!(group.int("consumer.session.timeout.ms"), Some(50_000));
+    assert_eq!(group.consumer_session_timeout_ms, 50_000);
     let group = effective_group_config(&broker, &ConfigMap::new());
-    assert_eq!(group.int("consumer.session.timeout.ms"), Some(46_000));
-    assert_eq!(group.value("share.auto.offset.reset"), Some(&ConfigValue::String("latest".to_owned())));
-    assert_eq!(group.int("nope"), None);
+    assert_eq!(group.consumer_session_timeout_ms, 46_000);
+    assert_eq!(group, broker.group_defaults);
+    assert_eq!(group.share_auto_offset_reset, crate::ShareOffsetReset::Latest);
+    let back = configs(&[("share.auto.offset.reset", "by_duration:P1DT2H3M4.05S")]);
+    let reset = effective_group_config(&broker, &back).share_auto_offset_reset;
+    assert_eq!(reset, crate::ShareOffsetReset::ByDuration(93_784_050));
 }
 
 #[test]

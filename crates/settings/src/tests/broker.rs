@@ -207,6 +207,7 @@ fn broker_settings_that_contradict() {
         (&[("super.users", "User:ann;bob")], "\"bob\" is no principal"),
         (&[("connections.max.idle.ms", "50")], "connection.failed.authentication.delay.ms must"),
         (&[("group.coordinator.rebalance.protocols", "consumer")], "must contain classic"),
+        (&[("group.consumer.assignors", "uniform,com.example.Mine")], "can name uniform and range"),
         (
             &[("group.consumer.session.timeout.ms", "1000")],
             "group.consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms",
