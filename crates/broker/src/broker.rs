@@ -477,6 +477,22 @@ impl Broker {
             .collect()
     }
 
+    /// The producers that this node's replica of a partition knows, by id (DescribeProducers). A follower answers, too.
+    ///
+    /// # Errors
+    /// 3 for what does not exist, 6 for what this node does not have, 56 for what it cannot open.
+    pub fn producers_of(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Vec<(i64, log::ProducerEntry)>, ErrorCode> {
+        match self.named_source(&topic.into(), partition)? {
+            Source::Partition(partition) => partition.producers(),
+            // The znode log keeps no state of producers.
+            Source::Znodes(_) => Ok(Vec::new()),
+        }
+    }
+
     /// The ends of leader epochs (OffsetForLeaderEpoch).
     pub fn epoch_ends(&self, wanted: &[EpochEndRequest]) -> Vec<EpochEnd> {
         wanted

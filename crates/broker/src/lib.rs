@@ -24,6 +24,7 @@ pub use broker::{Broker, BrokerOptions, StartError};
 pub use coordinators::groups;
 pub use internal_topics::{Created, InternalTopics, NewTopic};
 pub use kafka_wire::{ErrorCode, Records};
+pub use log::ProducerEntry;
 pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks, ProducerIdentity};
 pub use replication::{AlteredIsr, InSyncReplicas};
 pub use requests::{

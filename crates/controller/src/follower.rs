@@ -5,6 +5,7 @@
 use crate::access::AccessView;
 use crate::config::{BrokerConfig, ConfigMap, TopicConfig, effective_group_config, validate_group_config};
 use crate::duties::Scope;
+use crate::features::{FeatureLevels, Features};
 use crate::layout::{
     self, BrokerRegistration, ClusterId, ConfigEntity, ControllerRegistration, DEFAULT_ENTITY, LayoutError,
     PartitionState, PreferredElectionRequest, ReassignmentRequest, TopicAssignment,
@@ -20,13 +21,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use uuid::Uuid;
 
 /// The subtrees that Kafka's metadata lies in.
-const ROOTS: [&str; 9] = [
+const ROOTS: [&str; 10] = [
     "/brokers",
     "/config",
     "/admin",
     "/controller",
     "/controller_epoch",
     "/cluster",
+    layout::FEATURES,
     "/kafka-acl",
     "/kafka-acl-extended",
     "/delegation_token",
@@ -54,6 +56,7 @@ enum Dirty {
     Controller,
     ControllerEpoch,
     ClusterId,
+    Features,
     PreferredElection,
     ReassignmentRequest,
 }
@@ -94,6 +97,7 @@ impl Follower {
             Dirty::Controller,
             Dirty::ControllerEpoch,
             Dirty::ClusterId,
+            Dirty::Features,
             Dirty::PreferredElection,
             Dirty::ReassignmentRequest,
             Dirty::Users,
@@ -292,6 +296,7 @@ impl Follower {
                 let request = self.read::<ReassignmentRequest>("reassignment request", path).await?;
                 self.view.reassignment_request = request.map(|(request, _)| request.partitions.into());
             }
+            Dirty::Features => self.refresh_features().await?,
             Dirty::ClusterId => {
                 if let Some(id) = self.read::<ClusterId>("cluster id", layout::CLUSTER_ID).await? {
                     self.view.cluster_id = id.0.id.into();
@@ -323,6 +328,7 @@ impl Follower {
             | Dirty::Token(_)
             | Dirty::ClientMetrics(_)
             | Dirty::ClusterId
+            | Dirty::Features
             | Dirty::PreferredElection
             | Dirty::ReassignmentRequest => {}
         }
@@ -515,6 +521,19 @@ impl Follower {
         Ok(())
     }
 
+    async fn refresh_features(&mut self) -> Result<(), CoordinatorError> {
+        match self.read::<FeatureLevels>("levels of features", layout::FEATURES).await? {
+            Some((levels, stat)) => self.view.features = levels.features(stat.mzxid.0),
+            None => {
+                let data = self.coordinator.get(layout::FEATURES).await?.and_then(|(data, _)| data);
+                if data.is_none_or(|data| data.is_empty()) {
+                    self.view.features = Features::default();
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn refresh_controller(&mut self) -> Result<(), CoordinatorError> {
         let found =
             self.read::<ControllerRegistration>("controller registration", layout::CONTROLLER).await?;
@@ -645,6 +664,7 @@ fn dirty_of(path: &str) -> Option<Dirty> {
         ("admin", Some("reassign_partitions"), None) => Dirty::ReassignmentRequest,
         ("controller", None, None) => Dirty::Controller,
         ("controller_epoch", None, None) => Dirty::ControllerEpoch,
+        ("feature", None, None) => Dirty::Features,
         ("cluster", Some("id"), None) => Dirty::ClusterId,
         _ => return None,
     })

@@ -40,7 +40,7 @@ pub const PERSISTENT_PATHS: [&str; 23] = [
 ];
 
 /// What others may not write where Kafka's znodes are closed. They may write /consumers, as very old consumers do.
-pub const CLOSED_ROOTS: [&str; 14] = [
+pub const CLOSED_ROOTS: [&str; 15] = [
     "/admin",
     "/brokers",
     "/cluster",
@@ -48,6 +48,7 @@ pub const CLOSED_ROOTS: [&str; 14] = [
     "/controller",
     "/controller_epoch",
     "/delegation_token",
+    FEATURES,
     "/isr_change_notification",
     "/kafka-acl",
     "/kafka-acl-changes",
@@ -103,6 +104,8 @@ pub const CONTROLLER: &str = "/controller";
 pub const CONTROLLER_EPOCH: &str = "/controller_epoch";
 /// The cluster's id.
 pub const CLUSTER_ID: &str = "/cluster/id";
+/// The levels of features.
+pub const FEATURES: &str = "/feature";
 /// Parent of the settings of users. Its data is the secret that salts of unknown users are made of.
 pub const USERS: &str = "/config/users";
 /// Parent of the delegation tokens.

@@ -12,6 +12,7 @@ mod controller;
 mod duties;
 mod election;
 mod executor;
+pub mod features;
 mod follower;
 mod guarded;
 mod isr;

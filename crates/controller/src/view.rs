@@ -1,6 +1,7 @@
 //! An immutable picture of Kafka's metadata at one moment, made from znodes and shared by everyone who asks.
 use crate::access::AccessView;
 use crate::config::{BrokerConfig, ConfigMap, GroupConfig, TopicConfig};
+use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
 use crate::quotas::QuotaView;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -16,6 +17,8 @@ pub struct ClusterView {
     pub controller: Option<i32>,
     /// `/controller_epoch`.
     pub controller_epoch: i32,
+    /// The levels of features.
+    pub features: Features,
     /// The live brokers.
     pub brokers: BTreeMap<i32, Arc<BrokerView>>,
     /// The version of `/brokers/ids`, which every registration raises: no broker has registered since unseen as long as it is the same.

@@ -222,6 +222,7 @@ apis! {
     Envelope = 58, EnvelopeRequest, EnvelopeResponse;
     FetchSnapshot = 59, FetchSnapshotRequest, FetchSnapshotResponse;
     DescribeCluster = 60, DescribeClusterRequest, DescribeClusterResponse;
+    DescribeProducers = 61, DescribeProducersRequest, DescribeProducersResponse;
     UnregisterBroker = 64, UnregisterBrokerRequest, UnregisterBrokerResponse;
     ConsumerGroupHeartbeat = 68, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribe = 69, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;

@@ -191,7 +191,8 @@ impl Login {
         let greets = matches!(self.state, State::Greeting);
         let (response, then) = match request {
             Request::ApiVersions(request) if greets => {
-                (api::versions(version, &request).into(), Then::Continue)
+                let features = registry.entrance.door().map(|door| door.node.controller.view().features);
+                (api::versions(version, &request, features).into(), Then::Continue)
             }
             Request::SaslHandshake(request) if greets => self.agree(version, &request, registry),
             Request::SaslAuthenticate(request) if !greets => self.authenticate(&request, registry),

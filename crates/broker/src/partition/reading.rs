@@ -309,6 +309,15 @@ impl Partition {
         }
     }
 
+    /// The producers that this replica knows, by id.
+    ///
+    /// # Errors
+    /// 6 and 56.
+    pub(crate) fn producers(&self) -> Result<Vec<(i64, log::ProducerEntry)>, ErrorCode> {
+        self.check_role(&self.leadership.read(), -1, false)?;
+        Ok(self.log.producers())
+    }
+
     /// The end of a leader epoch (OffsetForLeaderEpoch).
     ///
     /// # Errors

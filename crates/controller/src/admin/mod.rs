@@ -7,6 +7,7 @@ mod brokers;
 mod configs;
 mod credentials;
 mod elections;
+mod features;
 mod inheritance;
 mod names;
 mod producer_ids;
@@ -20,6 +21,7 @@ pub use configs::{ConfigChanges, ConfigResource};
 pub use credentials::CredentialChange;
 pub(crate) use credentials::close_users;
 pub use elections::{ElectionKind, ElectionResult};
+pub use features::FeatureUpdate;
 pub use inheritance::HeldLogs;
 pub use names::validate_topic_name;
 pub use quotas::QuotaChange;
@@ -98,6 +100,9 @@ pub enum AdminError {
     /// The request contradicts itself, or asks for what this server never does.
     #[error("{0}")]
     InvalidRequest(String),
+    /// A feature can't have this level.
+    #[error("{0}")]
+    InvalidUpdateVersion(String),
     /// The user has no such credential.
     #[error("The user has no SCRAM credential of this mechanism.")]
     UnknownCredential,
@@ -135,6 +140,7 @@ impl AdminError {
             AdminError::NullConfig(_) => 40,
             AdminError::InvalidConfig(error) => error.code(),
             AdminError::InvalidRequest(_) => 42,
+            AdminError::InvalidUpdateVersion(_) => 95,
             AdminError::UnknownCredential => 91,
             AdminError::TopicDeletionDisabled => 73,
             AdminError::RequestTimedOut(_) => 7,

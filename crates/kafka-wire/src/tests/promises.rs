@@ -63,6 +63,7 @@ fn apis_have_the_versions_of_kafka_4_3_and_controlled_shutdown_those_of_3_9() {
         47 OffsetDelete 0, 48 DescribeClientQuotas 0-1, 49 AlterClientQuotas 0-1, \
         50 DescribeUserScramCredentials 0, 51 AlterUserScramCredentials 0, 52 Vote 0-2, 53 BeginQuorumEpoch 0-1, 54 EndQuorumEpoch 0-1, 55 DescribeQuorum 0-2, \
         56 AlterPartition 2-3, 57 UpdateFeatures 0-2, 58 Envelope 0, 59 FetchSnapshot 0-1, 60 DescribeCluster 0-2, \
+        61 DescribeProducers 0, \
         64 UnregisterBroker 0, \
         68 ConsumerGroupHeartbeat 0-1, 69 ConsumerGroupDescribe 0-1, \
         71 GetTelemetrySubscriptions 0, 72 PushTelemetry 0, \

@@ -1,37 +1,43 @@
 //! ApiVersions: what this broker can do (KIP-35, KIP-511), and its features (KIP-584).
 use super::{Call, INTERNAL, SERVED};
 use crate::quorum;
-use kafka_wire::messages::api_versions::{ApiVersion, SupportedFeatureKey};
+use controller::features::{Features, SUPPORTED};
+use kafka_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_wire::{ApiKey, ErrorCode, Str};
-
-/// Features with the levels that this broker knows. Level 0 of `group.version` is the classic group protocol alone.
-const FEATURES: &[(&str, i16, i16)] = &[("group.version", 0, 0)];
 
 /// From this version on clients understand a feature whose lowest level is 0 (KAFKA-17011).
 const LEVEL_ZERO_SINCE: i16 = 4;
 
 pub(super) async fn handle(call: &Call<'_>, request: ApiVersionsRequest) -> ApiVersionsResponse {
-    answer(call.version, &request)
+    answer(call.version, &request, Some(call.door.node.controller.view().features))
 }
 
-/// The answer, which is the same for everybody, also before a login.
-pub(crate) fn answer(version: i16, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+/// The answer, which is the same for everybody, also before a login. The levels of features aren't known before the node serves.
+pub(crate) fn answer(
+    version: i16,
+    request: &ApiVersionsRequest,
+    features: Option<Features>,
+) -> ApiVersionsResponse {
     if version >= 3
         && !(is_plain(&request.client_software_name) && is_plain(&request.client_software_version))
     {
         return ApiVersionsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() };
     }
-    let features = FEATURES.iter().filter(|(_, lowest, _)| *lowest > 0 || version >= LEVEL_ZERO_SINCE);
+    let supported = SUPPORTED.iter().filter(|_| version >= LEVEL_ZERO_SINCE).map(|(name, highest)| {
+        SupportedFeatureKey { name: Str::from_static(name), min_version: 0, max_version: *highest }
+    });
+    let levels = features.iter().flat_map(Features::levels).filter(|(_, level)| *level > 0);
+    let finalized = levels.map(|(name, level)| FinalizedFeatureKey {
+        name: Str::from_static(name),
+        max_version_level: level,
+        min_version_level: level,
+    });
     ApiVersionsResponse {
         api_keys: advertised().map(range).collect(),
-        supported_features: features
-            .map(|(name, min_version, max_version)| SupportedFeatureKey {
-                name: Str::from_static(name),
-                min_version: *min_version,
-                max_version: *max_version,
-            })
-            .collect(),
+        supported_features: supported.collect(),
+        finalized_features_epoch: features.map_or(-1, |features| features.epoch),
+        finalized_features: finalized.collect(),
         ..Default::default()
     }
 }

@@ -29,6 +29,7 @@ mod describe_configs;
 mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
+mod describe_producers;
 mod describe_topic_partitions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
@@ -58,6 +59,7 @@ mod sasl_handshake;
 mod sync_group;
 mod topics;
 mod unregister_broker;
+mod update_features;
 
 pub use api_versions::advertised as served_apis;
 pub(crate) use api_versions::answer as versions;
@@ -181,6 +183,9 @@ fn batch(request: &Request) -> usize {
         Request::FindCoordinator(request) => request.coordinator_keys.len(),
         Request::DescribeGroups(request) => request.groups.len(),
         Request::OffsetFetch(request) => request.groups.len(),
+        Request::DescribeProducers(request) => {
+            request.topics.iter().map(|topic| topic.partition_indexes.len()).sum()
+        }
         Request::DescribeConfigs(request) => request.resources.len(),
         Request::AlterClientQuotas(request) => request.entries.len(),
         Request::CreateAcls(request) => request.creations.len(),
@@ -311,7 +316,9 @@ served! {
     AlterClientQuotas: AlterConfigs => alter_client_quotas;
     DescribeUserScramCredentials: Describe => describe_user_scram_credentials;
     AlterUserScramCredentials: Alter => alter_user_scram_credentials;
+    UpdateFeatures: Alter => update_features;
     DescribeCluster: Everybody => describe_cluster;
+    DescribeProducers: Items => describe_producers;
     UnregisterBroker: Alter => unregister_broker;
     ListConfigResources: DescribeConfigs => list_config_resources;
     DescribeTopicPartitions: Items => describe_topic_partitions;

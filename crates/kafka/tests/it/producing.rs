@@ -209,3 +209,26 @@ async fn half_a_producer_identity_is_refused() {
     assert_eq!(ask!(client, InitProducerId 3, half).error_code, ErrorCode::INVALID_REQUEST);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_partition_describes_its_producers() {
+    use kafka_wire::messages::describe_producers::{DescribeProducersRequest, TopicRequest};
+    let node = Node::start().await;
+    let mut client = node.client().await;
+    client.create_topic("t", 1).await;
+    let records = builder(&[(None, Some("a")), (None, Some("b"))]).producer(7, 3, 10).build().expect("small");
+    client.produce("t", 0, records.to_bytes()).await;
+    let topic = |name: &'static str, partition_indexes| TopicRequest { name: name.into(), partition_indexes };
+    let topics = vec![topic("t", vec![0, 1, 0]), topic("no name", vec![0])];
+    let response = ask!(client, DescribeProducers 0, DescribeProducersRequest { topics });
+    let partitions: Vec<_> = response.topics.iter().flat_map(|topic| &topic.partitions).collect();
+    let errors: Vec<_> = partitions.iter().map(|partition| partition.error_code).collect();
+    assert_eq!(
+        errors,
+        [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::INVALID_TOPIC_EXCEPTION]
+    );
+    let [state] = &partitions[0].active_producers[..] else { panic!("{partitions:?}") };
+    assert_eq!((state.producer_id, state.producer_epoch, state.last_sequence), (7, 3, 11));
+    assert_eq!((state.coordinator_epoch, state.current_txn_start_offset), (-1, -1));
+    assert_eq!(state.last_timestamp, records.header().max_timestamp);
+}

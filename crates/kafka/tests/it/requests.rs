@@ -89,6 +89,10 @@ fn about_topic(api: ApiKey, version: i16, topic: &str, topic_id: Uuid) -> Reques
             let topics = vec![DeleteTopicState { name: Some(name), topic_id: Uuid::nil() }];
             DeleteTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() }.into()
         }
+        ApiKey::DescribeProducers => {
+            let topics = vec![describe_producers::TopicRequest { name, partition_indexes: vec![0] }];
+            DescribeProducersRequest { topics }.into()
+        }
         ApiKey::DeleteRecords => {
             let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
             let topics = vec![DeleteRecordsTopic { name, partitions }];
@@ -268,6 +272,7 @@ fn about_others(api: ApiKey, version: i16) -> Request {
         ApiKey::ListConfigResources => ListConfigResourcesRequest::default().into(),
         ApiKey::UnregisterBroker => UnregisterBrokerRequest { broker_id: STRANGER }.into(),
         ApiKey::DescribeQuorum => describe().into(),
+        ApiKey::UpdateFeatures => UpdateFeaturesRequest::default().into(),
         ApiKey::AddRaftVoter => AddRaftVoterRequest {
             cluster_id: Some(ANOTHER_CLUSTER.into()),
             voter_id: STRANGER,
@@ -322,6 +327,8 @@ pub(crate) fn errors(version: i16, response: Response) -> Vec<ErrorCode> {
         Response::CreateTopics(it) => each!(it.topics),
         Response::DeleteTopics(it) => each!(it.responses),
         Response::DeleteRecords(it) => each!(it.topics, partitions),
+        Response::DescribeProducers(it) => each!(it.topics, partitions),
+        Response::UpdateFeatures(it) => vec![it.error_code],
         Response::InitProducerId(it) => vec![it.error_code],
         Response::OffsetForLeaderEpoch(it) => each!(it.topics, partitions),
         Response::DescribeAcls(it) => vec![it.error_code],

@@ -71,6 +71,8 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::AlterClientQuotas, &[(AlterConfigs, Cluster)], NO_CLUSTER),
     (ApiKey::DescribeUserScramCredentials, &[(Describe, Cluster)], NO_CLUSTER),
     (ApiKey::AlterUserScramCredentials, &[(Alter, Cluster)], NO_CLUSTER),
+    (ApiKey::UpdateFeatures, &[(Alter, Cluster)], NO_CLUSTER),
+    (ApiKey::DescribeProducers, &[(Read, Topic)], NO_TOPIC),
     (ApiKey::DescribeQuorum, &[(Describe, Cluster)], NO_CLUSTER),
     (ApiKey::AddRaftVoter, &[(Alter, Cluster)], NO_CLUSTER),
     (ApiKey::RemoveRaftVoter, &[(Alter, Cluster)], NO_CLUSTER),

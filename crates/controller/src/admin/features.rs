@@ -1,0 +1,90 @@
+//! Changing the levels of features, by compare-and-set of `/feature`.
+use super::AdminError;
+use crate::controller::Controller;
+use crate::duties::create;
+use crate::features::{FeatureLevels, SUPPORTED};
+use crate::layout::{self, FEATURES};
+use ensemble::Write;
+use std::collections::HashSet;
+use tree::TreeError;
+
+/// How often a change that met another one is judged anew.
+const ATTEMPTS_MAX: usize = 5;
+
+/// A level that a feature is to have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FeatureUpdate {
+    /// The feature.
+    pub name: String,
+    /// The level; 0 switches it off.
+    pub level: i16,
+    /// Whether whoever asks means to lower it.
+    pub is_downgrade: bool,
+}
+
+impl Controller {
+    /// Changes all of these levels or none.
+    ///
+    /// # Errors
+    /// 95 for a level that there is not, or that lies in the other direction; 42 for a feature that is named twice.
+    pub async fn update_features(
+        &self,
+        updates: &[FeatureUpdate],
+        validate_only: bool,
+        timeout_ms: u64,
+    ) -> Result<(), AdminError> {
+        let mut names = HashSet::new();
+        if let Some(twice) = updates.iter().find(|update| !names.insert(&update.name)) {
+            return Err(AdminError::InvalidRequest(format!("The feature {} is named twice.", twice.name)));
+        }
+        let coordinator = self.coordinator()?;
+        for _ in 0..ATTEMPTS_MAX {
+            coordinator.sync().await?;
+            let found = coordinator.get(FEATURES).await?;
+            let before = match found.as_ref().and_then(|(data, _)| data.as_deref()) {
+                None | Some([]) => FeatureLevels::default(),
+                Some(data) => layout::decode("levels of features", FEATURES, data)
+                    .map_err(|error| AdminError::InvalidRequest(format!("{error}; mend or delete it")))?,
+            };
+            let mut after = before.clone();
+            for update in updates {
+                check(update, before.level(&update.name))?;
+                after.set(&update.name, update.level);
+            }
+            if validate_only || after == before {
+                return Ok(());
+            }
+            let data = Some(layout::encode(&after));
+            let write = match &found {
+                Some((_, stat)) => Write::Set { path: FEATURES.to_owned(), data, version: stat.version },
+                None => create(FEATURES.to_owned(), data),
+            };
+            match coordinator.multi(vec![write]).await {
+                Ok(_) => {
+                    let epoch = found.map_or(0, |(_, stat)| stat.mzxid.0);
+                    return self.wait_until(timeout_ms, |view| view.features.epoch > epoch).await;
+                }
+                Err(error) => match error.refused() {
+                    Some(TreeError::BadVersion | TreeError::NodeExists | TreeError::NoNode) => {}
+                    _ => return Err(error.into()),
+                },
+            }
+        }
+        Err(AdminError::Unavailable(format!("the znode {FEATURES} changes all the time")))
+    }
+}
+
+fn check(update: &FeatureUpdate, current: i16) -> Result<(), AdminError> {
+    let FeatureUpdate { name, level, is_downgrade } = update;
+    let reason = match SUPPORTED.iter().find(|(known, _)| known == name) {
+        // What somebody else has written there can be taken out.
+        None if *level != 0 => format!("The features are {}.", SUPPORTED.map(|(name, _)| name).join(", ")),
+        Some((_, highest)) if !(0..=*highest).contains(level) => format!("Its levels are 0 to {highest}."),
+        _ if *level < current && !is_downgrade => format!("It has level {current}; ask for a downgrade."),
+        _ if *level > current && *is_downgrade => format!("It has level {current}; ask for an upgrade."),
+        _ => return Ok(()),
+    };
+    Err(AdminError::InvalidUpdateVersion(format!(
+        "Invalid update version {level} for feature {name}. {reason}"
+    )))
+}
