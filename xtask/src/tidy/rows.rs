@@ -4,7 +4,7 @@ use super::{File, Violation};
 
 /// Every crate of `crates/` with its row. Crates of one row don't know each other; the last row is
 /// for development, and nothing depends on it.
-const ROWS: [(&str, u8); 21] = [
+const ROWS: &[(&str, u8)] = &[
     ("base", 0),
     ("jute", 0),
     ("kafka-wire", 0),
@@ -14,7 +14,9 @@ const ROWS: [(&str, u8); 21] = [
     ("security", 0),
     ("settings", 1),
     ("tree", 1),
+    ("client", 2),
     ("ensemble", 2),
+    ("commands", 3),
     ("controller", 3),
     ("broker", 4),
     ("kafka", 5),

@@ -1,0 +1,227 @@
+//! How a server is entered: with or without TLS, as whom, and with how much patience. The keys are those of Apache's clients.
+use crate::Error;
+use base::properties::{FILE_BYTES_MAX, Properties, text_of};
+use base::{Disk as _, SystemDisk};
+use net::{Address, Password, Store, StoreSource, TlsClient, TlsOptions, parse_address, parse_host};
+use security::Secret;
+use security::jaas::{JaasFile, LoginModule};
+use security::sasl::Mechanism;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a server may take to answer, and how long what fails in passing is tried again.
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
+/// Where systems keep the authorities that they trust.
+const SYSTEM_AUTHORITIES: [&str; 3] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+/// The key that names a JAAS file.
+const JAAS_FILE: &str = "java.security.auth.login.config";
+
+/// How a server is entered. `L` is the kind of login.
+#[derive(Clone, Debug)]
+pub struct Access<L> {
+    /// What connections are secured with; none where they are plain.
+    pub tls: Option<Arc<TlsClient>>,
+    /// Who the client says that it is.
+    pub login: Option<L>,
+    /// See [`TIMEOUT_DEFAULT`].
+    pub timeout: Duration,
+}
+
+impl<L> Default for Access<L> {
+    fn default() -> Access<L> {
+        Access { tls: None, login: None, timeout: TIMEOUT_DEFAULT }
+    }
+}
+
+/// A login at a Kafka listener.
+#[derive(Clone, Debug)]
+pub struct KafkaLogin {
+    /// How the password is proven.
+    pub mechanism: Mechanism,
+    /// The user.
+    pub name: String,
+    /// The password.
+    pub password: Secret,
+}
+
+/// A login at a ZooKeeper server.
+#[derive(Clone, Debug)]
+pub struct ZooKeeperLogin {
+    /// By SASL DIGEST-MD5, or else as zkCli's `addauth digest` does.
+    pub by_sasl: bool,
+    /// The user.
+    pub name: String,
+    /// The password.
+    pub password: Secret,
+}
+
+impl Access<KafkaLogin> {
+    /// What a `client.properties` of Kafka's tools says: `security.protocol`, `ssl.*`, `sasl.mechanism`, `sasl.jaas.config`.
+    ///
+    /// # Errors
+    /// A value makes no sense, or a store can't be used.
+    pub fn for_kafka(properties: &Properties) -> Result<Access<KafkaLogin>, Error> {
+        let protocol = value(properties, "security.protocol").unwrap_or("PLAINTEXT");
+        let (has_tls, has_login) = match protocol.to_ascii_uppercase().as_str() {
+            "PLAINTEXT" => (false, false),
+            "SSL" => (true, false),
+            "SASL_PLAINTEXT" => (false, true),
+            "SASL_SSL" => (true, true),
+            _ => {
+                return Err(Error::Settings(format!(
+                    "security.protocol is {protocol}; choose PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+                )));
+            }
+        };
+        Ok(Access {
+            tls: has_tls.then(|| tls(properties, "ssl")).transpose()?,
+            login: has_login.then(|| kafka_login(properties)).transpose()?,
+            timeout: TIMEOUT_DEFAULT,
+        })
+    }
+}
+
+impl Access<ZooKeeperLogin> {
+    /// What the properties of ZooKeeper's client say: `zookeeper.client.secure`, `zookeeper.ssl.*`, and the section `Client` of the JAAS file.
+    ///
+    /// # Errors
+    /// A value makes no sense, or a store can't be used.
+    pub fn for_zookeeper(properties: &Properties) -> Result<Access<ZooKeeperLogin>, Error> {
+        let is_on = |key| value(properties, key).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let has_tls = is_on("zookeeper.client.secure") || is_on("zookeeper.ssl.client.enable");
+        let login = jaas_login(properties, "Client")?;
+        Ok(Access {
+            tls: has_tls.then(|| tls(properties, "zookeeper.ssl")).transpose()?,
+            login: login.map(|(name, password)| ZooKeeperLogin { by_sasl: true, name, password }),
+            timeout: TIMEOUT_DEFAULT,
+        })
+    }
+}
+
+/// Reads `host:port,host:port`. A host alone has `port`.
+///
+/// # Errors
+/// One of them is no address.
+pub fn parse_servers(text: &str, port: u16) -> Result<Vec<Address>, Error> {
+    let server = |text: &str| {
+        // Kafka's clients take the name of a listener in front.
+        let bare = text.split_once("://").map_or(text, |(_, bare)| bare).trim();
+        let address = parse_address(bare).or_else(|| Some(Address { host: parse_host(bare)?, port }));
+        address.ok_or_else(|| Error::Settings(format!("{text:?} is no address; write it as host:port")))
+    };
+    text.split(',').map(server).collect()
+}
+
+/// The value of a key, whatever its case: ZooKeeper writes `trustStore`, and Kafka `truststore` for the same.
+fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
+    let entry = properties.entries().iter().rev().find(|entry| entry.key.eq_ignore_ascii_case(key));
+    entry.map(|entry| entry.value.trim())
+}
+
+fn kafka_login(properties: &Properties) -> Result<KafkaLogin, Error> {
+    let mechanism = value(properties, "sasl.mechanism").unwrap_or("GSSAPI");
+    let mechanism = mechanism.parse().map_err(|error| Error::Settings(format!("sasl.mechanism: {error}")))?;
+    let login = match value(properties, "sasl.jaas.config").map(LoginModule::parse) {
+        Some(Ok(module)) => login_of(&module),
+        Some(Err(error)) => return Err(Error::Settings(format!("sasl.jaas.config: {error}"))),
+        None => jaas_login(properties, "KafkaClient")?,
+    };
+    let (name, password) = login.ok_or_else(|| {
+        Error::Settings("a login needs username and password; give them in sasl.jaas.config".to_owned())
+    })?;
+    Ok(KafkaLogin { mechanism, name, password })
+}
+
+fn login_of(module: &LoginModule) -> Option<(String, Secret)> {
+    module.login().map(|(name, password)| (name.to_owned(), password.clone()))
+}
+
+/// The login in a section of the JAAS file, if there is both.
+fn jaas_login(properties: &Properties, section: &str) -> Result<Option<(String, Secret)>, Error> {
+    let Some(path) = value(properties, JAAS_FILE) else { return Ok(None) };
+    let refuse = |reason: String| Error::Settings(format!("{JAAS_FILE}: {path}: {reason}"));
+    let content =
+        SystemDisk.read_file(Path::new(path), FILE_BYTES_MAX).map_err(|error| refuse(error.to_string()))?;
+    let file = JaasFile::parse(&text_of(&content)).map_err(|error| refuse(error.to_string()))?;
+    Ok(file.section(section).and_then(|modules| modules.iter().find_map(login_of)))
+}
+
+/// TLS as the keys say that begin with `prefix`.
+fn tls(properties: &Properties, prefix: &str) -> Result<Arc<TlsClient>, Error> {
+    let get = |key: &str| value(properties, &format!("{prefix}.{key}"));
+    let password = |key: &str| get(key).map(|text| Password::Text(text.into()));
+    let list = |key: &str| {
+        let names = get(key).unwrap_or_default().split(',').map(str::trim);
+        names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    };
+    let store = |kind: &str, source: Option<StoreSource>| {
+        let file = get(&format!("{kind}.location")).map(|path| StoreSource::File(path.into()));
+        Some(Store {
+            setting: format!("{prefix}.{kind}.location"),
+            source: file.or(source)?,
+            password: password(&format!("{kind}.password")),
+            key_password: password("key.password"),
+        })
+    };
+    let pem = |text: &str| StoreSource::Pem(text.into());
+    let own = get("keystore.key").zip(get("keystore.certificate.chain"));
+    let trusted = get("truststore.certificates").map(pem);
+    let options = TlsOptions {
+        key_store: store("keystore", own.map(|(key, chain)| pem(&format!("{key}\n{chain}")))),
+        trust_store: store("truststore", trusted.or_else(|| system_authorities().map(StoreSource::File))),
+        protocols: list("enabled.protocols"),
+        cipher_suites: list("cipher.suites"),
+        checks_names: get("endpoint.identification.algorithm") != Some("")
+            && !get("hostnameVerification").is_some_and(|it| it.eq_ignore_ascii_case("false")),
+        ..TlsOptions::default()
+    };
+    TlsClient::open(&options).map(Arc::new).map_err(|error| Error::Settings(error.to_string()))
+}
+
+fn system_authorities() -> Option<PathBuf> {
+    SYSTEM_AUTHORITIES.iter().map(PathBuf::from).find(|path| SystemDisk.exists(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kafka(text: &str) -> Result<Access<KafkaLogin>, Error> {
+        Access::for_kafka(&Properties::parse(text.as_bytes()).expect("properties"))
+    }
+
+    #[test]
+    fn servers_are_written_as_clients_write_them() {
+        let servers = parse_servers("a:1, SASL_SSL://b:2,[::1],c", 9).expect("addresses");
+        let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
+        assert_eq!(servers, ["a:1", "b:2", "[::1]:9", "c:9"]);
+        for wrong in ["", "a:1,", "a:b", "a:0"] {
+            assert!(parse_servers(wrong, 9).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_login_is_read_as_kafkas_tools_read_it() {
+        let module = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="ann" password="x";"#;
+        let text =
+            format!("security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\nsasl.jaas.config={module}");
+        let login = kafka(&text).expect("it fits").login.expect("a login");
+        assert_eq!((login.mechanism, &*login.name, login.password.expose()), (Mechanism::Plain, "ann", "x"));
+        assert!(kafka(&format!("sasl.jaas.config={module}")).expect("it fits").login.is_none());
+    }
+
+    #[test]
+    fn what_makes_no_sense_is_named() {
+        for (text, key) in [
+            ("security.protocol=TLS", "security.protocol"),
+            ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism"),
+            ("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN", "sasl.jaas.config"),
+            ("security.protocol=SSL\nssl.truststore.location=/not/there", "ssl.truststore.location"),
+        ] {
+            let error = kafka(text).expect_err("it is refused").to_string();
+            assert!(error.contains(key), "{error}");
+        }
+    }
+}

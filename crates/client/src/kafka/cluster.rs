@@ -1,0 +1,176 @@
+//! What a cluster says of itself: its brokers, its topics, and who leads their partitions.
+use super::{Kafka, address, check};
+use crate::Error;
+use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
+use kafka_wire::messages::{MetadataRequest, MetadataResponse};
+use kafka_wire::{ErrorCode, Uuid};
+use net::Address;
+
+/// A cluster at one moment.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    /// Its id.
+    pub id: Option<String>,
+    /// The broker that takes what administrators ask for; -1 while there is none.
+    pub controller: i32,
+    /// The living brokers, by their numbers.
+    pub brokers: Vec<Broker>,
+    /// The topics that were asked for, by their names.
+    pub topics: Vec<Topic>,
+}
+
+/// A living broker.
+#[derive(Clone, Debug)]
+pub struct Broker {
+    /// Its number.
+    pub id: i32,
+    /// Where this client reaches it.
+    pub address: Address,
+    /// Its rack.
+    pub rack: Option<String>,
+}
+
+/// A topic.
+#[derive(Clone, Debug)]
+pub struct Topic {
+    /// Its name.
+    pub name: String,
+    /// Its id; nil on servers that have none.
+    pub id: Uuid,
+    /// Whether the cluster keeps it for itself.
+    pub is_internal: bool,
+    /// Its partitions, by their numbers.
+    pub partitions: Vec<Partition>,
+}
+
+/// A partition.
+#[derive(Clone, Debug)]
+pub struct Partition {
+    /// Its number.
+    pub index: i32,
+    /// The broker that leads it; -1 while there is none.
+    pub leader: i32,
+    /// The brokers that hold it.
+    pub replicas: Vec<i32>,
+    /// Those of them that are in sync.
+    pub in_sync: Vec<i32>,
+}
+
+impl Cluster {
+    /// Where a living broker is.
+    pub fn address_of(&self, id: i32) -> Option<&Address> {
+        self.brokers.iter().find(|broker| broker.id == id).map(|broker| &broker.address)
+    }
+
+    /// A topic by its name.
+    ///
+    /// # Errors
+    /// It is not among the topics.
+    pub fn topic(&self, name: &str) -> Result<&Topic, Error> {
+        let place = self.topics.binary_search_by(|topic| topic.name.as_str().cmp(name));
+        place.map(|place| &self.topics[place]).map_err(|_| Error::Missing(format!("topic {name}")))
+    }
+
+    /// Where the leader of a partition is.
+    ///
+    /// # Errors
+    /// There is no such partition, or it has no leader at the moment.
+    pub fn leader(&self, topic: &str, index: i32) -> Result<&Address, Error> {
+        let partitions = &self.topic(topic)?.partitions;
+        let place = partitions.binary_search_by_key(&index, |partition| partition.index);
+        let place = place.map_err(|_| Error::Missing(format!("partition {index} of the topic {topic}")))?;
+        self.address_of(partitions[place].leader).ok_or_else(|| Error::Kafka {
+            subject: format!("partition {topic}-{index}"),
+            code: ErrorCode::LEADER_NOT_AVAILABLE,
+            message: None,
+        })
+    }
+}
+
+impl Kafka {
+    /// The cluster with all topics that this client may see.
+    ///
+    /// # Errors
+    /// No broker answers.
+    pub async fn cluster(&self) -> Result<Cluster, Error> {
+        self.persist(|| self.look(None, false)).await
+    }
+
+    /// The cluster with these topics.
+    ///
+    /// # Errors
+    /// No broker answers, or one of the topics is missing or forbidden.
+    pub async fn cluster_with(&self, topics: &[&str]) -> Result<Cluster, Error> {
+        self.persist(|| self.look(Some(topics), false)).await
+    }
+
+    /// Asks once. `creates` lets the broker create what is missing, if it does so for producers.
+    pub(super) async fn look(&self, topics: Option<&[&str]>, creates: bool) -> Result<Cluster, Error> {
+        let cluster = cluster_of(self.call_any(&question(topics, creates)).await?, topics.is_some());
+        let mut known = self.known.lock();
+        known.has_answered = true;
+        for broker in cluster.iter().flat_map(|cluster| &cluster.brokers) {
+            if !known.servers.contains(&broker.address) {
+                known.servers.push(broker.address.clone());
+            }
+        }
+        cluster
+    }
+
+    /// Where administrators' requests go.
+    pub(super) async fn controller(&self) -> Result<Address, Error> {
+        let cluster = self.look(Some(&[]), false).await?;
+        cluster.address_of(cluster.controller).cloned().ok_or_else(|| Error::Kafka {
+            subject: "the cluster".to_owned(),
+            code: ErrorCode::NOT_CONTROLLER,
+            message: Some("it has no controller at the moment".to_owned()),
+        })
+    }
+}
+
+pub(super) fn question(topics: Option<&[&str]>, creates: bool) -> MetadataRequest {
+    let named = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
+    MetadataRequest {
+        topics: topics.map(|names| names.iter().map(named).collect()),
+        allow_auto_topic_creation: creates,
+        ..Default::default()
+    }
+}
+
+/// `are_named`: the topics were asked for by name, so that what is wrong with one of them is an error.
+pub(super) fn cluster_of(answer: MetadataResponse, are_named: bool) -> Result<Cluster, Error> {
+    let mut topics = Vec::with_capacity(answer.topics.len());
+    for topic in answer.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        match topic.error_code {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if are_named => {
+                return Err(Error::Missing(format!("topic {name}")));
+            }
+            code if are_named => check(code, None, format_args!("topic {name}"))?,
+            _ => {}
+        }
+        topics.push(topic_of(topic));
+    }
+    topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    let brokers = answer.brokers.into_iter().map(|broker| Broker {
+        id: broker.node_id,
+        address: address(&broker.host, broker.port),
+        rack: broker.rack.map(String::from),
+    });
+    let mut brokers: Vec<Broker> = brokers.collect();
+    brokers.sort_unstable_by_key(|broker| broker.id);
+    Ok(Cluster { id: answer.cluster_id.map(String::from), controller: answer.controller_id, brokers, topics })
+}
+
+fn topic_of(topic: MetadataResponseTopic) -> Topic {
+    let partitions = topic.partitions.into_iter().map(|partition| Partition {
+        index: partition.partition_index,
+        leader: partition.leader_id,
+        replicas: partition.replica_nodes,
+        in_sync: partition.isr_nodes,
+    });
+    let mut partitions: Vec<Partition> = partitions.collect();
+    partitions.sort_unstable_by_key(|partition| partition.index);
+    let name = topic.name.map(String::from).unwrap_or_default();
+    Topic { name, id: topic.topic_id, is_internal: topic.is_internal, partitions }
+}

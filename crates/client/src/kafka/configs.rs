@@ -1,0 +1,140 @@
+//! The settings of topics and brokers.
+use super::topics::check_topic;
+use super::{Kafka, check, only};
+use crate::Error;
+use kafka_wire::messages::describe_configs::DescribeConfigsResource;
+use kafka_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use kafka_wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use kafka_wire::{ErrorCode, Str};
+use net::Address;
+use std::fmt;
+
+/// What has settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// A topic.
+    Topic(&'a str),
+    /// One broker.
+    Broker(i32),
+    /// All brokers that have no value of their own.
+    Cluster,
+}
+
+/// A key with its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    /// The key.
+    pub key: String,
+    /// The value; none if there is none, or it is secret.
+    pub value: Option<String>,
+    /// Whether it is secret.
+    pub is_secret: bool,
+    /// Where the value is from.
+    pub source: Source,
+}
+
+/// Where a value is from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// It was set for the topic.
+    Topic,
+    /// It was set for the broker while it ran.
+    Broker,
+    /// It was set for all brokers.
+    Cluster,
+    /// The broker was started with it.
+    File,
+    /// Nobody has set it.
+    Default,
+}
+
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Resource::Topic(name) => write!(f, "topic {name}"),
+            Resource::Broker(id) => write!(f, "node {id}"),
+            Resource::Cluster => f.write_str("the cluster"),
+        }
+    }
+}
+
+impl Resource<'_> {
+    fn on_wire(self) -> (i8, Str) {
+        match self {
+            Resource::Topic(name) => (2, name.into()),
+            Resource::Broker(id) => (4, id.to_string().into()),
+            Resource::Cluster => (4, Str::default()),
+        }
+    }
+
+    fn check(self, code: ErrorCode, message: Option<&Str>) -> Result<(), Error> {
+        match self {
+            Resource::Topic(name) => check_topic(code, message, name),
+            _ => check(code, message, self),
+        }
+    }
+}
+
+impl Kafka {
+    /// All settings of something, by their keys.
+    ///
+    /// # Errors
+    /// It isn't there, or this client may not see them.
+    pub async fn settings(&self, of: Resource<'_>) -> Result<Vec<Setting>, Error> {
+        let (resource_type, resource_name) = of.on_wire();
+        let resources =
+            vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+        let request = DescribeConfigsRequest { resources, ..Default::default() };
+        let found = self.persist(|| async {
+            let found = only(self.call(&self.keeper(of).await?, &request).await?.results, of)?;
+            of.check(found.error_code, found.error_message.as_ref()).map(|()| found.configs)
+        });
+        let settings = found.await?.into_iter().map(|found| Setting {
+            key: found.name.into(),
+            value: found.value.map(String::from),
+            is_secret: found.is_sensitive,
+            source: match found.config_source {
+                1 => Source::Topic,
+                2 => Source::Broker,
+                3 => Source::Cluster,
+                4 => Source::File,
+                _ => Source::Default,
+            },
+        });
+        let mut settings: Vec<Setting> = settings.collect();
+        settings.sort_by(|one, other| one.key.cmp(&other.key));
+        Ok(settings)
+    }
+
+    /// Sets keys, all or none. A key without a value gets its default back.
+    ///
+    /// # Errors
+    /// It isn't there, or a key or a value is refused.
+    pub async fn change_settings(
+        &self,
+        of: Resource<'_>,
+        changes: &[(String, Option<String>)],
+    ) -> Result<(), Error> {
+        let (resource_type, resource_name) = of.on_wire();
+        let configs = changes.iter().map(|(key, value)| AlterableConfig {
+            name: key.into(),
+            config_operation: i8::from(value.is_none()),
+            value: value.as_ref().map(Str::from),
+        });
+        let resources =
+            vec![AlterConfigsResource { resource_type, resource_name, configs: configs.collect() }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        self.persist(|| async {
+            let done = only(self.call(&self.keeper(of).await?, &request).await?.responses, of)?;
+            of.check(done.error_code, done.error_message.as_ref())
+        })
+        .await
+    }
+
+    /// The broker that is asked: each one knows its own settings alone.
+    async fn keeper(&self, of: Resource<'_>) -> Result<Address, Error> {
+        let Resource::Broker(id) = of else { return self.controller().await };
+        let cluster = self.look(Some(&[]), false).await?;
+        cluster.address_of(id).cloned().ok_or_else(|| Error::Missing(format!("running node {id}")))
+    }
+}

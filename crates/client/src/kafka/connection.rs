@@ -1,0 +1,152 @@
+//! One connection to a broker: the versions that both sides know, the login, one call at a time.
+use super::check;
+use crate::link::Link;
+use crate::{Access, Error, KafkaLogin};
+use base::{Random as _, SystemRandom};
+use kafka_wire::messages::api_versions::ApiVersion;
+use kafka_wire::messages::*;
+use kafka_wire::{ApiKey, ErrorCode, Message, RequestHeader, Response, Str, decode_response, encode_request};
+use net::Address;
+use security::sasl::{RANDOM_BYTES, SaslClient};
+use std::time::Duration;
+
+/// The name that this client gives itself.
+const CLIENT_ID: &str = "zoolog";
+
+/// A request that this client can send.
+pub trait Call: Message {
+    /// Its API.
+    const API: ApiKey;
+    /// The highest version that is used. Later ones have other fields, mostly ids in place of names.
+    const VERSION_MAX: i16;
+    /// What the server answers.
+    type Answer;
+
+    /// The answer, if the response is one.
+    fn answer(response: Response) -> Option<Self::Answer>;
+}
+
+macro_rules! calls {
+    ($($api:ident $version:literal $request:ident $response:ident;)+) => {$(
+        impl Call for $request {
+            const API: ApiKey = ApiKey::$api;
+            const VERSION_MAX: i16 = $version;
+            type Answer = $response;
+
+            fn answer(response: Response) -> Option<$response> {
+                if let Response::$api(answer) = response { Some(answer) } else { None }
+            }
+        }
+    )+};
+}
+
+calls! {
+    AddRaftVoter 0 AddRaftVoterRequest AddRaftVoterResponse;
+    ApiVersions 0 ApiVersionsRequest ApiVersionsResponse;
+    CreatePartitions 3 CreatePartitionsRequest CreatePartitionsResponse;
+    CreateTopics 7 CreateTopicsRequest CreateTopicsResponse;
+    DeleteGroups 2 DeleteGroupsRequest DeleteGroupsResponse;
+    DeleteTopics 5 DeleteTopicsRequest DeleteTopicsResponse;
+    DescribeAcls 3 DescribeAclsRequest DescribeAclsResponse;
+    DescribeClientQuotas 1 DescribeClientQuotasRequest DescribeClientQuotasResponse;
+    DescribeConfigs 4 DescribeConfigsRequest DescribeConfigsResponse;
+    DescribeGroups 5 DescribeGroupsRequest DescribeGroupsResponse;
+    DescribeQuorum 2 DescribeQuorumRequest DescribeQuorumResponse;
+    Fetch 12 FetchRequest FetchResponse;
+    FindCoordinator 3 FindCoordinatorRequest FindCoordinatorResponse;
+    IncrementalAlterConfigs 1 IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse;
+    InitProducerId 4 InitProducerIdRequest InitProducerIdResponse;
+    ListGroups 5 ListGroupsRequest ListGroupsResponse;
+    ListOffsets 7 ListOffsetsRequest ListOffsetsResponse;
+    Metadata 12 MetadataRequest MetadataResponse;
+    OffsetCommit 8 OffsetCommitRequest OffsetCommitResponse;
+    OffsetFetch 7 OffsetFetchRequest OffsetFetchResponse;
+    Produce 9 ProduceRequest ProduceResponse;
+    RemoveRaftVoter 0 RemoveRaftVoterRequest RemoveRaftVoterResponse;
+    SaslAuthenticate 2 SaslAuthenticateRequest SaslAuthenticateResponse;
+    SaslHandshake 1 SaslHandshakeRequest SaslHandshakeResponse;
+    UnregisterBroker 0 UnregisterBrokerRequest UnregisterBrokerResponse;
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    link: Link,
+    offered: Vec<ApiVersion>,
+    last_id: i32,
+    patience: Duration,
+}
+
+impl Connection {
+    pub(super) async fn open(to: &Address, access: &Access<KafkaLogin>) -> Result<Connection, Error> {
+        let link = Link::open(to, access).await?;
+        let mut connection = Connection { link, offered: Vec::new(), last_id: 0, patience: access.timeout };
+        let versions = connection.exchange(&ApiVersionsRequest::default(), 0).await?;
+        check(versions.error_code, None, to)?;
+        connection.offered = versions.api_keys;
+        if let Some(login) = &access.login {
+            connection.log_in(login).await?;
+        }
+        Ok(connection)
+    }
+
+    /// Whether the broker knows a request.
+    pub(super) fn offers<C: Call>(&self) -> bool {
+        self.version::<C>().is_some()
+    }
+
+    fn version<C: Call>(&self) -> Option<i16> {
+        let theirs = self.offered.iter().find(|offered| offered.api_key == C::API.key())?;
+        let version = theirs.max_version.min(C::VERSION_MAX);
+        (version >= theirs.min_version && C::VERSIONS.contains(version)).then_some(version)
+    }
+
+    pub(super) async fn call<C: Call>(&mut self, request: &C) -> Result<C::Answer, Error> {
+        let Some(version) = self.version::<C>() else {
+            let reason =
+                format!("this server doesn't offer {} in a version that is known here", C::API.name());
+            return Err(Error::unfit(&self.link.to, reason));
+        };
+        self.exchange(request, version).await
+    }
+
+    async fn exchange<C: Call>(&mut self, request: &C, version: i16) -> Result<C::Answer, Error> {
+        self.last_id = self.last_id.wrapping_add(1);
+        let client_id = Some(Str::from_static(CLIENT_ID));
+        let header = RequestHeader { api: C::API, version, correlation_id: self.last_id, client_id };
+        let chunks = encode_request(&header, request)
+            .map_err(|error| Error::unfit(&self.link.to, format!("the request cannot be sent: {error}")))?;
+        chunks.iter().for_each(|chunk| self.link.outbox().extend_from_slice(chunk));
+        let frame = self.link.receive(self.patience).await?;
+        let decoded = decode_response(C::API, version, frame).ok().filter(|(id, _)| *id == self.last_id);
+        decoded.and_then(|(_, response)| C::answer(response)).ok_or_else(|| {
+            Error::unfit(&self.link.to, format!("the answer to {} is none; check the port", C::API.name()))
+        })
+    }
+
+    async fn log_in(&mut self, login: &KafkaLogin) -> Result<(), Error> {
+        let to = self.link.to.clone();
+        let refused = |reason: &str| Error::unfit(&to, format!("{} cannot log in: {reason}", login.name));
+        let mechanism = Str::from_static(login.mechanism.name());
+        let greeted = self.call(&SaslHandshakeRequest { mechanism }).await?;
+        match greeted.error_code {
+            ErrorCode::NONE => {}
+            ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("nobody logs in at this port")),
+            _ => {
+                let offered = greeted.mechanisms.join(", ");
+                return Err(refused(&format!("the server offers {offered}, not {}", login.mechanism)));
+            }
+        }
+        let mut random = [0; RANDOM_BYTES];
+        SystemRandom.fill(&mut random);
+        let (mut exchange, first) = SaslClient::new(login.mechanism, &login.name, &login.password, &random);
+        let mut next = Some(first);
+        while let Some(token) = next {
+            let answer = self.call(&SaslAuthenticateRequest { auth_bytes: token.into() }).await?;
+            if answer.error_code.is_error() {
+                return Err(refused(answer.error_message.as_deref().unwrap_or(answer.error_code.message())));
+            }
+            next = exchange.step(&answer.auth_bytes).map_err(|error| refused(&error.to_string()))?;
+        }
+        Ok(())
+    }
+}

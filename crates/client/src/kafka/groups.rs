@@ -1,0 +1,223 @@
+//! Consumer groups as an administrator sees them: who is in them, and how far they have read.
+use super::{Kafka, address, check, only};
+use crate::Error;
+use futures_util::future::try_join_all;
+use kafka_wire::messages::consumer_protocol::ConsumerProtocolAssignment;
+use kafka_wire::messages::describe_groups::DescribedGroupMember;
+use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::messages::{
+    DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, ListGroupsRequest,
+    OffsetCommitRequest, OffsetFetchRequest,
+};
+use kafka_wire::{Bytes, Decoder, ErrorCode, Message as _};
+use net::Address;
+use std::collections::BTreeMap;
+
+/// The kind of a group whose members assign the partitions themselves.
+const CLASSIC: &str = "classic";
+
+/// A group in the list of all.
+#[derive(Clone, Debug)]
+pub struct ListedGroup {
+    /// Its name.
+    pub name: String,
+    /// `classic`, `consumer`, `share` or `streams`.
+    pub kind: String,
+    /// Such as `Stable` or `Empty`; empty if the server doesn't tell.
+    pub state: String,
+    /// The broker that coordinates it.
+    pub coordinator: i32,
+}
+
+/// A group with its members.
+#[derive(Clone, Debug)]
+pub struct Group {
+    /// `classic` or `consumer`.
+    pub kind: &'static str,
+    /// Such as `Stable` or `Empty`.
+    pub state: String,
+    /// How partitions are assigned, such as `range`.
+    pub assignor: String,
+    /// Who is in it.
+    pub members: Vec<Member>,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// Its id.
+    pub id: String,
+    /// The name that its client gives itself.
+    pub client: String,
+    /// Where it is.
+    pub host: String,
+    /// What it reads.
+    pub partitions: Vec<(String, i32)>,
+}
+
+/// How far a group has read a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Committed {
+    /// The next offset that it reads.
+    pub offset: i64,
+    /// What its consumer has noted with it.
+    pub metadata: String,
+}
+
+impl Kafka {
+    /// All groups, by their names.
+    ///
+    /// # Errors
+    /// One of the brokers doesn't answer.
+    pub async fn groups(&self) -> Result<Vec<ListedGroup>, Error> {
+        self.persist(|| async {
+            let (cluster, request) = (self.look(Some(&[]), false).await?, ListGroupsRequest::default());
+            let answers =
+                try_join_all(cluster.brokers.iter().map(|it| self.call(&it.address, &request))).await?;
+            let mut groups = Vec::new();
+            for (broker, answer) in cluster.brokers.iter().zip(answers) {
+                check(answer.error_code, None, format_args!("the groups of node {}", broker.id))?;
+                groups.extend(answer.groups.into_iter().map(|group| ListedGroup {
+                    name: group.group_id.into(),
+                    kind: if group.group_type.is_empty() {
+                        CLASSIC.into()
+                    } else {
+                        group.group_type.to_lowercase()
+                    },
+                    state: group.group_state.into(),
+                    coordinator: broker.id,
+                }));
+            }
+            groups.sort_by(|one, other| one.name.cmp(&other.name));
+            Ok(groups)
+        })
+        .await
+    }
+
+    /// A group with its members.
+    ///
+    /// # Errors
+    /// There is no such group, or its coordinator doesn't answer.
+    pub async fn group(&self, name: &str) -> Result<Group, Error> {
+        self.persist(|| async {
+            let coordinator = self.coordinator(name).await?;
+            self.classic_group(&coordinator, name).await
+        })
+        .await
+    }
+
+    async fn classic_group(&self, coordinator: &Address, name: &str) -> Result<Group, Error> {
+        let request = DescribeGroupsRequest { groups: vec![name.into()], ..Default::default() };
+        let group = only(self.call(coordinator, &request).await?.groups, name)?;
+        check_group(group.error_code, name)?;
+        if group.group_state == "Dead" {
+            return Err(Error::Missing(format!("group {name}")));
+        }
+        let are_consumers = group.protocol_type == "consumer";
+        let member = |member: DescribedGroupMember| Member {
+            id: member.member_id.into(),
+            client: member.client_id.into(),
+            host: member.client_host.trim_start_matches('/').to_owned(),
+            partitions: if are_consumers { assigned(&member.member_assignment) } else { Vec::new() },
+        };
+        Ok(Group {
+            kind: CLASSIC,
+            state: group.group_state.into(),
+            assignor: group.protocol_data.into(),
+            members: group.members.into_iter().map(member).collect(),
+        })
+    }
+
+    /// How far a group has read, by topic and partition.
+    ///
+    /// # Errors
+    /// Its coordinator doesn't answer, or refuses.
+    pub async fn committed(&self, group: &str) -> Result<BTreeMap<(String, i32), Committed>, Error> {
+        let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
+        self.persist(|| async {
+            let answer = self.call(&self.coordinator(group).await?, &request).await?;
+            check_group(answer.error_code, group)?;
+            let mut all = BTreeMap::new();
+            for topic in answer.topics {
+                for found in topic.partitions {
+                    check_group(found.error_code, group)?;
+                    let metadata = found.metadata.map(String::from).unwrap_or_default();
+                    if found.committed_offset >= 0 {
+                        let committed = Committed { offset: found.committed_offset, metadata };
+                        all.insert((topic.name.to_string(), found.partition_index), committed);
+                    }
+                }
+            }
+            Ok(all)
+        })
+        .await
+    }
+
+    /// Sets how far a group without members has read.
+    ///
+    /// # Errors
+    /// It has members, or its coordinator doesn't answer.
+    pub async fn commit(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<(String, i32), Committed>,
+    ) -> Result<(), Error> {
+        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+        for ((topic, partition), committed) in offsets {
+            topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
+                partition_index: *partition,
+                committed_offset: committed.offset,
+                committed_metadata: Some((&committed.metadata).into()),
+                ..Default::default()
+            });
+        }
+        let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
+            name: name.into(),
+            partitions,
+            ..Default::default()
+        });
+        let request =
+            OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() };
+        self.persist(|| async {
+            let answer = self.call(&self.coordinator(group).await?, &request).await?;
+            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.try_for_each(|partition| check_group(partition.error_code, group))
+        })
+        .await
+    }
+
+    /// Deletes a group without members, and its offsets.
+    ///
+    /// # Errors
+    /// There is no such group, it has members, or its coordinator doesn't answer.
+    pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
+        let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
+        self.persist(|| async {
+            let answer = self.call(&self.coordinator(group).await?, &request).await?;
+            check_group(only(answer.results, group)?.error_code, group)
+        })
+        .await
+    }
+
+    async fn coordinator(&self, group: &str) -> Result<Address, Error> {
+        let found =
+            self.call_any(&FindCoordinatorRequest { key: group.into(), ..Default::default() }).await?;
+        self.known.lock().has_answered = true;
+        check(found.error_code, found.error_message.as_ref(), format_args!("group {group}"))?;
+        Ok(address(&found.host, found.port))
+    }
+}
+
+fn check_group(code: ErrorCode, group: &str) -> Result<(), Error> {
+    match code {
+        ErrorCode::GROUP_ID_NOT_FOUND => Err(Error::Missing(format!("group {group}"))),
+        code => check(code, None, format_args!("group {group}")),
+    }
+}
+
+/// The partitions of a classic consumer. Every version of an assignment begins as the first one does; during a rebalance there is none.
+fn assigned(assignment: &Bytes) -> Vec<(String, i32)> {
+    let mut body = Decoder::new(assignment.slice(assignment.len().min(2)..));
+    let topics = ConsumerProtocolAssignment::decode(&mut body, 0).unwrap_or_default().assigned_partitions;
+    topics.iter().flat_map(|it| it.partitions.iter().map(|index| (it.topic.to_string(), *index))).collect()
+}

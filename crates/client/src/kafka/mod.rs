@@ -1,0 +1,177 @@
+//! The Kafka client: connections to the brokers of one cluster, and patience with what fails in passing.
+//!
+//! `cluster` asks who leads what, `offsets` where partitions begin and end; [`Reader`] and [`Writer`] move records; `groups`, `topics`,
+//! `configs` and `quorum` are what administrators do. Invariants: a connection carries one call at a time, and is kept only after a whole
+//! answer; a cluster that has never answered is not waited for.
+mod cluster;
+mod configs;
+mod connection;
+mod groups;
+mod offsets;
+mod quorum;
+mod reader;
+mod topics;
+mod writer;
+
+pub use cluster::{Broker, Cluster, Partition, Topic};
+pub use configs::{Resource, Setting, Source};
+pub use connection::Call;
+pub use groups::{Committed, Group, ListedGroup, Member};
+pub use offsets::{Isolation, Moment};
+pub use quorum::{Quorum, Replica};
+pub use reader::{Fetched, Reader, Span};
+pub use topics::NewTopic;
+pub use writer::{Record, Writer};
+
+use crate::{Access, Error, KafkaLogin};
+use base::Mutex;
+use connection::Connection;
+use kafka_wire::{ErrorCode, Str};
+use net::Address;
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The port of a broker whose address names none.
+pub const PORT_DEFAULT: u16 = 9092;
+/// The first and the longest pause before another try.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// How long a broker is given to show a change that the cluster has made.
+const CHANGE_PATIENCE: Duration = Duration::from_secs(3);
+
+/// A client of one cluster. Its clones share the connections.
+#[derive(Clone, Debug)]
+pub struct Kafka {
+    access: Access<KafkaLogin>,
+    known: Arc<Mutex<Known>>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// Where any question can be asked: the one that answered last comes first.
+    servers: Vec<Address>,
+    idle: HashMap<Address, Connection>,
+    /// Whether the cluster has ever described itself.
+    has_answered: bool,
+}
+
+impl Kafka {
+    /// A client that has no connection yet.
+    pub fn new(bootstrap: Vec<Address>, access: Access<KafkaLogin>) -> Kafka {
+        Kafka { access, known: Arc::new(Mutex::new(Known { servers: bootstrap, ..Known::default() })) }
+    }
+
+    /// Asks one broker, once.
+    ///
+    /// # Errors
+    /// There is no answer. What an answer refuses is for the caller to see.
+    pub async fn call<C: Call>(&self, to: &Address, request: &C) -> Result<C::Answer, Error> {
+        let mut connection = self.connection(to).await?;
+        let answer = connection.call(request).await?;
+        self.known.lock().idle.insert(to.clone(), connection);
+        Ok(answer)
+    }
+
+    /// Asks the first broker that answers, each once.
+    ///
+    /// # Errors
+    /// None does: why the first one didn't.
+    pub async fn call_any<C: Call>(&self, request: &C) -> Result<C::Answer, Error> {
+        let servers = self.known.lock().servers.clone();
+        let mut first = None;
+        for (place, server) in servers.iter().enumerate() {
+            match self.call(server, request).await {
+                Ok(answer) => {
+                    self.known.lock().servers.swap(0, place);
+                    return Ok(answer);
+                }
+                Err(error) if error.may_pass() => first = first.or(Some(error)),
+                Err(error) => return Err(error),
+            }
+        }
+        Err(first.unwrap_or_else(|| Error::Settings("no broker was named".to_owned())))
+    }
+
+    /// Whether a broker knows a request.
+    ///
+    /// # Errors
+    /// It can't be reached.
+    pub async fn offers<C: Call>(&self, to: &Address) -> Result<bool, Error> {
+        let connection = self.connection(to).await?;
+        let is_offered = connection.offers::<C>();
+        self.known.lock().idle.insert(to.clone(), connection);
+        Ok(is_offered)
+    }
+
+    /// Tries until it succeeds, fails for good, or the time is over.
+    ///
+    /// # Errors
+    /// That of the last try.
+    pub async fn persist<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let deadline = Instant::now() + self.access.timeout;
+        let mut pause = PAUSE_MIN;
+        loop {
+            match attempt().await {
+                Err(error) if self.is_worth_waiting_for(&error) && Instant::now() < deadline => {}
+                ended => return ended,
+            }
+            tokio::time::sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    /// Waits a little until a change that was made is shown, or can't be asked for.
+    async fn await_change<F: Future<Output = Result<bool, Error>>>(&self, mut is_shown: impl FnMut() -> F) {
+        let waiting = async {
+            while is_shown().await == Ok(false) {
+                tokio::time::sleep(PAUSE_MIN).await;
+            }
+        };
+        let _shown_or_not = tokio::time::timeout(CHANGE_PATIENCE, waiting).await;
+    }
+
+    fn is_worth_waiting_for(&self, error: &Error) -> bool {
+        error.may_pass() && (matches!(error, Error::Kafka { .. }) || self.known.lock().has_answered)
+    }
+
+    async fn connection(&self, to: &Address) -> Result<Connection, Error> {
+        let idle = self.known.lock().idle.remove(to);
+        match idle {
+            Some(connection) => Ok(connection),
+            None => Connection::open(to, &self.access).await,
+        }
+    }
+
+    /// How long a broker may work on a request: less than it may be silent.
+    fn timeout_ms(&self) -> i32 {
+        i32::try_from(self.access.timeout.as_millis() * 4 / 5).unwrap_or(i32::MAX)
+    }
+}
+
+/// A code of an answer as a result.
+fn check(code: ErrorCode, message: Option<&Str>, subject: impl Display) -> Result<(), Error> {
+    if !code.is_error() {
+        return Ok(());
+    }
+    let message = message.filter(|text| !text.is_empty()).map(ToString::to_string);
+    Err(Error::Kafka { subject: subject.to_string(), code, message })
+}
+
+/// The one part of an answer to a request about one thing.
+fn only<T>(parts: Vec<T>, subject: impl Display) -> Result<T, Error> {
+    parts.into_iter().next().ok_or_else(|| Error::Kafka {
+        subject: subject.to_string(),
+        code: ErrorCode::UNKNOWN_SERVER_ERROR,
+        message: Some("the answer leaves it out".to_owned()),
+    })
+}
+
+fn address(host: &str, port: i32) -> Address {
+    Address { host: host.to_owned(), port: u16::try_from(port).unwrap_or(0) }
+}

@@ -1,0 +1,89 @@
+//! Where partitions begin and end, and where they were at a time.
+use super::{Kafka, check};
+use crate::Error;
+use futures_util::future::try_join_all;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::ListOffsetsRequest;
+use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use net::Address;
+use std::collections::BTreeMap;
+
+/// A place in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// The first record that is kept.
+    Start,
+    /// Behind the last one.
+    End,
+    /// The first record of this time or a later one, in milliseconds since 1970; the end if there is none.
+    Time(i64),
+}
+
+/// What is seen of transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// Every batch as it lies in the log, markers too.
+    Uncommitted = 0,
+    /// Neither what is aborted, nor markers, nor anything behind the beginning of an open transaction.
+    Committed = 1,
+}
+
+impl Kafka {
+    /// The offsets of partitions of a topic at a moment, by partition.
+    ///
+    /// # Errors
+    /// One of them is missing or has no leader.
+    pub async fn offsets(
+        &self,
+        topic: &str,
+        partitions: &[i32],
+        moment: Moment,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        let at = |timestamp| self.persist(move || self.ask_leaders(topic, partitions, timestamp, isolation));
+        match moment {
+            Moment::Start => at(-2).await,
+            Moment::End => at(-1).await,
+            Moment::Time(ms) => {
+                // The end is asked for first, so that a record which comes in between is not passed over.
+                let mut offsets = at(-1).await?;
+                offsets.extend(at(ms.max(0)).await?.into_iter().filter(|(_, offset)| *offset >= 0));
+                Ok(offsets)
+            }
+        }
+    }
+
+    async fn ask_leaders(
+        &self,
+        topic: &str,
+        partitions: &[i32],
+        timestamp: i64,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        let cluster = self.look(Some(&[topic]), false).await?;
+        let mut shares: BTreeMap<&Address, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        for &partition_index in partitions {
+            let asked = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+            shares.entry(cluster.leader(topic, partition_index)?).or_default().push(asked);
+        }
+        let calls = shares.into_iter().map(|(leader, partitions)| async move {
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: isolation as i8,
+                topics: vec![ListOffsetsTopic { name: topic.into(), partitions }],
+                ..Default::default()
+            };
+            self.call(leader, &request).await
+        });
+        let mut offsets = BTreeMap::new();
+        let answers = try_join_all(calls).await?;
+        for found in answers.into_iter().flat_map(|answer| answer.topics).flat_map(|it| it.partitions) {
+            check(found.error_code, None, format_args!("partition {topic}-{}", found.partition_index))?;
+            offsets.insert(found.partition_index, found.offset);
+        }
+        if let Some(index) = partitions.iter().find(|index| !offsets.contains_key(index)) {
+            check(ErrorCode::UNKNOWN_SERVER_ERROR, None, format_args!("partition {topic}-{index}"))?;
+        }
+        Ok(offsets)
+    }
+}

@@ -1,0 +1,132 @@
+//! The nodes that keep the cluster's metadata: who votes, and changes of that (KIP-595, KIP-853).
+use super::{Kafka, check, only};
+use crate::Error;
+use kafka_wire::Uuid;
+use kafka_wire::messages::add_raft_voter::Listener;
+use kafka_wire::messages::describe_quorum::{
+    DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData, ReplicaState,
+};
+use kafka_wire::messages::{
+    AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+};
+use net::Address;
+
+/// Kafka's name for the quorum's log.
+const METADATA_TOPIC: &str = "__cluster_metadata";
+const SUBJECT: &str = "the quorum";
+
+/// The quorum at one moment.
+#[derive(Clone, Debug)]
+pub struct Quorum {
+    /// The node that leads it.
+    pub leader: i32,
+    /// How often a leader was chosen.
+    pub epoch: i32,
+    /// All that follow its log, voters first.
+    pub replicas: Vec<Replica>,
+    /// What the voters call the listener at which they reach each other.
+    pub listener: Option<String>,
+}
+
+/// A node that follows the quorum's log.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    /// Its number.
+    pub id: i32,
+    /// The id of its folder.
+    pub directory: Uuid,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// How many offsets it is behind what is committed; none if the leader has not heard of it.
+    pub lag: Option<i64>,
+}
+
+impl Kafka {
+    /// The quorum; none where a ZooKeeper keeps the metadata.
+    ///
+    /// # Errors
+    /// It has no leader, or this client may not see it.
+    pub async fn quorum(&self) -> Result<Option<Quorum>, Error> {
+        let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
+        let topics = vec![DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.into(), partitions }];
+        let request = DescribeQuorumRequest { topics };
+        self.persist(|| async {
+            let broker = self.controller().await?;
+            if !self.offers::<DescribeQuorumRequest>(&broker).await? {
+                return Ok(None);
+            }
+            let answer = self.call(&broker, &request).await?;
+            check(answer.error_code, answer.error_message.as_ref(), SUBJECT)?;
+            let log = only(only(answer.topics, SUBJECT)?.partitions, SUBJECT)?;
+            check(log.error_code, log.error_message.as_ref(), SUBJECT)?;
+            let replica = |state: &ReplicaState, is_voter| Replica {
+                id: state.replica_id,
+                directory: state.replica_directory_id,
+                is_voter,
+                lag: (state.log_end_offset >= 0)
+                    .then(|| log.high_watermark.saturating_sub(state.log_end_offset).max(0)),
+            };
+            let voters = log.current_voters.iter().map(|state| replica(state, true));
+            let replicas = voters.chain(log.observers.iter().map(|state| replica(state, false))).collect();
+            let listener =
+                answer.nodes.iter().find_map(|node| Some(node.listeners.first()?.name.to_string()));
+            Ok(Some(Quorum { leader: log.leader_id, epoch: log.leader_epoch, replicas, listener }))
+        })
+        .await
+    }
+
+    /// Gives a vote to a node that follows the log. The others reach it at `address`, a listener of this name.
+    ///
+    /// # Errors
+    /// The quorum refuses.
+    pub async fn add_voter(&self, node: &Replica, listener: &str, address: &Address) -> Result<(), Error> {
+        let request = AddRaftVoterRequest {
+            timeout_ms: self.timeout_ms(),
+            voter_id: node.id,
+            voter_directory_id: node.directory,
+            listeners: vec![Listener {
+                name: listener.into(),
+                host: (&address.host).into(),
+                port: address.port,
+            }],
+            ..Default::default()
+        };
+        self.persist(|| async {
+            let done = self.call_any(&request).await?;
+            check(done.error_code, done.error_message.as_ref(), format_args!("node {}", node.id))
+        })
+        .await
+    }
+
+    /// Takes a node's vote away.
+    ///
+    /// # Errors
+    /// The quorum refuses.
+    pub async fn remove_voter(&self, node: &Replica) -> Result<(), Error> {
+        let request = RemoveRaftVoterRequest {
+            cluster_id: None,
+            voter_id: node.id,
+            voter_directory_id: node.directory,
+        };
+        self.persist(|| async {
+            let done = self.call_any(&request).await?;
+            check(done.error_code, done.error_message.as_ref(), format_args!("node {}", node.id))
+        })
+        .await
+    }
+
+    /// Tells the cluster that a stopped broker won't come back.
+    ///
+    /// # Errors
+    /// The cluster refuses.
+    pub async fn unregister(&self, id: i32) -> Result<(), Error> {
+        self.persist(|| async {
+            let done = self.call_any(&UnregisterBrokerRequest { broker_id: id }).await?;
+            if done.error_code == kafka_wire::ErrorCode::BROKER_ID_NOT_REGISTERED {
+                return Err(Error::Missing(format!("node {id}")));
+            }
+            check(done.error_code, done.error_message.as_ref(), format_args!("node {id}"))
+        })
+        .await
+    }
+}

@@ -1,0 +1,114 @@
+//! Creates, grows and deletes topics.
+//!
+//! Invariant: when one of these has returned, every broker that answers shows the change, so that the next command finds it.
+use super::cluster::{cluster_of, question};
+use super::{Kafka, Topic, check, only};
+use crate::Error;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::create_partitions::CreatePartitionsTopic;
+use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use kafka_wire::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+
+/// A topic to be created.
+#[derive(Clone, Debug, Default)]
+pub struct NewTopic {
+    /// Its name.
+    pub name: String,
+    /// How many partitions it has; the cluster's default without.
+    pub partitions: Option<i32>,
+    /// How many copies each has; the cluster's default without.
+    pub replicas: Option<i16>,
+    /// Its settings.
+    pub settings: Vec<(String, String)>,
+}
+
+impl Kafka {
+    /// Creates a topic.
+    ///
+    /// # Errors
+    /// It exists, or the cluster refuses it.
+    pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
+        let setting = |(key, value): &(String, String)| CreatableTopicConfig {
+            name: key.into(),
+            value: Some(value.into()),
+        };
+        let topic = CreatableTopic {
+            name: (&new.name).into(),
+            num_partitions: new.partitions.unwrap_or(-1),
+            replication_factor: new.replicas.unwrap_or(-1),
+            assignments: Vec::new(),
+            configs: new.settings.iter().map(setting).collect(),
+        };
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: self.timeout_ms(), validate_only: false };
+        self.persist(|| async {
+            let done = only(self.call(&self.controller().await?, &request).await?.topics, &new.name)?;
+            check(done.error_code, done.error_message.as_ref(), format_args!("topic {}", new.name))
+        })
+        .await?;
+        self.settle(&new.name, |topic| topic.is_some()).await;
+        Ok(())
+    }
+
+    /// Gives a topic so many partitions in all.
+    ///
+    /// # Errors
+    /// There is no such topic, or it has as many or more.
+    pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), Error> {
+        let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
+        let request = CreatePartitionsRequest { topics, timeout_ms: self.timeout_ms(), validate_only: false };
+        self.persist(|| async {
+            let done = only(self.call(&self.controller().await?, &request).await?.results, name)?;
+            check_topic(done.error_code, done.error_message.as_ref(), name)
+        })
+        .await?;
+        self.settle(name, |topic| topic.is_some_and(|it| it.partitions.len() >= count as usize)).await;
+        Ok(())
+    }
+
+    /// Deletes a topic with its records.
+    ///
+    /// # Errors
+    /// There is no such topic, or the cluster refuses.
+    pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
+        let request = DeleteTopicsRequest {
+            topic_names: vec![name.into()],
+            timeout_ms: self.timeout_ms(),
+            ..Default::default()
+        };
+        self.persist(|| async {
+            let done = only(self.call(&self.controller().await?, &request).await?.responses, name)?;
+            check_topic(done.error_code, done.error_message.as_ref(), name)
+        })
+        .await?;
+        self.settle(name, |topic| topic.is_none()).await;
+        Ok(())
+    }
+
+    /// Waits until the brokers show a topic as it is to be. The change is made, so nothing that fails here is an error.
+    async fn settle(&self, name: &str, is_shown: impl Fn(Option<&Topic>) -> bool) {
+        let Ok(cluster) = self.look(Some(&[]), false).await else { return };
+        let question = question(Some(&[name]), false);
+        for broker in &cluster.brokers {
+            self.await_change(|| async {
+                match cluster_of(self.call(&broker.address, &question).await?, true) {
+                    Ok(theirs) => Ok(is_shown(theirs.topics.first())),
+                    Err(Error::Missing(_)) => Ok(is_shown(None)),
+                    Err(error) => Ok(!error.may_pass()),
+                }
+            })
+            .await;
+        }
+    }
+}
+
+pub(super) fn check_topic(
+    code: ErrorCode,
+    message: Option<&kafka_wire::Str>,
+    name: &str,
+) -> Result<(), Error> {
+    match code {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Err(Error::Missing(format!("topic {name}"))),
+        code => check(code, message, format_args!("topic {name}")),
+    }
+}

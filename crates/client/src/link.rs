@@ -1,0 +1,135 @@
+//! One connection that carries frames, as both protocols have them: four bytes of length, then the rest.
+//!
+//! Invariant: sending and receiving can be dropped halfway; what was begun goes on with the next call.
+use crate::{Access, Error};
+use bytes::{Buf as _, Bytes, BytesMut};
+use futures_util::future::select_ok;
+use kafka_wire::Frames;
+use net::{Address, RESPONSE_BYTES_MAX, Stream};
+use std::io;
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// How long a host may take to accept a connection, so that there is time left for the next one.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+/// A frame of up to this size gets its memory at once.
+const UPFRONT_BYTES: usize = 1 << 20;
+
+/// A connection.
+#[derive(Debug)]
+pub(crate) struct Link {
+    pub(crate) to: Address,
+    stream: Stream,
+    frames: Frames,
+    unsent: BytesMut,
+}
+
+impl Link {
+    pub(crate) async fn open<L>(to: &Address, access: &Access<L>) -> Result<Link, Error> {
+        let dialled = timeout(access.timeout.min(CONNECT_PATIENCE), dial(to)).await;
+        let socket = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| {
+            let reason = match error.kind() {
+                io::ErrorKind::ConnectionRefused => "no server listens there".to_owned(),
+                _ => error.to_string(),
+            };
+            Error::Unreachable { to: to.clone(), reason }
+        })?;
+        let stream = match &access.tls {
+            None => Stream::from(socket),
+            Some(tls) => Stream::from(tls.connect(socket, &to.host).await.map_err(|error| {
+                let reason = format!("the TLS handshake failed: {error}");
+                match error.kind() {
+                    io::ErrorKind::InvalidData => Error::unfit(to, reason),
+                    _ => Error::Unreachable { to: to.clone(), reason },
+                }
+            })?),
+        };
+        let frames = Frames::new(RESPONSE_BYTES_MAX, UPFRONT_BYTES);
+        Ok(Link { to: to.clone(), stream, frames, unsent: BytesMut::new() })
+    }
+
+    /// What is put here is sent while an answer is waited for.
+    pub(crate) fn outbox(&mut self) -> &mut BytesMut {
+        &mut self.unsent
+    }
+
+    /// The next frame. `patience` is how long the server may be silent.
+    pub(crate) async fn receive(&mut self, patience: Duration) -> Result<Bytes, Error> {
+        loop {
+            let frame = self.frames.next_frame().map_err(|_| {
+                Error::unfit(
+                    &self.to,
+                    "the answer is none of this protocol; check the port, and whether it has TLS",
+                )
+            })?;
+            if let Some(frame) = frame {
+                return Ok(frame);
+            }
+            self.ready(patience).await?;
+            match self.frames.fill(|room| self.stream.try_read_buf(room)) {
+                Ok(0) => return Err(self.lost("the server has closed it")),
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(self.lost(error)),
+                _ => {}
+            }
+        }
+    }
+
+    /// All that the server says until it closes the connection, up to about `bytes_max`.
+    pub(crate) async fn receive_all(
+        mut self,
+        bytes_max: usize,
+        patience: Duration,
+    ) -> Result<Vec<u8>, Error> {
+        let mut said = Vec::new();
+        while said.len() < bytes_max {
+            self.ready(patience).await?;
+            match self.stream.try_read_buf(&mut said) {
+                Ok(0) => break,
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !said.is_empty() => break,
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(self.lost(error)),
+                _ => {}
+            }
+        }
+        Ok(said)
+    }
+
+    /// Sends what goes, until there may be something to read.
+    async fn ready(&mut self, patience: Duration) -> Result<(), Error> {
+        loop {
+            let is_sending = !self.unsent.is_empty();
+            let interest =
+                if is_sending { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
+            let ready = timeout(patience, self.stream.ready(interest)).await;
+            let ready = ready.map_err(|_| self.lost(format!("no answer within {patience:?}")))?;
+            let ready = ready.map_err(|error| self.lost(error))?;
+            if is_sending {
+                match self.stream.try_write(&self.unsent) {
+                    Ok(count) => self.unsent.advance(count),
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    Err(error) => return Err(self.lost(error)),
+                }
+            }
+            if ready.is_readable() {
+                return Ok(());
+            }
+        }
+    }
+
+    pub(crate) fn lost(&self, reason: impl ToString) -> Error {
+        Error::Lost { to: self.to.clone(), reason: reason.to_string() }
+    }
+}
+
+/// Knocks at all addresses of the host at once, so that a silent one hides none that answers.
+async fn dial(to: &Address) -> io::Result<TcpStream> {
+    let addresses = tokio::net::lookup_host((to.host.as_str(), to.port)).await?;
+    let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
+    if attempts.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+    }
+    let (socket, _) = select_ok(attempts).await?;
+    socket.set_nodelay(true)?;
+    Ok(socket)
+}

@@ -1,0 +1,268 @@
+//! The ZooKeeper client: one session at one server.
+//!
+//! Invariants: the session lives while a call or [`ZooKeeper::event`] is waited for, and only then; it is never taken to another server, so after
+//! [`Error::Lost`] the caller opens a new one; events come in the server's order, and none is dropped.
+mod digest_md5;
+mod znodes;
+
+pub use znodes::{Kind, NewZnode, child_of};
+
+use crate::link::Link;
+use crate::{Access, Error, ZooKeeperLogin, parse_servers};
+use bytes::Bytes;
+use jute::{
+    AuthPacket, ConnectRequest, ConnectResponse, ErrorCode, EventType, PASSWORD_LENGTH, ReplyHeader, Request,
+    RequestHeader, Response, SaslToken, WatcherEvent, Wire, put_frame, xid,
+};
+use net::Address;
+use std::collections::VecDeque;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The port of a server whose address names none.
+pub const PORT_DEFAULT: u16 = 2181;
+/// How many events may wait to be taken.
+pub const EVENTS_MAX: usize = 100_000;
+/// The timeout that a session asks for, as zkCli's does.
+const SESSION_TIMEOUT_MS: i32 = 30_000;
+/// The longest answer to a four-letter word that is read.
+const WORD_ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// What a connect string says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ensemble {
+    /// The servers.
+    pub servers: Vec<Address>,
+    /// The znode that stands for the root; empty for the root itself.
+    pub chroot: String,
+}
+
+impl Ensemble {
+    /// Reads `host:port,host:port/chroot`.
+    ///
+    /// # Errors
+    /// One of them is no address.
+    pub fn parse(text: &str) -> Result<Ensemble, Error> {
+        let (servers, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
+        Ok(Ensemble {
+            servers: parse_servers(servers, PORT_DEFAULT)?,
+            chroot: chroot.trim_end_matches('/').to_owned(),
+        })
+    }
+}
+
+/// What has happened to a znode that is watched.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// What.
+    pub kind: EventType,
+    /// To which one.
+    pub path: String,
+}
+
+/// A session.
+#[derive(Debug)]
+pub struct ZooKeeper {
+    link: Link,
+    chroot: String,
+    patience: Duration,
+    ping_interval: Duration,
+    last_sent: Instant,
+    last_heard: Instant,
+    last_xid: i32,
+    events: VecDeque<Event>,
+}
+
+impl ZooKeeper {
+    /// Opens a session at the first server that answers, and logs in.
+    ///
+    /// # Errors
+    /// None does, or the login is refused.
+    pub async fn connect(ensemble: &Ensemble, access: &Access<ZooKeeperLogin>) -> Result<ZooKeeper, Error> {
+        let mut first = None;
+        for server in &ensemble.servers {
+            match ZooKeeper::connect_to(server, &ensemble.chroot, access).await {
+                Err(error) if error.may_pass() => first = first.or(Some(error)),
+                ended => return ended,
+            }
+        }
+        Err(first.unwrap_or_else(|| Error::Settings("no server was named".to_owned())))
+    }
+
+    async fn connect_to(
+        to: &Address,
+        chroot: &str,
+        access: &Access<ZooKeeperLogin>,
+    ) -> Result<ZooKeeper, Error> {
+        let mut link = Link::open(to, access).await?;
+        let request = ConnectRequest {
+            timeout_ms: SESSION_TIMEOUT_MS,
+            password: Some(Bytes::from_static(&[0; PASSWORD_LENGTH])),
+            read_only: Some(false),
+            ..ConnectRequest::default()
+        };
+        put_frame(link.outbox(), |out| request.encode(out));
+        let granted = ConnectResponse::decode(&mut link.receive(access.timeout).await?).ok();
+        let timeout_ms = granted.and_then(|it| u64::try_from(it.timeout_ms).ok()).filter(|ms| *ms > 0);
+        let timeout_ms =
+            timeout_ms.ok_or_else(|| Error::unfit(to, "it grants no session; check the port"))?;
+        let mut session = ZooKeeper {
+            link,
+            chroot: chroot.to_owned(),
+            patience: access.timeout,
+            ping_interval: Duration::from_millis(timeout_ms.div_ceil(3)),
+            last_sent: Instant::now(),
+            last_heard: Instant::now(),
+            last_xid: 0,
+            events: VecDeque::new(),
+        };
+        if let Some(login) = &access.login {
+            session.log_in(login).await.map_err(|error| match error {
+                Error::ZooKeeper { code, .. } => Error::unfit(
+                    to,
+                    format!("{} cannot log in: the server refuses ({})", login.name, code.name()),
+                ),
+                error => error,
+            })?;
+        }
+        Ok(session)
+    }
+
+    async fn log_in(&mut self, login: &ZooKeeperLogin) -> Result<(), Error> {
+        if !login.by_sasl {
+            let proof = format!("{}:{}", login.name, login.password.expose());
+            let packet = AuthPacket { auth_type: 0, scheme: "digest".into(), auth: Some(proof.into()) };
+            return self.call(&Request::Auth(packet), "/").await.map(drop);
+        }
+        let challenge = self.sasl(Vec::new()).await?;
+        let to = self.link.to.clone();
+        let refused = |reason| Error::unfit(&to, format!("{} cannot log in: {reason}", login.name));
+        let (response, proof) = digest_md5::respond(&challenge, &login.name, &login.password)
+            .ok_or_else(|| refused("the server offers no DIGEST-MD5"))?;
+        if self.sasl(response.into_bytes()).await? != proof.as_bytes() {
+            return Err(refused("the password is wrong, or the server doesn't know it"));
+        }
+        Ok(())
+    }
+
+    async fn sasl(&mut self, token: Vec<u8>) -> Result<Bytes, Error> {
+        match self.call(&Request::Sasl(SaslToken { token: Some(token.into()) }), "/").await? {
+            Response::Sasl(answer) => Ok(answer.token.unwrap_or_default()),
+            _ => Err(self.strange()),
+        }
+    }
+
+    /// Waits for the next event, and keeps the session alive meanwhile.
+    ///
+    /// # Errors
+    /// The connection is lost.
+    pub async fn event(&mut self) -> Result<Event, Error> {
+        loop {
+            if let Some(event) = self.events.pop_front() {
+                return Ok(event);
+            }
+            let silence = self.ping_interval * 2;
+            match tokio::time::timeout_at(self.last_sent + self.ping_interval, self.receive(silence)).await {
+                Ok(reply) => drop(reply?),
+                Err(_) if self.last_heard + silence < self.last_sent => {
+                    return Err(self.link.lost("the server answers no ping"));
+                }
+                Err(_) => drop(self.send(&Request::Ping)),
+            }
+        }
+    }
+
+    /// Ends the session, and with it its ephemeral znodes. If that fails, the server does it when the session's time is over.
+    pub async fn close(mut self) {
+        let _expires_anyway = self.call(&Request::CloseSession, "/").await;
+    }
+
+    /// Sends a request and waits for its answer. `path` is what an error is about.
+    async fn call(&mut self, request: &Request, path: &str) -> Result<Response, Error> {
+        let xid = self.send(request);
+        self.answer(xid, request, path).await
+    }
+
+    fn send(&mut self, request: &Request) -> i32 {
+        let xid = match request {
+            Request::Ping => xid::PING,
+            Request::Auth(_) => xid::AUTH,
+            _ => {
+                self.last_xid = self.last_xid.checked_add(1).unwrap_or(1);
+                self.last_xid
+            }
+        };
+        put_frame(self.link.outbox(), |out| {
+            RequestHeader { xid, op: request.op_code().code() }.encode(out);
+            request.encode(out);
+        });
+        self.last_sent = Instant::now();
+        xid
+    }
+
+    /// Waits for the answer to a request. Those to earlier ones, which nobody waits for any more, are passed over.
+    async fn answer(&mut self, xid: i32, request: &Request, path: &str) -> Result<Response, Error> {
+        loop {
+            let (header, mut body) = self.receive(self.patience).await?;
+            if header.xid != xid {
+                continue;
+            }
+            return match ErrorCode::from_code(header.err).unwrap_or(ErrorCode::SystemError) {
+                ErrorCode::Ok => {
+                    Response::decode(request.op_code().code(), &mut body).map_err(|_| self.strange())
+                }
+                ErrorCode::ConnectionLoss | ErrorCode::SessionExpired => {
+                    Err(self.link.lost("the session is over"))
+                }
+                code => Err(Error::ZooKeeper { path: path.to_owned(), code }),
+            };
+        }
+    }
+
+    /// The next frame; an event is put aside, too.
+    async fn receive(&mut self, patience: Duration) -> Result<(ReplyHeader, Bytes), Error> {
+        let mut frame = self.link.receive(patience).await?;
+        self.last_heard = Instant::now();
+        let header = ReplyHeader::decode(&mut frame).map_err(|_| self.strange())?;
+        if header.xid == xid::WATCH_EVENT {
+            let event = WatcherEvent::decode(&mut frame).map_err(|_| self.strange())?;
+            let kind = EventType::from_code(event.event_type).ok_or_else(|| self.strange())?;
+            if self.events.len() >= EVENTS_MAX {
+                return Err(self.link.lost(format!("more than {EVENTS_MAX} events wait")));
+            }
+            self.events.push_back(Event { kind, path: self.within(&event.path) });
+        }
+        Ok((header, frame))
+    }
+
+    /// A path of the server as the user knows it.
+    fn within(&self, path: &str) -> String {
+        let rest = path.strip_prefix(&self.chroot).unwrap_or(path);
+        if rest.is_empty() { "/" } else { rest }.to_owned()
+    }
+
+    /// A path of the user as the server knows it.
+    fn outside(&self, path: &str) -> jute::Text {
+        let is_chroot = path == "/" && !self.chroot.is_empty();
+        format!("{}{}", self.chroot, if is_chroot { "" } else { path }).into()
+    }
+
+    fn strange(&self) -> Error {
+        Error::unfit(&self.link.to, "the answer is none of ZooKeeper's protocol")
+    }
+}
+
+/// What a server answers to a four-letter word, such as `srvr`.
+///
+/// # Errors
+/// It can't be reached.
+pub async fn four_letters(
+    to: &Address,
+    access: &Access<ZooKeeperLogin>,
+    word: &str,
+) -> Result<String, Error> {
+    let mut link = Link::open(to, access).await?;
+    link.outbox().extend_from_slice(word.as_bytes());
+    let said = link.receive_all(WORD_ANSWER_BYTES_MAX, access.timeout).await?;
+    Ok(String::from_utf8_lossy(&said).into_owned())
+}

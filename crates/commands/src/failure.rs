@@ -1,0 +1,66 @@
+//! How a command fails, and the exit code of each way.
+use crate::output::note;
+use std::io;
+
+/// Why a command ends early.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// It could not be done, or the cluster is unwell: 1.
+    Failed(String),
+    /// It was asked for wrongly: 2.
+    Usage(String),
+    /// What it is about is not there: 3.
+    Missing(String),
+    /// Whoever read the output has had enough, as `head` does: 0.
+    Unread,
+    /// The reason has been told; this is the code.
+    Told(u8),
+}
+
+impl Failure {
+    /// Says why, and gives the exit code.
+    pub(crate) fn tell(self) -> u8 {
+        let (reason, code) = match self {
+            Failure::Failed(reason) => (reason, 1),
+            Failure::Usage(reason) => (reason, 2),
+            Failure::Missing(reason) => (reason, 3),
+            Failure::Unread => return 0,
+            Failure::Told(code) => return code,
+        };
+        note(&reason);
+        code
+    }
+}
+
+impl From<client::Error> for Failure {
+    fn from(error: client::Error) -> Failure {
+        match error {
+            client::Error::Settings(reason) => Failure::Usage(reason),
+            error if error.is_missing() => Failure::Missing(error.to_string()),
+            error => Failure::Failed(explained(&error)),
+        }
+    }
+}
+
+/// Of writing the output.
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Failure {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Failure::Unread,
+            _ => Failure::Failed(format!("the output cannot be written: {error}")),
+        }
+    }
+}
+
+/// An error with what can be done about it.
+pub(crate) fn explained(error: &client::Error) -> String {
+    match error {
+        client::Error::Unreachable { .. } => {
+            format!("{error}; start a node with `zoolog serve`, or name a cluster with --kafka and --zk")
+        }
+        client::Error::Lost { .. } => {
+            format!("{error}; check that it serves this protocol, and whether it wants --tls or --user")
+        }
+        _ => error.to_string(),
+    }
+}

@@ -1,0 +1,170 @@
+//! `group`: lists consumer groups, shows their lag, moves their offsets, deletes them.
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::position::{self, Position};
+use crate::target::Context;
+use crate::terminal::Consent;
+use client::kafka::{Committed, Isolation, Kafka, Member, Moment};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The arguments of `group`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Groups {
+    #[command(subcommand)]
+    deed: Deed,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Deed {
+    /// Lists the groups
+    List,
+    /// Shows the members of a group, and how far it is behind
+    #[command(alias = "describe")]
+    Show {
+        /// The group
+        group: String,
+    },
+    /// Moves the offsets of a group whose consumers are stopped
+    Seek(Seek),
+    /// Deletes groups with their offsets
+    Delete {
+        /// The groups
+        #[arg(required = true, value_name = "GROUP")]
+        groups: Vec<String>,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct Seek {
+    /// The group
+    group: String,
+    /// Where to: start, end, an offset, -10, @2026-03-01T08:30, @-15m
+    #[arg(allow_negative_numbers = true, value_parser = Position::parse)]
+    place: Position,
+    /// The topics [default: all that the group has read]
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Only these partitions
+    #[arg(short, long, value_name = "NUMBER", value_delimiter = ',')]
+    partition: Vec<i32>,
+    /// Only shows what it would do
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Groups {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let kafka = context.kafka()?;
+        match self.deed {
+            Deed::List => {
+                let rows = kafka.groups().await?.into_iter().map(
+                    |it| json!({"group": it.name, "type": it.kind, "state": it.state, "coordinator": it.coordinator}),
+                );
+                out.show(&rows.collect())
+            }
+            Deed::Show { group } => out.show(&details(&kafka, &group).await?),
+            Deed::Seek(seek) => out.show(&seek.run(&kafka).await?),
+            Deed::Delete { groups, consent } => {
+                consent.to(&format!("delete {} with all offsets", groups.join(", ")))?;
+                for group in groups {
+                    kafka.delete_group(&group).await?;
+                    out.done(&format!("Deleted group {group}."), &json!({"group": group, "deleted": true}))?;
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
+    let (group, committed) = (kafka.group(name).await?, kafka.committed(name).await?);
+    let mut readers: BTreeMap<&(String, i32), Option<&Member>> =
+        committed.keys().map(|key| (key, None)).collect();
+    for member in &group.members {
+        readers.extend(member.partitions.iter().map(|key| (key, Some(member))));
+    }
+    let mut ends = BTreeMap::new();
+    for topic in readers.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>() {
+        ends.insert(topic, ends_of(kafka, topic).await?);
+    }
+    let partitions = readers.iter().map(|(key @ (topic, partition), member)| {
+        let (offset, end) =
+            (committed.get(*key).map(|it| it.offset), ends.get(topic).and_then(|it| it.get(partition)));
+        json!({
+            "topic": topic,
+            "partition": partition,
+            "offset": offset,
+            "end": end,
+            "lag": offset.zip(end).map(|(offset, end)| end.saturating_sub(offset).max(0)),
+            "member": member.map(|member| &member.id),
+        })
+    });
+    let partitions: Vec<Value> = partitions.collect();
+    let members = group.members.iter().map(
+        |it| json!({"member": it.id, "client": it.client, "host": it.host, "partitions": it.partitions.len()}),
+    );
+    Ok(json!({
+        "group": name,
+        "type": group.kind,
+        "state": group.state,
+        "assignor": group.assignor,
+        "lag": partitions.iter().filter_map(|row| row["lag"].as_i64()).sum::<i64>(),
+        "partitions": partitions,
+        "members": members.collect::<Value>(),
+    }))
+}
+
+/// The ends of the partitions that have a leader; none of a topic that is deleted.
+async fn ends_of(kafka: &Kafka, topic: &str) -> Result<BTreeMap<i32, i64>, client::Error> {
+    let cluster = match kafka.cluster_with(&[topic]).await {
+        Err(error) if error.is_missing() => return Ok(BTreeMap::new()),
+        cluster => cluster?,
+    };
+    let led: Vec<i32> =
+        cluster.topic(topic)?.partitions.iter().filter(|it| it.leader >= 0).map(|it| it.index).collect();
+    kafka.offsets(topic, &led, Moment::End, Isolation::Uncommitted).await
+}
+
+impl Seek {
+    async fn run(self, kafka: &Kafka) -> Result<Value, Failure> {
+        let Seek { group, place, mut topics, partition: chosen, dry_run } = self;
+        match kafka.group(&group).await {
+            Ok(found) if !found.members.is_empty() => {
+                return Err(Failure::Failed(format!(
+                    "the group {group} has members; stop its consumers first"
+                )));
+            }
+            // With its topics a group can be placed before its first consumer comes.
+            Err(error) if !error.is_missing() || topics.is_empty() => return Err(error.into()),
+            _ => {}
+        }
+        let before = kafka.committed(&group).await?;
+        if topics.is_empty() {
+            topics.extend(before.keys().map(|(topic, _)| topic.clone()));
+            topics.dedup();
+        }
+        if topics.is_empty() {
+            return Err(Failure::Usage(format!("the group {group} has no offsets yet; name a topic")));
+        }
+        let mut after = BTreeMap::new();
+        for topic in topics {
+            let partitions = position::partitions(kafka, &topic, &chosen).await?;
+            for (partition, rest) in place.find(kafka, &topic, &partitions, Isolation::Uncommitted).await? {
+                after.insert(
+                    (topic.clone(), partition),
+                    Committed { offset: rest.start, ..Committed::default() },
+                );
+            }
+        }
+        if !dry_run {
+            kafka.commit(&group, &after).await?;
+        }
+        let rows = after.iter().map(|(key @ (topic, partition), to)| {
+            json!({"topic": topic, "partition": partition, "from": before.get(key).map(|it| it.offset), "to": to.offset})
+        });
+        Ok(rows.collect())
+    }
+}

@@ -1,0 +1,65 @@
+//! The verbs of the command line that ask a running cluster, ours or Apache's, over the protocols that every client speaks.
+//!
+//! [`Verb`] is what can be typed, with a file for each. `target` says which cluster is asked and how, `output` writes tables and JSON,
+//! `failure` has the exit codes. Invariants: results go to the standard output and nothing else does; colour, progress and questions are for
+//! terminals; what users have stored can't steer a terminal; nothing is deleted without a yes.
+mod acl;
+mod completions;
+mod config;
+mod failure;
+mod group;
+mod node;
+mod output;
+mod position;
+mod progress;
+mod read;
+mod shell;
+mod status;
+mod target;
+mod terminal;
+mod time;
+mod topic;
+mod verb;
+mod watch;
+mod write;
+mod znodes;
+
+pub use config::{Check, Verdict, parse_setting};
+pub use terminal::wants_colour;
+pub use verb::Verb;
+
+use failure::Failure;
+use std::process::ExitCode;
+use target::Context;
+
+/// What only the whole program knows.
+#[derive(Clone, Copy, Debug)]
+pub struct Program {
+    /// Its command line.
+    pub definition: fn() -> clap::Command,
+    /// Reads a node's configuration as a start would.
+    pub check: fn(&Check) -> Verdict,
+}
+
+/// Does what was typed.
+pub fn run(verb: Verb, program: Program) -> ExitCode {
+    conclude(async {
+        let mut context = Context::new(verb.target().cloned().unwrap_or_default(), program);
+        let done = verb.carry_out(&mut context).await;
+        context.close().await;
+        done
+    })
+}
+
+/// Runs a command to its end, and says why if it has failed.
+fn conclude(command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Failed(format!("the command cannot be started: {error}")));
+    let done = runtime.and_then(|runtime| {
+        let done = runtime.block_on(command);
+        // A thread may still wait for a key, or for the name of a host.
+        runtime.shutdown_background();
+        done
+    });
+    done.map_or_else(|failure| ExitCode::from(failure.tell()), |()| ExitCode::SUCCESS)
+}

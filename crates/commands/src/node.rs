@@ -1,0 +1,128 @@
+//! `node`: who belongs to the cluster, and who votes.
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::target::Context;
+use crate::terminal::Consent;
+use client::kafka::{Kafka, Quorum};
+use net::Address;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The arguments of `node`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Nodes {
+    #[command(subcommand)]
+    deed: Deed,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Deed {
+    /// Lists the nodes, with their roles
+    List,
+    /// Gives a vote to a node that has joined with `zoolog serve --join`
+    Add {
+        /// Its number
+        id: i32,
+        /// Where the other nodes reach it [default: where this command does]
+        #[arg(value_name = "HOST:PORT", value_parser = |text: &str| net::parse_address(text).ok_or("write it as host:port"))]
+        address: Option<Address>,
+    },
+    /// Takes a node's vote away; the cluster forgets one that is stopped
+    Remove {
+        /// Its number
+        id: i32,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+impl Nodes {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let kafka = context.kafka()?;
+        match self.deed {
+            Deed::List => out.show(&list(&kafka).await?),
+            Deed::Add { id, address } => {
+                add(&kafka, id, address).await?;
+                out.done(&format!("Node {id} votes."), &json!({"node": id, "votes": true}))
+            }
+            Deed::Remove { id, consent } => {
+                let is_gone = remove(&kafka, id, consent).await?;
+                let sentence = match is_gone {
+                    true => format!("Removed node {id}."),
+                    false => {
+                        format!("Node {id} has no vote. Once it is stopped, the same command removes it.")
+                    }
+                };
+                out.done(&sentence, &json!({"node": id, "votes": false, "removed": is_gone}))
+            }
+        }
+    }
+}
+
+async fn list(kafka: &Kafka) -> Result<Value, Failure> {
+    let (cluster, quorum) = (kafka.cluster_with(&[]).await?, kafka.quorum().await?);
+    let replicas = quorum.as_ref().map_or(&[][..], |quorum| &quorum.replicas);
+    let ids: BTreeSet<i32> =
+        cluster.brokers.iter().map(|it| it.id).chain(replicas.iter().map(|it| it.id)).collect();
+    let rows = ids.into_iter().map(|id| {
+        let broker = cluster.brokers.iter().find(|broker| broker.id == id);
+        let replica = replicas.iter().find(|replica| replica.id == id);
+        let role = match (&quorum, replica) {
+            (Some(quorum), _) if quorum.leader == id => "leader",
+            (_, Some(replica)) if replica.is_voter => "voter",
+            (_, Some(_)) => "observer",
+            (None, _) if cluster.controller == id => "controller",
+            _ => "broker",
+        };
+        json!({
+            "node": id,
+            "role": role,
+            "kafka": broker.map(|broker| broker.address.to_string()),
+            "rack": broker.and_then(|broker| broker.rack.as_ref()),
+            "lag": replica.and_then(|replica| replica.lag),
+        })
+    });
+    Ok(rows.collect())
+}
+
+async fn quorum(kafka: &Kafka) -> Result<Quorum, Failure> {
+    let none = || Failure::Failed("this cluster has no votes: a ZooKeeper keeps its metadata".to_owned());
+    kafka.quorum().await?.ok_or_else(none)
+}
+
+async fn add(kafka: &Kafka, id: i32, address: Option<Address>) -> Result<(), Failure> {
+    let quorum = quorum(kafka).await?;
+    let missing =
+        || Failure::Missing(format!("no node {id} follows the cluster; start it with `zoolog serve --join`"));
+    let node = quorum.replicas.iter().find(|replica| replica.id == id).ok_or_else(missing)?;
+    if node.is_voter {
+        return Ok(());
+    }
+    let address = address.or(kafka.cluster_with(&[]).await?.address_of(id).cloned());
+    let address =
+        address.ok_or_else(|| Failure::Usage(format!("node {id} is no broker; say where it listens")))?;
+    Ok(kafka.add_voter(node, quorum.listener.as_deref().unwrap_or("CONTROLLER"), &address).await?)
+}
+
+/// True if the node is gone for good.
+async fn remove(kafka: &Kafka, id: i32, consent: Consent) -> Result<bool, Failure> {
+    let (quorum, cluster) = (quorum(kafka).await?, kafka.cluster_with(&[]).await?);
+    let voter = quorum.replicas.iter().find(|replica| replica.id == id && replica.is_voter);
+    let is_stopped = cluster.address_of(id).is_none();
+    if is_stopped {
+        consent.to(&format!("remove node {id} for good"))?;
+    } else if voter.is_some() {
+        consent.to(&format!("take the vote of node {id} away"))?;
+    }
+    if let Some(voter) = voter {
+        kafka.remove_voter(voter).await?;
+    }
+    if is_stopped {
+        match kafka.unregister(id).await {
+            // A voter that was no broker.
+            Err(error) if error.is_missing() && voter.is_some() => {}
+            done => done?,
+        }
+    }
+    Ok(is_stopped)
+}

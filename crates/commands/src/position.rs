@@ -1,0 +1,70 @@
+//! A place in each partition of a topic, as `read` and `group seek` are told it.
+use crate::failure::Failure;
+use crate::time;
+use base::{Clock as _, SystemClock};
+use client::kafka::{Isolation, Kafka, Moment};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// A place in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Position {
+    Offset(i64),
+    BeforeEnd(i64),
+    Time(i64),
+}
+
+impl Position {
+    pub(crate) const START: Position = Position::Offset(0);
+
+    pub(crate) fn parse(text: &str) -> Result<Position, String> {
+        let parsed = match (text, text.parse::<i64>()) {
+            ("start" | "earliest" | "beginning", _) => Some(Position::START),
+            ("end" | "latest", _) => Some(Position::BeforeEnd(0)),
+            (_, Ok(count)) if text.starts_with('-') => count.checked_neg().map(Position::BeforeEnd),
+            (_, Ok(offset)) => Some(Position::Offset(offset)),
+            _ => text
+                .strip_prefix('@')
+                .and_then(|at| time::parse(at, SystemClock::new().wall_ms()))
+                .map(Position::Time),
+        };
+        parsed.ok_or_else(|| {
+            "write start, end, an offset, -10 for the last ten, or a time: @2026-03-01T08:30, @-15m"
+                .to_owned()
+        })
+    }
+
+    /// Of each partition what lies between this place and the end. A place outside of a partition is its nearer end.
+    pub(crate) async fn find(
+        self,
+        kafka: &Kafka,
+        topic: &str,
+        partitions: &[i32],
+        isolation: Isolation,
+    ) -> Result<BTreeMap<i32, Range<i64>>, Failure> {
+        let moment = if let Position::Time(ms) = self { Moment::Time(ms) } else { Moment::Start };
+        let firsts = kafka.offsets(topic, partitions, moment, isolation).await?;
+        let ends = kafka.offsets(topic, partitions, Moment::End, isolation).await?;
+        let range = |(partition, end): (i32, i64)| {
+            let wanted = match self {
+                Position::Offset(offset) => offset,
+                Position::BeforeEnd(count) => end.saturating_sub(count),
+                Position::Time(_) => 0,
+            };
+            Some((partition, wanted.min(end).max(*firsts.get(&partition)?)..end))
+        };
+        Ok(ends.into_iter().filter_map(range).collect())
+    }
+}
+
+/// The partitions that were chosen, or else all that the topic has.
+pub(crate) async fn partitions(kafka: &Kafka, topic: &str, chosen: &[i32]) -> Result<Vec<i32>, Failure> {
+    let mut partitions = chosen.to_vec();
+    if partitions.is_empty() {
+        let cluster = kafka.cluster_with(&[topic]).await?;
+        partitions.extend(cluster.topic(topic)?.partitions.iter().map(|partition| partition.index));
+    }
+    partitions.sort_unstable();
+    partitions.dedup();
+    Ok(partitions)
+}

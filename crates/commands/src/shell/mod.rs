@@ -1,0 +1,146 @@
+//! `shell`: one command after the other with the same connections, typed or from a script.
+//!
+//! Invariants: the session lives as long as the shell, and its loss is told; a script ends at its first failure, with that one's exit code.
+mod complete;
+mod editor;
+mod words;
+
+use crate::failure::Failure;
+use crate::output::{note, printable};
+use crate::target::{Context, Target};
+use crate::terminal::{self, Keys, prompt};
+use crate::verb::{Known, Verb, until_interrupted};
+use crate::znodes::keep_alive;
+use clap::Parser;
+use client::zookeeper::ZooKeeper;
+use editor::{Editor, Outcome};
+use tokio::task::spawn_blocking;
+
+/// The exit code of what Ctrl-C has ended.
+const INTERRUPTED: u8 = 130;
+
+/// The commands of zoolog, without that word. Tab completes; `exit` or Ctrl-D ends.
+#[derive(Debug, Parser)]
+#[command(name = "", no_binary_name = true, override_usage = "COMMAND [OPTIONS]")]
+struct Line {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+pub(crate) async fn run(context: &mut Context) -> Result<(), Failure> {
+    if context.is_shell {
+        return Err(Failure::Usage("this is the shell already".to_owned()));
+    }
+    context.is_shell = true;
+    let mut editor = terminal::is_there().then(Editor::default);
+    if editor.is_some() {
+        prompt("`help` lists the commands, Tab completes, Ctrl-D ends.\n");
+    }
+    loop {
+        let line = match &mut editor {
+            Some(editor) => typed_line(editor, context).await,
+            None => scripted_line(context).await?,
+        };
+        let Some(line) = line.filter(|line| !matches!(line.trim(), "exit" | "quit")) else { return Ok(()) };
+        let done = match editor {
+            Some(_) => {
+                until_interrupted(obey(&line, context)).await.unwrap_or(Err(Failure::Told(INTERRUPTED)))
+            }
+            None => obey(&line, context).await,
+        };
+        match done {
+            Err(failure) if editor.is_some() => drop(failure.tell()),
+            done => done?,
+        }
+    }
+}
+
+async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
+    let words = words::split(line).map_err(|reason| Failure::Usage(reason.to_owned()))?;
+    if words.is_empty() {
+        return Ok(());
+    }
+    let verb = match Line::try_parse_from(words) {
+        Ok(line) => line.verb,
+        Err(error) => {
+            error.print()?;
+            return if error.use_stderr() { Err(Failure::Told(2)) } else { Ok(()) };
+        }
+    };
+    if verb.target().is_some_and(|target| *target != Target::default())
+        && !matches!(verb, Verb::Any(Known::Shell(_)))
+    {
+        return Err(Failure::Usage(
+            "a shell stays with its cluster; give these flags to `zoolog shell`".to_owned(),
+        ));
+    }
+    if verb.uses_session() {
+        return verb.carry_out(context).await;
+    }
+    // The command gets a context without the session, which is kept alive beside it.
+    let mut parked = Parked { session: context.session.take(), context };
+    beside(&mut parked.session, verb.carry_out(parked.context)).await
+}
+
+/// Gives the session back, also to a command that Ctrl-C ends.
+struct Parked<'a> {
+    session: Option<ZooKeeper>,
+    context: &'a mut Context,
+}
+
+impl Drop for Parked<'_> {
+    fn drop(&mut self) {
+        self.context.session = self.session.take();
+    }
+}
+
+/// Does something else while the session is kept alive.
+async fn beside<T>(session: &mut Option<ZooKeeper>, work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    if let Some(living) = session {
+        tokio::select! {
+            biased;
+            error = keep_alive(living) => note(&format!("{error}; the session's ephemeral znodes go with it")),
+            done = &mut work => return done,
+        }
+        *session = None;
+    }
+    work.await
+}
+
+async fn scripted_line(context: &mut Context) -> Result<Option<String>, Failure> {
+    let read = beside(&mut context.session, spawn_blocking(|| std::io::stdin().lines().next())).await;
+    let read = read.map_err(std::io::Error::other).and_then(Option::transpose);
+    read.map_err(|error| Failure::Failed(format!("the input cannot be read: {error}")))
+}
+
+async fn typed_line(editor: &mut Editor, context: &mut Context) -> Option<String> {
+    let _keys = Keys::one_by_one().ok()?;
+    loop {
+        prompt(&editor.drawing(terminal::columns()));
+        let key =
+            beside(&mut context.session, spawn_blocking(|| editor::read_key(terminal::next_byte))).await;
+        match key.ok().flatten().map_or(Outcome::End, |key| editor.press(key)) {
+            Outcome::Editing => {}
+            Outcome::Dropped => prompt("^C\n"),
+            Outcome::Line(line) => {
+                prompt("\n");
+                return Some(line);
+            }
+            Outcome::End => {
+                prompt("\n");
+                return None;
+            }
+            Outcome::Complete => {
+                let (word, choices) = complete::choices(&editor.before_cursor(), context).await;
+                match complete::addition(&word, &choices) {
+                    Some(more) => editor.insert(&more),
+                    None if choices.is_empty() => {}
+                    None => {
+                        prompt(&format!("\n{}\n", printable(complete::listing(&choices).as_bytes(), &[])))
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! `status`: whether both sides answer, and every partition has a leader and all its copies.
+use crate::failure::{Failure, explained};
+use crate::output::{Output, note};
+use crate::progress::Progress;
+use crate::target::{Context, SECONDS_MAX};
+use client::kafka::{Kafka, Partition};
+use client::zookeeper::four_letters;
+use client::{Access, ZooKeeperLogin};
+use net::Address;
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a server that is well takes at most.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+/// The pause between two looks.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The arguments of `status`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "With --kafka alone or --zk alone, only that side is looked at.")]
+pub(crate) struct Status {
+    /// Waits until it is well, for 60 seconds or so many
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=SECONDS_MAX))]
+    wait: Option<u64>,
+}
+
+/// What one look has found.
+struct Findings {
+    facts: Value,
+    problems: Vec<String>,
+}
+
+impl Status {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let begun = Instant::now();
+        let mut progress = Progress::new(true);
+        let Findings { mut facts, problems } = loop {
+            let findings = look(context).await?;
+            if findings.problems.is_empty() || begun.elapsed().as_secs() >= self.wait.unwrap_or(0) {
+                break findings;
+            }
+            progress.show(|| format!("waiting for the cluster, {} s", begun.elapsed().as_secs()));
+            tokio::time::sleep(PAUSE).await;
+        };
+        drop(progress);
+        facts["status"] = if problems.is_empty() { "well" } else { "unwell" }.into();
+        if out.is_json {
+            facts["problems"] = json!(problems);
+        }
+        let shown = out.show(&facts).and_then(|()| out.flush());
+        problems.iter().for_each(|problem| note(problem));
+        if problems.is_empty() { shown } else { Err(Failure::Told(1)) }
+    }
+}
+
+async fn look(context: &mut Context) -> Result<Findings, Failure> {
+    let mut findings = Findings { facts: json!({"status": null}), problems: Vec::new() };
+    let (names_kafka, names_zookeeper) = (context.target.kafka.is_some(), context.target.zk.is_some());
+    if (names_kafka || !names_zookeeper)
+        && let Err(error) = look_at_kafka(&context.new_kafka(PATIENCE)?, &mut findings).await
+    {
+        findings.problems.push(explained(&error));
+    }
+    if names_zookeeper || !names_kafka {
+        let (ensemble, access) = context.ensemble(PATIENCE)?;
+        let mut servers = Vec::new();
+        for server in &ensemble.servers {
+            match look_at_server(server, &access).await {
+                Ok(facts) => servers.push(facts),
+                Err(problem) => findings.problems.push(problem),
+            }
+        }
+        findings.facts["zookeeper"] = servers.into();
+    }
+    Ok(findings)
+}
+
+async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), client::Error> {
+    let cluster = kafka.cluster().await?;
+    let count = |is_so: fn(&Partition) -> bool| {
+        cluster.topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| is_so(partition)).count()
+    };
+    let (offline, short) = (count(|it| it.leader < 0), count(|it| it.in_sync.len() < it.replicas.len()));
+    let Findings { facts, problems } = findings;
+    facts["cluster"] = json!(cluster.id);
+    facts["brokers"] = cluster.brokers.iter().map(|broker| broker.id).collect();
+    facts["topics"] = cluster.topics.len().into();
+    facts["partitions"] = count(|_| true).into();
+    facts["offline"] = offline.into();
+    facts["under_replicated"] = short.into();
+    if cluster.address_of(cluster.controller).is_none() {
+        problems.push("the cluster has no controller; `zoolog node list` shows who runs".to_owned());
+    }
+    for (count, lack) in [(offline, "a leader"), (short, "a copy in sync")] {
+        if count > 0 {
+            problems.push(format!("partitions that miss {lack}: {count}; `zoolog topic list` shows whose"));
+        }
+    }
+    Ok(())
+}
+
+/// What a ZooKeeper server says of itself, or why it is unwell.
+pub(crate) async fn look_at_server(
+    server: &Address,
+    access: &Access<ZooKeeperLogin>,
+) -> Result<Value, String> {
+    let said = four_letters(server, access, "srvr").await.map_err(|error| explained(&error))?;
+    let fact = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    let number = |name| fact(name).and_then(|text| text.trim().parse::<u64>().ok());
+    match fact("Mode") {
+        Some("read-only") => Err(format!("{server} is cut off from the others, and serves reads alone")),
+        Some(mode) => Ok(json!({
+            "server": server.to_string(),
+            "mode": mode,
+            "znodes": number("Node count"),
+            "connections": number("Connections"),
+            "zxid": fact("Zxid"),
+        })),
+        None if said.contains("not currently serving") => {
+            Err(format!("{server} doesn't serve: it has no leader"))
+        }
+        None => Err(format!(
+            "{server} doesn't answer as a ZooKeeper does; check the port, and whether it wants --tls"
+        )),
+    }
+}

@@ -1,0 +1,113 @@
+//! The terminal, if there is one: colour, questions, and keys one by one.
+use crate::failure::Failure;
+use crate::output::printable;
+use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::mem::MaybeUninit;
+
+/// The answer to a question that would otherwise be asked.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct Consent {
+    /// Doesn't ask
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Consent {
+    /// Goes on only after a yes. `deed` is such as `delete the topic orders`.
+    pub(crate) fn to(self, deed: &str) -> Result<(), Failure> {
+        if self.yes {
+            return Ok(());
+        }
+        if !is_there() {
+            return Err(Failure::Usage(format!("to {deed} without a terminal to ask at, add --yes")));
+        }
+        prompt(&format!("Do you want to {}? [y/N] ", printable(deed.as_bytes(), &[])));
+        let mut answer = String::new();
+        match io::stdin().read_line(&mut answer).map(|_| answer.trim().to_lowercase()).as_deref() {
+            Ok("y" | "yes") => Ok(()),
+            _ => Err(Failure::Failed("nothing was changed".to_owned())),
+        }
+    }
+}
+
+/// Whether a stream gets colour: a terminal does, unless `NO_COLOR` or `TERM` say otherwise.
+pub fn wants_colour(is_terminal: bool) -> bool {
+    is_terminal
+        && std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty())
+        && std::env::var_os("TERM").is_none_or(|it| it != "dumb")
+}
+
+/// Whether somebody can be asked.
+pub(crate) fn is_there() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Writes to the terminal as it is.
+pub(crate) fn prompt(text: &str) {
+    let _gone = io::stderr().write_all(text.as_bytes());
+}
+
+/// Asks for a password, which is not shown. `None` if the user gives up.
+pub(crate) fn ask_password(user: &str) -> Option<String> {
+    let _keys = Keys::one_by_one().ok()?;
+    prompt(&format!("Password of {user}: "));
+    let mut typed = Vec::new();
+    let is_whole = loop {
+        match next_byte() {
+            Some(b'\r' | b'\n') => break true,
+            None | Some(3 | 4) => break false,
+            Some(8 | 127) => while typed.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {},
+            Some(byte) => typed.push(byte),
+        }
+    };
+    prompt("\n");
+    String::from_utf8(typed).ok().filter(|_| is_whole)
+}
+
+/// The next byte of the standard input.
+pub(crate) fn next_byte() -> Option<u8> {
+    let mut byte = [0];
+    io::stdin().read_exact(&mut byte).ok().map(|()| byte[0])
+}
+
+/// The width of the terminal.
+pub(crate) fn columns() -> usize {
+    let mut size = libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
+    // SAFETY: this request writes one winsize, or nothing.
+    unsafe { libc::ioctl(libc::STDERR_FILENO, libc::TIOCGWINSZ, &raw mut size) };
+    if size.ws_col == 0 { 80 } else { usize::from(size.ws_col) }
+}
+
+/// While this lives, the terminal hands over each key at once, Ctrl-C too, and shows none.
+pub(crate) struct Keys(libc::termios);
+
+impl Keys {
+    pub(crate) fn one_by_one() -> io::Result<Keys> {
+        let mut before = MaybeUninit::uninit();
+        // SAFETY: tcgetattr fills the value if it succeeds, and only then it is read.
+        let before = unsafe {
+            if libc::tcgetattr(libc::STDIN_FILENO, before.as_mut_ptr()) != 0 {
+                return Err(io::Error::last_os_error());
+            }
+            before.assume_init()
+        };
+        let mut raw = before;
+        raw.c_lflag &= !(libc::ICANON | libc::ECHO | libc::ISIG);
+        (raw.c_cc[libc::VMIN], raw.c_cc[libc::VTIME]) = (1, 0);
+        set_modes(&raw).map(|()| Keys(before))
+    }
+}
+
+impl Drop for Keys {
+    fn drop(&mut self) {
+        let _gone = set_modes(&self.0);
+    }
+}
+
+fn set_modes(modes: &libc::termios) -> io::Result<()> {
+    // SAFETY: tcsetattr only reads the value.
+    match unsafe { libc::tcsetattr(libc::STDIN_FILENO, libc::TCSANOW, modes) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
+}

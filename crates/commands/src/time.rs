@@ -1,0 +1,100 @@
+//! Times as people write them: ISO 8601, in UTC unless they say otherwise.
+const MINUTE_MS: i64 = 60_000;
+const HOUR_MS: i64 = 60 * MINUTE_MS;
+const DAY_MS: i64 = 24 * HOUR_MS;
+
+/// Milliseconds since 1970 as `2026-03-01T08:30:00.000Z`.
+pub(crate) fn format(ms: i64) -> String {
+    let (days, rest) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
+    let mut year = 1970 + (days * 400).div_euclid(146_097) + 1;
+    while days_before(year, 1) > days {
+        year -= 1;
+    }
+    let month = (1..=12).rev().find(|month| days_before(year, *month) <= days).unwrap_or(1);
+    let day = days - days_before(year, month) + 1;
+    let (hour, minute, second) = (rest / HOUR_MS, rest / MINUTE_MS % 60, rest / 1000 % 60);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", rest % 1000)
+}
+
+/// Reads a date with or without a time, milliseconds since 1970, or a span before now such as `-15m`.
+pub(crate) fn parse(text: &str, now_ms: i64) -> Option<i64> {
+    if let Some(span) = text.strip_prefix('-') {
+        return now_ms.checked_sub(parse_span(span)?);
+    }
+    if let Ok(ms) = text.parse() {
+        return Some(ms);
+    }
+    let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
+    let [year, month, day] = numbers(date, '-')?[..] else { return None };
+    let first = days_before(year, month);
+    let is_date = (1..=12).contains(&month) && (1..=days_before(year, month + 1) - first).contains(&day);
+    let (time, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
+    let ahead = match zone.split_at_checked(1) {
+        None | Some(("Z", "")) => 0,
+        Some(("+", span)) => time_of_day(span)?,
+        Some(("-", span)) => -time_of_day(span)?,
+        Some(_) => return None,
+    };
+    is_date.then_some((first + day - 1) * DAY_MS + time_of_day(time)? - ahead)
+}
+
+/// Reads `500ms`, `30s`, `15m`, `2h` or `7d` as milliseconds.
+pub(crate) fn parse_span(text: &str) -> Option<i64> {
+    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let units = [("ms", 1), ("s", 1000), ("m", MINUTE_MS), ("h", HOUR_MS), ("d", DAY_MS)];
+    count.parse::<i64>().ok()?.checked_mul(units.iter().find(|(name, _)| *name == unit)?.1)
+}
+
+fn time_of_day(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let ms: u16 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
+    let (hour, minute, second) = match numbers(whole, ':')?[..] {
+        [hour, minute] => (hour, minute, 0),
+        [hour, minute, second] => (hour, minute, second),
+        _ => return None,
+    };
+    (hour < 24 && minute < 60 && second < 60)
+        .then(|| hour * HOUR_MS + minute * MINUTE_MS + second * 1000 + i64::from(ms))
+}
+
+fn numbers(text: &str, separator: char) -> Option<Vec<i64>> {
+    text.split(separator).map(|part| part.parse::<u16>().ok().map(i64::from)).collect()
+}
+
+/// The days from 1970 to the first of a month; month 13 is the next January.
+fn days_before(year: i64, month: i64) -> i64 {
+    // Years that begin with March have their leap day at the end.
+    let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
+    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
+    year * 365 + leap_days + (153 * month + 2) / 5 - 719_468
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_as_they_are_written() {
+        assert_eq!(format(1_709_251_199_007), "2024-02-29T23:59:59.007Z");
+        assert_eq!(format(-1), "1969-12-31T23:59:59.999Z");
+        for day in (0..60_000).step_by(7) {
+            assert_eq!(parse(&format(day * DAY_MS + day), 0), Some(day * DAY_MS + day));
+        }
+        assert!(format(i64::MAX).ends_with('Z') && format(i64::MIN).ends_with('Z'));
+    }
+
+    #[test]
+    fn people_may_leave_out_what_they_like() {
+        for text in
+            ["2024-03-01", "2024-03-01 00:00", "2024-03-01T02:00+02:00", "2024-02-29T19:00:00.0-05:00"]
+        {
+            assert_eq!(parse(text, 0), Some(1_709_251_200_000), "{text}");
+        }
+        assert_eq!((parse("-2m", 200_000), parse("17", 0)), (Some(80_000), Some(17)));
+        for wrong in
+            ["", "-5", "-m", "2023-02-29", "2024-13-01", "2024-03-01T24:00", "2024-03-01T1:1Zx", "noon"]
+        {
+            assert_eq!(parse(wrong, 0), None, "{wrong}");
+        }
+    }
+}

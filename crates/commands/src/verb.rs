@@ -1,0 +1,143 @@
+//! The verbs, and which file carries out each.
+use crate::failure::Failure;
+use crate::output::{Format, Output};
+use crate::target::{Context, Target};
+use crate::{completions, config, group, node, read, shell, status, topic, watch, write, znodes};
+use clap::{Args, Subcommand};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// What was typed.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Verb {
+    /// One of the verbs.
+    #[command(flatten)]
+    #[expect(private_interfaces, reason = "the program only hands it back")]
+    Any(Known),
+}
+
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum Known {
+    /// Says whether a cluster is well
+    Status(Aimed<status::Status>),
+    /// Lists, shows, creates, changes and deletes topics
+    Topic(Aimed<topic::Topics>),
+    /// Prints the records of a topic
+    #[command(after_help = read::EXAMPLES)]
+    Read(read::Read),
+    /// Writes records to a topic: the arguments, or the lines of the input
+    #[command(after_help = write::EXAMPLES)]
+    Write(Aimed<write::Write>),
+    /// Lists consumer groups, shows their lag, moves and deletes them
+    Group(Aimed<group::Groups>),
+    /// Lists the children of a znode
+    Ls(Aimed<znodes::Ls>),
+    /// Prints the data of a znode
+    Get(Aimed<znodes::Get>),
+    /// Changes the data or the ACL of a znode
+    Set(Aimed<znodes::Set>),
+    /// Creates a znode
+    Create(Aimed<znodes::Create>),
+    /// Deletes znodes
+    Rm(Aimed<znodes::Rm>),
+    /// Prints what happens to a znode and to those below it, until Ctrl-C
+    Watch(Aimed<watch::Watch>),
+    /// Lists the nodes, gives and takes votes
+    Node(Aimed<node::Nodes>),
+    /// Shows and changes the settings of nodes, and checks files
+    Config(Aimed<config::Configs>),
+    /// Takes one command after the other, in one session
+    Shell(Target),
+    /// Prints what completes commands in a shell, or the manual page
+    #[command(after_help = completions::EXAMPLES)]
+    Completions(completions::Completions),
+}
+
+/// The arguments of a verb, and those that all have.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Aimed<A: Args> {
+    #[command(flatten)]
+    what: A,
+
+    /// Tables for people, or JSON for programs
+    #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
+    output: Format,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+impl<A: Args> Aimed<A> {
+    fn common(&self) -> (Option<&Target>, Format) {
+        (Some(&self.target), self.output)
+    }
+}
+
+impl Verb {
+    fn common(&self) -> (Option<&Target>, Format) {
+        let Verb::Any(known) = self;
+        match known {
+            Known::Status(it) => it.common(),
+            Known::Topic(it) => it.common(),
+            Known::Read(it) => (Some(&it.target), it.format()),
+            Known::Write(it) => it.common(),
+            Known::Group(it) => it.common(),
+            Known::Ls(it) => it.common(),
+            Known::Get(it) => it.common(),
+            Known::Set(it) => it.common(),
+            Known::Create(it) => it.common(),
+            Known::Rm(it) => it.common(),
+            Known::Watch(it) => it.common(),
+            Known::Node(it) => it.common(),
+            Known::Config(it) => it.common(),
+            Known::Shell(target) => (Some(target), Format::Table),
+            Known::Completions(_) => (None, Format::Table),
+        }
+    }
+
+    pub(crate) fn target(&self) -> Option<&Target> {
+        self.common().0
+    }
+
+    /// Whether it works in the session that a shell keeps.
+    pub(crate) fn uses_session(&self) -> bool {
+        matches!(
+            self,
+            Verb::Any(Known::Ls(_) | Known::Get(_) | Known::Set(_) | Known::Create(_) | Known::Rm(_))
+        )
+    }
+
+    pub(crate) async fn carry_out(self, context: &mut Context) -> Result<(), Failure> {
+        let mut output = Output::new(self.common().1);
+        let (Verb::Any(known), out) = (self, &mut output);
+        let done = match known {
+            Known::Status(it) => it.what.run(context, out).await,
+            Known::Topic(it) => it.what.run(context, out).await,
+            Known::Read(it) if it.follow => until_interrupted(it.run(context, out)).await.unwrap_or(Ok(())),
+            Known::Read(it) => it.run(context, out).await,
+            Known::Write(it) => it.what.run(context, out).await,
+            Known::Group(it) => it.what.run(context, out).await,
+            Known::Ls(it) => it.what.run(context, out).await,
+            Known::Get(it) => it.what.run(context, out).await,
+            Known::Set(it) => it.what.run(context, out).await,
+            Known::Create(it) => it.what.run(context, out).await,
+            Known::Rm(it) => it.what.run(context, out).await,
+            Known::Watch(it) => it.what.run(context, out).await,
+            Known::Node(it) => it.what.run(context, out).await,
+            Known::Config(it) => it.what.run(context, out).await,
+            Known::Shell(_) => Box::pin(shell::run(context)).await,
+            Known::Completions(it) => it.run(context, out),
+        };
+        let flushed = output.flush();
+        done.and(flushed)
+    }
+}
+
+/// Runs until its end, or gives `None` at Ctrl-C.
+pub(crate) async fn until_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
+    let Ok(mut interrupts) = signal(SignalKind::interrupt()) else { return Some(work.await) };
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        _ = interrupts.recv() => None,
+    }
+}

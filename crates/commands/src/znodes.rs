@@ -1,0 +1,385 @@
+//! `ls`, `get`, `set`, `create` and `rm`.
+use crate::failure::Failure;
+use crate::output::{Output, note, put_bytes};
+use crate::progress::Progress;
+use crate::target::Context;
+use crate::terminal::Consent;
+use crate::{acl, time};
+use bytes::Bytes;
+use client::zookeeper::{Kind, NewZnode, ZooKeeper, child_of};
+use jute::{Acl, Stat};
+use serde_json::{Value, json};
+use std::ffi::OsString;
+use std::io::Read as _;
+
+/// The most data that is taken from the standard input; servers take a megabyte unless they are told otherwise.
+const DATA_BYTES_MAX: u64 = 100 << 20;
+/// How many znodes are asked about or deleted between two signs of progress.
+const LOT: usize = 1024;
+
+/// Reads a path. A slash at its end, as completion leaves one, means nothing.
+pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
+    let path = parse_new_path(text)?;
+    Ok(path.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(&path).to_owned())
+}
+
+fn parse_new_path(text: &str) -> Result<String, &'static str> {
+    let names = text.strip_prefix('/').ok_or("the path of a znode begins with /")?;
+    match names.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
+        true => Err("no name in a path may be empty, . or .."),
+        false => Ok(text.to_owned()),
+    }
+}
+
+/// The arguments of `ls`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Ls {
+    /// The znode
+    #[arg(default_value = "/", value_parser = parse_path)]
+    path: String,
+    /// The paths of all znodes below it
+    #[arg(short, short_alias = 'R', long)]
+    recursive: bool,
+    /// With size, version, time and owner
+    #[arg(short, long)]
+    long: bool,
+}
+
+impl Ls {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let session = context.zookeeper().await?;
+        let (paths, closed) = below(session, &self.path, self.recursive).await?;
+        let cut = if self.recursive { 0 } else { child_of(&self.path, "").len() };
+        if self.long {
+            let stats = session.stats(&paths).await?;
+            let mut rows = Vec::new();
+            for (path, stat) in paths.iter().zip(stats) {
+                match stat {
+                    Ok(stat) => rows.push(row(&path[cut..], Some(&stat))),
+                    Err(error) if error.is_missing() => {}
+                    Err(_) => rows.push(row(&path[cut..], None)),
+                }
+            }
+            out.show(&rows.into())?;
+        } else if out.is_json {
+            out.json(&paths.iter().map(|path| &path[cut..]).collect())?;
+        } else {
+            paths.iter().try_for_each(|path| out.line(&[&path.as_bytes()[cut..]]))?;
+        }
+        out.flush()?;
+        closed.iter().for_each(|error| note(&error.to_string()));
+        if closed.is_empty() { Ok(()) } else { Err(Failure::Told(1)) }
+    }
+}
+
+/// The paths below a znode, each parent in front of its children, and why some could not be looked into.
+async fn below(
+    session: &mut ZooKeeper,
+    root: &str,
+    is_deep: bool,
+) -> Result<(Vec<String>, Vec<client::Error>), Failure> {
+    let (mut paths, mut closed, mut seen) = (vec![root.to_owned()], Vec::new(), 0);
+    let mut progress = Progress::new(true);
+    while seen < paths.len() && (is_deep || seen == 0) {
+        let lot = paths[seen..paths.len().min(seen + LOT)].to_vec();
+        for (parent, listed) in lot.iter().zip(session.children(&lot).await?) {
+            match listed {
+                Ok((names, _)) => paths.extend(names.iter().map(|name| child_of(parent, name))),
+                Err(error) if seen == 0 => return Err(error.into()),
+                Err(error) if error.is_missing() => {}
+                Err(error) => closed.push(error),
+            }
+        }
+        seen += lot.len();
+        progress.show(|| format!("found {} znodes", paths.len()));
+    }
+    paths.swap_remove(0);
+    paths.sort_unstable_by(|one, other| one.split('/').cmp(other.split('/')));
+    Ok((paths, closed))
+}
+
+fn row(name: &str, stat: Option<&Stat>) -> Value {
+    json!({
+        "name": name,
+        "bytes": stat.map(|it| it.data_length),
+        "children": stat.map(|it| it.num_children),
+        "version": stat.map(|it| it.version),
+        "changed": stat.map(|it| time::format(it.mtime)),
+        "owner": stat.and_then(owner),
+    })
+}
+
+/// The session of an ephemeral znode, as text: its number is too large for many readers of JSON.
+fn owner(stat: &Stat) -> Option<String> {
+    (stat.ephemeral_owner != 0).then(|| format!("{:#x}", stat.ephemeral_owner))
+}
+
+/// The arguments of `get`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Get {
+    /// The znode
+    #[arg(value_parser = parse_path)]
+    path: String,
+    /// Its versions, times and ACL instead
+    #[arg(short, long)]
+    stat: bool,
+    /// The bytes alone, without the end of a line behind them
+    #[arg(long, conflicts_with = "stat")]
+    raw: bool,
+}
+
+impl Get {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let session = context.zookeeper().await?;
+        let (data, stat) = session.get(&self.path).await?;
+        if !self.stat && !out.is_json {
+            let data = data.unwrap_or_default();
+            return if self.raw || data.ends_with(b"\n") { out.data(&data) } else { out.line(&[&data]) };
+        }
+        let mut facts = json!({
+            "path": self.path,
+            "bytes": stat.data_length,
+            "children": stat.num_children,
+            "version": stat.version,
+            "cversion": stat.cversion,
+            "aversion": stat.aversion,
+            "created": time::format(stat.ctime),
+            "changed": time::format(stat.mtime),
+            "czxid": stat.czxid,
+            "mzxid": stat.mzxid,
+            "pzxid": stat.pzxid,
+            "owner": owner(&stat),
+            "acl": session.acl(&self.path).await?.iter().map(acl::format).collect::<Value>(),
+        });
+        if !self.stat {
+            put_bytes(&mut facts, "data", data.as_deref());
+        }
+        out.show(&facts)
+    }
+}
+
+/// The bytes of an argument, or of the standard input for `-`.
+fn data_of(argument: Option<OsString>, context: &Context) -> Result<Option<Bytes>, Failure> {
+    let Some(argument) = argument else { return Ok(None) };
+    if argument != "-" {
+        return Ok(Some(argument.into_encoded_bytes().into()));
+    }
+    if context.is_shell {
+        return Err(Failure::Usage("in the shell, give the data as an argument".to_owned()));
+    }
+    let mut data = Vec::new();
+    match std::io::stdin().take(DATA_BYTES_MAX + 1).read_to_end(&mut data) {
+        Ok(count) if count as u64 <= DATA_BYTES_MAX => Ok(Some(data.into())),
+        Ok(_) => Err(Failure::Failed(format!("the input has more than {DATA_BYTES_MAX} bytes"))),
+        Err(error) => Err(Failure::Failed(format!("the input cannot be read: {error}"))),
+    }
+}
+
+/// A server answers a request that is too large by closing the connection.
+fn of_writing(error: client::Error, bytes: usize) -> Failure {
+    match error {
+        client::Error::Lost { .. } if bytes + 1024 > jute::MAX_BUFFER_DEFAULT => {
+            Failure::Failed(format!("{error}; {bytes} bytes may be more than its jute.maxbuffer allows"))
+        }
+        error => error.into(),
+    }
+}
+
+/// The arguments of `set`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Set {
+    /// The znode
+    #[arg(value_parser = parse_path)]
+    path: String,
+    /// Its data; - is the standard input
+    #[arg(required_unless_present = "acl", allow_negative_numbers = true)]
+    data: Option<OsString>,
+    /// Only if its data has this version
+    #[arg(short = 'v', long, value_name = "NUMBER", requires = "data")]
+    if_version: Option<i32>,
+    /// Its ACL, such as world:anyone:r,auth::cdrwa
+    #[arg(long, value_delimiter = ',', value_parser = acl::parse)]
+    acl: Vec<Acl>,
+}
+
+impl Set {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let (data, path) = (data_of(self.data, context)?, self.path);
+        let session = context.zookeeper().await?;
+        let mut stat = Stat::default();
+        if let Some(data) = data {
+            let bytes = data.len();
+            stat =
+                session.set(&path, data, self.if_version).await.map_err(|error| of_writing(error, bytes))?;
+        }
+        if !self.acl.is_empty() {
+            stat = session.set_acl(&path, self.acl).await?;
+        }
+        out.done(
+            &format!("Changed {path}"),
+            &json!({"path": path, "version": stat.version, "mzxid": stat.mzxid}),
+        )
+    }
+}
+
+/// The arguments of `create`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Create {
+    /// The znode
+    #[arg(value_parser = parse_new_path)]
+    path: String,
+    /// Its data; - is the standard input
+    #[arg(allow_negative_numbers = true)]
+    data: Option<OsString>,
+    /// Creates the parents that are missing, with the same ACL
+    #[arg(short, long)]
+    parents: bool,
+    /// Appends a number to its name
+    #[arg(short, long)]
+    sequential: bool,
+    /// It lives until Ctrl-C, or as long as the shell
+    #[arg(short, long)]
+    ephemeral: bool,
+    /// It goes with its last child
+    #[arg(short, long, conflicts_with_all = ["ephemeral", "sequential"])]
+    container: bool,
+    /// It goes after such a time without changes and children: 30s, 15m, 7d
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["ephemeral", "container"])]
+    #[arg(value_parser = |text: &str| time::parse_span(text).ok_or("write it as 500ms, 30s, 15m, 2h or 7d"))]
+    ttl: Option<i64>,
+    /// Its ACL
+    #[arg(long, value_delimiter = ',', default_value = acl::OPEN, value_parser = acl::parse)]
+    acl: Vec<Acl>,
+}
+
+impl Create {
+    pub(crate) async fn run(mut self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let (data, is_shell) = (data_of(self.data.take(), context)?, context.is_shell);
+        let session = context.zookeeper().await?;
+        let at = if self.sequential { self.path.clone() } else { parse_path(&self.path).unwrap_or_default() };
+        let kind = match (self.ttl, self.ephemeral, self.container) {
+            (Some(ms), ..) => Kind::Ttl(ms),
+            (_, true, _) => Kind::Ephemeral,
+            (_, _, true) => Kind::Container,
+            _ => Kind::Persistent,
+        };
+        if self.parents {
+            self.create_parents(session, &at).await?;
+        }
+        let bytes = data.as_ref().map_or(0, Bytes::len);
+        let new = NewZnode { data, acl: self.acl, kind, is_sequential: self.sequential };
+        let path = session.create(&at, new).await.map_err(|error| match error.is_missing() {
+            true => Failure::Missing(format!("{at}: its parent is missing; --parents creates it")),
+            false => of_writing(error, bytes),
+        })?;
+        let holding = async {
+            out.done(&format!("Created {path}"), &json!({"path": path}))?;
+            out.flush()?;
+            if self.ephemeral && !is_shell {
+                note("it lives until Ctrl-C");
+                return Err(keep_alive(session).await.into());
+            }
+            Ok(())
+        };
+        crate::verb::until_interrupted(holding).await.unwrap_or(Ok(()))
+    }
+
+    async fn create_parents(&self, session: &mut ZooKeeper, path: &str) -> Result<(), client::Error> {
+        let parents: Vec<String> =
+            path.match_indices('/').skip(1).map(|(end, _)| path[..end].to_owned()).collect();
+        // Looked at first: who may not create a znode is refused even if it exists.
+        for (parent, found) in parents.iter().zip(session.stats(&parents).await?) {
+            if found.is_err_and(|error| error.is_missing()) {
+                let new = NewZnode {
+                    data: None,
+                    acl: self.acl.clone(),
+                    kind: Kind::Persistent,
+                    is_sequential: false,
+                };
+                session
+                    .create(parent, new)
+                    .await
+                    .map(drop)
+                    .or_else(|it| if it.is_present() { Ok(()) } else { Err(it) })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Keeps a session alive until it is lost.
+pub(crate) async fn keep_alive(session: &mut ZooKeeper) -> client::Error {
+    loop {
+        if let Err(error) = session.event().await {
+            return error;
+        }
+    }
+}
+
+/// The arguments of `rm`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Rm {
+    /// The znodes
+    #[arg(required = true, value_name = "PATH", value_parser = parse_path)]
+    paths: Vec<String>,
+    /// With all znodes below them
+    #[arg(short, short_alias = 'R', long)]
+    recursive: bool,
+    /// Only if the data has this version
+    #[arg(short = 'v', long, value_name = "NUMBER", conflicts_with = "recursive")]
+    if_version: Option<i32>,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+impl Rm {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        if self.paths.iter().any(|path| path == "/") {
+            return Err(Failure::Usage("the root cannot be deleted; name the znodes below it".to_owned()));
+        }
+        let more = if self.recursive { " and everything below" } else { "" };
+        self.consent.to(&format!("delete {}{more}", self.paths.join(", ")))?;
+        let session = context.zookeeper().await?;
+        for path in self.paths {
+            let count = if self.recursive { delete_below(session, &path).await? } else { 0 };
+            for deleted in session.delete(std::slice::from_ref(&path), self.if_version).await? {
+                deleted?;
+            }
+            let more = if count > 0 { format!(" and {count} below it") } else { String::new() };
+            out.done(&format!("Deleted {path}{more}"), &json!({"path": path, "deleted": count + 1}))?;
+        }
+        Ok(())
+    }
+}
+
+/// Deletes children before their parents, and gives how many. What can't be looked into stops it before anything is deleted.
+async fn delete_below(session: &mut ZooKeeper, root: &str) -> Result<usize, Failure> {
+    let (mut paths, closed) = below(session, root, true).await?;
+    if let Some(error) = closed.into_iter().next() {
+        return Err(error.into());
+    }
+    paths.reverse();
+    let (mut progress, mut count) = (Progress::new(true), 0);
+    for lot in paths.chunks(LOT) {
+        let answers = session.delete(lot, None).await?;
+        count += answers.iter().filter(|answer| answer.is_ok()).count();
+        if let Some(error) = answers.into_iter().filter_map(Result::err).find(|error| !error.is_missing()) {
+            return Err(Failure::Failed(format!("{error}; znodes that are deleted: {count}")));
+        }
+        progress.show(|| format!("deleted {count} of {}", paths.len()));
+    }
+    Ok(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_absolute_and_have_no_empty_names() {
+        assert_eq!(["/", "/a/", "/a/b"].map(|text| parse_path(text).expect("a path")), ["/", "/a", "/a/b"]);
+        for wrong in ["", "a", "//", "/a//b", "/a/..", "/./a"] {
+            assert!(parse_path(wrong).is_err(), "{wrong}");
+        }
+    }
+}
