@@ -70,8 +70,13 @@ impl Log {
 
     /// Takes over the newest good snapshot that the log continues; its offset.
     fn restore_producers(&self, writer: &mut Writer) -> Result<Option<i64>, LogError> {
-        while let Some(offset) = writer.snapshots.range(self.log_start_offset()..).next_back().copied() {
+        let offsets: Vec<i64> = writer.snapshots.range(self.log_start_offset()..).copied().collect();
+        for offset in offsets.into_iter().rev() {
             match read_snapshot(&*self.world.disk, &self.dir, offset) {
+                // It doesn't tell of transactions whose marker is written and not yet committed, and these are not stable.
+                Ok(entries)
+                    if offset > self.high_watermark()
+                        && entries.iter().any(|(_, entry)| entry.has_had_marker()) => {}
                 Ok(entries) => {
                     entries.into_iter().for_each(|(id, entry)| writer.producers.restore(id, entry));
                     return Ok(Some(offset));

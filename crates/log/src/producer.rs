@@ -88,6 +88,10 @@ impl ProducerEntry {
         self.batches.back().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
+    pub(crate) fn has_had_marker(&self) -> bool {
+        self.coordinator_epoch != NO_COORDINATOR_EPOCH
+    }
+
     fn set_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.batches.clear();

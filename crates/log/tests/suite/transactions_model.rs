@@ -1,7 +1,7 @@
 //! Random histories of transactions in a log, against a list of what was written and decided.
 use crate::common::Bench;
 use crate::transactions::{consume, end, write, write_plain};
-use log::{Batch, CleanupPolicy, Log, LogConfig, ReadLimits};
+use log::{Batch, CleanupPolicy, Log, LogConfig, LogOptions, ReadLimits};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -63,8 +63,6 @@ struct Model {
     high_watermark: i64,
     start: i64,
     is_compacted: bool,
-    /// A snapshot tells only of open transactions. Those whose marker is below this offset may pass for stable.
-    restored_to: i64,
 }
 
 impl Model {
@@ -76,11 +74,11 @@ impl Model {
         })
     }
 
-    /// The first record from `from` on whose transaction has no marker below `decided`, or the high watermark.
-    fn stable(&self, from: i64, decided: i64) -> i64 {
+    /// The first record from `from` on whose transaction has no marker below the high watermark, or that.
+    fn stable(&self, from: i64) -> i64 {
         let is_unstable = |offset: &i64| match self.entries[*offset as usize] {
             Entry::Record { producer: Some(of), .. } => {
-                self.verdict(*offset, of).is_none_or(|(at, _)| at >= decided)
+                self.verdict(*offset, of).is_none_or(|(at, _)| at >= self.high_watermark)
             }
             _ => false,
         };
@@ -102,8 +100,8 @@ impl Model {
     fn check(&self, log: &Log) {
         let stable = log.last_stable_offset();
         // Of a transaction whose beginning is deleted, a log may or may not know.
-        let latest = self.stable(self.start, self.high_watermark.max(self.restored_to));
-        assert!((self.stable(0, self.high_watermark)..=latest).contains(&stable), "stable up to {stable}");
+        let latest = self.stable(self.start);
+        assert!((self.stable(0)..=latest).contains(&stable), "stable up to {stable}");
         let committed = self.committed(stable);
         let offsets: Vec<i64> = committed.iter().map(|(offset, _)| *offset).collect();
         let seen = consume(log, self.start, 1 << 20);
@@ -125,7 +123,17 @@ fn share(from: i64, to: i64, part: u8) -> i64 {
 }
 
 fn restart(bench: &Bench, log: Log, stop: Stop) -> Log {
-    let flushed = log.flushed_offset();
+    let options = LogOptions {
+        world: bench.world.clone(),
+        dir: bench.log_path(),
+        partition: log.partition().clone(),
+        config: bench.config.clone(),
+        clean_shutdown: matches!(stop, Stop::Clean),
+        recovery_point: log.flushed_offset(),
+        log_start_offset: log.log_start_offset(),
+        high_watermark: log.high_watermark(),
+        tail: bench.tail.clone(),
+    };
     if matches!(stop, Stop::Clean) {
         log.close().expect("close");
     }
@@ -134,7 +142,7 @@ fn restart(bench: &Bench, log: Log, stop: Stop) -> Log {
         let rest = bench.files().into_iter().filter(|name| !name.ends_with(".log"));
         rest.for_each(|name| std::fs::remove_file(bench.log_path().join(name)).expect("removed"));
     }
-    bench.open_with(matches!(stop, Stop::Clean), flushed)
+    Log::open(options).expect("it opens")
 }
 
 fn run(bench: &Bench, model: &mut Model, log: Log, step: Step) -> Log {
@@ -155,11 +163,9 @@ fn run(bench: &Bench, model: &mut Model, log: Log, step: Step) -> Log {
                 log.advance_high_watermark(share(model.high_watermark, log.log_end_offset(), part));
         }
         Step::Truncate(part) => {
-            // A decision is never taken back, but the model's producers don't repeat theirs: what was stable once stays.
-            let kept = model.high_watermark.max(model.restored_to);
-            let end = log.truncate_to(share(kept, log.log_end_offset(), part)).expect("truncated");
+            let end =
+                log.truncate_to(share(model.high_watermark, log.log_end_offset(), part)).expect("truncated");
             model.entries.truncate(end as usize);
-            model.restored_to = model.restored_to.max(log.segment_offsets().last().copied().unwrap_or(0));
         }
         Step::Delete(part) => {
             model.start =
@@ -173,13 +179,7 @@ fn run(bench: &Bench, model: &mut Model, log: Log, step: Step) -> Log {
             model.is_compacted = true;
         }
         Step::Compact(_) => {}
-        Step::Restart(stop) => {
-            let log = restart(bench, log, stop);
-            log.advance_high_watermark(model.high_watermark);
-            log.delete_records_before(model.start).expect("deleted");
-            model.restored_to = log.log_end_offset();
-            return log;
-        }
+        Step::Restart(stop) => return restart(bench, log, stop),
     }
     log
 }
