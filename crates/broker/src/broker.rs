@@ -1,11 +1,12 @@
-//! The broker: what the door asks, put to partitions, groups and producer ids; and the tasks that keep them going.
+//! The broker: what the door asks, put to partitions and coordinators; and the tasks that keep them going.
 use crate::ErrorCode;
+use crate::coordinators::Brokers;
 use crate::fetch::{FetchLimits, FetchSessions, ReplicaSessions, fetch};
 use crate::groups::{Groups, OFFSETS_TOPIC};
 use crate::internal_topics::{InternalTopics, is_closed_to_producers};
-use crate::partition::{Appended, Partition, Reader};
+use crate::partition::{Appended, Guard, Partition, Reader};
 use crate::partitions::{Change, Partitions, Step, log_config};
-use crate::producer_ids::{InitProducerId, ProducerIdBlocks, ProducerIdentity, ProducerIds};
+use crate::producer_ids::{InitProducerId, ProducerIdBlocks, ProducerIds};
 use crate::replication::{Fetchers, InSyncReplicas, Neighbours, carry_proposals, watch_lag};
 use crate::requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchReply, FetchRequest,
@@ -14,6 +15,8 @@ use crate::requests::{
 };
 use crate::source::Source;
 use crate::traffic::PartitionNumbers;
+use crate::transactions::api::Producer;
+use crate::transactions::{TRANSACTIONS_TOPIC, Transactions, refused_admission};
 use crate::waiters::Waiter;
 use crate::znodes::{ZnodeFeed, Znodes};
 use base::{Mutex, World};
@@ -44,7 +47,7 @@ pub struct BrokerOptions {
     pub views: watch::Receiver<Arc<ClusterView>>,
     /// The znode log, if this node serves it as a topic.
     pub znodes: Option<Arc<dyn ZnodeFeed>>,
-    /// Who creates `__consumer_offsets`.
+    /// Who creates the coordinators' topics.
     pub internal_topics: Arc<dyn InternalTopics>,
     /// Where producer ids come from.
     pub producer_ids: Arc<dyn ProducerIdBlocks>,
@@ -74,7 +77,8 @@ pub struct Broker {
     sessions: FetchSessions,
     replica_sessions: ReplicaSessions,
     groups: Arc<Groups>,
-    producer_ids: ProducerIds,
+    transactions: Arc<Transactions>,
+    producer_ids: Arc<ProducerIds>,
     fetchers: Option<Fetchers>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while partitions change and those who build on them hear of it.
@@ -112,10 +116,20 @@ impl Broker {
             Znodes::new(feed, node_id, config)
         });
         let neighbours = Neighbours::new(node_id, world.clock.clone(), places);
+        let brokers = Brokers::new(neighbours.clone(), peers.clone());
         let fetchers = peers.map(|peers| Fetchers::new(neighbours.clone(), peers));
         let partitions = Partitions::new(world.clone(), neighbours, log_dirs, tail, znodes.clone())?;
         let partitions = Arc::new(partitions);
-        let groups = Groups::new(world.clone(), partitions.clone(), internal_topics);
+        let groups = Groups::new(world.clone(), partitions.clone(), internal_topics.clone());
+        let producer_ids = Arc::new(ProducerIds::new(producer_ids));
+        let transactions = Transactions::new(
+            world.clone(),
+            partitions.clone(),
+            internal_topics,
+            groups.clone(),
+            brokers,
+            producer_ids.clone(),
+        );
         let slots = usize::try_from(view.broker_config.network.fetch_session_slots_max).unwrap_or(0);
         let broker = Arc::new(Broker {
             world,
@@ -123,7 +137,8 @@ impl Broker {
             sessions: FetchSessions::new(slots),
             replica_sessions: ReplicaSessions::default(),
             groups,
-            producer_ids: ProducerIds::new(producer_ids),
+            transactions,
+            producer_ids,
             fetchers,
             tasks: Mutex::new(Vec::new()),
             following: tokio::sync::Mutex::default(),
@@ -135,6 +150,7 @@ impl Broker {
             tokio::spawn(broker.partitions.clone().keep_up()),
             tokio::spawn(broker.clone().move_replicas()),
             tokio::spawn(broker.groups.clone().expire_offsets()),
+            tokio::spawn(broker.transactions.clone().keep_order()),
         ];
         if let Some(keeper) = in_sync_replicas {
             tasks.push(tokio::spawn(carry_proposals(broker.partitions.clone(), keeper)));
@@ -221,6 +237,12 @@ impl Broker {
                     self.groups.lead(partition);
                 }
                 Change::Resigned { topic, index } if &*topic == OFFSETS_TOPIC => self.groups.resign(index),
+                Change::Leads(partition) if &**partition.topic() == TRANSACTIONS_TOPIC => {
+                    self.transactions.lead(partition)
+                }
+                Change::Resigned { topic, index } if &*topic == TRANSACTIONS_TOPIC => {
+                    self.transactions.resign(index)
+                }
                 Change::Moved(partition) => {
                     if let Some(fetchers) = &self.fetchers {
                         fetchers.place(&partition);
@@ -249,6 +271,7 @@ impl Broker {
             // An aborted task is what was asked for.
             let _aborted = task.await;
         }
+        self.transactions.close();
         self.groups.close();
         let partitions = self.partitions.clone();
         match self.world.workers.blocking(move || partitions.close()).await {
@@ -268,6 +291,11 @@ impl Broker {
     /// The group coordinator.
     pub fn groups(&self) -> &Arc<Groups> {
         &self.groups
+    }
+
+    /// The transaction coordinator.
+    pub fn transactions(&self) -> &Arc<Transactions> {
+        &self.transactions
     }
 
     /// The numbers of every partition that this node has open, in the order of their names.
@@ -291,9 +319,21 @@ impl Broker {
         self.sessions.counts()
     }
 
-    /// Gives a producer its id (InitProducerId).
-    pub async fn init_producer_id(&self, request: &InitProducerId) -> ProducerIdentity {
-        self.producer_ids.init(request).await
+    /// Gives a producer its id and epoch (InitProducerId). One without a transactional id that bumps its epoch (KIP-360) gets a new id, as
+    /// in Kafka.
+    ///
+    /// # Errors
+    /// 42 for an id without an epoch or the reverse, 14 while no id can be had, and those of the transaction coordinator.
+    pub async fn init_producer_id(&self, request: &InitProducerId) -> Result<Producer, ErrorCode> {
+        let known = match (request.producer_id, request.producer_epoch) {
+            (-1, -1) => None,
+            (-1, _) | (_, -1) => return Err(ErrorCode::INVALID_REQUEST),
+            (id, epoch) => Some(Producer { id, epoch }),
+        };
+        match &request.transactional_id {
+            Some(id) => self.transactions.init(id, known, request.transaction_timeout_ms).await,
+            None => Ok(Producer { id: self.producer_ids.next().await?, epoch: 0 }),
+        }
     }
 
     /// Appends batches. With [`Acks::All`] it waits for the in-sync replicas, no longer than the request's timeout.
@@ -301,10 +341,17 @@ impl Broker {
         let timeout = Duration::from_millis(u64::from(request.timeout_ms.max(0).unsigned_abs()));
         let mut replies = Vec::with_capacity(request.partitions.len());
         let mut uncommitted = Vec::new();
-        for partition in &request.partitions {
-            let reply = match self.produce_source(partition) {
-                Err(error) => ProducedPartition::refused(error, None),
-                Ok(Source::Znodes(znodes)) => {
+        let admitted = match &request.transaction {
+            // In a box, so that other producers don't carry its state around.
+            Some(within) => Box::pin(self.transactions.admit_batches(within, &request.partitions)).await,
+            None => Vec::new(),
+        };
+        for (index, partition) in request.partitions.iter().enumerate() {
+            let guard = admitted.get(index).copied().unwrap_or(Ok(None));
+            let reply = match (self.produce_source(partition), guard) {
+                (Err(error), _) => ProducedPartition::refused(error, None),
+                (_, Err(error)) => refused_admission(error),
+                (Ok(Source::Znodes(znodes)), _) => {
                     let now = self.world.clock.wall_ms();
                     let written = znodes.produce(&partition.records, &request.identities, now);
                     match tokio::time::timeout(timeout.max(ZNODE_TIMEOUT_MIN), written).await {
@@ -312,14 +359,16 @@ impl Broker {
                         Err(_) => ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None),
                     }
                 }
-                Ok(Source::Partition(source)) => self.append(&source, partition, &request, |appended| {
-                    uncommitted.push(Uncommitted {
-                        reply: replies.len(),
-                        partition: source.clone(),
-                        last_offset: appended.last_offset,
-                        leader_epoch: appended.leader_epoch,
-                    });
-                }),
+                (Ok(Source::Partition(source)), Ok(guard)) => {
+                    self.append(&source, partition, &request, guard, |appended| {
+                        uncommitted.push(Uncommitted {
+                            reply: replies.len(),
+                            partition: source.clone(),
+                            last_offset: appended.last_offset,
+                            leader_epoch: appended.leader_epoch,
+                        });
+                    })
+                }
             };
             replies.push(reply);
         }
@@ -344,10 +393,11 @@ impl Broker {
         source: &Arc<Partition>,
         partition: &ProducePartition,
         request: &ProduceRequest,
+        guard: Option<Guard>,
         note_uncommitted: impl FnOnce(&Appended),
     ) -> ProducedPartition {
         let now = self.world.clock.wall_ms();
-        match source.produce(&partition.records, request.acks, request.allows_zstd, now, None) {
+        match source.produce(&partition.records, request.acks, request.allows_zstd, now, guard) {
             Err(refused) => {
                 source.traffic().refused_batch();
                 refused

@@ -1,4 +1,4 @@
-//! Partitions and their replication, delayed fetches, producer ids and group coordination: Kafka's broker without its sockets.
+//! Partitions and their replication, delayed fetches, producer ids, groups and transactions: Kafka's broker without its sockets.
 //!
 //! The door `kafka` calls a [`Broker`] with requests in domain terms and gets replies in the same; versions, frames and
 //! authorization are the door's. Nothing here knows znode paths: what exists comes from the controller's view, and the
@@ -9,6 +9,7 @@ mod fetch;
 mod internal_topics;
 mod partition;
 mod partitions;
+mod pattern;
 mod producer_ids;
 mod replication;
 mod requests;
@@ -21,11 +22,12 @@ mod waiters;
 pub mod znodes;
 
 pub use broker::{Broker, BrokerOptions, StartError};
-pub use coordinators::groups;
+pub use coordinators::{groups, transactions};
 pub use internal_topics::{Created, InternalTopics, NewTopic};
 pub use kafka_wire::{ErrorCode, Records};
-pub use log::ProducerEntry;
-pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks, ProducerIdentity};
+pub use log::{Marker, ProducerEntry};
+pub use pattern::Pattern;
+pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks};
 pub use replication::{AlteredIsr, InSyncReplicas};
 pub use requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchPartition, FetchReply, FetchRequest,

@@ -313,6 +313,11 @@ impl Znodes {
     /// The records of a batch as writes to the tree.
     fn decode(&self, bytes: &Bytes, now_ms: i64) -> Result<ZnodeRecords, ProducedPartition> {
         let batch = log::validate(bytes, &Rules::new(&self.config, now_ms)).map_err(refused_batch)?;
+        if batch.header().is_transactional() {
+            let message = "__znodes takes no part in producers' transactions, because ZooKeeper clients see a write at once and no \
+                 abort could take it back; write with a producer that has no transactional.id, whose every batch is atomic";
+            return Err(ProducedPartition::refused(ErrorCode::INVALID_RECORD, Some(message.to_owned())));
+        }
         let mut scratch = Scratch::new();
         let fault = |fault: log::RecordFault| {
             ProducedPartition::refused(ErrorCode::INVALID_RECORD, Some(fault.to_string()))

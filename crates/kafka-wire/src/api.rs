@@ -190,6 +190,11 @@ apis! {
     DeleteRecords = 21, DeleteRecordsRequest, DeleteRecordsResponse;
     InitProducerId = 22, InitProducerIdRequest, InitProducerIdResponse;
     OffsetForLeaderEpoch = 23, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
+    AddPartitionsToTxn = 24, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
+    AddOffsetsToTxn = 25, AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
+    EndTxn = 26, EndTxnRequest, EndTxnResponse;
+    WriteTxnMarkers = 27, WriteTxnMarkersRequest, WriteTxnMarkersResponse;
+    TxnOffsetCommit = 28, TxnOffsetCommitRequest, TxnOffsetCommitResponse;
     DescribeAcls = 29, DescribeAclsRequest, DescribeAclsResponse;
     CreateAcls = 30, CreateAclsRequest, CreateAclsResponse;
     DeleteAcls = 31, DeleteAclsRequest, DeleteAclsResponse;
@@ -224,6 +229,8 @@ apis! {
     DescribeCluster = 60, DescribeClusterRequest, DescribeClusterResponse;
     DescribeProducers = 61, DescribeProducersRequest, DescribeProducersResponse;
     UnregisterBroker = 64, UnregisterBrokerRequest, UnregisterBrokerResponse;
+    DescribeTransactions = 65, DescribeTransactionsRequest, DescribeTransactionsResponse;
+    ListTransactions = 66, ListTransactionsRequest, ListTransactionsResponse;
     ConsumerGroupHeartbeat = 68, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribe = 69, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     GetTelemetrySubscriptions = 71, GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse;

@@ -2,17 +2,21 @@
 use controller::admin::AdminError;
 use kafka_wire::{ApiKey, ErrorCode, Str};
 
-/// A code as clients of this version know it: KAFKA_STORAGE_ERROR is newer than Fetch v5 and Produce v3, whose clients look for
-/// another leader instead.
+/// A code as clients of this version know it: each of three codes has an older one that stands in for it.
 pub(crate) fn for_version(error: ErrorCode, api: ApiKey, version: i16) -> ErrorCode {
-    let knows_storage_error = match api {
-        ApiKey::Fetch => version > 5,
-        ApiKey::Produce => version > 3,
-        _ => true,
-    };
-    match error {
-        ErrorCode::KAFKA_STORAGE_ERROR if !knows_storage_error => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        other => other,
+    use ApiKey::*;
+    match (error, api, version) {
+        // Their clients look for another leader instead.
+        (ErrorCode::KAFKA_STORAGE_ERROR, Fetch, ..=5) | (ErrorCode::KAFKA_STORAGE_ERROR, Produce, ..=3) => {
+            ErrorCode::NOT_LEADER_OR_FOLLOWER
+        }
+        (ErrorCode::PRODUCER_FENCED, InitProducerId, ..=3)
+        | (ErrorCode::PRODUCER_FENCED, AddPartitionsToTxn | AddOffsetsToTxn | EndTxn, ..=1) => {
+            ErrorCode::INVALID_PRODUCER_EPOCH
+        }
+        (ErrorCode::TRANSACTION_ABORTABLE, Produce, ..=10)
+        | (ErrorCode::TRANSACTION_ABORTABLE, TxnOffsetCommit, ..=3) => ErrorCode::INVALID_TXN_STATE,
+        _ => error,
     }
 }
 

@@ -7,7 +7,10 @@
 //! | `entities` | the machines of one partition, as its records make them |
 //! | `shard` | one led partition: loads it, appends and applies under one lock, answers once committed, runs timers |
 //! | `shards` | all of them that this node leads, and the way from a key to its coordinator |
+//! | `brokers` | calls to other nodes |
+//! | `groups`, `transactions` | the coordinators themselves |
 //! | `scan` | a partition's records and markers from end to end |
+mod brokers;
 mod effects;
 mod entities;
 pub mod groups;
@@ -15,6 +18,8 @@ mod machine;
 mod scan;
 mod shard;
 mod shards;
+pub mod transactions;
 
+pub(crate) use brokers::Brokers;
 #[cfg(test)]
 pub(crate) use scan::scan;

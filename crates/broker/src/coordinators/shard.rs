@@ -3,12 +3,12 @@
 //! Invariants: an entity decides, its records are appended and they are applied under one lock, so memory follows the order of the log. An
 //! [`Answer`] is given once everything that the entity has written until then is committed; so a request may build on records that are still on
 //! their way. Nothing is appended once another node has led in between. A shard that is closed stays closed: the next one loads anew.
-use super::effects::Effects;
+use super::effects::{Effects, Within};
 use super::entities::Entities;
 use super::machine::{Context, Event, Machine, Now, Origin, Record, StateTopic};
 use super::scan::{Scanned, scan};
 use crate::ErrorCode;
-use crate::partition::Partition;
+use crate::partition::{Appended, Marker, Partition};
 use crate::waiters::Waiter;
 use base::{Mutex, World};
 use log::BatchBuilder;
@@ -121,6 +121,15 @@ impl<M: Machine> Shard<M> {
         })
     }
 
+    pub(crate) fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
+
+    /// The coordinator epoch: every later coordinator of this partition has a higher one.
+    pub(crate) fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
     /// Has an entity decide, and carries that out. An unknown entity is a new one, which is forgotten again if it stays vacant.
     ///
     /// # Errors
@@ -135,6 +144,19 @@ impl<M: Machine> Shard<M> {
         let (value, effects) = self.decide(&mut state, key, decide);
         let last_write = self.carry_out(&mut state, key, effects)?;
         Ok(self.answer(value, last_write))
+    }
+
+    /// Ends a producer's transaction in this partition and tells the entities that it has written to.
+    ///
+    /// # Errors
+    /// 14 while the shard is loading, 16 when it is closed; those of [`Partition::append_marker`].
+    pub(crate) fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
+        let mut state = self.state.lock();
+        self.check_active()?;
+        self.check_epoch()?;
+        let appended = self.partition.append_marker(marker)?;
+        state.entities.decide(marker.producer_id, marker.commits, appended.last_offset);
+        Ok(appended)
     }
 
     /// Has every entity decide; after the load if that is under way. The records of an entity may become several batches.
@@ -207,6 +229,11 @@ impl<M: Machine> Shard<M> {
             Phase::Active => Ok(()),
             Phase::Closed => Err(ErrorCode::NOT_COORDINATOR),
         }
+    }
+
+    /// Refuses to write if another node has led since the load: memory lacks what that one wrote.
+    fn check_epoch(&self) -> Result<(), ErrorCode> {
+        if self.partition.leading_since() == self.epoch { Ok(()) } else { Err(ErrorCode::NOT_COORDINATOR) }
     }
 
     async fn reached(&self, is_reached: impl Fn(Phase) -> bool) {
@@ -351,9 +378,7 @@ impl<M: Machine> Shard<M> {
         effects: &mut Effects<M>,
         now: Now,
     ) -> Result<i64, ErrorCode> {
-        if self.partition.leading_since() != self.epoch {
-            return Err(ErrorCode::NOT_COORDINATOR);
-        }
+        self.check_epoch()?;
         let mut batch = BatchBuilder::new(0).compression(self.topic.compression);
         for record in effects.records.iter().chain(&effects.notes) {
             // Only a string or a blob that no request can carry would not fit.
@@ -362,9 +387,16 @@ impl<M: Machine> Shard<M> {
             appended.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
         }
         let count = i64::from(batch.count());
-        let last_offset = self.partition.append_own(batch).map_err(coordinators_error)?;
+        let appended = match effects.within {
+            None => self.partition.append_own(batch),
+            Some(Within { producer_id, producer_epoch, guard }) => {
+                self.partition.append_own_transactional(batch, producer_id, producer_epoch, guard)
+            }
+        };
+        let last_offset = appended.map_err(coordinators_error)?;
+        let producer_id = effects.within.map(|within| within.producer_id);
         for (offset, record) in (last_offset + 1 - count..).zip(effects.records.drain(..)) {
-            state.entities.apply(record, Origin { offset, producer_id: None, now });
+            state.entities.apply(record, Origin { offset, producer_id, now });
         }
         state.entities.slot(key, now).last_write = last_offset;
         Ok(last_offset)

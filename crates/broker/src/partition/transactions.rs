@@ -9,7 +9,6 @@ use log::{BatchBuilder, Candidate};
 /// The size of a marker's batch, in bytes.
 const MARKER_BYTES: usize = 78;
 
-#[cfg_attr(not(test), expect(dead_code))]
 impl Partition {
     /// What a transactional batch needs: nothing if its producer's transaction is open here at that epoch, which it is for a batch that
     /// is sent again. Else a guard, which the append must bring after the coordinator was asked. For a batch of this node's own,

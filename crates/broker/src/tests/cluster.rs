@@ -309,6 +309,7 @@ impl TestCluster {
             acks,
             timeout_ms: 1_000,
             allows_zstd: true,
+            transaction: None,
             identities: Default::default(),
             partitions: vec![ProducePartition { topic: TopicKey::Name("t".into()), partition: 0, records }],
         };

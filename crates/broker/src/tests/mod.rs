@@ -390,6 +390,7 @@ impl Node {
             acks,
             timeout_ms: 1_000,
             allows_zstd: true,
+            transaction: None,
             identities: Default::default(),
             partitions: vec![ProducePartition { topic: TopicKey::Name(topic.into()), partition, records }],
         };

@@ -55,7 +55,8 @@ fn apis_have_the_versions_of_kafka_4_3_and_controlled_shutdown_those_of_3_9() {
         8 OffsetCommit 2-10, 9 OffsetFetch 1-10, 10 FindCoordinator 0-6, 11 JoinGroup 0-9, 12 Heartbeat 0-4, 13 LeaveGroup 0-5, \
         14 SyncGroup 0-5, 15 DescribeGroups 0-6, 16 ListGroups 0-5, 17 SaslHandshake 0-1, 18 ApiVersions 0-4, \
         19 CreateTopics 2-7, 20 DeleteTopics 1-6, 21 DeleteRecords 0-2, 22 InitProducerId 0-5, \
-        23 OffsetForLeaderEpoch 2-4, 29 DescribeAcls 1-3, 30 CreateAcls 1-3, 31 DeleteAcls 1-3, \
+        23 OffsetForLeaderEpoch 2-4, 24 AddPartitionsToTxn 0-5, 25 AddOffsetsToTxn 0-4, 26 EndTxn 0-5, \
+        27 WriteTxnMarkers 1-2, 28 TxnOffsetCommit 0-5, 29 DescribeAcls 1-3, 30 CreateAcls 1-3, 31 DeleteAcls 1-3, \
         32 DescribeConfigs 1-4, 33 AlterConfigs 0-2, 34 AlterReplicaLogDirs 1-2, 35 DescribeLogDirs 1-5, \
         36 SaslAuthenticate 0-2, 37 CreatePartitions 0-3, 38 CreateDelegationToken 1-3, 39 RenewDelegationToken 1-2, \
         40 ExpireDelegationToken 1-2, 41 DescribeDelegationToken 1-3, 42 DeleteGroups 0-2, 43 ElectLeaders 0-2, \
@@ -64,7 +65,7 @@ fn apis_have_the_versions_of_kafka_4_3_and_controlled_shutdown_those_of_3_9() {
         50 DescribeUserScramCredentials 0, 51 AlterUserScramCredentials 0, 52 Vote 0-2, 53 BeginQuorumEpoch 0-1, 54 EndQuorumEpoch 0-1, 55 DescribeQuorum 0-2, \
         56 AlterPartition 2-3, 57 UpdateFeatures 0-2, 58 Envelope 0, 59 FetchSnapshot 0-1, 60 DescribeCluster 0-2, \
         61 DescribeProducers 0, \
-        64 UnregisterBroker 0, \
+        64 UnregisterBroker 0, 65 DescribeTransactions 0, 66 ListTransactions 0-2, \
         68 ConsumerGroupHeartbeat 0-1, 69 ConsumerGroupDescribe 0-1, \
         71 GetTelemetrySubscriptions 0, 72 PushTelemetry 0, \
         74 ListConfigResources 0-1, 75 DescribeTopicPartitions 0, 76 ShareGroupHeartbeat 1, 77 ShareGroupDescribe 1, 78 ShareFetch 1-2, 79 ShareAcknowledge 1-2, \

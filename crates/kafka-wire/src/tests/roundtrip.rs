@@ -21,6 +21,7 @@ const UNKNOWN_TO_THEM: &[(ApiKey, i16)] = &[
     (ApiKey::ListOffsets, 11),
     (ApiKey::OffsetCommit, 10),
     (ApiKey::OffsetFetch, 10),
+    (ApiKey::WriteTxnMarkers, 2),
     (ApiKey::DescribeLogDirs, 5),
     (ApiKey::AddRaftVoter, 1),
     (ApiKey::ShareFetch, 2),

@@ -1,4 +1,4 @@
-//! FindCoordinator: which broker coordinates a group.
+//! FindCoordinator: which broker coordinates a group or a transactional id.
 use super::nodes::{self, NodeAddress};
 use super::{Call, keep_first};
 use crate::errors::Failure;
@@ -37,29 +37,23 @@ pub(super) async fn handle(call: &Call<'_>, mut request: FindCoordinatorRequest)
 }
 
 async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, Failure> {
-    let rights = call.rights();
-    match key_type {
-        GROUP if !rights.on_group(AclOperation::Describe, key) => {
-            Err(Failure::from(ErrorCode::GROUP_AUTHORIZATION_FAILED))
+    let (rights, broker) = (call.rights(), &call.door.node.broker);
+    let id = match key_type {
+        GROUP if rights.on_group(AclOperation::Describe, key) => broker.groups().find(key).await?,
+        GROUP => return Err(Failure::from(ErrorCode::GROUP_AUTHORIZATION_FAILED)),
+        TRANSACTION if rights.on_transactional_id(AclOperation::Describe, key) => {
+            broker.transactions().find(key).await?
         }
-        GROUP => {
-            let id = call.door.node.broker.groups().find(key).await?;
-            let found = nodes::one(&call.view(), &call.peer.listener, id);
-            found.ok_or_else(|| Failure::from(ErrorCode::COORDINATOR_NOT_AVAILABLE))
+        TRANSACTION => return Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
+        other => {
+            return Err(Failure::new(
+                ErrorCode::INVALID_REQUEST,
+                format!("There is no coordinator of type {other}."),
+            ));
         }
-        TRANSACTION if !rights.on_transactional_id(AclOperation::Describe, key) => {
-            Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED))
-        }
-        // Of all codes this is the one that every client reports at once as fatal, where others are retried until a timeout.
-        TRANSACTION => Err(Failure::new(
-            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            "Producer transactions are not available in this version; use an idempotent producer.",
-        )),
-        other => Err(Failure::new(
-            ErrorCode::INVALID_REQUEST,
-            format!("There is no coordinator of type {other} here; groups have type {GROUP}."),
-        )),
-    }
+    };
+    let found = nodes::one(&call.view(), &call.peer.listener, id);
+    found.ok_or_else(|| Failure::from(ErrorCode::COORDINATOR_NOT_AVAILABLE))
 }
 
 fn to_wire(key: Str, found: Result<NodeAddress, Failure>) -> Coordinator {

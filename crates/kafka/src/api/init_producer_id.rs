@@ -1,6 +1,7 @@
-//! InitProducerId: an id for an idempotent producer.
+//! InitProducerId: an id and an epoch for an idempotent or a transactional producer.
 use super::Call;
 use crate::access::Rights;
+use crate::errors::for_version;
 use broker::InitProducerId;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
@@ -8,24 +9,26 @@ use security::authorizer::AclOperation;
 use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> InitProducerIdResponse {
-    if let Err(error_code) = check(&call.rights(), request.transactional_id.as_deref()) {
-        return InitProducerIdResponse { error_code, ..Default::default() };
-    }
-    let identity = call
-        .door
-        .node
-        .broker
-        .init_producer_id(&InitProducerId {
+    let given = async {
+        check(&call.rights(), request.transactional_id.as_deref())?;
+        let request = InitProducerId {
             transactional_id: request.transactional_id.as_deref().map(Arc::from),
+            transaction_timeout_ms: request.transaction_timeout_ms,
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
-        })
-        .await;
-    InitProducerIdResponse {
-        error_code: identity.error,
-        producer_id: identity.producer_id,
-        producer_epoch: identity.producer_epoch,
-        ..Default::default()
+        };
+        call.door.node.broker.init_producer_id(&request).await
+    };
+    match given.await {
+        Ok(given) => InitProducerIdResponse {
+            producer_id: given.id,
+            producer_epoch: given.epoch,
+            ..Default::default()
+        },
+        Err(error) => {
+            let error_code = for_version(error, call.api, call.version);
+            InitProducerIdResponse { error_code, producer_epoch: -1, ..Default::default() }
+        }
     }
 }
 

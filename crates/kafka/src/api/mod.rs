@@ -5,6 +5,8 @@
 //! (reference 2.3), but for ApiVersions, whose answer tells the client which versions there are (reference 2.1). No API is without the right
 //! that it needs: one on the cluster is looked at before its handler runs, others by the handler, for each thing that a request names.
 mod acls;
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -31,8 +33,10 @@ mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
 mod describe_topic_partitions;
+mod describe_transactions;
 mod describe_user_scram_credentials;
 mod elect_leaders;
+mod end_txn;
 mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
@@ -45,6 +49,7 @@ mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
+mod list_transactions;
 mod metadata;
 mod nodes;
 mod offset_commit;
@@ -58,8 +63,10 @@ mod sasl_authenticate;
 mod sasl_handshake;
 mod sync_group;
 mod topics;
+mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
+mod write_txn_markers;
 
 pub use api_versions::advertised as served_apis;
 pub(crate) use api_versions::answer as versions;
@@ -182,6 +189,7 @@ fn batch(request: &Request) -> usize {
     match request {
         Request::FindCoordinator(request) => request.coordinator_keys.len(),
         Request::DescribeGroups(request) => request.groups.len(),
+        Request::DescribeTransactions(request) => request.transactional_ids.len(),
         Request::OffsetFetch(request) => request.groups.len(),
         Request::DescribeProducers(request) => {
             request.topics.iter().map(|topic| topic.partition_indexes.len()).sum()
@@ -293,6 +301,11 @@ served! {
     DeleteRecords: Items => delete_records;
     InitProducerId: Items => init_producer_id;
     OffsetForLeaderEpoch: Items => offset_for_leader_epoch;
+    AddPartitionsToTxn: Items => add_partitions_to_txn;
+    AddOffsetsToTxn: Items => add_offsets_to_txn;
+    EndTxn: Items => end_txn;
+    WriteTxnMarkers: Items => write_txn_markers;
+    TxnOffsetCommit: Items => txn_offset_commit;
     DescribeAcls: Describe => describe_acls;
     CreateAcls: Alter => create_acls;
     DeleteAcls: Alter => delete_acls;
@@ -320,6 +333,8 @@ served! {
     DescribeCluster: Everybody => describe_cluster;
     DescribeProducers: Items => describe_producers;
     UnregisterBroker: Alter => unregister_broker;
+    DescribeTransactions: Items => describe_transactions;
+    ListTransactions: Items => list_transactions;
     ListConfigResources: DescribeConfigs => list_config_resources;
     DescribeTopicPartitions: Items => describe_topic_partitions;
 }

@@ -1,6 +1,7 @@
 //! Produce: batches go to the broker as they came, without a copy.
 use super::{Answer, Call, nodes, topics};
 use crate::errors::{for_version, text};
+use broker::transactions::api::InTransaction;
 use broker::{Acks, ProducePartition, ProducedPartition};
 use kafka_wire::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
@@ -9,9 +10,12 @@ use kafka_wire::messages::produce::{
 use kafka_wire::messages::{ProduceRequest, ProduceResponse};
 use kafka_wire::{ApiKey, Bytes, ErrorCode, Response, Str};
 use security::authorizer::AclOperation;
+use std::sync::Arc;
 
 /// The first version that knows zstd.
 const ZSTD_SINCE: i16 = 7;
+/// The first version whose partitions join a transaction by their first batch (KIP-890).
+const TRANSACTIONS_V2_SINCE: i16 = 12;
 /// The first version that names topics by id.
 const BY_ID_SINCE: i16 = 13;
 /// The first version whose answer names the leader that the client should go to.
@@ -100,6 +104,8 @@ fn to_domain(call: &Call<'_>, request: &ProduceRequest, acks: Acks) -> broker::P
         timeout_ms: request.timeout_ms,
         allows_zstd: call.version >= ZSTD_SINCE,
         identities: call.peer.identities.clone(),
+        transaction: (request.transactional_id.as_deref())
+            .map(|id| InTransaction { id: Arc::from(id), is_v2: call.version >= TRANSACTIONS_V2_SINCE }),
         partitions: partitions.collect(),
     }
 }

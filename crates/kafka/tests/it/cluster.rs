@@ -64,7 +64,7 @@ impl Cluster {
         self.nodes.iter().find(|node| node.id == id).expect("a node of this id")
     }
 
-    async fn client(&self, id: i32) -> Client {
+    pub(crate) async fn client(&self, id: i32) -> Client {
         self.node(id).client().await
     }
 
@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// Creates a topic of one partition with these replicas; its id. All nodes see it.
-    async fn create(&self, name: &str, replicas: &[i32]) -> Uuid {
+    pub(crate) async fn create(&self, name: &str, replicas: &[i32]) -> Uuid {
         let config = CreatableTopicConfig { name: "min.insync.replicas".into(), value: Some("1".into()) };
         let topic = CreatableTopic {
             name: name.into(),

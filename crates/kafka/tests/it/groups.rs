@@ -97,9 +97,7 @@ async fn find_coordinator_in_every_version() {
             assert!(response.coordinators.iter().all(|found| found.port == i32::from(node.address.port())));
         }
     }
-    for (kind, error) in
-        [(1, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED), (2, ErrorCode::INVALID_REQUEST)]
-    {
+    for (kind, error) in [(-1, ErrorCode::INVALID_REQUEST), (3, ErrorCode::INVALID_REQUEST)] {
         let request = FindCoordinatorRequest {
             key_type: kind,
             coordinator_keys: vec!["x".into()],

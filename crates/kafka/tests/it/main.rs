@@ -24,4 +24,5 @@ mod rights;
 mod throttling;
 mod tls;
 mod tokens;
+mod transactions;
 mod wire;

@@ -176,32 +176,6 @@ async fn kafka_2_15_idempotent_producers_are_deduplicated() {
 }
 
 #[tokio::test]
-async fn kafka_2_31_transactions_are_refused_clearly() {
-    let node = Node::start().await;
-    let mut client = node.client().await;
-    client.create_topic("t", 1).await;
-    let transactional =
-        builder(&[(None, Some("v"))]).producer(1, 0, 0).transactional().build().expect("small").to_bytes();
-    let unnamed = client.produce("t", 0, transactional.clone()).await;
-    assert_eq!(unnamed.error_code, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-    let mut request = produce_request("t", 0, -1, transactional);
-    request.transactional_id = Some("tx".into());
-    let named = ask!(client, Produce 9, request).responses[0].partition_responses[0].error_code;
-    assert_eq!(named, ErrorCode::INVALID_TXN_STATE);
-    let init = InitProducerIdRequest {
-        transactional_id: Some("tx".into()),
-        transaction_timeout_ms: 1_000,
-        ..Default::default()
-    };
-    let response = ask!(client, InitProducerId 4, init);
-    assert_eq!(
-        (response.error_code, response.producer_id),
-        (ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, -1)
-    );
-    node.stop().await;
-}
-
-#[tokio::test]
 async fn half_a_producer_identity_is_refused() {
     let node = Node::start().await;
     let mut client = node.client().await;

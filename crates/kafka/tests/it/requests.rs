@@ -216,6 +216,54 @@ fn about_others(api: ApiKey, version: i16) -> Request {
         ApiKey::DeleteGroups => DeleteGroupsRequest { groups_names: vec![group_id] }.into(),
         ApiKey::ListGroups => ListGroupsRequest::default().into(),
         ApiKey::InitProducerId => InitProducerIdRequest::default().into(),
+        ApiKey::AddPartitionsToTxn => {
+            let topics = vec![add_partitions_to_txn::AddPartitionsToTxnTopic {
+                name: TOPIC.into(),
+                partitions: vec![0],
+            }];
+            let mut request = AddPartitionsToTxnRequest::default();
+            match version {
+                ..=3 => {
+                    (request.v3_and_below_transactional_id, request.v3_and_below_topics) =
+                        (TRANSACTION.into(), topics)
+                }
+                _ => request.transactions.push(add_partitions_to_txn::AddPartitionsToTxnTransaction {
+                    transactional_id: TRANSACTION.into(),
+                    topics,
+                    ..Default::default()
+                }),
+            }
+            request.into()
+        }
+        ApiKey::AddOffsetsToTxn => AddOffsetsToTxnRequest {
+            transactional_id: TRANSACTION.into(),
+            group_id: GROUP.into(),
+            ..Default::default()
+        }
+        .into(),
+        ApiKey::EndTxn => EndTxnRequest { transactional_id: TRANSACTION.into(), ..Default::default() }.into(),
+        ApiKey::WriteTxnMarkers => {
+            let topics = vec![write_txn_markers::WritableTxnMarkerTopic {
+                name: TOPIC.into(),
+                partition_indexes: vec![0],
+            }];
+            let marker = write_txn_markers::WritableTxnMarker { topics, ..Default::default() };
+            WriteTxnMarkersRequest { markers: vec![marker] }.into()
+        }
+        ApiKey::TxnOffsetCommit => TxnOffsetCommitRequest {
+            transactional_id: TRANSACTION.into(),
+            group_id: GROUP.into(),
+            topics: vec![txn_offset_commit::TxnOffsetCommitRequestTopic {
+                name: TOPIC.into(),
+                partitions: vec![Default::default()],
+            }],
+            ..Default::default()
+        }
+        .into(),
+        ApiKey::DescribeTransactions => {
+            DescribeTransactionsRequest { transactional_ids: vec![TRANSACTION.into()] }.into()
+        }
+        ApiKey::ListTransactions => ListTransactionsRequest::default().into(),
         ApiKey::ApiVersions => {
             ApiVersionsRequest { client_software_name: "t".into(), client_software_version: "1".into() }
                 .into()
@@ -330,6 +378,18 @@ pub(crate) fn errors(version: i16, response: Response) -> Vec<ErrorCode> {
         Response::DescribeProducers(it) => each!(it.topics, partitions),
         Response::UpdateFeatures(it) => vec![it.error_code],
         Response::InitProducerId(it) => vec![it.error_code],
+        Response::AddPartitionsToTxn(it) => {
+            let topics = it.results_by_transaction.iter().flat_map(|result| &result.topic_results);
+            let partitions =
+                topics.chain(&it.results_by_topic_v3_and_below).flat_map(|topic| &topic.results_by_partition);
+            first(it.error_code, partitions.map(|partition| partition.partition_error_code).collect())
+        }
+        Response::AddOffsetsToTxn(it) => vec![it.error_code],
+        Response::EndTxn(it) => vec![it.error_code],
+        Response::WriteTxnMarkers(it) => each!(it.markers[0].topics, partitions),
+        Response::TxnOffsetCommit(it) => each!(it.topics, partitions),
+        Response::DescribeTransactions(it) => each!(it.transaction_states),
+        Response::ListTransactions(it) => vec![it.error_code],
         Response::OffsetForLeaderEpoch(it) => each!(it.topics, partitions),
         Response::DescribeAcls(it) => vec![it.error_code],
         Response::CreateAcls(it) => each!(it.results),

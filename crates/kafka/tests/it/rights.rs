@@ -53,6 +53,14 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::InitProducerId, &[(IdempotentWrite, Cluster)], NO_CLUSTER),
     (ApiKey::OffsetForLeaderEpoch, &[(Describe, Topic)], NO_TOPIC),
     (ApiKey::OffsetForLeaderEpoch, &[(ClusterAction, Cluster)], NO_TOPIC),
+    (ApiKey::AddPartitionsToTxn, &[(Write, TransactionalId), (Write, Topic)], NO_TRANSACTION),
+    (ApiKey::AddPartitionsToTxn, &[(ClusterAction, Cluster)], NO_CLUSTER),
+    (ApiKey::AddOffsetsToTxn, &[(Write, TransactionalId), (Read, Group)], NO_TRANSACTION),
+    (ApiKey::EndTxn, &[(Write, TransactionalId)], NO_TRANSACTION),
+    (ApiKey::WriteTxnMarkers, &[(Alter, Cluster)], NO_CLUSTER),
+    (ApiKey::WriteTxnMarkers, &[(ClusterAction, Cluster)], NO_CLUSTER),
+    (ApiKey::TxnOffsetCommit, &[(Write, TransactionalId), (Read, Group), (Read, Topic)], NO_TRANSACTION),
+    (ApiKey::DescribeTransactions, &[(Describe, TransactionalId)], NO_TRANSACTION),
     (ApiKey::DescribeAcls, &[(Describe, Cluster)], NO_CLUSTER),
     (ApiKey::CreateAcls, &[(Alter, Cluster)], NO_CLUSTER),
     (ApiKey::DeleteAcls, &[(Alter, Cluster)], NO_CLUSTER),
@@ -81,8 +89,18 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::DescribeTopicPartitions, &[(Describe, Topic)], NO_TOPIC),
 ];
 
-/// APIs that everybody may ask; ListGroups leaves out what somebody may not describe.
-const OPEN: &[ApiKey] = &[ApiKey::ListGroups, ApiKey::ApiVersions, ApiKey::DescribeCluster];
+/// The versions that a row is about: AddPartitionsToTxn has some for clients and some for brokers.
+fn versions(api: ApiKey, needs: &[Right]) -> std::ops::RangeInclusive<i16> {
+    match (api, needs) {
+        (ApiKey::AddPartitionsToTxn, [(ClusterAction, _)]) => 4..=api.versions().max,
+        (ApiKey::AddPartitionsToTxn, _) => 0..=3,
+        _ => api.versions().min..=api.versions().max,
+    }
+}
+
+/// APIs that everybody may ask; a list leaves out what somebody may not describe.
+const OPEN: &[ApiKey] =
+    &[ApiKey::ListGroups, ApiKey::ListTransactions, ApiKey::ApiVersions, ApiKey::DescribeCluster];
 
 /// What needs a login and no right.
 const OF_LOGINS: &[ApiKey] = &[
@@ -211,8 +229,8 @@ async fn who_has_no_right_is_refused_by_every_api_in_every_version_and_changes_n
     create(&admin, describe.map(|kind| allow("guest", (Describe, kind), name_of(kind))).to_vec()).await;
     let (nobody, guest) = (Person::new(&node, "nobody"), Person::new(&node, "guest"));
     let before = state(&node, &admin).await;
-    for (api, _, error) in NEEDS {
-        for version in api.versions().min..=api.versions().max {
+    for (api, needs, error) in NEEDS {
+        for version in versions(*api, needs) {
             let refused = nobody.errors(version, requests::of(*api, version, &node)).await;
             assert!(
                 !refused.is_empty() && refused.iter().all(|it| it == error),
@@ -252,7 +270,7 @@ async fn every_api_serves_who_has_its_rights_and_misses_each_of_them() {
     create(&admin, acls).await;
     for (row, (api, needs, _)) in NEEDS.iter().enumerate() {
         let able = Person::new(&node, &row.to_string());
-        for version in api.versions().min..=api.versions().max {
+        for version in versions(*api, needs) {
             // An earlier request may have deleted the group.
             let known = admin.errors(8, requests::of(ApiKey::OffsetCommit, 8, &node)).await;
             assert_eq!(known, [ErrorCode::NONE]);

@@ -33,7 +33,11 @@ pub enum Lane {
     ReplicaFetch(u16),
     /// Reads and writes of the state of share groups, which wait for their replicas; the number tells apart those that need no order.
     ShareState(u8),
-    /// Whatever brokers ask each other besides fetching.
+    /// What partitions ask their coordinators. An answer waits for replicas, so there are several.
+    Coordinator(u8),
+    /// Markers of transactions. They have lanes of their own, because a coordinator's answer may wait for them.
+    Markers(u8),
+    /// Whatever else brokers ask each other.
     Broker,
 }
 

@@ -88,8 +88,7 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
     "offsets.commit.timeout.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
         "How long an offset commit waits for its record to be replicated before it fails, in milliseconds.";
     "offsets.load.buffer.size", Int, Some("5242880"), AtLeast(1), ReadOnly,
-        "How many bytes of the offsets topic are read at once when a coordinator loads its state.",
-        Nothing(COORDINATORS_PACE);
+        "How many bytes of the offsets topic are read at once when a coordinator loads its state.";
     "offsets.retention.check.interval.ms", Long, Some("600000"), AtLeast(1), ReadOnly,
         "How often the coordinator looks for expired offsets, in milliseconds.";
     "offsets.retention.minutes", Int, Some("10080"), AtLeast(1), ReadOnly,

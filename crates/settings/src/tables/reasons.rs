@@ -10,8 +10,6 @@ pub(super) const ONE_POOL: &str = "one pool of threads does all work, as many as
 /// Memory and pace of loading and writing coordinators' state.
 pub(super) const COORDINATORS_PACE: &str =
     "coordinators write as soon as they can and read in pieces of a fixed size";
-/// Transactions.
-pub(super) const NO_TRANSACTIONS: &str = "transactions are not served; idempotent producers are";
 /// Tiered storage.
 pub(super) const NO_TIERS: &str =
     "there is no tiered storage; retention.ms and retention.bytes limit what lies on the disks";

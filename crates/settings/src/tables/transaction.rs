@@ -3,15 +3,15 @@
 //! Names, types, defaults and ranges are those of Kafka 4.3; the sentences are our own.
 use super::server_rows;
 
-server_rows! { TRANSACTION, Kafka, Always, Nothing(NO_TRANSACTIONS);
+server_rows! { TRANSACTION, Kafka, Always, Acts;
     "add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), AtLeast(0), ReadOnly,
-        "The longest time that the broker keeps trying, on the client's behalf, to add a partition to a \
-         transaction that is still completing, in milliseconds.";
+        "How long a request waits for the markers of its producer's last transaction before the client is \
+         told to try again, in milliseconds.";
     "add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), AtLeast(1), ReadOnly,
-        "How long the broker waits between such tries to add a partition to a transaction, in milliseconds.";
+        "How long the broker waits between tries to add a partition to a transaction, in milliseconds.",
+        Nothing("a request that waits for markers goes on as soon as they are written");
     "producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1), ClusterWide,
-        "How long a partition remembers the sequence numbers of an idle producer id, in milliseconds.",
-        Acts;
+        "How long a partition remembers the sequence numbers of an idle producer id, in milliseconds.";
     "transaction.abort.timed.out.transaction.cleanup.interval.ms", Int, Some("10000"), AtLeast(1), ReadOnly,
         "How often the coordinator looks for transactions to abort because their time is up, in milliseconds.";
     "transaction.max.timeout.ms", Int, Some("900000"), AtLeast(1), ReadOnly,
@@ -33,7 +33,8 @@ server_rows! { TRANSACTION, Kafka, Always, Nothing(NO_TRANSACTIONS);
     "transaction.state.log.segment.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "The segment size of the transaction state topic, in bytes.";
     "transaction.two.phase.commit.enable", Boolean, Some("false"), Any, ReadOnly,
-        "Whether producers may hold transactions open without a timeout, as part of a two-phase commit.";
+        "Whether producers may hold transactions open without a timeout, as part of a two-phase commit.",
+        Nothing("no stable version of InitProducerId can ask for a two-phase commit");
     "transactional.id.expiration.ms", Int, Some("604800000"), AtLeast(1), ReadOnly,
         "How long the coordinator remembers a transactional id without a change of its transactions, in \
          milliseconds.";

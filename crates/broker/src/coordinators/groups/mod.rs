@@ -8,6 +8,7 @@ mod entry;
 mod kind;
 mod offsets;
 mod records;
+mod staging;
 
 pub use classic::Protocol;
 pub use coordinator::{Groups, OFFSETS_TOPIC};

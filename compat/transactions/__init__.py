@@ -1,0 +1,1 @@
+"""Producers' transactions with outside clients."""

@@ -1,0 +1,15 @@
+//! Producers' transactions, in version 1 and in version 2 (KIP-890), and their records in `__transaction_state`.
+//!
+//! `coordinator` takes the requests, and `transaction` is the machine of one transactional id. `markers` carries a decision to the partitions.
+//! `admission` is the partitions' side: it asks the coordinator before a transaction's first batch is appended.
+mod admission;
+pub mod api;
+mod coordinator;
+mod markers;
+mod record;
+#[cfg(test)]
+mod tests;
+mod transaction;
+
+pub(crate) use admission::refused_admission;
+pub use coordinator::{TRANSACTIONS_TOPIC, Transactions};

@@ -1,0 +1,95 @@
+//! AddPartitionsToTxn: partitions join a transaction. Clients announce them up to version 3; from 4 on the partitions' leaders ask.
+use super::Call;
+use crate::errors::for_version;
+use broker::transactions::api::{Joining, PartitionName, Producer};
+use controller::view::is_internal_topic;
+use ensemble::ZNODES_TOPIC;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::add_partitions_to_txn::{
+    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopic,
+    AddPartitionsToTxnTopicResult,
+};
+use kafka_wire::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use security::authorizer::AclOperation;
+use std::sync::Arc;
+
+/// The first version that only brokers use.
+const OF_BROKERS_SINCE: i16 = 4;
+
+pub(super) async fn handle(
+    call: &Call<'_>,
+    request: AddPartitionsToTxnRequest,
+) -> AddPartitionsToTxnResponse {
+    if call.version < OF_BROKERS_SINCE {
+        let errors = announce(call, &request).await;
+        let results = to_wire(call, request.v3_and_below_topics, errors);
+        return AddPartitionsToTxnResponse { results_by_topic_v3_and_below: results, ..Default::default() };
+    }
+    if !(call.peer.takes.of_brokers && call.rights().on_cluster(AclOperation::ClusterAction)) {
+        return AddPartitionsToTxnResponse {
+            error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+            ..Default::default()
+        };
+    }
+    let transactions = call.door.node.broker.transactions();
+    let mut results = Vec::with_capacity(request.transactions.len());
+    for one in request.transactions {
+        let producer = Producer { id: one.producer_id, epoch: one.producer_epoch };
+        let joining = if one.verify_only { Joining::Verify } else { Joining::Add };
+        let errors = transactions
+            .join(&Arc::from(&*one.transactional_id), producer, &names(&one.topics), joining)
+            .await;
+        let topic_results = to_wire(call, one.topics, errors);
+        results.push(AddPartitionsToTxnResult { transactional_id: one.transactional_id, topic_results });
+    }
+    AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() }
+}
+
+/// A client's request: a result for each partition, in order. If one is refused, none joins.
+async fn announce(call: &Call<'_>, request: &AddPartitionsToTxnRequest) -> Vec<ErrorCode> {
+    let (rights, topics) = (call.rights(), &request.v3_and_below_topics);
+    let names = names(topics);
+    if !rights.on_transactional_id(AclOperation::Write, &request.v3_and_below_transactional_id) {
+        return vec![ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED; names.len()];
+    }
+    let judged = topics.iter().flat_map(|topic| {
+        let is_open = !is_internal_topic(&topic.name) || &*topic.name == ZNODES_TOPIC;
+        let error = match is_open && rights.on_topic(AclOperation::Write, &topic.name) {
+            true => ErrorCode::OPERATION_NOT_ATTEMPTED,
+            false => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        };
+        topic.partitions.iter().map(move |_| error)
+    });
+    let judged: Vec<ErrorCode> = judged.collect();
+    if judged.contains(&ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
+        return judged;
+    }
+    let id = Arc::from(&*request.v3_and_below_transactional_id);
+    let producer =
+        Producer { id: request.v3_and_below_producer_id, epoch: request.v3_and_below_producer_epoch };
+    call.door.node.broker.transactions().join(&id, producer, &names, Joining::Announce).await
+}
+
+fn names(topics: &[AddPartitionsToTxnTopic]) -> Vec<PartitionName> {
+    let names = topics.iter().flat_map(|topic| {
+        let name: Arc<str> = Arc::from(&*topic.name);
+        topic.partitions.iter().map(move |index| (name.clone(), *index))
+    });
+    names.collect()
+}
+
+fn to_wire(
+    call: &Call<'_>,
+    topics: Vec<AddPartitionsToTxnTopic>,
+    errors: Vec<ErrorCode>,
+) -> Vec<AddPartitionsToTxnTopicResult> {
+    let mut errors = errors.into_iter();
+    let results = topics.into_iter().map(|topic| {
+        let results = topic.partitions.into_iter().zip(&mut errors).map(|(partition_index, error)| {
+            let partition_error_code = for_version(error, call.api, call.version);
+            AddPartitionsToTxnPartitionResult { partition_index, partition_error_code }
+        });
+        AddPartitionsToTxnTopicResult { name: topic.name, results_by_partition: results.collect() }
+    });
+    results.collect()
+}

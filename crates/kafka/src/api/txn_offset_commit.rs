@@ -1,0 +1,100 @@
+//! TxnOffsetCommit: a group's progress is kept if the producer's transaction commits.
+use super::{Call, topics};
+use crate::errors::for_version;
+use broker::groups::api::{CommitRequest, OffsetToCommit};
+use broker::transactions::api::{InTransaction, Producer};
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::txn_offset_commit::{
+    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
+};
+use kafka_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use security::authorizer::AclOperation;
+use std::sync::Arc;
+
+/// The first version whose clients try again while the coordinator loads (KAFKA-7296).
+const LOAD_IN_PROGRESS_SINCE: i16 = 2;
+/// The first version that joins the transaction by itself (KIP-890).
+const TRANSACTIONS_V2_SINCE: i16 = 5;
+
+pub(super) async fn handle(call: &Call<'_>, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+    let (refused, offsets) = sort_out(call, &request);
+    let mut staged = stage(call, &request, offsets).await.into_iter();
+    let mut errors =
+        refused.into_iter().map(|refused| match refused.or_else(|| staged.next()).unwrap_or_default() {
+            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS if call.version < LOAD_IN_PROGRESS_SINCE => {
+                ErrorCode::COORDINATOR_NOT_AVAILABLE
+            }
+            error => for_version(error, call.api, call.version),
+        });
+    let topics = request.topics.into_iter().map(|topic| {
+        let results = topic.partitions.iter().zip(&mut errors).map(|(partition, error_code)| {
+            TxnOffsetCommitResponsePartition { partition_index: partition.partition_index, error_code }
+        });
+        TxnOffsetCommitResponseTopic { partitions: results.collect(), name: topic.name }
+    });
+    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+}
+
+/// For each partition its error, or none if it goes to the coordinator; and those that do.
+fn sort_out(
+    call: &Call<'_>,
+    request: &TxnOffsetCommitRequest,
+) -> (Vec<Option<ErrorCode>>, Vec<OffsetToCommit>) {
+    let (rights, view) = (call.rights(), call.view());
+    let allowed = match rights.on_transactional_id(AclOperation::Write, &request.transactional_id) {
+        true if rights.on_group(AclOperation::Read, &request.group_id) => Ok(()),
+        true => Err(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+    };
+    let (mut refused, mut offsets) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
+        let name = allowed.and_then(|()| match rights.on_topic(AclOperation::Read, &topic.name) {
+            true => topics::resolve(&view, false, &topic.name, Default::default()),
+            false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        });
+        for partition in &topic.partitions {
+            refused.push(match &name {
+                Err(error) => Some(*error),
+                Ok(name) if view.partition(name, partition.partition_index).is_none() => {
+                    Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                }
+                Ok(name) => {
+                    offsets.push(OffsetToCommit {
+                        topic: name.clone(),
+                        partition: partition.partition_index,
+                        offset: partition.committed_offset,
+                        leader_epoch: partition.committed_leader_epoch,
+                        metadata: partition.committed_metadata.as_deref().map(Arc::from),
+                    });
+                    None
+                }
+            });
+        }
+    }
+    (refused, offsets)
+}
+
+async fn stage(
+    call: &Call<'_>,
+    request: &TxnOffsetCommitRequest,
+    offsets: Vec<OffsetToCommit>,
+) -> Vec<ErrorCode> {
+    if offsets.is_empty() {
+        return Vec::new();
+    }
+    let within = InTransaction {
+        id: Arc::from(&*request.transactional_id),
+        is_v2: call.version >= TRANSACTIONS_V2_SINCE,
+    };
+    let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+    let commit = CommitRequest {
+        group_id: Arc::from(&*request.group_id),
+        generation: request.generation_id,
+        member_id: Arc::from(&*request.member_id),
+        instance_id: request.group_instance_id.as_deref().map(Arc::from),
+        retention_ms: None,
+        knows_group_id_not_found: true,
+        offsets,
+    };
+    call.door.node.broker.transactions().commit_offsets(&within, producer, commit).await
+}

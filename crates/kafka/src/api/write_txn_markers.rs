@@ -1,0 +1,55 @@
+//! WriteTxnMarkers: a coordinator ends transactions in partitions that this node leads; or an administrator aborts one that hangs.
+use super::Call;
+use broker::Marker;
+use broker::transactions::api::PartitionName;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+    WritableTxnMarkerTopicResult,
+};
+use kafka_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use security::authorizer::AclOperation;
+use std::sync::Arc;
+
+pub(super) async fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    let rights = call.rights();
+    let is_allowed =
+        rights.quietly().on_cluster(AclOperation::Alter) || rights.on_cluster(AclOperation::ClusterAction);
+    let mut markers = Vec::with_capacity(request.markers.len());
+    for marker in request.markers {
+        let names = marker.topics.iter().flat_map(|topic| {
+            let name: Arc<str> = Arc::from(&*topic.name);
+            topic.partition_indexes.iter().map(move |index| (name.clone(), *index))
+        });
+        let names: Vec<PartitionName> = names.collect();
+        let errors = match is_allowed {
+            true => call.door.node.broker.transactions().write_marker(to_domain(&marker), &names).await,
+            false => vec![ErrorCode::CLUSTER_AUTHORIZATION_FAILED; names.len()],
+        };
+        markers.push(to_wire(marker, errors));
+    }
+    WriteTxnMarkersResponse { markers }
+}
+
+fn to_domain(marker: &WritableTxnMarker) -> Marker {
+    Marker {
+        producer_id: marker.producer_id,
+        producer_epoch: marker.producer_epoch,
+        coordinator_epoch: marker.coordinator_epoch,
+        commits: marker.transaction_result,
+        is_v2: marker.transaction_version >= 2,
+    }
+}
+
+fn to_wire(marker: WritableTxnMarker, errors: Vec<ErrorCode>) -> WritableTxnMarkerResult {
+    let mut errors = errors.into_iter();
+    let topics = marker.topics.into_iter().map(|topic| {
+        let results = topic.partition_indexes.into_iter().zip(&mut errors);
+        let results = results.map(|(partition_index, error_code)| WritableTxnMarkerPartitionResult {
+            partition_index,
+            error_code,
+        });
+        WritableTxnMarkerTopicResult { name: topic.name, partitions: results.collect() }
+    });
+    WritableTxnMarkerResult { producer_id: marker.producer_id, topics: topics.collect() }
+}
