@@ -187,6 +187,7 @@ impl Launch {
             ("transaction.state.log.replication.factor", replicas),
             ("transaction.state.log.min.isr", "1".to_owned()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
+            ("group.consumer.assignment.interval.ms", "0".to_owned()),
             ("log.segment.delete.delay.ms", DELETE_DELAY_MS.to_owned()),
         ];
         if self.variant.flush_each {

@@ -2,13 +2,12 @@
 //!
 //! The members are driven at full speed: each joins, and syncs, as soon as it can, without waiting for its next heartbeat.
 use super::client::Client;
+use super::coordinator::{self, OF_GROUP};
 use super::meter::Meter;
-use super::topic::{first, node_at};
 use crate::peers::figures::Figure;
 use crate::peers::server::Cluster;
 use crate::peers::workload::Plan;
 use anyhow::{Context, Result, bail, ensure};
-use kafka_wire::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_wire::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse};
 use kafka_wire::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity};
 use kafka_wire::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse};
@@ -16,7 +15,7 @@ use kafka_wire::{ApiKey, Bytes, ErrorCode, Str};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-const MEMBERS: usize = 100;
+pub(super) const MEMBERS: usize = 100;
 /// Rebalances that are too few for a figure.
 const ROUNDS_MIN: u64 = 3;
 const SESSION_TIMEOUT_MS: i32 = 45_000;
@@ -25,7 +24,7 @@ const PROTOCOL_TYPE: &str = "consumer";
 const PROTOCOL: &str = "range";
 /// As large as the assignment of a few partitions.
 const ASSIGNMENT: &[u8] = &[0; 64];
-/// The coordinator's topic is created by the first request for it.
+/// A coordinator may still be loading its groups.
 const COORDINATOR_TRIES: usize = 500;
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -51,7 +50,7 @@ struct Group {
 /// One turn: a group forms, rebalances again and again, and leaves.
 pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     let name: Str = format!("group-{}", plan.turn).into();
-    let coordinator = coordinator(cluster, &name)?;
+    let coordinator = coordinator::find(cluster, OF_GROUP, &name)?;
     let mut group = Group::form(coordinator, name)?;
     let before = group.rebalances;
     let meter = Meter::now(cluster)?;
@@ -66,24 +65,6 @@ pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         Figure::lower(REBALANCE_MS, elapsed.as_secs_f64() * 1e3 / rebalances),
         Figure::higher(REBALANCES_PER_CPU, rebalances / cpu.as_secs_f64()),
     ])
-}
-
-/// The node that coordinates a group.
-fn coordinator(cluster: &Cluster, name: &Str) -> Result<SocketAddr> {
-    let mut client = Client::open(first(cluster)?)?;
-    let request =
-        FindCoordinatorRequest { coordinator_keys: vec![name.clone()], ..FindCoordinatorRequest::default() };
-    for _ in 0..COORDINATOR_TRIES {
-        let response: FindCoordinatorResponse = client.ask(ApiKey::FindCoordinator, &request)?;
-        let found = response.coordinators.first().context("an answer for the group")?;
-        if found.error_code == ErrorCode::NONE {
-            let node = node_at(cluster, found.port).context("a coordinator is a node")?;
-            return Ok(cluster.kafka()[node]);
-        }
-        ensure!(found.error_code.is_retriable(), "finding a coordinator: {:?}", found.error_code);
-        std::thread::sleep(PAUSE);
-    }
-    bail!("the group coordinator does not become available")
 }
 
 impl Group {

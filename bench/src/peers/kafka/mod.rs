@@ -5,11 +5,14 @@
 mod client;
 mod consume;
 mod consumer;
+mod consumer_group;
+mod coordinator;
 mod cursor;
 mod footprint;
 mod group;
 mod latency;
 mod link;
+mod loading;
 mod meter;
 mod payload;
 mod produce;
@@ -17,6 +20,7 @@ mod producer;
 mod recovery;
 mod topic;
 mod traffic;
+mod transactions;
 mod write;
 
 use super::figures::{P99_US, PER_CPU_SECOND, RSS_MIB, TOOK_MS};
@@ -37,7 +41,10 @@ const MEMORY: &str = "memory idle and under load";
 const START: &str = "start to first acknowledged write";
 const PARTITIONS: &str = "2,000 partitions: idle CPU; time to create";
 const RECOVERY: &str = "recovery after kill -9 of the leader, 3 nodes";
+const TRANSACTIONS: &str = "100 transactions a second: transactions per broker CPU-second; p99";
+const REBALANCE: &str = "rebalance of 100 members of the consumer protocol";
 
+const HALF: f64 = 1.0 / 2.0;
 const TWICE: f64 = 2.0;
 const THIRD: f64 = 1.0 / 3.0;
 const TENTH: f64 = 1.0 / 10.0;
@@ -74,6 +81,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
         workloads.extend(if quick { short_produce() } else { produce(*nodes) });
         workloads.extend(latency(*nodes));
         workloads.extend(shared(*nodes, quick));
+        workloads.extend((!quick).then(|| coordinated(*nodes)).into_iter().flatten());
         // They leave their topic to the cluster, which serves nobody behind them.
         workloads.extend((!quick).then(|| many(*nodes)).into_iter().flatten());
     }
@@ -231,6 +239,19 @@ fn shared(nodes: usize, quick: bool) -> Vec<Workload> {
     if quick { vec![partitions.state(State::Fresh)] } else { vec![group, partitions] }
 }
 
+/// Transactions, and groups that the server assigns.
+fn coordinated(nodes: usize) -> Vec<Workload> {
+    let named = |kind: &str| format!("kafka/coordinators/{kind}/{}", on(nodes));
+    let transactions =
+        Workload::new(named("100-transactions-per-s/1KiB"), Kind::Kafka, nodes, transactions::run);
+    let rebalance =
+        Workload::new(named("consumer-protocol/100-members"), Kind::Kafka, nodes, consumer_group::run);
+    vec![
+        transactions.goal(TRANSACTIONS, PER_CPU_SECOND, TWICE).goal(TRANSACTIONS, P99_US, HALF),
+        rebalance.goal(REBALANCE, group::REBALANCE_MS, HALF),
+    ]
+}
+
 /// Every batch is flushed, by both.
 fn flushed() -> Vec<Workload> {
     let all = [(SINGLE, LEADER), (SINGLE, ALL), (CLUSTER, ALL)];
@@ -266,6 +287,10 @@ fn alone(quick: bool) -> Vec<Workload> {
             .goal(MEMORY, RSS_MIB, TENTH),
         ];
         workloads.extend(all.into_iter().map(|workload| workload.rounds(rounds)));
+    }
+    if !quick {
+        let name = format!("kafka/coordinators/load-10000-groups-and-ids/{}", on(SINGLE));
+        workloads.push(Workload::new(name, Kind::Kafka, SINGLE, loading::run).state(State::Fresh));
     }
     let victims: &[_] = if quick {
         &[(Victim::QuorumLeader, "quorum-leader")]
