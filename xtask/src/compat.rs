@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::{process, toolbox};
+use crate::{process, release, toolbox};
 
 /// The folders that face a cluster of three nodes too, where every topic has three copies.
 const CLUSTERED: [&str; 3] = ["kafka-python", "kazoo", "librdkafka"];
@@ -152,7 +152,8 @@ pub(crate) fn build_faced(root: &Path) -> Result<()> {
     if ["ZOOLOG_BIN", "ZOOLOG_ZK", "ZOOLOG_KAFKA"].iter().any(is_named) {
         return Ok(());
     }
-    build_server(root)
+    // Not the server alone: the guard may turn on features of libraries, and then that would be another build.
+    release::build(root)
 }
 
 /// The interpreter of `venv` in compat/, told where the server is unless the caller's environment says so.

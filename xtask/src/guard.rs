@@ -11,8 +11,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::process;
 use crate::toolbox::target;
+use crate::{process, release};
 
 /// By how many per cent a count may differ from its baseline: more is an error, less is news.
 const TOLERANCE_PERCENT: u64 = 10;
@@ -59,8 +59,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
              `apt-get install valgrind`"
         );
     }
-    let mut build = Command::new("cargo");
-    process::run(build.current_dir(root).args(["build", "--release", "--locked", "--package", "guard"]))?;
+    release::build(root)?;
     let program = target(root).join("release").join("guard");
     let names = process::output(&mut Command::new(&program))?;
     let names: Vec<&str> = names.lines().collect();

@@ -10,6 +10,7 @@ mod guard;
 mod model;
 mod plan;
 mod process;
+mod release;
 mod scripts;
 mod sim;
 mod soak;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 
 use crate::compat::{self, Ending, Extent, Suite};
-use crate::{guard, process, scripts, sim, tidy, toolbox, unit};
+use crate::{guard, process, release, scripts, sim, tidy, toolbox, unit};
 
 /// How many suites run at a time.
 const SUITES_AT_A_TIME: usize = 4;
@@ -83,6 +83,16 @@ impl Check {
         }
     }
 
+    /// Performs it between two lines that say so.
+    fn run(self, root: &Path) -> Entry {
+        println!("\n==> {}", self.name());
+        let begun = now();
+        let outcome = Outcome::of(self.perform(root));
+        let entry = Entry { name: self.name().to_owned(), outcome, took: begun.elapsed() };
+        println!("<== {}", entry.line());
+        entry
+    }
+
     /// Returns the tests that failed at first and passed alone.
     fn perform(self, root: &Path) -> Result<Vec<String>> {
         let cargo =
@@ -101,7 +111,7 @@ impl Check {
                 )
             }
             Check::Nodes => sim::slice(root),
-            Check::Server => compat::build_server(root),
+            Check::Server => release::build(root),
             Check::Guard => guard::run(root, &guard::Arguments::default()),
         };
         done.map(|()| Vec::new())
@@ -159,15 +169,12 @@ impl Entry {
 /// Runs the plan; an error if any step failed.
 pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
     let plan = Plan::whole(root)?.only(only)?;
-    let mut account = Vec::new();
-    for check in plan.checks {
-        println!("\n==> {}", check.name());
-        let begun = now();
-        let outcome = Outcome::of(check.perform(root));
-        let entry = Entry { name: check.name().to_owned(), outcome, took: begun.elapsed() };
-        println!("<== {}", entry.line());
-        account.push(entry);
-    }
+    let mut account: Vec<Entry> = std::thread::scope(|scope| {
+        if plan.checks.contains(&Check::Server) {
+            scope.spawn(|| release::build_in_spare_time(root));
+        }
+        plan.checks.iter().map(|check| check.run(root)).collect()
+    });
     if !plan.suites.is_empty() {
         account.extend(side_by_side(root, plan.suites, Extent::Slice)?);
     }

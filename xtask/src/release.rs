@@ -1,0 +1,22 @@
+//! The release build that the checks need: the server for the outside suites, and the program whose instructions the guard counts.
+//!
+//! Both come from one call of cargo, so that they share every crate below them and are linked side by side.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::process;
+
+const ARGUMENTS: [&str; 7] = ["build", "--release", "--locked", "--package", "zoolog", "--package", "guard"];
+
+/// Builds both.
+pub(crate) fn build(root: &Path) -> Result<()> {
+    process::run(Command::new("cargo").current_dir(root).args(ARGUMENTS))
+}
+
+/// The same in silence, with the processor time that tests leave over while they wait. [`build`] waits for it, and says what went wrong.
+pub(crate) fn build_in_spare_time(root: &Path) {
+    process::succeeds(Command::new("nice").current_dir(root).args(["-n", "19", "cargo"]).args(ARGUMENTS));
+}
