@@ -11,7 +11,7 @@ import pytest
 
 from harness import upstream
 from harness.paths import TOOLS
-from harness.topics import nodes
+from harness.topics import create, nodes
 
 HERE = Path(__file__).resolve().parent
 
@@ -38,6 +38,8 @@ def sources():
 @pytest.mark.timeout(900)
 def test_the_integration_tests_of_kafka_python(kafka_address):
     folder = sources()
+    # The suite's own broker would give this topic four partitions when a producer names it.
+    create(kafka_address, "transactional_test_topic", 4)
     upstream.run(
         HERE,
         ["-p", "copies", "-p", "subscribed", str(folder / "test" / "integration")],

@@ -69,3 +69,87 @@ impl Entry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinators::entities::Entities;
+    use crate::coordinators::groups::offsets::Offsets;
+    use crate::coordinators::groups::records::{GroupRecord, OffsetValue};
+    use crate::coordinators::machine::{Now, Origin};
+    use proptest::prelude::*;
+
+    /// What stands at an offset of the log.
+    #[derive(Clone, Copy, Debug)]
+    enum Written {
+        Commit { partition: i32, producer_id: Option<i64> },
+        Tombstone { partition: i32 },
+        Marker { producer_id: i64, commits: bool },
+    }
+
+    fn written() -> impl Strategy<Value = Written> {
+        prop_oneof![
+            3 => (0..2, prop::option::of(0..3i64)).prop_map(|(partition, producer_id)| Written::Commit { partition, producer_id }),
+            1 => (0..2).prop_map(|partition| Written::Tombstone { partition }),
+            2 => (0..3i64, any::<bool>()).prop_map(|(producer_id, commits)| Written::Marker { producer_id, commits }),
+        ]
+    }
+
+    /// How the transaction of the record at `at` ends; none while it is open. Other records count at once.
+    fn commits(log: &[Written], at: usize) -> Option<bool> {
+        let Written::Commit { producer_id: Some(own), .. } = log[at] else { return Some(true) };
+        log[at..].iter().find_map(|later| match *later {
+            Written::Marker { producer_id, commits } if producer_id == own => Some(commits),
+            _ => None,
+        })
+    }
+
+    /// The offsets that the cleaner leaves: before the first open transaction the markers, and of each key the last record that counts.
+    fn compacted(log: &[Written]) -> Vec<usize> {
+        let stable = (0..log.len()).find(|at| commits(log, *at).is_none()).unwrap_or(log.len());
+        let key = |at: usize| match log[at] {
+            Written::Commit { partition, .. } | Written::Tombstone { partition } => Some(partition),
+            Written::Marker { .. } => None,
+        };
+        let counts = |at: usize| commits(log, at) == Some(true);
+        let is_last = |at: usize| !(at + 1..stable).any(|later| counts(later) && key(later) == key(at));
+        (0..log.len())
+            .filter(|at| *at >= stable || key(*at).is_none() || counts(*at) && is_last(*at))
+            .collect()
+    }
+
+    fn load(log: &[Written], offsets: impl IntoIterator<Item = usize>) -> Entities<Entry> {
+        let mut entities = Entities::default();
+        for (offset, written) in offsets.into_iter().map(|at| (at as i64, log[at])) {
+            let value = OffsetValue {
+                offset,
+                leader_epoch: -1,
+                metadata: "".into(),
+                committed_at: 0,
+                expires_at: None,
+            };
+            let (partition, value, producer_id) = match written {
+                Written::Commit { partition, producer_id } => (partition, Some(value), producer_id),
+                Written::Tombstone { partition } => (partition, None, None),
+                Written::Marker { producer_id, commits } => {
+                    entities.decide(producer_id, commits, offset);
+                    continue;
+                }
+            };
+            let record = GroupRecord::Offset { group_id: "g".into(), topic: "t".into(), partition, value };
+            entities.apply(record, Origin { offset, producer_id, now: Now { monotonic: 0, wall: 0 } });
+        }
+        entities
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn offsets_loaded_from_a_compacted_log_equal_the_live_ones(log in prop::collection::vec(written(), 0..30)) {
+            let (live, loaded, none) = (load(&log, 0..log.len()), load(&log, compacted(&log)), Offsets::default());
+            let [live, loaded] = [&live, &loaded].map(|all| all.iter().next().map_or(&none, |entry| &entry.offsets));
+            prop_assert_eq!(live, loaded);
+        }
+    }
+}
