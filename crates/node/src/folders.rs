@@ -1,7 +1,7 @@
 //! The data folders: locked for this process, known by their identity, and not another program's.
 //!
-//! Invariants: while [`DataFolders`] lives no other process uses the folders; all of them belong to one node of one cluster; a folder
-//! with data of another program is refused before anything in it is changed. Data of another node, or of this one under another number, is taken
+//! Invariants: while [`DataFolders`] lives no other process uses the folders; all of them belong to one node of one cluster; partitions
+//! that no znodes know of are refused before anything is changed. Data of another node, or of this one under another number, is taken
 //! over: see [`Identity`].
 use crate::settings::Settings;
 use base::{Disk, World};
@@ -12,8 +12,6 @@ use std::sync::Arc;
 
 /// The folder of the znode log within a data folder.
 const ZNODES_FOLDER: &str = "__znodes-0";
-/// Where an Apache ZooKeeper keeps its snapshots and logs within its data folder.
-const APACHE_ZOOKEEPER_FOLDER: &str = "version-2";
 
 /// Why the data folders cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -34,19 +32,10 @@ pub enum FolderError {
         /// The folder.
         path: PathBuf,
     },
-    /// Data of an Apache ZooKeeper.
-    #[error(
-        "{} holds the data of an Apache ZooKeeper (in version-2), which cannot be taken over yet; choose another dataDir",
-        path.display()
-    )]
-    ApacheZooKeeper {
-        /// The folder.
-        path: PathBuf,
-    },
     /// Partitions without their metadata.
     #[error(
-        "{} holds partitions ({example}, ...), but {} holds no znodes that know of them: either the folder is of another \
-         Kafka, whose data cannot be taken over yet, or dataDir changed; choose another folder in log.dirs",
+        "{} holds partitions ({example}, ...), but {} holds no znodes that know of them: say where they are, by dataDir or \
+         metadata.log.dir, also if they are those of an Apache Kafka; or choose another folder in log.dirs",
         path.display(), znodes.display()
     )]
     ForeignPartitions {
@@ -78,7 +67,10 @@ pub(crate) struct DataFolders {
 impl DataFolders {
     /// Creates what is missing, locks all, and makes sure that they belong together.
     pub(crate) fn open(world: &World, settings: &Settings) -> Result<DataFolders, FolderError> {
-        let open = |path: &Path| LogDir::open(world.clone(), path).map(Arc::new);
+        let open = |path: &Path| {
+            let dir = LogDir::open(world.clone(), path)?;
+            Ok::<_, LogDirError>(Arc::new(dir.leaving_alone(takeover::foreign_folders(&*world.disk, path))))
+        };
         let (znodes_dir, node_id) = (&settings.ensemble.dir, settings.ensemble.node_id);
         let logs = settings.log_dirs.iter().map(|path| open(path)).collect::<Result<Vec<_>, _>>()?;
         let shared = logs.iter().find(|dir| absolute(dir.path()) == absolute(znodes_dir));
@@ -121,6 +113,11 @@ impl DataFolders {
         Ok(held)
     }
 
+    /// Whether any partition's folder holds anything.
+    pub(crate) fn has_partitions(&self, world: &World) -> Result<bool, FolderError> {
+        Ok(used_partition(world, &self.logs)?.is_some())
+    }
+
     /// The paths from the root, for people.
     pub(crate) fn paths(&self) -> Vec<PathBuf> {
         let apart = Some(&self.znodes).filter(|znodes| !self.logs.iter().any(|dir| Arc::ptr_eq(dir, znodes)));
@@ -142,30 +139,28 @@ fn refuse_foreign_data(world: &World, znodes: &LogDir, logs: &[Arc<LogDir>]) -> 
     if world.disk.exists(&znodes.path().join(ZNODES_FOLDER)) {
         return Ok(());
     }
-    let apache = znodes.path().join(APACHE_ZOOKEEPER_FOLDER);
-    let is_used = |path: &Path| {
-        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        name.starts_with("snapshot.") || name.starts_with("log.")
-    };
-    if world.disk.exists(&apache) {
-        let list = |source| LogError::Io { action: "listing", path: apache.clone(), source };
-        if world.disk.read_dir(&apache).map_err(list)?.iter().any(|entry| is_used(&entry.path)) {
-            return Err(FolderError::ApacheZooKeeper { path: absolute(znodes.path()) });
-        }
+    match used_partition(world, logs)? {
+        None => Ok(()),
+        Some((dir, found)) => Err(FolderError::ForeignPartitions {
+            path: absolute(dir.path()),
+            example: found.partition.to_string(),
+            znodes: absolute(znodes.path()),
+        }),
     }
+}
+
+/// The first partition whose folder holds anything. ZooKeeper's tools make an empty version-2, which has a partition's name.
+fn used_partition<'a>(
+    world: &World,
+    logs: &'a [Arc<LogDir>],
+) -> Result<Option<(&'a LogDir, FoundLog)>, FolderError> {
     for dir in logs {
-        for found in dir.logs()? {
+        for found in dir.logs()?.into_iter().filter(|found| found.partition.topic != ensemble::ZNODES_TOPIC) {
             let list = |source| LogError::Io { action: "listing", path: found.dir.clone(), source };
-            // ZooKeeper's tools make an empty version-2, which has a partition's name.
-            if world.disk.read_dir(&found.dir).map_err(list)?.is_empty() {
-                continue;
+            if !world.disk.read_dir(&found.dir).map_err(list)?.is_empty() {
+                return Ok(Some((dir, found)));
             }
-            return Err(FolderError::ForeignPartitions {
-                path: absolute(dir.path()),
-                example: found.partition.to_string(),
-                znodes: absolute(znodes.path()),
-            });
         }
     }
-    Ok(())
+    Ok(None)
 }

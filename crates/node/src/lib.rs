@@ -5,6 +5,7 @@
 //!
 //! Invariant: this crate reads no configuration file and no command line, and knows nothing of signals or exit codes.
 mod folders;
+mod moving;
 mod node;
 mod parting;
 mod place;
@@ -16,6 +17,7 @@ mod waiting;
 
 pub use ensemble::Remains;
 pub use folders::{FolderError, number_in};
+pub use moving::Export;
 pub use node::{Node, StartError};
 pub use ports::{Places, Ports};
 pub use recovery::Recovery;

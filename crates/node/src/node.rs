@@ -10,7 +10,7 @@
 use crate::folders::{DataFolders, FolderError};
 use crate::ports::{Places, Ports, fill_in};
 use crate::settings::{Network, Settings};
-use crate::{parting, place, strangers, waiting};
+use crate::{moving, parting, place, strangers, waiting};
 use admin::{RunningAdmin, Sources};
 use base::World;
 use broker::{Broker, BrokerOptions};
@@ -41,6 +41,9 @@ pub enum StartError {
     /// A data folder.
     #[error(transparent)]
     Folder(#[from] FolderError),
+    /// Data of Apache's servers.
+    #[error(transparent)]
+    Takeover(#[from] takeover::TakeoverError),
     /// Clients could not log in.
     #[error(transparent)]
     Logins(#[from] kafka::LoginsError),
@@ -128,6 +131,7 @@ impl Node {
     /// The first step of a start: the node has its folders and ports and answers the other nodes.
     pub async fn open(world: World, network: Network, mut settings: Settings) -> Result<Node, StartError> {
         let logins = kafka::Logins::new(&settings.broker, settings.jaas.as_ref())?;
+        moving::move_in(&world, &network, &settings).await?;
         let folders = DataFolders::open(&world, &settings)?;
         let node_id = settings.ensemble.node_id;
         let login = match kafka::node_login(&settings.broker, settings.jaas.as_ref()) {
@@ -225,7 +229,19 @@ impl Node {
             advertised: self.settings.for_clients.clone(),
             cluster_id: self.folders.identity.cluster_id().map(str::to_owned),
         };
-        let place = self.until_failure(place::settle(self.ensemble(), &self.settings.chroot)).await?;
+        let claim = place::Claim {
+            told: &self.settings.chroot,
+            is_named: self
+                .settings
+                .broker
+                .zookeeper
+                .connect
+                .as_deref()
+                .is_some_and(|it| !it.trim().is_empty()),
+            cluster_id: self.folders.identity.cluster_id(),
+            has_partitions: self.folders.has_partitions(&self.world)?,
+        };
+        let place = self.until_failure(place::settle(self.ensemble(), &claim)).await?;
         let place = place.map_err(StartError::Failed)?;
         let (controller, controlling) = start_controller(options, self.ensemble(), place);
         self.controller = Some((controller.clone(), controlling));

@@ -1,46 +1,111 @@
 //! Where in the tree Kafka's metadata lies: at the root, or below the path that `zookeeper.connect` ends with.
 //!
 //! Invariants: a cluster has one place, whatever its nodes are told. The first broker settles it by a note in the tree, which only one can
-//! write. Metadata that is at the root stays there, also that of a version which knew no other place.
+//! write. Metadata that is at the root stays there, also that of a version which knew no other place. Znodes that others have
+//! written are never taken for this cluster's, but for the metadata of the very partitions that a node brings along.
 use controller::layout;
-use ensemble::{Chroot, Ensemble, ReadView, Refusal, ZNODES_TOPIC};
+use ensemble::{Chroot, Ensemble, Refusal, ZNODES_TOPIC};
 use std::time::Duration;
-use tree::{AclList, AuthId, Create, CreateMode, Op, Request};
+use tree::{AclList, AuthId, Create, CreateMode, Op, Request, Tree};
 
 /// The znode that names the place. While that is the root, the note is there only until the metadata is.
-const NOTE: &str = "/zookeeper/kafka";
+const NOTE: &str = takeover::KAFKA_PLACE;
+/// The place where others use the names at the root.
+const ASIDE: &str = "/zoolog";
 /// The pause before the note is written again.
 const RETRY: Duration = Duration::from_millis(100);
+
+/// What a broker knows of its place before that is settled.
+pub(crate) struct Claim<'a> {
+    /// The path that `zookeeper.connect` ends with.
+    pub(crate) told: &'a Chroot,
+    /// Whether that key is set at all.
+    pub(crate) is_named: bool,
+    /// The cluster that its folders are of.
+    pub(crate) cluster_id: Option<&'a str>,
+    /// Whether they hold partitions.
+    pub(crate) has_partitions: bool,
+}
+
+impl Claim<'_> {
+    /// The place in a tree that has none yet; an error says why there is none.
+    fn choose(&self, tree: &Tree) -> Result<Chroot, String> {
+        let told = self.told;
+        let has = |path: &str| tree.get(&told.full(path)).is_some();
+        let data = tree.get(&told.full(layout::CLUSTER_ID)).and_then(|node| node.data());
+        let there = data.and_then(|data| {
+            layout::decode::<layout::ClusterId>("cluster id", layout::CLUSTER_ID, data).ok()
+        });
+        let is_own = match (self.cluster_id, there) {
+            (Some(own), Some(there)) => own == there.id,
+            _ => self.has_partitions,
+        };
+        if has(layout::TOPICS) && is_own {
+            return Ok(told.clone());
+        }
+        if self.has_partitions {
+            return Err(format!(
+                "log.dirs holds partitions, but their metadata is not at {told} in the tree; let zookeeper.connect end with the path that \
+                 their Kafka had, and name the nodes that took over its ZooKeeper"
+            ));
+        }
+        if self.is_named || !told.is_root() {
+            return match has(layout::TOPICS) {
+                false => Ok(told.clone()),
+                true => Err(format!(
+                    "the metadata of another Kafka lies at {told} in the tree, and log.dirs holds none of its data; name that Kafka's \
+                     folders to take it over, or let zookeeper.connect end with another path"
+                )),
+            };
+        }
+        let Some(taken) = layout::CLOSED_ROOTS.into_iter().find(|path| has(path)) else {
+            return Ok(told.clone());
+        };
+        let mut path = ASIDE.to_owned();
+        while tree.get(&path).is_some() {
+            path.push('_');
+        }
+        tracing::info!("others use {taken}, so the metadata of this cluster's own Kafka goes below {path}");
+        Chroot::parse(&path).ok_or(path)
+    }
+}
 
 /// The place, as this node's tree shows it; `None` before it is settled.
 ///
 /// # Errors
 /// What is wrong with the note, for the user.
 pub(crate) fn shown(ensemble: &Ensemble) -> Result<Option<Chroot>, String> {
-    ensemble.read(|view| {
-        if is_at_root(view) {
-            return Ok(Some(Chroot::default()));
-        }
-        let Some(note) = view.tree().get(NOTE) else { return Ok(None) };
-        let text = String::from_utf8_lossy(note.data().unwrap_or_default());
-        let place = Chroot::parse(&text).ok_or_else(|| {
-            format!(
-                "the znode {NOTE} has to name the path of Kafka's metadata, but holds {text:?}; create it anew with the right path"
-            )
-        });
-        place.map(Some)
-    })
+    ensemble.read(|view| shown_in(view.tree()))
+}
+
+/// The same of any tree.
+pub(crate) fn shown_in(tree: &Tree) -> Result<Option<Chroot>, String> {
+    if is_at_root(tree) {
+        return Ok(Some(Chroot::default()));
+    }
+    let Some(note) = tree.get(NOTE) else { return Ok(None) };
+    let text = String::from_utf8_lossy(note.data().unwrap_or_default());
+    let place = Chroot::parse(&text).ok_or_else(|| {
+        format!("the znode {NOTE} has to name the path of Kafka's metadata, but holds {text:?}; create it anew with the right path")
+    });
+    place.map(Some)
 }
 
 /// Whether the metadata of this cluster is at the root. Each has the topic of the znode log, and no other Kafka's has it.
-fn is_at_root(view: &ReadView<'_>) -> bool {
-    view.tree().get(&layout::topic_path(ZNODES_TOPIC)).is_some()
+fn is_at_root(tree: &Tree) -> bool {
+    tree.get(&layout::topic_path(ZNODES_TOPIC)).is_some()
 }
 
-/// Settles the place: what this node was `told` counts if no broker was here before.
-pub(crate) async fn settle(ensemble: &Ensemble, told: &Chroot) -> Result<Chroot, String> {
+/// Settles the place: this node's claim counts if no broker was here before.
+pub(crate) async fn settle(ensemble: &Ensemble, claim: &Claim<'_>) -> Result<Chroot, String> {
+    let told = claim.told;
     loop {
-        if let Some(place) = shown(ensemble)? {
+        // At one look: what another node writes once it has settled the place must not pass for a stranger's.
+        let (place, is_settled) = ensemble.read(|view| match shown_in(view.tree())? {
+            Some(place) => Ok((place, true)),
+            None => claim.choose(view.tree()).map(|place| (place, false)),
+        })?;
+        if is_settled {
             if !told.is_root() && place != *told {
                 tracing::warn!(
                     "zookeeper.connect ends with {told}, but Kafka's metadata of this cluster lies at {place} in the tree and stays there"
@@ -50,7 +115,7 @@ pub(crate) async fn settle(ensemble: &Ensemble, told: &Chroot) -> Result<Chroot,
         }
         let note = Create {
             path: NOTE.into(),
-            data: Some(told.to_string().into()),
+            data: Some(place.to_string().into()),
             acl: AclList::read_only(),
             mode: CreateMode::Persistent,
             ttl_ms: None,
@@ -65,7 +130,7 @@ pub(crate) async fn settle(ensemble: &Ensemble, told: &Chroot) -> Result<Chroot,
 
 /// Removes the note once the root itself shows the metadata.
 pub(crate) async fn tidy(ensemble: &Ensemble) {
-    let is_superfluous = ensemble.read(|view| is_at_root(view) && view.tree().get(NOTE).is_some());
+    let is_superfluous = ensemble.read(|view| is_at_root(view.tree()) && view.tree().get(NOTE).is_some());
     if !is_superfluous {
         return;
     }

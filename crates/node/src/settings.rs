@@ -17,6 +17,8 @@ pub struct Settings {
     pub ensemble: EnsembleConfig,
     /// Files by which an operator lets this node begin without data. They count once: the node removes them when it serves.
     pub permissions: Vec<PathBuf>,
+    /// `dataDir`, where an Apache ZooKeeper may have left its snapshots.
+    pub data_dir: Option<PathBuf>,
     /// The door for ZooKeeper clients; without it there is none.
     pub zookeeper: Option<ZooKeeperConfig>,
     /// Whether nobody asked for the port of ZooKeeper clients: if it is taken, the node does without that door.
@@ -54,6 +56,7 @@ impl Settings {
         Settings {
             ensemble: EnsembleConfig::new(znodes_dir, broker.node_id, Uuid::nil()),
             permissions: Vec::new(),
+            data_dir: None,
             zookeeper: None,
             zookeeper_port_is_default: false,
             admin: Vec::new(),

@@ -95,6 +95,10 @@ enum Command {
     /// Makes a new quorum of one stopped node's data, when the others have lost theirs
     #[command(long_about = RECOVER_HELP)]
     Recover(Recover),
+    /// Rehearses moving in from Apache ZooKeeper or Apache Kafka
+    Import(crate::import::Import),
+    /// Writes one stopped node's data so that Apache ZooKeeper or Apache Kafka starts on it
+    Export(crate::export::Export),
 }
 
 /// What to do.
@@ -106,6 +110,10 @@ pub(crate) enum Task {
     Dev(Dev),
     /// Make a new quorum.
     Recover(Recover),
+    /// Move in.
+    Import(crate::import::Import),
+    /// Move out.
+    Export(crate::export::Export),
 }
 
 /// The arguments of `serve`.
@@ -171,6 +179,8 @@ impl Cli {
             Some(Command::Serve(serve)) => Task::Serve(serve),
             Some(Command::Dev(dev)) => Task::Dev(dev),
             Some(Command::Recover(recover)) => Task::Recover(recover),
+            Some(Command::Import(import)) => Task::Import(import),
+            Some(Command::Export(export)) => Task::Export(export),
             None => Task::Serve(Serve::default()),
         }
     }
@@ -182,7 +192,7 @@ fn parse_node(text: &str) -> Result<Address, String> {
 }
 
 /// Splits at the first `=`. An empty value is kept: it takes a ZooKeeper key back to its default.
-fn parse_override(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
         _ => Err("it should be in the form key=value".to_owned()),

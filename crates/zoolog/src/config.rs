@@ -73,6 +73,11 @@ pub(crate) struct NodeConfig {
 }
 
 impl NodeConfig {
+    /// `dataDir`, if it is set.
+    pub(crate) fn data_dir(&self) -> Option<PathBuf> {
+        self.zoo.data_dir.clone()
+    }
+
     /// The settings of the coordination side. `directory_id` is the identity of the folder of `__znodes`.
     pub(crate) fn ensemble(&self, directory_id: uuid::Uuid) -> ensemble::EnsembleConfig {
         let mut config = ensemble::EnsembleConfig::new(self.znodes_dir.clone(), self.node_id, directory_id);

@@ -10,6 +10,8 @@ mod cli;
 mod config;
 mod dev;
 mod diagnostics;
+mod export;
+mod import;
 mod machine;
 mod recover;
 mod signals;
@@ -75,6 +77,8 @@ async fn carry_out(cli: Cli) -> io::Result<ExitCode> {
         Task::Dev(dev) => dev::run(&dev, &log_level, &mut Signals::listen()?).await,
         // It leaves signals alone, so that Ctrl-C ends it while it asks.
         Task::Recover(recover) => recover::run(&recover),
+        Task::Import(import) => import::run(&import),
+        Task::Export(export) => export::run(&export),
     })
 }
 

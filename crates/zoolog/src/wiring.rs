@@ -32,6 +32,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
     ensemble.cluster = config.quorum(None, None);
     Settings {
         ensemble,
+        data_dir: config.data_dir(),
         permissions: config.permissions,
         zookeeper: (config.doors.zookeeper != Door::Closed).then_some(config.zookeeper),
         admin: config.admin,

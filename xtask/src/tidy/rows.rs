@@ -21,6 +21,7 @@ const ROWS: &[(&str, u8)] = &[
     ("broker", 4),
     ("kafka", 5),
     ("streams", 5),
+    ("takeover", 5),
     ("zookeeper", 5),
     ("admin", 6),
     ("node", 7),

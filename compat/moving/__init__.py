@@ -1,0 +1,1 @@
+"""Moving in from Apache's servers, and out again."""

@@ -1,0 +1,156 @@
+"""One server's place: a configuration file and folders, on which Apache's server and Zoolog take turns."""
+
+import subprocess
+import uuid
+from collections.abc import Mapping
+from pathlib import Path
+
+from harness import java
+from harness.node import Node
+from harness.paths import server_binary
+from harness.peers import SINGLE_NODE, Peer
+
+START_SECONDS = 90.0
+ZOOKEEPER_MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+
+
+def zoolog(*arguments: object) -> subprocess.CompletedProcess[str]:
+    """Runs a command of Zoolog that ends by itself."""
+    line = [str(server_binary()), *map(str, arguments)]
+    return subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS, check=False)
+
+
+def succeeded(*arguments: object) -> str:
+    """What such a command prints; it must end with 0."""
+    done = zoolog(*arguments)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def node_on(folder: Path, *files: Path, settings: Mapping[str, object] | None = None) -> Node:
+    """A node that is told the files, and beyond them only free ports for what they leave open."""
+    text = "".join(file.read_text() for file in files)
+    said = {line.partition("=")[0] for line in text.splitlines()}
+    unsaid = {"log.dirs": None} | dict.fromkeys(said & {"clientPort", "listeners"})
+    return Node(unsaid | dict(settings or {}), folder=folder, files=files)
+
+
+class Place(Peer):
+    """The place of one server."""
+
+    def __init__(self, name: str, port: int, settings: Mapping[str, object]):
+        super().__init__(name)
+        self.port = port
+        self.address = f"127.0.0.1:{port}"
+        self.settings = dict(settings)
+        self.file = self.folder / name
+        self.data = self.folder / "data"
+        self.node: Node | None = None
+
+    def configure(self, changes: Mapping[str, object]) -> None:
+        """Changes keys of the configuration file."""
+        self.settings |= changes
+        self.write(self.file.name, self.settings)
+
+    def end_apache(self, how: str = "stop") -> None:
+        """Stops or kills Apache's server."""
+        process = self.process
+        assert process is not None
+        if how == "kill":
+            process.kill()
+        else:
+            process.terminate()
+        process.wait(START_SECONDS)
+
+    def zoolog(self, *more: Path, settings: Mapping[str, object] | None = None) -> Node:
+        """Launches Zoolog on the same file."""
+        self.node = node_on(self.folder, self.file, *more, settings=settings).launch()
+        return self.node
+
+    def close(self) -> None:
+        """Ends whatever runs, and removes the folders."""
+        if self.node is not None:
+            self.node.close()
+        if self.process is not None:
+            self.end_apache("kill")
+        super().close()
+
+
+class ZooKeeperPlace(Place):
+    """That of a ZooKeeper 3.9.5, which writes snapshots often. `members` are the ports of each server of an ensemble."""
+
+    def __init__(self, port: int, number: int = 0, members: Mapping[int, int] | None = None):
+        lines = {f"server.{one}": f"127.0.0.1:{first}:{first + 1}" for one, first in (members or {}).items()}
+        common = {"tickTime": 2000, "initLimit": 20, "syncLimit": 10, "snapCount": 200, "maxSessionTimeout": 120_000}
+        door = {"clientPort": port, "clientPortAddress": "127.0.0.1", "admin.enableServer": "false"}
+        super().__init__("zoo.cfg", port, lines | common | door | {"extendedTypesEnabled": "true", "preAllocSize": 64})
+        self.configure({"dataDir": self.data})
+        self.data.mkdir()
+        if members:
+            (self.data / "myid").write_text(f"{number}\n")
+
+    def start_apache(self) -> None:
+        """Starts Apache's server."""
+        self.spawn(java.command("zookeeper-3.9.5", ZOOKEEPER_MAIN, self.file), self.port)
+
+    def move_out(self) -> str:
+        """Stops Zoolog, exports, and points the file to the result."""
+        assert self.node is not None and self.node.stop() == 0
+        said = succeeded("export", self.file, "--to-zookeeper", self.folder / "back")
+        self.configure({"dataDir": self.folder / "back", "dataLogDir": self.folder / "back"})
+        return said
+
+
+class KafkaPlace(Place):
+    """That of a Kafka with two log dirs."""
+
+    def __init__(self, jars: str, port: int, settings: Mapping[str, object]):
+        super().__init__("server.properties", port, SINGLE_NODE | {"offsets.topic.num.partitions": 3})
+        self.jars = jars
+        self.dirs = [self.folder / "d1", self.folder / "d2"]
+        listeners = {"listeners": f"PLAINTEXT://{self.address}", "advertised.listeners": f"PLAINTEXT://{self.address}"}
+        small = {"transaction.state.log.num.partitions": 3, "log.cleaner.dedupe.buffer.size": 2 << 20}
+        self.configure(listeners | small | {"log.dirs": ",".join(map(str, self.dirs))} | dict(settings))
+
+    def launch_apache(self) -> None:
+        """Starts Apache's server, and doesn't wait."""
+        line = java.command(self.jars, "kafka.Kafka", self.file, options=["-Xmx512m"])
+        with open(self.log, "ab") as log:
+            self.process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.folder)
+
+    def start_apache(self) -> None:
+        """Starts Apache's server."""
+        self.spawn(java.command(self.jars, "kafka.Kafka", self.file, options=["-Xmx512m"]), self.port)
+
+    def format(self, cluster: str) -> None:
+        """Writes what kafka-storage.sh would, without a JVM of its own; Kafka does without bootstrap.checkpoint."""
+        for folder in self.dirs:
+            folder.mkdir()
+            (folder / "meta.properties").write_text(f"version=1\ncluster.id={cluster}\nnode.id={self.settings['node.id']}\n")
+
+    def export(self) -> str:
+        """Exports, and points the file to the result."""
+        said = succeeded("export", self.file, "--to-kafka", self.folder / "back")
+        self.configure({"log.dirs": self.folder / "back"})
+        return said
+
+
+def kraft_places(first_port: int, count: int) -> list[KafkaPlace]:
+    """The formatted places of a Kafka 4.3.1 whose nodes are brokers and controllers; they take two ports each."""
+    ports = {number: first_port + 2 * (number - 1) for number in range(1, count + 1)}
+    cluster = "A" + uuid.uuid4().hex[:20] + "A"
+    places = []
+    for number, port in ports.items():
+        place = KafkaPlace("kafka-4.3.1", port, {
+            "process.roles": "broker,controller",
+            "node.id": number,
+            "controller.quorum.voters": ",".join(f"{one}@127.0.0.1:{at + 1}" for one, at in ports.items()),
+            "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
+            "controller.listener.names": "CONTROLLER",
+            "metadata.log.max.record.bytes.between.snapshots": 2000,
+            "offsets.topic.replication.factor": count,
+            "transaction.state.log.replication.factor": count,
+        })
+        place.format(cluster)
+        places.append(place)
+    return places

@@ -1,0 +1,199 @@
+"""From Apache Kafka and back, with a producer and a group that stay connected."""
+
+import shutil
+
+import pytest
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import (
+    AclBinding,
+    AclBindingFilter,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    ConfigResource,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
+
+from harness import ports
+from harness.waiting import wait_until
+from moving.clients import PATIENCE, QUICK, Member, Sender, dump, records_of
+from moving.servers import START_SECONDS, KafkaPlace, ZooKeeperPlace, kraft_places, succeeded, zoolog
+
+pytestmark = pytest.mark.timeout(900)
+long = pytest.mark.long
+
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+
+
+def results(futures):
+    return [future.result(PATIENCE) for future in futures.values()]
+
+
+def create(servers, topic, replicas=1):
+    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
+
+    def has_brokers():
+        try:
+            return len(admin.list_topics(timeout=2).brokers) >= replicas
+        except KafkaException:
+            return False
+
+    wait_until(has_brokers, PATIENCE, "the brokers", every=0.3)
+    results(admin.create_topics([NewTopic(topic, 3, replicas, config={"retention.ms": "123456789"})]))
+
+
+def protect(servers, user):
+    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
+    rule = (ResourceType.TOPIC, "or", ResourcePatternType.PREFIXED, f"User:{user}", "*", AclOperation.READ)
+    results(admin.create_acls([AclBinding(*rule, AclPermissionType.DENY)]))
+    password = UserScramCredentialUpsertion(user, ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"secret")
+    results(admin.alter_user_scram_credentials([password]))
+
+
+def assert_metadata(servers, topics, users):
+    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
+    for config in results(admin.describe_configs([ConfigResource(ResourceType.TOPIC, topic) for topic in topics])):
+        assert config["retention.ms"].value == "123456789"
+    everywhere = (ResourceType.ANY, None, ResourcePatternType.ANY)
+    anything = AclBindingFilter(*everywhere, None, None, AclOperation.ANY, AclPermissionType.ANY)
+    assert sorted(acl.principal for acl in admin.describe_acls(anything).result(PATIENCE)) == [f"User:{user}" for user in users]
+    assert sorted(admin.describe_user_scram_credentials().result(PATIENCE)) == users
+
+
+class Load:
+    """A producer and a group on the topic orders."""
+
+    def __init__(self, servers, replicas=1):
+        self.servers = servers
+        create(servers, "orders", replicas)
+        self.sender, self.member = Sender(servers, "orders"), Member(servers, "orders")
+        self.progress()
+
+    def progress(self):
+        self.sender.progress(100)
+        due = set(self.sender.acknowledged)
+        wait_until(lambda: due <= set(self.member.acknowledged), PATIENCE, "the group to read on")
+
+    def finish(self):
+        self.progress()
+        self.sender.end()
+        self.member.end()
+        assert records_of(self.servers, "orders") == sorted(self.sender.acknowledged), "nothing is lost or there twice"
+
+
+@pytest.mark.parametrize("how", ["stop", pytest.param("kill", marks=long)])
+def test_there_and_back_again(owned, how):
+    (place,) = map(owned, kraft_places(ports.block(2), 1))
+    place.configure(AUTHORIZER)
+    place.start_apache()
+    load = Load(place.address)
+    protect(place.address, "ann")
+    elsewhere = ["clientPort=", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"]
+    refused = zoolog("serve", place.file, *(f"--override={one}" for one in elsewhere))
+    assert "in use" in refused.stderr and not (place.dirs[0] / "__znodes-0").exists(), refused.stderr
+    place.end_apache(how)
+
+    assert "1 ACL, 1 SCRAM credential" in succeeded("import", "--check", *place.dirs)
+    node = place.zoolog().wait_ready(START_SECONDS)
+    load.progress()
+    assert_metadata(place.address, ["orders"], ["ann"])
+    create(place.address, "later")
+    protect(place.address, "bob")
+    assert node.stop() == 0
+    assert (place.dirs[0] / "__cluster_metadata-0").is_dir()
+
+    place.export()
+    place.start_apache()
+    load.finish()
+    assert_metadata(place.address, ["orders", "later"], ["ann", "bob"])
+    # A producer id that was given out before would have its first record taken for one that is there already.
+    newcomer = Sender(place.address, "orders")
+    newcomer.progress(10)
+    newcomer.end()
+    assert records_of(place.address, "orders") == sorted(load.sender.acknowledged + newcomer.acknowledged)
+
+
+@long
+def test_three_nodes_of_which_one_lags(owned):
+    places = [owned(place) for place in kraft_places(ports.block(6), 3)]
+    for place in places:
+        place.launch_apache()
+    servers = ",".join(place.address for place in places)
+    load = Load(servers, replicas=3)
+    places[0].end_apache()
+    load.progress()
+    create(servers, "later", replicas=2)
+    for place in places[1:]:
+        place.end_apache("kill")
+
+    nodes = [place.zoolog() for place in places]
+    for node in nodes:
+        node.wait_ready(START_SECONDS)
+    load.progress()
+    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
+
+    def is_in_sync():
+        return all(len(one.isrs) == 3 for one in admin.list_topics("orders", PATIENCE).topics["orders"].partitions.values())
+
+    wait_until(is_in_sync, PATIENCE, "all three to be in sync", every=0.3)
+    assert records_of(servers, "later") == []
+    assert [node.stop() for node in nodes] == [0, 0, 0]
+
+    for place in places:
+        place.export()
+    for place in places[:2]:
+        shutil.copy(places[2].folder / "back" / "bootstrap.checkpoint", place.folder / "back")
+    for place in places:
+        place.launch_apache()
+    load.finish()
+
+
+def kafka_with_zookeeper(owned, chroot):
+    first = ports.block(4)
+    zookeeper = owned(ZooKeeperPlace(first, 7, {7: first + 2}))
+    kafka = owned(KafkaPlace("kafka-3.9.1", first + 1, {"broker.id": 1, "zookeeper.connect": zookeeper.address + chroot}))
+    kafka.configure({"zookeeper.session.timeout.ms": 60_000})
+    zookeeper.start_apache()
+    kafka.start_apache()
+    return zookeeper, kafka, Load(kafka.address)
+
+
+@long
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_a_kafka_moves_in_with_its_zookeeper(owned, nodes):
+    zookeeper, kafka, load = kafka_with_zookeeper(owned, "/old")
+    kafka.end_apache()
+    zookeeper.end_apache()
+    assert "used as they lie" in succeeded("import", "--check", zookeeper.data, *kafka.dirs)
+    if nodes == 1:
+        (zookeeper.data / "myid").unlink()
+        del zookeeper.settings["server.7"]
+        zookeeper.configure({})
+        kafka.zoolog(zookeeper.file).wait_ready(START_SECONDS)
+    else:
+        zookeeper.configure({"standaloneEnabled": "false"})
+        zookeeper.zoolog(settings={"listeners": ""})
+        voters = "7@" + zookeeper.settings["server.7"].rsplit(":", 1)[0]
+        kafka.zoolog(settings={"controller.quorum.voters": voters, "zookeeper.connect": "/old"}).wait_ready(START_SECONDS)
+    load.finish()
+
+
+@long
+def test_a_kafka_goes_on_while_its_zookeeper_is_changed(owned, kazoo):
+    zookeeper, kafka, load = kafka_with_zookeeper(owned, "")
+    client = kazoo(zookeeper.address)
+    before = {path: dump(client, path) for path in ("/brokers", "/controller", "/cluster", "/config")}
+    zookeeper.end_apache()
+    node = zookeeper.zoolog().wait_ready(START_SECONDS)
+    create(node.kafka, "ours")
+    load.progress()
+    wait_until(lambda: client.connected, PATIENCE, "a connection")
+    assert {path: dump(client, path) for path in before} == before
+    assert client.exists("/zoolog/brokers/topics/ours")
+    create(kafka.address, "theirs")
+    load.finish()

@@ -1,0 +1,104 @@
+//! Files of a [`Disk`] as streams, and folders as lists of names.
+use crate::error::{Result, failed, refused};
+use base::{Disk, File, OpenMode};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// How much is read or written at once.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// A file with a position.
+pub(crate) struct Cursor {
+    file: Arc<dyn File>,
+    position: u64,
+}
+
+impl Read for Cursor {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read_at(buffer, self.position)?;
+        self.position += count as u64;
+        Ok(count)
+    }
+}
+
+impl Write for Cursor {
+    fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
+        self.file.write_all_at(buffer, self.position)?;
+        self.position += buffer.len() as u64;
+        Ok(buffer.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Opens a file to read it from its beginning.
+pub(crate) fn reader(disk: &dyn Disk, path: &Path) -> io::Result<BufReader<Cursor>> {
+    let file = disk.open(path, OpenMode::Read)?;
+    Ok(BufReader::with_capacity(BUFFER_BYTES, Cursor { file, position: 0 }))
+}
+
+/// Makes a file of what `fill` writes, and flushes it; its name is durable once its folder is flushed.
+pub(crate) fn write(
+    disk: &dyn Disk,
+    path: &Path,
+    fill: impl FnOnce(&mut BufWriter<Cursor>) -> io::Result<()>,
+) -> Result<()> {
+    let write = || {
+        let file = disk.open(path, OpenMode::Truncate)?;
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, Cursor { file: file.clone(), position: 0 });
+        fill(&mut out)?;
+        out.flush()?;
+        file.sync_data()
+    };
+    write().map_err(failed("writing", path))
+}
+
+/// The files of a folder with their names, sorted; none if there is no such folder.
+pub(crate) fn named(disk: &dyn Disk, folder: &Path) -> Result<Vec<(String, PathBuf)>> {
+    if !disk.exists(folder) {
+        return Ok(Vec::new());
+    }
+    let entries = disk.read_dir(folder).map_err(failed("listing", folder))?;
+    let files = entries.into_iter().filter(|entry| !entry.is_dir);
+    Ok(files.map(|entry| (name_of(&entry.path), entry.path)).collect())
+}
+
+/// The last part of a path.
+pub(crate) fn name_of(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Makes a folder that appears whole or not at all: `fill` gets another one beside it, which is renamed then. What an earlier attempt left
+/// there is removed.
+pub(crate) fn make_folder(
+    disk: &dyn Disk,
+    folder: &Path,
+    fill: impl FnOnce(&Path) -> Result<()>,
+) -> Result<()> {
+    let part = folder.with_file_name(format!("{}.part", name_of(folder)));
+    if disk.exists(&part) {
+        disk.remove_dir_all(&part).map_err(failed("removing", &part))?;
+    }
+    disk.create_dir_all(&part).map_err(failed("creating", &part))?;
+    fill(&part)?;
+    disk.sync_dir(&part).map_err(failed("flushing", &part))?;
+    disk.rename(&part, folder).map_err(failed("renaming", &part))?;
+    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    disk.sync_dir(parent).map_err(failed("flushing", parent))
+}
+
+/// Refuses to export into a folder that holds anything but what a file system puts there, or an export that was interrupted.
+pub(crate) fn require_empty(disk: &dyn Disk, folder: &Path) -> Result<()> {
+    if !disk.exists(folder) {
+        return Ok(());
+    }
+    let entries = disk.read_dir(folder).map_err(failed("listing", folder))?;
+    let mut names = entries.iter().map(|entry| name_of(&entry.path));
+    match names.find(|name| name != "lost+found" && !name.ends_with(".part")) {
+        Some(name) => Err(refused(folder, format!("it holds {name}"), "Name a new or empty folder.")),
+        None => Ok(()),
+    }
+}

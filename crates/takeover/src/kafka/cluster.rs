@@ -1,0 +1,89 @@
+//! The metadata of a Kafka cluster as values: what KRaft's records and the znodes of Kafka's layout both say.
+use crate::report::counted;
+use controller::config::ConfigMap;
+use controller::tokens::DelegationToken;
+use security::authorizer::AclBinding;
+use std::collections::BTreeMap;
+use std::fmt;
+use uuid::Uuid;
+
+/// The names of SCRAM's mechanisms in a user's settings, with their numbers in records.
+pub(super) const SCRAM_MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
+
+/// A cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Cluster {
+    pub(crate) topics: BTreeMap<String, Topic>,
+    /// By the place below `/config`, such as `topics/orders`. Quotas and SCRAM's credentials are settings of users, as in ZooKeeper.
+    pub(crate) configs: BTreeMap<String, ConfigMap>,
+    pub(crate) acls: Vec<AclBinding>,
+    pub(crate) tokens: BTreeMap<String, DelegationToken>,
+    /// No producer has this id or a higher one.
+    pub(crate) next_producer_id: i64,
+}
+
+/// A topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Topic {
+    /// None before Kafka 2.8.
+    pub(crate) id: Option<Uuid>,
+    pub(crate) partitions: BTreeMap<i32, Partition>,
+}
+
+/// A partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Partition {
+    pub(crate) replicas: Vec<i32>,
+    pub(crate) adding: Vec<i32>,
+    pub(crate) removing: Vec<i32>,
+    /// Who may lead without loss. None yet in a partition that never had a leader.
+    pub(crate) isr: Vec<i32>,
+    pub(crate) leader: i32,
+    pub(crate) leader_epoch: i32,
+    pub(crate) partition_epoch: i32,
+    /// 1 while the leader recovers from an unclean election.
+    pub(crate) recovery: i8,
+}
+
+impl Cluster {
+    /// Sets a key of an entity, or removes it.
+    pub(crate) fn set(&mut self, entity: String, key: String, value: Option<String>) {
+        let config = self.configs.entry(entity.clone()).or_default();
+        match value {
+            Some(value) => config.insert(key, value),
+            None => config.remove(&key),
+        };
+        if config.is_empty() {
+            self.configs.remove(&entity);
+        }
+    }
+
+    /// The topics of which older records lie in another store.
+    pub(crate) fn tiered_topics(&self) -> impl Iterator<Item = &String> {
+        self.topics.keys().filter(|name| {
+            let config = self.configs.get(&format!("topics/{name}"));
+            config
+                .and_then(|config| config.get("remote.storage.enable"))
+                .is_some_and(|on| on.trim().eq_ignore_ascii_case("true"))
+        })
+    }
+}
+
+/// How much there is of everything.
+impl fmt::Display for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_scram = |key: &&String| SCRAM_MECHANISMS.iter().any(|(_, name)| key == name);
+        let keys = || self.configs.values().flat_map(ConfigMap::keys);
+        let credentials = keys().filter(is_scram).count();
+        write!(
+            f,
+            "{} with {}, {} or quotas, {}, {}, {}",
+            counted(self.topics.len(), "topic"),
+            counted(self.topics.values().map(|topic| topic.partitions.len()).sum(), "partition"),
+            counted(keys().count() - credentials, "setting"),
+            counted(self.acls.len(), "ACL"),
+            counted(credentials, "SCRAM credential"),
+            counted(self.tokens.len(), "delegation token"),
+        )
+    }
+}

@@ -1,0 +1,123 @@
+//! The way back to Apache Kafka: a formatted log dir with copies of a node's partitions, whose `bootstrap.checkpoint` holds all the metadata.
+//!
+//! Kafka's old metadata would not do: it lacks what happened since, and would give out producer ids a second time. Invariant: `meta.properties`
+//! is written last, and without it Kafka refuses the folder.
+use super::cluster::Cluster;
+use super::layout::cluster_id;
+use super::metadata_log::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER};
+use super::partitions::Partitions;
+use super::records::{METADATA_VERSION_NAME, encode};
+use crate::error::{Result, absolute, failed, refused};
+use crate::files;
+use crate::report::{Report, counted};
+use crate::znodes::Znodes;
+use base::{Disk, World};
+use ensemble::Chroot;
+use log::checkpoint::Offsets;
+use log::id::{format_id, random_id};
+use log::{BatchBuilder, Checkpoint, LogDir, MetaProperties};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tree::Tree;
+use uuid::Uuid;
+
+/// How many records one batch of the metadata has.
+const RECORDS_PER_BATCH: usize = 1_000;
+const CHECKPOINTS: [Checkpoint; 4] =
+    [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark, Checkpoint::LogStart, Checkpoint::Cleaner];
+
+/// Writes the Kafka whose metadata lies at `place` in a tree, with the partitions in `log_dirs`, as one log dir of the KRaft node `node_id`.
+///
+/// # Errors
+/// A folder that isn't empty, metadata that makes no sense, or a disk that fails. Then the folder is not formatted.
+pub fn export_kafka(
+    world: &World,
+    tree: &Tree,
+    place: &Chroot,
+    log_dirs: &[Arc<LogDir>],
+    node_id: i32,
+    target: &Path,
+) -> Result<Report> {
+    let disk = &*world.disk;
+    files::require_empty(disk, target)?;
+    let znodes = Znodes::of(tree);
+    let senseless = |what| refused(target, what, "Start the node and mend that first.");
+    let id = cluster_id(&znodes, place)
+        .ok_or_else(|| senseless("the tree has no id of the cluster".to_owned()))?;
+    let cluster = Cluster::from_znodes(&znodes, place).map_err(senseless)?;
+    let records = encode(&cluster).map_err(senseless)?;
+    let paths: Vec<PathBuf> = log_dirs.iter().map(|dir| dir.path().to_owned()).collect();
+    let partitions = Partitions::read(disk, &paths)?;
+    let copy = LogDir::open(world.clone(), target)?;
+    let mut copied = Offsets::new();
+    for (partition, found, topic_id) in partitions.assigned(&cluster) {
+        copy_partition(disk, &found.path, &copy.partition_dir(partition), topic_id.unwrap_or_default())?;
+        copied.insert(partition.clone(), 0);
+    }
+    for checkpoint in CHECKPOINTS {
+        let mut offsets = Offsets::new();
+        for dir in log_dirs {
+            offsets.extend(
+                dir.read_checkpoint(checkpoint)?
+                    .into_iter()
+                    .filter(|(partition, _)| copied.contains_key(partition)),
+            );
+        }
+        copy.write_checkpoint(checkpoint, &offsets)?;
+    }
+    files::write(disk, &target.join("bootstrap.checkpoint"), |out| {
+        write_snapshot(out, &records, world.clock.wall_ms())
+    })?;
+    disk.sync_dir(target).map_err(failed("flushing", target))?;
+    let directory_id = Some(random_id(&*world.random));
+    copy.write_meta(&MetaProperties {
+        cluster_id: Some(id.clone()),
+        node_id: Some(node_id),
+        directory_id,
+        ..MetaProperties::default()
+    })?;
+    let taken = vec![
+        format!(
+            "a log dir for node {node_id} of Apache Kafka in {}: copies of {}",
+            absolute(target).display(),
+            counted(copied.len(), "partition")
+        ),
+        format!(
+            "cluster {id} as of zxid {}, at metadata.version {METADATA_VERSION_NAME}: {cluster}",
+            tree.last_zxid()
+        ),
+    ];
+    Ok(Report { taken, left: partitions.strays(&cluster).into_iter().collect() })
+}
+
+/// A folder that never held a record may not say yet which topic it is of, and Kafka would delete it.
+fn copy_partition(disk: &dyn Disk, from: &Path, to: &Path, topic_id: Uuid) -> Result<()> {
+    disk.create_dir_all(to).map_err(failed("creating", to))?;
+    for (name, path) in files::named(disk, from)?.iter().filter(|(name, _)| !name.starts_with('.')) {
+        let mut source = files::reader(disk, path).map_err(failed("reading", path))?;
+        files::write(disk, &to.join(name), |out| io::copy(&mut source, out).map(drop))?;
+    }
+    files::write(disk, &to.join("partition.metadata"), |out| {
+        write!(out, "version: 0\ntopic_id: {}", format_id(topic_id))
+    })?;
+    disk.sync_dir(to).map_err(failed("flushing", to))
+}
+
+/// Writes records as a snapshot of KRaft.
+pub(super) fn write_snapshot(out: &mut impl Write, records: &[Vec<u8>], time_ms: i64) -> io::Result<()> {
+    let mut offset = 0;
+    let mut batch = |key: Option<&[u8]>, values: &[Vec<u8>]| {
+        let builder = BatchBuilder::new(offset).leader_epoch(0);
+        let mut builder = if key.is_some() { builder.control() } else { builder };
+        for value in values {
+            builder.append(time_ms, key, Some(value), &[]).map_err(io::Error::other)?;
+        }
+        offset = builder.next_offset();
+        out.write_all(&builder.build().map_err(io::Error::other)?.to_bytes())
+    };
+    // Version 0, in the header the time of the last record that was in a log, and no tagged fields.
+    batch(Some(&SNAPSHOT_HEADER), &[vec![0; 11]])?;
+    records.chunks(RECORDS_PER_BATCH).try_for_each(|values| batch(None, values))?;
+    batch(Some(&SNAPSHOT_FOOTER), &[vec![0; 3]])
+}

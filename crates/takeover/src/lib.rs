@@ -1,0 +1,32 @@
+//! Reads and writes the folders of Apache ZooKeeper and Apache Kafka, so that a node starts on their data and they start on a node's.
+//!
+//! | file or folder | owns |
+//! |---|---|
+//! | `source.rs` | what a node's folders hold of Apache's, and the takeover itself |
+//! | `note.rs` | what was taken over, so that a later start notices if the old server ran again |
+//! | `znodes.rs` | a tree on its way in or out |
+//! | `zookeeper/` | snapshots and transaction logs |
+//! | `kafka/` | KRaft's metadata, and a look at the partitions, which are used as they lie |
+//!
+//! Invariants: no file of Apache's is changed. A takeover makes one folder, `__znodes-0`, which appears whole or not at all. Servers with the
+//! same history make the same one, and a later history makes one that wins the election. The rest of a node never learns where data came from.
+mod error;
+mod files;
+mod kafka;
+mod note;
+mod report;
+mod source;
+mod znodes;
+mod zookeeper;
+
+pub use error::TakeoverError;
+pub use kafka::export::export_kafka;
+pub use report::Report;
+pub use source::{Folders, foreign_folders, rehearse};
+pub use znodes::{Incomplete, Znodes};
+pub use zookeeper::FormatError;
+pub use zookeeper::export::export_zookeeper;
+pub use zookeeper::snapshot::{ApacheSnapshot, read_snapshot, write_snapshot};
+
+/// The znode that says where in the tree this cluster's Kafka has its metadata.
+pub const KAFKA_PLACE: &str = "/zookeeper/kafka";

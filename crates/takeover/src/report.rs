@@ -1,0 +1,28 @@
+//! What people are told of a takeover, a rehearsal or an export.
+
+/// How many examples a line names.
+const EXAMPLES_MAX: usize = 3;
+
+/// What was found, as lines for people.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// What goes along.
+    pub taken: Vec<String>,
+    /// What doesn't, or needs a look.
+    pub left: Vec<String>,
+}
+
+/// `1 znode`, `2 znodes`.
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The first few of a list, and how many more there are.
+pub(crate) fn examples(all: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut all = all.into_iter();
+    let first: Vec<String> = all.by_ref().take(EXAMPLES_MAX).map(|one| one.to_string()).collect();
+    match all.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}

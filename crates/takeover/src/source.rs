@@ -1,0 +1,257 @@
+//! What a node's folders hold of Apache's servers, and the takeover of it.
+//!
+//! Invariants: everything is read and judged before anything is written. The folder `__znodes-0` is the last thing to appear, by one rename,
+//! and where it is nothing is taken over; so a crash at any moment begins anew.
+use crate::error::{Result, absolute, failed, refused};
+use crate::files;
+use crate::kafka::metadata_log::{self, MetadataLog};
+use crate::kafka::partitions::Partitions;
+use crate::note::Note;
+use crate::report::Report;
+use crate::znodes::Znodes;
+use crate::zookeeper::folder::{self as zookeeper, Folder};
+use base::{Disk, World};
+use ensemble::Chroot;
+use log::LogDir;
+use std::path::{Path, PathBuf};
+
+/// The folder of a node's own log of znodes.
+const ZNODES_FOLDER: &str = "__znodes-0";
+
+/// Where a history ends, in our terms and in Apache's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// The first offset of our log. It is the same for the same history, and higher for one that Apache's servers would elect.
+    pub(crate) end: i64,
+    /// The epoch before it; it never falls where `end` rises.
+    pub(crate) epoch: i32,
+    /// The last zxid, or the end of KRaft's log.
+    pub(crate) last: i64,
+}
+
+/// Apache's data as a tree.
+pub(crate) struct Converted {
+    pub(crate) znodes: Znodes,
+    pub(crate) position: Position,
+    pub(crate) report: Report,
+}
+
+/// The files that a tree can be made of.
+enum Source {
+    ZooKeeper(Folder),
+    KRaft(MetadataLog),
+}
+
+impl Source {
+    fn find(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<Source>> {
+        match (Folder::find(disk, dirs)?, MetadataLog::find(disk, dirs)?) {
+            (Some(zookeeper), Some(kraft)) => Err(refused(
+                &kraft.path,
+                format!(
+                    "this Kafka needs no ZooKeeper, but {} holds the data of one",
+                    zookeeper.path.display()
+                ),
+                "A cluster can begin with one of the two. Leave out dataDir, or give the ZooKeeper nodes of its own.",
+            )),
+            (zookeeper, kraft) => Ok(zookeeper.map(Source::ZooKeeper).or(kraft.map(Source::KRaft))),
+        }
+    }
+
+    fn path(&self) -> &Path {
+        match self {
+            Source::ZooKeeper(folder) => &folder.path,
+            Source::KRaft(log) => &log.path,
+        }
+    }
+
+    /// When the newest file was changed.
+    fn changed_ms(&self, disk: &dyn Disk) -> Result<i64> {
+        let files: Vec<&Path> = match self {
+            Source::ZooKeeper(folder) => folder.files().collect(),
+            Source::KRaft(log) => log.files().collect(),
+        };
+        let changed = |file| disk.modified_ms(file).map_err(failed("looking at", file));
+        files.into_iter().try_fold(0, |newest, file| Ok(changed(file)?.max(newest)))
+    }
+
+    fn convert(&self, disk: &dyn Disk) -> Result<Converted> {
+        match self {
+            Source::ZooKeeper(folder) => folder.convert(disk),
+            Source::KRaft(log) => log.convert(disk),
+        }
+    }
+
+    /// Converts, and holds the partitions against the result. `told` is where Kafka's metadata is to lie, if a node asks.
+    fn survey(&self, disk: &dyn Disk, partitions: &Partitions, told: Option<&Chroot>) -> Result<Converted> {
+        let mut converted = self.convert(disk)?;
+        partitions.judge(&converted.znodes, told, &mut converted.report)?;
+        Ok(converted)
+    }
+}
+
+/// The folders of a node, as far as a takeover concerns them.
+#[derive(Clone, Debug)]
+pub struct Folders {
+    /// The one that holds `__znodes-0`.
+    pub znodes: PathBuf,
+    /// `dataDir`, where ZooKeeper has its snapshots.
+    pub data_dir: Option<PathBuf>,
+    /// `log.dirs`; none on a node without a broker.
+    pub log_dirs: Vec<PathBuf>,
+    /// The path that `zookeeper.connect` ends with.
+    pub chroot: Chroot,
+    /// Whether the node has no others, from which it could get a tree.
+    pub is_alone: bool,
+}
+
+impl Folders {
+    /// Whether there is anything to take over.
+    ///
+    /// # Errors
+    /// A folder that can't be read, or data of both servers that don't belong together.
+    pub fn is_takeover_due(&self, disk: &dyn Disk) -> Result<bool> {
+        if disk.exists(&self.znodes.join(ZNODES_FOLDER)) {
+            return Ok(false);
+        }
+        Ok(Source::find(disk, &self.all())?.is_some()
+            || (!self.is_alone && Partitions::are_of_zookeeper_mode(disk, &self.log_dirs)))
+    }
+
+    /// Makes the node's log of znodes out of what Apache's server has left. For folders where that [is due](Folders::is_takeover_due).
+    ///
+    /// # Errors
+    /// Data that is in use, damaged or incomplete, or a disk that fails. Then there is no such log.
+    pub fn take_over(&self, world: &World) -> Result<Report> {
+        let disk = &*world.disk;
+        let lock = |dir: &PathBuf| LogDir::open(world.clone(), dir);
+        let locked = distinct([&self.znodes].into_iter().chain(&self.log_dirs));
+        let _locks = locked.iter().map(lock).collect::<std::result::Result<Vec<_>, _>>()?;
+        let own = self.znodes.join(ZNODES_FOLDER);
+        let partitions = Partitions::read(disk, &self.log_dirs)?;
+        let Some(source) = Source::find(disk, &self.all())? else {
+            // The tree comes from the others, and the broker starts only if it is that of these partitions.
+            files::make_folder(disk, &own, |_| Ok(()))?;
+            return Ok(Report { taken: vec![partitions.to_string()], left: Vec::new() });
+        };
+        if let Source::ZooKeeper(folder) = &source {
+            folder.require_stopped(disk)?;
+        }
+        let changed_ms = source.changed_ms(disk)?;
+        let surveyed = source.survey(disk, &partitions, Some(&self.chroot));
+        if source.changed_ms(disk)? != changed_ms {
+            return Err(refused(
+                source.path(),
+                "its files changed while they were read",
+                "Stop Apache's server first.",
+            ));
+        }
+        let Converted { znodes, position: Position { end, epoch, last }, mut report } = surveyed?;
+        files::make_folder(disk, &own, |part| {
+            znodes.write_log(disk, part, end, epoch).map_err(failed("writing", part))?;
+            Note { last, changed_ms }.write(disk, part)
+        })?;
+        let (old, new) = (source.path().display(), absolute(&own));
+        report.taken.push(format!("{old} stays as it is; the znodes go on in {}", new.display()));
+        Ok(report)
+    }
+
+    /// Makes sure that Apache's server has not written to its files since they were taken over.
+    ///
+    /// # Errors
+    /// It has, so that there are two histories; or a disk that fails.
+    pub fn require_one_history(&self, disk: &dyn Disk) -> Result<()> {
+        let own = self.znodes.join(ZNODES_FOLDER);
+        let Some(source) = Source::find(disk, &self.all()).ok().flatten() else { return Ok(()) };
+        let (old, new) = (source.path().display(), absolute(&own));
+        let Some(note) = Note::read(disk, &own) else {
+            tracing::warn!(
+                "{old} holds data of Apache's server that is not used: this node has its own in {}",
+                new.display()
+            );
+            return Ok(());
+        };
+        let changed_ms = source.changed_ms(disk)?;
+        if changed_ms == note.changed_ms {
+            return Ok(());
+        }
+        match source.convert(disk) {
+            Ok(converted) if converted.position.last > note.last => {
+                let advice = format!(
+                    "To go on with what Apache's server has, move {} away, on every node. To go on with what Zoolog has, move {old} away.",
+                    new.display()
+                );
+                return Err(refused(
+                    source.path(),
+                    "Apache's server has written here since the data was taken over",
+                    &advice,
+                ));
+            }
+            // They were copied or touched.
+            Ok(_) => Note { changed_ms, ..note }.write(disk, &own)?,
+            Err(error) => {
+                tracing::warn!(%error, "{old} has changed since it was taken over; delete it if nobody needs it")
+            }
+        }
+        Ok(())
+    }
+
+    fn all(&self) -> Vec<PathBuf> {
+        distinct(self.data_dir.iter().chain([&self.znodes]).chain(&self.log_dirs))
+    }
+}
+
+/// Says what a takeover of one server's folders would take, and what not. Nothing is written or locked, so the server may run.
+///
+/// # Errors
+/// What would refuse the start.
+pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
+    let above = |dir: &PathBuf| match absolute(dir) {
+        inner if inner.ends_with(zookeeper::FOLDER) => inner.with_file_name(""),
+        dir => dir,
+    };
+    let dirs = distinct(&dirs.iter().map(above).collect::<Vec<_>>());
+    if let Some(missing) = dirs.iter().find(|dir| !disk.exists(dir)) {
+        return Err(refused(
+            missing,
+            "there is no such folder",
+            "Name dataDir, dataLogDir, or the folders of log.dirs.",
+        ));
+    }
+    let partitions = Partitions::read(disk, &dirs)?;
+    let mut report = match Source::find(disk, &dirs)? {
+        Some(source) => source.survey(disk, &partitions, None)?.report,
+        None if partitions.is_empty() => {
+            let first = dirs.first().map_or(Path::new("."), PathBuf::as_path);
+            let what = "it holds no data of Apache ZooKeeper or Apache Kafka";
+            return Err(refused(first, what, "Name dataDir, dataLogDir, or the folders of log.dirs."));
+        }
+        None => Report {
+            taken: vec![partitions.to_string()],
+            left: vec!["topics and settings: they lie in this Kafka's ZooKeeper; name its dataDir too to have them checked".to_owned()],
+        },
+    };
+    if let Some(own) = dirs.iter().map(|dir| dir.join(ZNODES_FOLDER)).find(|own| disk.exists(own)) {
+        report
+            .left
+            .push(format!("anything, as long as {} is there: a node goes on with that", own.display()));
+    }
+    Ok(report)
+}
+
+/// The folders in a data folder that are Apache's, and no partitions although they have such names.
+pub fn foreign_folders(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
+    let zookeeper = Some(dir.join(zookeeper::FOLDER)).filter(|folder| zookeeper::is_used(disk, folder));
+    let kraft = Some(dir.join(metadata_log::FOLDER)).filter(|folder| disk.exists(folder));
+    zookeeper.into_iter().chain(kraft).collect()
+}
+
+/// Each folder once, in their order.
+fn distinct<'a>(dirs: impl IntoIterator<Item = &'a PathBuf>) -> Vec<PathBuf> {
+    let mut all = Vec::new();
+    for dir in dirs.into_iter().map(|dir| absolute(dir)) {
+        if !all.contains(&dir) {
+            all.push(dir);
+        }
+    }
+    all
+}

@@ -1,0 +1,62 @@
+//! The way back to Apache ZooKeeper: a `dataDir` with one snapshot, which is all that its server needs.
+use super::folder::FOLDER;
+use super::snapshot::write_snapshot;
+use crate::error::{Result, absolute, failed};
+use crate::files;
+use crate::report::{Report, counted};
+use crate::znodes::{Znodes, apache_password};
+use base::Disk;
+use controller::layout;
+use ensemble::{Chroot, ZNODES_TOPIC};
+use sha2::{Digest, Sha256};
+use std::path::Path;
+use tree::{SessionId, Tree};
+
+/// Writes a tree into a new `dataDir` of server `node_id`. `kafka` is where the tree has this cluster's metadata: it stays, for a Kafka up to 3.9,
+/// but for what only Zoolog has a use for.
+///
+/// # Errors
+/// A folder that isn't empty, or a disk that fails. Then no `version-2` is there.
+pub fn export_zookeeper(
+    disk: &dyn Disk,
+    tree: &Tree,
+    kafka: Option<&Chroot>,
+    node_id: i32,
+    target: &Path,
+) -> Result<Report> {
+    files::require_empty(disk, target)?;
+    let mut znodes = Znodes::of(tree);
+    let is_of_a_node = |id: i64| ensemble::is_of_a_node(SessionId(id));
+    znodes.sessions.retain(|id, _| !is_of_a_node(*id));
+    znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
+    if let Some(place) = kafka {
+        znodes.remove_all(crate::KAFKA_PLACE);
+        znodes.remove_all(&place.full(&layout::topic_path(ZNODES_TOPIC)));
+        znodes.remove_all(&place.full(&layout::config_path(&format!("topics/{ZNODES_TOPIC}"))));
+    }
+    let last = tree.last_zxid();
+    files::make_folder(disk, &target.join(FOLDER), |folder| {
+        files::write(disk, &folder.join(format!("snapshot.{:x}", last.0)), |out| {
+            write_snapshot(out, &znodes, last)
+        })
+    })?;
+    let myid = target.join("myid");
+    disk.write_file_atomic(&myid, format!("{node_id}\n").as_bytes()).map_err(failed("writing", &myid))?;
+    let (nodes, sessions) =
+        (counted(znodes.node_count(), "znode"), counted(znodes.sessions.len(), "session"));
+    let what = format!(
+        "a dataDir for Apache ZooKeeper in {}: {nodes}, {sessions}, up to zxid {last}",
+        absolute(target).display()
+    );
+    let has_own_password = |(id, session): &(SessionId, &tree::Session)| {
+        !is_of_a_node(id.0) && session.password_sha256[..] != Sha256::digest(apache_password(id.0))[..]
+    };
+    let own = tree.sessions().filter(has_own_password).count();
+    let left = (own > 0).then(|| {
+        format!(
+            "the passwords of {} that Zoolog opened: their clients get new sessions, and their ephemerals go after the timeout",
+            counted(own, "session")
+        )
+    });
+    Ok(Report { taken: vec![what], left: left.into_iter().collect() })
+}

@@ -1,0 +1,325 @@
+//! The files of one server of Apache ZooKeeper: which of them count, and whether they tell its whole history.
+//!
+//! Invariants: nothing is written. A tree is returned only if no transaction is missing between its snapshot and the end of the logs, no file
+//! knows of a later one, and its digest is Apache's where the files have one.
+use super::digest;
+use super::input::FormatError;
+use super::replay::Replay;
+use super::snappy::SnappyStream;
+use super::snapshot::{ApacheSnapshot, SEAL_END, read_snapshot};
+use super::txn_log::TxnLog;
+use crate::error::{Result, TakeoverError, absolute, failed, refused};
+use crate::files::{self, name_of};
+use crate::report::{Report, counted};
+use crate::source::{Converted, Position};
+use crate::znodes::Znodes;
+use base::{Disk, OpenMode};
+use flate2::bufread::MultiGzDecoder;
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+use tree::Zxid;
+
+/// The folder within `dataDir` and `dataLogDir`.
+pub(crate) const FOLDER: &str = "version-2";
+/// The last epoch in which a member of an ensemble had all that its leader had.
+const CURRENT_EPOCH: &str = "currentEpoch";
+/// Where zkServer.sh notes the server's process, in `dataDir`.
+const PID_FILE: &str = "zookeeper_server.pid";
+/// The most bytes of these two files.
+const NUMBER_BYTES_MAX: u64 = 64;
+/// How much of a process's command line is looked at.
+const COMMAND_BYTES_MAX: u64 = 1 << 20;
+/// Twice an epoch must stay an epoch.
+const EPOCH_MAX: i64 = 1 << 29;
+
+const DAMAGED: &str = "If other servers of the ensemble have the data, give this one empty folders. Else restore the file from a backup; or start and \
+                       stop Apache's server, which writes a new snapshot of what it can read, and move this file away.";
+const INCOMPLETE: &str = "See that dataDir and dataLogDir are those of Apache's server. If other servers of the ensemble have the data, give this \
+                          one empty folders. Else start and stop Apache's server, which writes a new snapshot of what it can read.";
+
+/// Whether a name is that of a snapshot or a log.
+fn is_data(name: &str) -> bool {
+    name.starts_with("snapshot.") || name.starts_with("log.")
+}
+
+/// Whether this is a `version-2` that a server has used, and no partition of a topic `version`.
+pub(crate) fn is_used(disk: &dyn Disk, folder: &Path) -> bool {
+    let names = files::named(disk, folder).unwrap_or_default();
+    names.iter().any(|(name, _)| is_data(name) || name == CURRENT_EPOCH)
+}
+
+/// The files of a server.
+pub(crate) struct Folder {
+    /// The first `version-2` with data, to speak of.
+    pub(crate) path: PathBuf,
+    /// By the zxids in their names.
+    snapshots: Vec<(Zxid, PathBuf)>,
+    logs: Vec<(Zxid, PathBuf)>,
+    /// Files with names like those, but not quite.
+    unknown: Vec<PathBuf>,
+    epoch_file: Option<PathBuf>,
+    pid_files: Vec<PathBuf>,
+}
+
+/// A history while it is read.
+struct History {
+    replay: Replay,
+    last: Zxid,
+    /// What Apache says of the tree as it is now, and in which file.
+    digest: Option<(u64, PathBuf)>,
+    /// The latest transaction that a file knows of.
+    known: (Zxid, PathBuf),
+    read: Vec<String>,
+}
+
+impl Folder {
+    /// Lists the files below `dataDir` and `dataLogDir`; none if there are no snapshots and no logs.
+    pub(crate) fn find(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<Folder>> {
+        let mut all = Vec::new();
+        for dir in dirs {
+            all.extend(files::named(disk, &dir.join(FOLDER))?);
+        }
+        let Some(path) = all.iter().find(|(name, _)| is_data(name)).and_then(|(_, path)| path.parent())
+        else {
+            return Ok(None);
+        };
+        let mut folder = Folder {
+            path: absolute(path),
+            snapshots: Vec::new(),
+            logs: Vec::new(),
+            unknown: Vec::new(),
+            epoch_file: None,
+            pid_files: dirs.iter().map(|dir| dir.join(PID_FILE)).collect(),
+        };
+        for (name, path) in all {
+            let parts: Vec<&str> = name.split('.').collect();
+            let zxid = parts
+                .get(1)
+                .and_then(|digits| i64::from_str_radix(digits, 16).ok())
+                .filter(|zxid| *zxid >= 0);
+            match (&parts[..], zxid.map(Zxid)) {
+                (["snapshot", _] | ["snapshot", _, "gz" | "snappy"], Some(zxid)) => {
+                    folder.snapshots.push((zxid, path))
+                }
+                (["log", _], Some(zxid)) => folder.logs.push((zxid, path)),
+                ([CURRENT_EPOCH], _) => folder.epoch_file = Some(path),
+                _ if is_data(&name) => folder.unknown.push(path),
+                _ => {}
+            }
+        }
+        folder.snapshots.sort();
+        folder.logs.sort();
+        Ok(Some(folder))
+    }
+
+    /// The snapshots and logs.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
+        self.snapshots.iter().chain(&self.logs).map(|(_, path)| path.as_path())
+    }
+
+    /// Refuses a folder whose server runs. Apache locks nothing, but its script notes the process.
+    pub(crate) fn require_stopped(&self, disk: &dyn Disk) -> Result<()> {
+        for file in &self.pid_files {
+            let Some(pid) = number_in(disk, file) else { continue };
+            // The number outlives a server that was killed, and may be another process's by now.
+            let Ok(stream) = files::reader(disk, Path::new(&format!("/proc/{pid}/cmdline"))) else {
+                continue;
+            };
+            let mut command = Vec::new();
+            let is_read = stream.take(COMMAND_BYTES_MAX).read_to_end(&mut command).is_ok();
+            if is_read && String::from_utf8_lossy(&command).contains("org.apache.zookeeper.server") {
+                return Err(refused(
+                    file,
+                    format!("Apache ZooKeeper runs as process {pid}"),
+                    "Stop it first.",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the tree.
+    pub(crate) fn convert(&self, disk: &dyn Disk) -> Result<Converted> {
+        if let Some(path) = self.unknown.first() {
+            let advice = "Snapshots are snapshot.<zxid>, also with .gz or .snappy, and logs are log.<zxid>. Move other files away.";
+            return Err(refused(path, "it is no file of Apache ZooKeeper that is known here", advice));
+        }
+        let mut history = self.newest_snapshot(disk)?;
+        let begun = history.last;
+        let first = self.logs.iter().rposition(|(zxid, _)| zxid.0 - 1 <= begun.0).unwrap_or(0);
+        let mut count = 0;
+        for (_, path) in &self.logs[first..] {
+            count += history.follow(disk, path)?;
+        }
+        history.read.push(format!(
+            "{} of {}",
+            counted(count, "transaction"),
+            counted(self.logs.len() - first, "log")
+        ));
+        let last = history.last;
+        let (mut znodes, proof) = history.prove(&self.path)?;
+        let left = znodes.settle().map_err(|incomplete| refused(&self.path, incomplete, INCOMPLETE))?;
+        let ephemerals = znodes.nodes.values().filter(|node| node.session().is_some()).count();
+        let what = format!(
+            "Apache ZooKeeper's data in {}: {}, {} with {}, up to zxid {last}",
+            self.path.display(),
+            counted(znodes.node_count(), "znode"),
+            counted(znodes.sessions.len(), "session"),
+            counted(ephemerals, "ephemeral"),
+        );
+        let report = Report { taken: vec![what, proof], left };
+        Ok(Converted { znodes, position: self.position(disk, last)?, report })
+    }
+
+    /// Begins with the newest snapshot that its writer completed.
+    fn newest_snapshot(&self, disk: &dyn Disk) -> Result<History> {
+        let mut known = (Zxid(0), self.path.clone());
+        let mut read = Vec::new();
+        for (zxid, path) in self.snapshots.iter().rev() {
+            let snapshot = match open_snapshot(disk, path) {
+                Ok(snapshot) => snapshot,
+                Err(FormatError::Cut) => {
+                    known = known.max((*zxid, path.clone()));
+                    read.push(format!("not {}, which is cut short", name_of(path)));
+                    continue;
+                }
+                Err(error) => return Err(unreadable(path, error)),
+            };
+            read.insert(0, name_of(path));
+            // A last zxid without a count is a new leader's, and no transaction.
+            let completed = snapshot.last_zxid.filter(|last| count_of(*last) > 0).unwrap_or_default();
+            return Ok(History {
+                last: *zxid,
+                digest: snapshot
+                    .digest
+                    .filter(|(at, _)| at == zxid)
+                    .map(|(_, digest)| (digest, path.clone())),
+                known: known.max((completed, path.clone())),
+                replay: Replay::new(snapshot.znodes),
+                read,
+            });
+        }
+        // A server of 3.4 that is alone writes no snapshot at first; the very first transaction shows that none is needed.
+        if self.logs.first().is_none_or(|(zxid, _)| zxid.0 != 1) {
+            return Err(match self.snapshots.last() {
+                Some((_, path)) => refused(
+                    path,
+                    "this snapshot of Apache ZooKeeper is cut short, and no other is whole",
+                    DAMAGED,
+                ),
+                None => refused(&self.path, "it holds logs of Apache ZooKeeper, but no snapshot", INCOMPLETE),
+            });
+        }
+        read.insert(0, "no snapshot".to_owned());
+        Ok(History { replay: Replay::new(Znodes::new_tree()), last: Zxid(0), digest: None, known, read })
+    }
+
+    /// Servers are ranked as ZAB does it: by the last epoch that they were in step with, then by their last transaction. Clients may have seen
+    /// the first zxid of that epoch, even if nothing was written in it, and refuse a server that is behind what they saw.
+    fn position(&self, disk: &dyn Disk, last: Zxid) -> Result<Position> {
+        let written = last.0 >> 32;
+        let current = match &self.epoch_file {
+            Some(file) => {
+                number_in(disk, file).ok_or_else(|| refused(file, "it holds no number", DAMAGED))?
+            }
+            None => written,
+        };
+        if current.max(written) > EPOCH_MAX {
+            return Err(refused(&self.path, format!("its epoch is beyond {EPOCH_MAX}"), DAMAGED));
+        }
+        let rank = if current > written { 2 * current + 1 } else { 2 * written + 2 };
+        Ok(Position { end: (rank << 32) | count_of(last), epoch: rank as i32, last: last.0 })
+    }
+}
+
+impl History {
+    /// Applies what a log has beyond the last transaction, and says how many that were.
+    fn follow(&mut self, disk: &dyn Disk, path: &Path) -> Result<usize> {
+        let stream = files::reader(disk, path).map_err(failed("reading", path))?;
+        let Some(mut log) = TxnLog::open(stream).map_err(|error| unreadable(path, error))? else {
+            return Ok(0);
+        };
+        let mut count = 0;
+        while let Some(txn) = log.next().map_err(|error| unreadable(path, error))? {
+            if txn.zxid <= self.last {
+                continue;
+            }
+            let begins_epoch = txn.zxid.0 >> 32 > self.last.0 >> 32 && count_of(txn.zxid) == 1;
+            if txn.zxid.0 - 1 != self.last.0 && !begins_epoch {
+                let what = format!("the transactions between {} and {} are missing", self.last, txn.zxid);
+                return Err(refused(path, what, INCOMPLETE));
+            }
+            self.digest = match (txn.digest, self.digest.take()) {
+                (Some(digest), Some((_, file))) if file == path => Some((digest, file)),
+                (Some(digest), _) => Some((digest, path.to_owned())),
+                (None, before) => before.filter(|_| txn.changes.is_empty()),
+            };
+            self.last = txn.zxid;
+            self.replay.apply(txn);
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    /// The tree, unless something shows that it isn't Apache's; and how it is known.
+    fn prove(self, folder: &Path) -> Result<(Znodes, String)> {
+        let History { replay, last, digest, known: (known, witness), read } = self;
+        let znodes = replay.finish();
+        let shown = znodes.highest_zxid();
+        for (zxid, path) in [(known, witness.as_path()), (shown, folder)] {
+            if zxid > last && count_of(zxid) > 0 {
+                return Err(refused(
+                    path,
+                    format!("it knows of transaction {zxid}, but the logs end at {last}"),
+                    INCOMPLETE,
+                ));
+            }
+        }
+        let verdict = match digest {
+            Some((digest, _)) if digest::matches(&znodes, digest) => "the tree's digest equals Apache's",
+            Some((_, path)) => {
+                let what = format!(
+                    "the tree at {last} hasn't the digest that this file gives, so a file is missing or another server's"
+                );
+                return Err(refused(&path, what, INCOMPLETE));
+            }
+            None => "the files have no digest to compare",
+        };
+        Ok((znodes, format!("read from {}; {verdict}", read.join(", "))))
+    }
+}
+
+/// The number of a transaction within its epoch.
+fn count_of(zxid: Zxid) -> i64 {
+    zxid.0 & 0xffff_ffff
+}
+
+fn open_snapshot(disk: &dyn Disk, path: &Path) -> std::result::Result<ApacheSnapshot, FormatError> {
+    let stream = files::reader(disk, path)?;
+    match path.extension().and_then(|ending| ending.to_str()) {
+        Some("gz") => read_snapshot(BufReader::new(MultiGzDecoder::new(stream))),
+        Some("snappy") => read_snapshot(SnappyStream::new(stream)?),
+        _ => match read_snapshot(stream) {
+            // What was never completed can end with anything, after a power failure. Apache's server judges by the end too.
+            Err(FormatError::Damaged(_)) if !ends_with_seal(disk, path)? => Err(FormatError::Cut),
+            read => read,
+        },
+    }
+}
+
+fn ends_with_seal(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
+    let (file, mut end) = (disk.open(path, OpenMode::Read)?, [0; SEAL_END.len()]);
+    file.read_exact_at(&mut end, file.length()?.saturating_sub(SEAL_END.len() as u64))?;
+    Ok(end == SEAL_END)
+}
+
+fn unreadable(path: &Path, error: FormatError) -> TakeoverError {
+    match error {
+        FormatError::Io(source) => failed("reading", path)(source),
+        other => refused(path, format!("this file of Apache ZooKeeper is damaged: {other}"), DAMAGED),
+    }
+}
+
+fn number_in(disk: &dyn Disk, file: &Path) -> Option<i64> {
+    String::from_utf8(disk.read_file(file, NUMBER_BYTES_MAX).ok()?).ok()?.trim().parse().ok()
+}

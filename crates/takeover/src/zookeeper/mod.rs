@@ -1,0 +1,15 @@
+//! Apache ZooKeeper's folder `version-2`: snapshots and transaction logs, from 3.3 on.
+//!
+//! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `folder` decides which
+//! files count and whether they are complete. `export` is the way back.
+mod digest;
+pub(crate) mod export;
+pub(crate) mod folder;
+mod input;
+mod replay;
+mod snappy;
+pub(crate) mod snapshot;
+mod txn;
+mod txn_log;
+
+pub use input::FormatError;

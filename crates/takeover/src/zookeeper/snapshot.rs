@@ -1,0 +1,220 @@
+//! Apache ZooKeeper's snapshot (`FileSnap`), as its files have it and as its AdminServer sends and takes it.
+//!
+//! ```text
+//! "ZKSN" 2 -1 | sessions | table of ACLs | znodes, parents first | "/" | seal | from 3.6: zxid and digest, seal | from 3.9: last zxid, seal
+//! ```
+//!
+//! A seal is the Adler-32 of everything before it, and the text "/". Invariant: nothing is returned whose seals don't hold.
+use super::digest::{self, DIGEST_VERSION};
+use super::input::{FormatError, Input, Parsed, damaged};
+use crate::znodes::{ROOT, Znode, Znodes};
+use adler2::Adler32;
+use std::collections::HashMap;
+use std::io::{self, Read, Write};
+use tree::{AclList, RawStat, Zxid};
+
+const MAGIC: &[u8; 4] = b"ZKSN";
+/// The number of `world:anyone:cdrwa`, which no table holds.
+const OPEN_ACL: i64 = -1;
+const SEAL_BYTES: usize = 13;
+/// The text "/" with its length.
+pub(super) const SEAL_END: [u8; 5] = *b"\0\0\0\x01/";
+/// What follows the first seal, each with its own: a zxid with the version and the value of its digest, and the last zxid.
+const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
+const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
+const TRAILER_BYTES: usize = DIGEST_BYTES + LAST_ZXID_BYTES;
+
+/// What a snapshot holds. Its writer went on writing to the tree, so the znodes may show some transactions of that time and not others.
+#[derive(Debug)]
+pub struct ApacheSnapshot {
+    /// The znodes and sessions.
+    pub znodes: Znodes,
+    /// The last transaction at the time when the snapshot was complete, if it says so: from 3.6 on.
+    pub last_zxid: Option<Zxid>,
+    /// A transaction with the digest of the tree behind it.
+    pub(super) digest: Option<(Zxid, u64)>,
+}
+
+/// A stream with the checksum of what has passed.
+struct Summed<S> {
+    stream: S,
+    sum: Adler32,
+}
+
+impl<R: Read> Read for Summed<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.stream.read(buffer)?;
+        self.sum.write_slice(&buffer[..count]);
+        Ok(count)
+    }
+}
+
+/// Reads a snapshot that isn't compressed, to the end of the stream. It reads in small pieces, so give it a buffered one.
+///
+/// # Errors
+/// A stream that fails, ends early, or holds something else.
+pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
+    let mut input = Input(Summed { stream, sum: Adler32::new() });
+    input.file_header(MAGIC)?;
+    let znodes = read_znodes(&mut input)?;
+    check_seal(&mut input)?;
+    let Summed { stream, sum } = input.0;
+    let mut trailer = Vec::new();
+    stream.take(TRAILER_BYTES as u64 + 1).read_to_end(&mut trailer)?;
+    let mut snapshot = ApacheSnapshot { znodes, last_zxid: None, digest: None };
+    match read_trailer(Input(Summed { stream: &trailer[..], sum }), &mut snapshot) {
+        Ok(()) => Ok(snapshot),
+        // The beginning of a digest can have the length of a whole last zxid.
+        Err(_) if trailer.len() < DIGEST_BYTES => Err(FormatError::Cut),
+        Err(error) => Err(error),
+    }
+}
+
+fn read_znodes(input: &mut Input<impl Read>) -> Parsed<Znodes> {
+    let mut znodes = Znodes::default();
+    for _ in 0..input.count()? {
+        znodes.sessions.insert(input.long()?, input.int()?);
+    }
+    let mut acls = HashMap::from([(OPEN_ACL, AclList::open())]);
+    for _ in 0..input.count()? {
+        acls.insert(input.long()?, input.acl()?);
+    }
+    loop {
+        let path = match input.text()? {
+            end if &*end == "/" => return Ok(znodes),
+            root if root.is_empty() => ROOT.into(),
+            path => path,
+        };
+        let (data, acl) = (input.buffer()?, acls.get(&input.long()?).cloned());
+        let (stat, owner) = read_stat(&input.array::<STAT_BYTES>()?)?;
+        znodes.nodes.insert(path, Box::new(Znode { data, acl, owner, stat }));
+    }
+}
+
+/// The length of a `StatPersisted`.
+const STAT_BYTES: usize = 60;
+
+/// A stat and the owner.
+fn read_stat(bytes: &[u8]) -> Parsed<(RawStat, i64)> {
+    let mut input = Input(bytes);
+    let (czxid, mzxid) = (Zxid(input.long()?), Zxid(input.long()?));
+    let (ctime_ms, mtime_ms) = (input.long()?, input.long()?);
+    let (version, cversion, aversion) = (input.int()?, input.int()?, input.int()?);
+    let (owner, pzxid) = (input.long()?, Zxid(input.long()?));
+    Ok((RawStat { czxid, mzxid, pzxid, ctime_ms, mtime_ms, version, cversion, aversion }, owner))
+}
+
+fn check_seal(input: &mut Input<Summed<impl Read>>) -> Parsed<()> {
+    let sum = i64::from(input.0.sum.checksum());
+    match input.long()? == sum && input.array()? == SEAL_END {
+        true => Ok(()),
+        false => Err(damaged("its checksum is wrong")),
+    }
+}
+
+/// Either part can be switched off, so the length tells which are there.
+fn read_trailer(mut input: Input<Summed<&[u8]>>, snapshot: &mut ApacheSnapshot) -> Parsed<()> {
+    if input.0.stream.len() >= DIGEST_BYTES {
+        let (zxid, version, digest) = (Zxid(input.long()?), input.int()?, input.long()? as u64);
+        check_seal(&mut input)?;
+        // Zeros say that the server has seen no transaction since its start.
+        snapshot.last_zxid = Some(zxid).filter(|zxid| zxid.0 > 0);
+        snapshot.digest = snapshot.last_zxid.filter(|_| version == DIGEST_VERSION).map(|zxid| (zxid, digest));
+    }
+    if !input.0.stream.is_empty() {
+        snapshot.last_zxid = snapshot.last_zxid.max(Some(Zxid(input.long()?)));
+        check_seal(&mut input)?;
+    }
+    match input.0.stream.is_empty() {
+        true => Ok(()),
+        false => Err(damaged("something follows its end")),
+    }
+}
+
+/// Writes znodes as the snapshot of a server whose last transaction is `last_zxid`, with their digest. Servers from 3.4 on read it. It writes in
+/// small pieces, so give it a buffered stream.
+///
+/// # Errors
+/// A stream that fails.
+pub fn write_snapshot(stream: impl Write, znodes: &Znodes, last_zxid: Zxid) -> io::Result<()> {
+    let mut out = Summed { stream, sum: Adler32::new() };
+    out.put(MAGIC)?;
+    out.int(2)?;
+    out.long(-1)?;
+    out.count(znodes.sessions.len())?;
+    for (id, timeout_ms) in &znodes.sessions {
+        out.long(*id)?;
+        out.int(*timeout_ms)?;
+    }
+    let numbers = out.acl_table(znodes)?;
+    for (path, node) in &znodes.nodes {
+        out.buffer(Some(if &**path == ROOT { b"" } else { path.as_bytes() }))?;
+        out.buffer(node.data.as_deref())?;
+        // Number 0 is in no table: what was unknown stays so, and is not opened to all.
+        out.long(node.acl.as_ref().map_or(0, |acl| numbers.get(acl).copied().unwrap_or(OPEN_ACL)))?;
+        let RawStat { czxid, mzxid, pzxid, ctime_ms, mtime_ms, version, cversion, aversion } = node.stat;
+        [czxid.0, mzxid.0, ctime_ms, mtime_ms].into_iter().try_for_each(|long| out.long(long))?;
+        [version, cversion, aversion].into_iter().try_for_each(|int| out.int(int))?;
+        [node.owner, pzxid.0].into_iter().try_for_each(|long| out.long(long))?;
+    }
+    out.buffer(Some(b"/"))?;
+    out.seal()?;
+    out.long(last_zxid.0)?;
+    out.int(DIGEST_VERSION)?;
+    out.long(digest::of(znodes) as i64)?;
+    out.seal()?;
+    out.long(last_zxid.0)?;
+    out.seal()
+}
+
+impl<W: Write> Summed<W> {
+    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.sum.write_slice(bytes);
+        self.stream.write_all(bytes)
+    }
+
+    fn int(&mut self, value: i32) -> io::Result<()> {
+        self.put(&value.to_be_bytes())
+    }
+
+    fn long(&mut self, value: i64) -> io::Result<()> {
+        self.put(&value.to_be_bytes())
+    }
+
+    fn count(&mut self, count: usize) -> io::Result<()> {
+        self.int(i32::try_from(count).map_err(io::Error::other)?)
+    }
+
+    fn buffer(&mut self, bytes: Option<&[u8]>) -> io::Result<()> {
+        let Some(bytes) = bytes else { return self.int(-1) };
+        self.count(bytes.len())?;
+        self.put(bytes)
+    }
+
+    fn seal(&mut self) -> io::Result<()> {
+        self.long(i64::from(self.sum.checksum()))?;
+        self.buffer(Some(b"/"))
+    }
+
+    /// Writes every ACL but the open one once, and returns their numbers.
+    fn acl_table<'a>(&mut self, znodes: &'a Znodes) -> io::Result<HashMap<&'a AclList, i64>> {
+        let (mut numbers, mut lists) = (HashMap::new(), Vec::new());
+        for acl in znodes.nodes.values().flat_map(|node| &node.acl).filter(|acl| !acl.is_open()) {
+            numbers.entry(acl).or_insert_with(|| {
+                lists.push(acl);
+                lists.len() as i64
+            });
+        }
+        self.count(lists.len())?;
+        for (number, list) in (1..).zip(lists) {
+            self.long(number)?;
+            self.count(list.entries().len())?;
+            for entry in list.entries() {
+                self.int(entry.perms.0)?;
+                self.buffer(Some(entry.id.scheme.as_bytes()))?;
+                self.buffer(Some(entry.id.id.as_bytes()))?;
+            }
+        }
+        Ok(numbers)
+    }
+}

@@ -1,0 +1,5 @@
+//! Takeovers of folders that a model of Apache ZooKeeper writes, whole and damaged. compat/moving has those of the real servers.
+mod apache;
+mod crashes;
+mod home;
+mod zookeeper;
