@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tree::{AclList, AuthId, Create, CreateMode, Op, Request, SessionId, Stat, TreeError, Zxid};
+use tree::{Acl, AclList, AuthId, Create, CreateMode, Op, Request, SessionId, Stat, TreeError, Zxid};
 
 /// A client of the ensemble in the same process.
 pub struct EmbeddedClient {
@@ -111,24 +111,37 @@ impl EmbeddedClient {
         self
     }
 
-    /// Gives the znodes below `roots`, and these themselves, the ACLs that new ones get, whoever made them.
+    /// Takes from everybody the rights with the znodes below `roots`, and with these themselves, that he wouldn't have with new ones. Entries that
+    /// name somebody stay, since an administrator may have chosen them; a warning tells of them.
     pub async fn close_znodes(&self, roots: &[&str]) -> Result<(), CoordinatorError> {
         let mut waiting: Vec<String> = roots.iter().map(|root| (*root).to_owned()).collect();
         let mut closing = Vec::new();
+        let (mut with_names, mut example) = (0_usize, None);
         while let Some(path) = waiting.pop() {
             let full = self.chroot.full(&path);
             let wanted = (self.acl_of)(&path);
-            let version = self.ensemble.read(|view| {
+            let change = self.ensemble.read(|view| {
                 let node = view.tree().get(&full)?;
                 waiting.extend(node.children().map(|name| format!("{path}/{name}")));
-                (*node.acl() != wanted).then(|| node.stat().aversion)
+                if node.acl().entries().iter().any(|entry| !is_for_everybody(entry)) {
+                    with_names += 1;
+                    example.get_or_insert_with(|| full.to_string());
+                }
+                Some((narrowed(node.acl(), &wanted)?, node.stat().aversion))
             });
-            if let Some(version) = version {
-                closing.push((Op::SetAcl { path: Arc::from(full), acl: wanted, version }, path));
+            if let Some((acl, version)) = change {
+                closing.push((Op::SetAcl { path: Arc::from(full), acl, version }, path));
             }
             if closing.len() >= ACLS_TOGETHER || waiting.is_empty() {
                 self.set_acls(std::mem::take(&mut closing)).await?;
             }
+        }
+        if let Some(example) = example {
+            tracing::warn!(
+                znodes = with_names,
+                example,
+                "ACLs of Kafka's znodes give rights to others than nodes; see to it that an administrator has chosen them"
+            );
         }
         Ok(())
     }
@@ -328,4 +341,18 @@ impl Coordinator for EmbeddedClient {
             let _ = closed.wait_for(|closed| *closed).await;
         })
     }
+}
+
+fn is_for_everybody(entry: &Acl) -> bool {
+    &*entry.id.scheme == "world"
+}
+
+/// An ACL in which everybody has the rights of `wanted`; none if he has no more than these as it is.
+fn narrowed(acl: &AclList, wanted: &AclList) -> Option<AclList> {
+    let of_everybody = |acl: &AclList| {
+        acl.entries().iter().filter(|entry| is_for_everybody(entry)).fold(0, |all, entry| all | entry.perms.0)
+    };
+    let named = acl.entries().iter().filter(|entry| !is_for_everybody(entry));
+    let has_more = of_everybody(acl) & !of_everybody(wanted) != 0;
+    has_more.then(|| AclList::from(named.chain(wanted.entries()).cloned().collect::<Vec<_>>()))
 }

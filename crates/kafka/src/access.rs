@@ -56,6 +56,12 @@ impl<'a> Rights<'a> {
         self.may(operation, ResourceType::TransactionalId, id)
     }
 
+    /// Whether an ACL lets the client do this with the delegation tokens of a user, or with one token. Without ACLs that is for super users, unlike in
+    /// Kafka: whoever gets a token is its owner to everybody.
+    pub(crate) fn on_tokens(&self, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
+        self.peer.subject.is_super() || (self.are_limited() && self.may(operation, resource_type, name))
+    }
+
     /// Whether the client may do this with the cluster.
     pub(crate) fn on_cluster(&self, operation: AclOperation) -> bool {
         self.may(operation, ResourceType::Cluster, CLUSTER_NAME)

@@ -324,6 +324,11 @@ impl Connection {
             let Some(door) = self.unless_left(entrance.served()).await else { return Ok(None) };
             access = door.node.controller.view().access.clone();
         }
+        if let Some(oauth) = login.oauth()
+            && self.unless_left(oauth.ready()).await.is_none()
+        {
+            return Ok(None);
+        }
         Ok(Some(login.take(frame, &Registry { entrance: &entrance, access: &access })?))
     }
 

@@ -154,14 +154,15 @@ impl Door {
 pub struct RunningDoor {
     entrance: Arc<Entrance>,
     accepting: Vec<JoinHandle<()>>,
-    following: JoinHandle<((), ())>,
+    following: JoinHandle<((), (), ())>,
 }
 
 /// Begins to answer the other nodes on `listeners`, with the limits of `config`; clients who come wait.
 pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: PeerGate) -> RunningDoor {
     let entrance = Arc::new(Entrance::new(config, &listeners, gate).await);
     let (limits, quotas) = (entrance.clone().follow_limits(), entrance.clone().follow_quotas());
-    let following = tokio::spawn(async { tokio::join!(limits, quotas) });
+    let keys = entrance.logins.clone().follow_keys(entrance.world.clone());
+    let following = tokio::spawn(async { tokio::join!(limits, quotas, keys) });
     let accepting = listeners
         .into_iter()
         .map(|listener| tokio::spawn(entrance.clone().accept_until_closed(listener)))

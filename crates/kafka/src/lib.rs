@@ -5,7 +5,7 @@
 //! `controller` and their answer back, as far as `access` says that the client may; `connection` writes the response as it was encoded, records in place.
 //! `quotas` says for how long it then doesn't listen.
 //!
-//! `logins` says where clients log in first and by what they are recognized, `login` is the conversation about that.
+//! `logins` says where clients log in first and by what they are recognized, `login` is the conversation about that. `oauth` judges tokens.
 //!
 //! A node is opened in two phases: [`open`] answers the other nodes and holds clients, [`RunningDoor::serve`] lets clients in. It is closed in
 //! the reverse order.
@@ -28,6 +28,7 @@ pub mod loggers;
 mod login;
 mod logins;
 mod meters;
+mod oauth;
 mod outgoing;
 mod ports;
 mod quorum;
@@ -38,7 +39,7 @@ mod tokens;
 pub use api::served_apis;
 pub use door::{DoorNumbers, DoorStats, Node, PeerGate, RunningDoor, open};
 pub use in_process::{InProcess, InProcessConnection};
-pub use logins::{Logins, LoginsError, node_login};
+pub use logins::{Logins, LoginsError, Sources as LoginSources, node_login};
 pub use meters::{QUANTILES, RequestNumbers};
 pub use ports::{BindError, BoundListener, bind};
 pub use tls::between_nodes as tls_between_nodes;

@@ -38,7 +38,12 @@ impl Listeners {
     /// The listeners that were opened for these settings.
     pub(crate) fn new(config: &BrokerConfig, bound: &[BoundListener]) -> Listeners {
         let for_controllers = |name: &str| config.controller_listener_names.iter().any(|it| it == name);
-        let have_their_own = config.listeners.iter().any(|listener| for_controllers(&listener.name));
+        // An observer may have no listener for the quorum. If that is secured, an open one must not stand in for it.
+        let protocol = |name: &String| config.listener_protocol(name).unwrap_or(SecurityProtocol::Plaintext);
+        let is_open = |name: &String| protocol(name) == SecurityProtocol::Plaintext;
+        let have_their_own = config.listeners.iter().any(|listener| for_controllers(&listener.name))
+            || (is_open(&config.inter_broker_listener_name)
+                && !config.controller_listener_names.iter().all(is_open));
         let of = |name: &str| {
             let is_for_brokers = name == config.inter_broker_listener_name;
             let own = bound.iter().filter(|it| it.name() == name).filter_map(|it| it.local_addr().ok());
@@ -116,5 +121,10 @@ mod tests {
             map,
         ];
         assert_eq!(of(&three), (names(&["CONTROLLER"]), names(&["IN", "CONTROLLER"])));
+        let observer = [
+            ("controller.listener.names", "CONTROLLER"),
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"),
+        ];
+        assert_eq!(of(&observer), (names(&[]), names(&["PLAINTEXT"])));
     }
 }

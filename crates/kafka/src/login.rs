@@ -9,7 +9,8 @@
 use crate::api::{self, BadRequest, Inbound};
 use crate::entrance::Entrance;
 use crate::errors::text;
-use crate::logins::ListenerLogins;
+use crate::logins::{ListenerLogins, Method};
+use crate::oauth::OAuth;
 use bytes::Bytes;
 use controller::access::AccessView;
 use kafka_wire::messages::{
@@ -17,6 +18,8 @@ use kafka_wire::messages::{
     SaslHandshakeResponse,
 };
 use kafka_wire::{ApiKey, DecodeError, EncodeError, ErrorCode, Request, RequestHeader, Response, Str};
+use security::sasl::gssapi::GssapiServer;
+use security::sasl::oauthbearer::OAuthBearerServer;
 use security::sasl::scram::{ScramAccount, ScramUser, TokenOwner};
 use security::sasl::{self, Accounts, Mechanism, RANDOM_BYTES, SaslError, SaslServer, ScramMechanism, Step};
 use security::{NoRuleFits, Principal, Subject};
@@ -40,7 +43,7 @@ pub(crate) enum LoginFault {
     Nobody(#[from] NoRuleFits),
     #[error("{now} cannot take the place of {before} on a connection")]
     SomebodyElse { before: Principal, now: Principal },
-    #[error("the login was not renewed in time (connections.max.reauth.ms)")]
+    #[error("the login was not renewed in time (connections.max.reauth.ms, or the end of its token)")]
     Expired,
     #[error("the login took too long")]
     Slow,
@@ -74,9 +77,17 @@ enum State {
     /// The client is to name a mechanism.
     Greeting,
     /// It proves who it is.
-    Proving { mechanism: Mechanism, server: SaslServer, form: Form },
+    Proving { mechanism: Method, server: Server, form: Form },
     /// It has, or the connection ends.
     Over,
+}
+
+/// The server's side of a mechanism.
+#[derive(Debug)]
+enum Server {
+    Password(SaslServer),
+    OAuthBearer(OAuthBearerServer, Arc<OAuth>),
+    Gssapi(GssapiServer),
 }
 
 /// How tokens come.
@@ -90,7 +101,7 @@ enum Form {
 
 #[derive(Debug)]
 struct Known {
-    mechanism: Mechanism,
+    mechanism: Method,
     principal: Principal,
     /// By the monotonic clock.
     since_ms: u64,
@@ -140,7 +151,15 @@ impl Login {
 
     /// Whether the next frame can only be judged by what the tree says.
     pub(crate) fn looks_into_the_tree(&self) -> bool {
-        matches!(self.state, State::Proving { mechanism: Mechanism::Scram(_), .. })
+        matches!(self.state, State::Proving { mechanism: Method::Password(Mechanism::Scram(_)), .. })
+    }
+
+    /// Who needs the keys of an OAuth service to judge the next frame, if anybody does.
+    pub(crate) fn oauth(&self) -> Option<&OAuth> {
+        match &self.state {
+            State::Proving { server: Server::OAuthBearer(_, oauth), .. } => Some(oauth),
+            _ => None,
+        }
     }
 
     /// What becomes of a request behind the login.
@@ -212,20 +231,33 @@ impl Login {
         registry: &Registry<'_>,
     ) -> (Response, Then) {
         let is_free =
-            |mechanism: &Mechanism| self.known.as_ref().is_none_or(|known| known.mechanism == *mechanism);
-        let offered: Vec<Mechanism> = self.at.mechanisms().filter(is_free).collect();
+            |mechanism: &Method| self.known.as_ref().is_none_or(|known| known.mechanism == *mechanism);
+        let offered: Vec<Method> = self.at.mechanisms().filter(is_free).collect();
         let mechanisms = offered.iter().map(|mechanism| Str::from_static(mechanism.name())).collect();
         let chosen = offered.iter().find(|mechanism| mechanism.name() == &*request.mechanism);
-        let Some(&mechanism) = chosen else {
+        let begun =
+            chosen.and_then(|mechanism| Some((*mechanism, self.begin(*mechanism, registry.entrance)?)));
+        let Some((mechanism, server)) = begun else {
             let error_code = ErrorCode::UNSUPPORTED_SASL_MECHANISM;
             let fault = LoginFault::Mechanism(request.mechanism.to_string());
             return (SaslHandshakeResponse { error_code, mechanisms }.into(), Then::Failed(fault));
         };
-        let mut random = [0; RANDOM_BYTES];
-        registry.entrance.world.random.fill(&mut random);
         let form = if version == 0 { Form::Bare } else { Form::Requests };
-        self.state = State::Proving { mechanism, server: SaslServer::new(mechanism, &random), form };
+        self.state = State::Proving { mechanism, server, form };
         (SaslHandshakeResponse { error_code: ErrorCode::NONE, mechanisms }.into(), Then::Continue)
+    }
+
+    /// The server's side of a mechanism, if the listener has it.
+    fn begin(&self, mechanism: Method, entrance: &Entrance) -> Option<Server> {
+        Some(match mechanism {
+            Method::Password(mechanism) => {
+                let mut random = [0; RANDOM_BYTES];
+                entrance.world.random.fill(&mut random);
+                Server::Password(SaslServer::new(mechanism, &random))
+            }
+            Method::OAuthBearer => Server::OAuthBearer(OAuthBearerServer::default(), self.at.oauth.clone()?),
+            Method::Gssapi => Server::Gssapi(GssapiServer::new(self.at.kerberos.as_ref()?)),
+        })
     }
 
     fn authenticate(
@@ -274,7 +306,14 @@ impl Login {
         };
         let accounts =
             Accounts { passwords: &self.at.passwords, scram: &scram, salt_secret: access.salt_secret() };
-        let login = match server.step(token, &accounts)? {
+        let step = match server {
+            Server::Password(server) => server.step(token, &accounts),
+            Server::OAuthBearer(server, oauth) => {
+                server.step(token, |bearer| oauth.judge(bearer, entrance.world.clock.wall_ms()))
+            }
+            Server::Gssapi(server) => server.step(token),
+        };
+        let login = match step? {
             Step::Continue(token) => {
                 return Ok(Proven { token, lifetime_ms: None, then: Then::Continue });
             }
@@ -289,7 +328,7 @@ impl Login {
     /// Notes who it is; how long that holds, in milliseconds.
     fn settle(
         &mut self,
-        mechanism: Mechanism,
+        mechanism: Method,
         subject: &Subject,
         login: &sasl::Login,
         entrance: &Entrance,
@@ -302,7 +341,9 @@ impl Login {
         let left_ms = |end: i64| u64::try_from(end.saturating_sub(clock.wall_ms())).unwrap_or(0);
         let ends = [self.at.lifetime_ms(mechanism), login.expires_ms.map(left_ms)];
         // Nodes log in once: their account is in the files, and what they forward must not be cut off.
-        let lifetime_ms = ends.into_iter().flatten().min().filter(|_| !entrance.is_own_account(subject));
+        let is_node = mechanism == Method::Password(Mechanism::Plain) && entrance.is_own_account(subject);
+        // To clients 0 means for ever.
+        let lifetime_ms = ends.into_iter().flatten().min().map(|ms| ms.max(1)).filter(|_| !is_node);
         let since_ms = clock.monotonic_ms();
         let expires_ms = lifetime_ms.map(|ms| since_ms.saturating_add(ms));
         self.known = Some(Known { mechanism, principal, since_ms, expires_ms });

@@ -5,17 +5,83 @@
 //! login module of the mechanism counts.
 //!
 //! Invariant: a listener that asks for logins can check them. What it couldn't check stops the start.
+use crate::oauth::{self, OAuth};
+use base::{Disk, World};
 use controller::config::{BrokerConfig, ConfigValue, SecurityProtocol};
+use futures_util::future::join_all;
 use net::NodeLogin;
 use security::Passwords;
 use security::jaas::{JaasError, JaasFile, LoginModule, LoginModuleKind};
-use security::sasl::{Mechanism, UnknownMechanism};
+use security::kerberos::Naming;
+use security::sasl::gssapi::{self, Kerberos, OpenService};
+use security::sasl::{Mechanism, oauthbearer};
 use std::collections::HashMap;
 use std::sync::Arc;
 
 const JAAS_KEY: &str = "sasl.jaas.config";
 const MECHANISMS_KEY: &str = "sasl.enabled.mechanisms";
 const LIFETIME_KEY: &str = "connections.max.reauth.ms";
+const HANDLER_KEY: &str = "sasl.server.callback.handler.class";
+const RULES_KEY: &str = "sasl.kerberos.principal.to.local.rules";
+const PLAIN: Method = Method::Password(Mechanism::Plain);
+
+/// What logins are set up from.
+#[derive(Clone, Copy)]
+pub struct Sources<'a> {
+    /// The settings.
+    pub config: &'a BrokerConfig,
+    /// The JAAS file, if there is one.
+    pub file: Option<&'a JaasFile>,
+    /// Where the files are that they name.
+    pub disk: &'a dyn Disk,
+    /// The library of Kerberos, if this build has it.
+    pub kerberos: Option<OpenService>,
+}
+
+/// A mechanism of `sasl.enabled.mechanisms`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Method {
+    Password(Mechanism),
+    OAuthBearer,
+    Gssapi,
+}
+
+impl Method {
+    fn all() -> impl Iterator<Item = Method> {
+        Mechanism::ALL.into_iter().map(Method::Password).chain([Method::OAuthBearer, Method::Gssapi])
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Method::Password(mechanism) => mechanism.name(),
+            Method::OAuthBearer => oauthbearer::NAME,
+            Method::Gssapi => gssapi::NAME,
+        }
+    }
+
+    fn module(self) -> LoginModuleKind {
+        match self {
+            Method::Password(Mechanism::Plain) => LoginModuleKind::Plain,
+            Method::Password(Mechanism::Scram(_)) => LoginModuleKind::Scram,
+            Method::OAuthBearer => LoginModuleKind::OAuthBearer,
+            Method::Gssapi => LoginModuleKind::Kerberos,
+        }
+    }
+
+    /// Kafka's own classes that check it.
+    fn handlers(self) -> &'static [&'static str] {
+        match self {
+            Method::Password(Mechanism::Plain) => {
+                &["org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler"]
+            }
+            Method::Password(Mechanism::Scram(_)) => {
+                &["org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler"]
+            }
+            Method::OAuthBearer => &oauth::HANDLERS,
+            Method::Gssapi => &["org.apache.kafka.common.security.authenticator.SaslServerCallbackHandler"],
+        }
+    }
+}
 
 /// The logins of a node.
 #[derive(Clone, Debug, Default)]
@@ -27,9 +93,13 @@ pub struct Logins {
 #[derive(Debug)]
 pub(crate) struct ListenerLogins {
     /// With how long each login lasts, in milliseconds, if it doesn't for ever.
-    mechanisms: Vec<(Mechanism, Option<u64>)>,
+    mechanisms: Vec<(Method, Option<u64>)>,
     /// For PLAIN.
     pub(crate) passwords: Passwords,
+    /// For OAUTHBEARER.
+    pub(crate) oauth: Option<Arc<OAuth>>,
+    /// For GSSAPI.
+    pub(crate) kerberos: Option<Kerberos>,
     /// The largest frame before the login is through.
     pub(crate) frame_bytes_max: usize,
 }
@@ -37,14 +107,17 @@ pub(crate) struct ListenerLogins {
 /// Why clients could not log in at a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginsError {
-    /// A mechanism that there isn't.
-    #[error("clients of the listener {listener} could not log in as sasl.enabled.mechanisms says: {error}")]
+    /// A mechanism that there isn't, or that lacks something.
+    #[error(
+        "clients of the listener {listener} could not log in with {mechanism} (sasl.enabled.mechanisms): {reason}"
+    )]
     Mechanism {
         /// The listener.
         listener: String,
         /// Which mechanism.
-        #[source]
-        error: UnknownMechanism,
+        mechanism: String,
+        /// Why not, and what to do.
+        reason: String,
     },
     /// No mechanism at all.
     #[error("clients of the listener {0} could not log in: sasl.enabled.mechanisms names no mechanism")]
@@ -89,18 +162,30 @@ pub enum LoginsError {
     },
 }
 
+impl LoginsError {
+    pub(crate) fn of(listener: &str, method: Method, reason: String) -> LoginsError {
+        LoginsError::Mechanism { listener: listener.to_owned(), mechanism: method.name().to_owned(), reason }
+    }
+}
+
 impl Logins {
-    /// Reads the settings; `file` is the JAAS file, if there is one.
+    /// Reads the settings.
     ///
     /// # Errors
     /// The first listener whose clients could not log in.
-    pub fn new(config: &BrokerConfig, file: Option<&JaasFile>) -> Result<Logins, LoginsError> {
-        let with_logins = config.listeners.iter().filter(|listener| listener.protocol.has_logins());
+    pub fn new(sources: &Sources<'_>) -> Result<Logins, LoginsError> {
+        let with_logins = sources.config.listeners.iter().filter(|listener| listener.protocol.has_logins());
         let by_listener = with_logins.map(|listener| {
             let name = listener.name.clone();
-            ListenerLogins::new(config, file, &name).map(|logins| (name, Arc::new(logins)))
+            ListenerLogins::new(sources, &name).map(|logins| (name, Arc::new(logins)))
         });
         Ok(Logins { by_listener: by_listener.collect::<Result<_, _>>()? })
+    }
+
+    /// Keeps the keys of OAuth services as these have them.
+    pub(crate) async fn follow_keys(self, world: World) {
+        let with_tokens = self.by_listener.values().filter_map(|logins| logins.oauth.as_ref());
+        join_all(with_tokens.map(|oauth| oauth.follow(&world)).collect::<Vec<_>>()).await;
     }
 
     /// The logins at a listener; none where nobody logs in.
@@ -110,53 +195,88 @@ impl Logins {
 }
 
 impl ListenerLogins {
-    fn new(
-        config: &BrokerConfig,
-        file: Option<&JaasFile>,
-        listener: &str,
-    ) -> Result<ListenerLogins, LoginsError> {
-        let names = match config.of_listener(listener, MECHANISMS_KEY) {
-            Some(ConfigValue::List(names)) => names,
-            _ => Vec::new(),
-        };
-        let mechanism = |name: &String| name.parse::<Mechanism>();
-        let mechanisms: Vec<Mechanism> = names
-            .iter()
-            .map(mechanism)
-            .collect::<Result<_, _>>()
-            .map_err(|error| LoginsError::Mechanism { listener: listener.to_owned(), error })?;
-        if mechanisms.is_empty() {
-            return Err(LoginsError::NoMechanism(listener.to_owned()));
-        }
-        let mut passwords = Passwords::default();
-        if mechanisms.contains(&Mechanism::Plain) {
-            let module = login_module(config, file, listener, Mechanism::Plain)?;
-            passwords = module.map(|module| module.users()).unwrap_or_default();
-            if passwords.users().next().is_none() {
-                let key = jaas_keys(listener, Mechanism::Plain)[0].clone();
-                return Err(LoginsError::NoPasswords { listener: listener.to_owned(), key });
-            }
-        }
-        let lifetime = |mechanism: Mechanism| match of_mechanism(config, listener, mechanism, LIFETIME_KEY) {
-            Some(ConfigValue::Long(ms)) => u64::try_from(ms).ok().filter(|ms| *ms > 0),
-            _ => None,
-        };
+    fn new(sources: &Sources<'_>, listener: &str) -> Result<ListenerLogins, LoginsError> {
+        let config = sources.config;
         let frame_bytes_max = match config.of_listener(listener, "sasl.server.max.receive.size") {
             Some(ConfigValue::Int(bytes)) => usize::try_from(bytes).unwrap_or(0),
             _ => 0,
         };
-        let mechanisms = mechanisms.into_iter().map(|mechanism| (mechanism, lifetime(mechanism))).collect();
-        Ok(ListenerLogins { mechanisms, passwords, frame_bytes_max })
+        let (mechanisms, passwords) = (Vec::new(), Passwords::default());
+        let mut logins =
+            ListenerLogins { mechanisms, passwords, oauth: None, kerberos: None, frame_bytes_max };
+        for method in enabled(config, listener)? {
+            logins.add(sources, listener, method)?;
+        }
+        Ok(logins)
+    }
+
+    fn add(&mut self, sources: &Sources<'_>, listener: &str, method: Method) -> Result<(), LoginsError> {
+        let value = |key: &str| of_mechanism(sources.config, listener, method, key);
+        let refuse = |reason: String| LoginsError::of(listener, method, reason);
+        let handler = value(HANDLER_KEY).map(|class| class.to_string()).filter(|class| !class.is_empty());
+        if let Some(class) = handler.as_deref().filter(|class| !method.handlers().contains(class)) {
+            return Err(refuse(format!("Java classes can't be loaded; take {class} out of {HANDLER_KEY}")));
+        }
+        let module = || login_module(sources.config, sources.file, listener, method);
+        let [jaas_key, ..] = jaas_keys(listener, method);
+        match method {
+            Method::Password(Mechanism::Plain) => {
+                self.passwords = module()?.map(|module| module.users()).unwrap_or_default();
+                if self.passwords.users().next().is_none() {
+                    return Err(LoginsError::NoPasswords { listener: listener.to_owned(), key: jaas_key });
+                }
+            }
+            // Its credentials are in the tree.
+            Method::Password(Mechanism::Scram(_)) => {}
+            Method::OAuthBearer => {
+                self.oauth =
+                    Some(Arc::new(OAuth::new(sources, listener, module()?.as_ref(), handler.as_deref())?));
+            }
+            Method::Gssapi => {
+                let open = sources.kerberos.ok_or_else(|| refuse(gssapi::NOT_BUILT.to_owned()))?;
+                let rules = value(RULES_KEY).map(|rules| rules.to_string()).unwrap_or_default();
+                let rules = rules.parse().map_err(|error| refuse(format!("{RULES_KEY}: {error}")))?;
+                let module = module()?.ok_or_else(|| {
+                    refuse(format!("set {jaas_key} to a com.sun.security.auth.module.Krb5LoginModule with keyTab and principal"))
+                })?;
+                let service = open(&module).map_err(refuse)?;
+                self.kerberos = Some(Kerberos { service, naming: Arc::new(Naming::Kafka(rules)) });
+            }
+        }
+        let lifetime_ms = match value(LIFETIME_KEY) {
+            Some(ConfigValue::Long(ms)) => u64::try_from(ms).ok().filter(|ms| *ms > 0),
+            _ => None,
+        };
+        self.mechanisms.push((method, lifetime_ms));
+        Ok(())
     }
 
     /// The mechanisms that clients may log in with.
-    pub(crate) fn mechanisms(&self) -> impl Iterator<Item = Mechanism> {
+    pub(crate) fn mechanisms(&self) -> impl Iterator<Item = Method> {
         self.mechanisms.iter().map(|(mechanism, _)| *mechanism)
     }
 
     /// How long a login lasts, in milliseconds; none if it does for ever.
-    pub(crate) fn lifetime_ms(&self, mechanism: Mechanism) -> Option<u64> {
+    pub(crate) fn lifetime_ms(&self, mechanism: Method) -> Option<u64> {
         self.mechanisms.iter().find(|(known, _)| *known == mechanism).and_then(|(_, lifetime)| *lifetime)
+    }
+}
+
+/// The mechanisms of a listener, of which there is at least one.
+fn enabled(config: &BrokerConfig, listener: &str) -> Result<Vec<Method>, LoginsError> {
+    let method = |name: String| {
+        Method::all().find(|method| method.name() == name).ok_or_else(|| LoginsError::Mechanism {
+            listener: listener.to_owned(),
+            mechanism: name,
+            reason: format!(
+                "choose among {}",
+                Method::all().map(Method::name).collect::<Vec<_>>().join(", ")
+            ),
+        })
+    };
+    match config.of_listener(listener, MECHANISMS_KEY) {
+        Some(ConfigValue::List(names)) if !names.is_empty() => names.into_iter().map(method).collect(),
+        _ => Err(LoginsError::NoMechanism(listener.to_owned())),
     }
 }
 
@@ -176,12 +296,12 @@ pub fn node_login(config: &BrokerConfig, file: Option<&JaasFile>) -> Result<Opti
         }
         let is_plain =
             config.value(mechanism_key) == Some(ConfigValue::String(Mechanism::Plain.name().to_owned()));
-        let module = login_module(config, file, listener, Mechanism::Plain)?.filter(|_| is_plain);
+        let module = login_module(config, file, listener, PLAIN)?.filter(|_| is_plain);
         let account = module.as_ref().and_then(LoginModule::login);
         let (name, password) = account.ok_or_else(|| LoginsError::Nodes {
             listener: listener.clone(),
             mechanism_key,
-            jaas_key: jaas_keys(listener, Mechanism::Plain)[0].clone(),
+            jaas_key: jaas_keys(listener, PLAIN)[0].clone(),
         })?;
         match &found {
             Some(known) if known.name != name || !known.password.is(password.expose()) => {
@@ -194,10 +314,10 @@ pub fn node_login(config: &BrokerConfig, file: Option<&JaasFile>) -> Result<Opti
 }
 
 /// The value of a key for one mechanism at a listener, else that for the listener, else that for all.
-fn of_mechanism(
+pub(crate) fn of_mechanism(
     config: &BrokerConfig,
     listener: &str,
-    mechanism: Mechanism,
+    mechanism: Method,
     key: &str,
 ) -> Option<ConfigValue> {
     let own = format!("listener.name.{}.{}.{key}", listener.to_lowercase(), mechanism.name().to_lowercase());
@@ -205,7 +325,7 @@ fn of_mechanism(
 }
 
 /// The keys that may have the login modules of a mechanism, in the order in which they count.
-fn jaas_keys(listener: &str, mechanism: Mechanism) -> [String; 3] {
+fn jaas_keys(listener: &str, mechanism: Method) -> [String; 3] {
     let (listener, mechanism) = (listener.to_lowercase(), mechanism.name().to_lowercase());
     [
         format!("listener.name.{listener}.{mechanism}.{JAAS_KEY}"),
@@ -219,12 +339,9 @@ fn login_module(
     config: &BrokerConfig,
     file: Option<&JaasFile>,
     listener: &str,
-    mechanism: Mechanism,
+    mechanism: Method,
 ) -> Result<Option<LoginModule>, LoginsError> {
-    let wanted = match mechanism {
-        Mechanism::Plain => LoginModuleKind::Plain,
-        Mechanism::Scram(_) => LoginModuleKind::Scram,
-    };
+    let wanted = mechanism.module();
     for key in jaas_keys(listener, mechanism) {
         let Some(ConfigValue::Password(text)) = config.value(&key) else { continue };
         let module = LoginModule::parse(&text).map_err(|error| LoginsError::Jaas { key, error })?;
@@ -249,7 +366,8 @@ mod tests {
         let pairs = [LISTENER, MAP, OWN].into_iter().chain(pairs.iter().copied());
         let (config, _) = BrokerConfig::from_file(pairs).expect("good settings");
         let file = JaasFile::parse(file).expect("a good file");
-        Logins::new(&config, Some(&file)).map_err(|error| error.to_string())
+        let sources = Sources { config: &config, file: Some(&file), disk: &base::SystemDisk, kerberos: None };
+        Logins::new(&sources).map_err(|error| error.to_string())
     }
 
     fn module(user: &str) -> String {
@@ -281,7 +399,14 @@ mod tests {
     fn a_listener_that_nobody_could_log_in_at_is_an_error() {
         let broken = ("sasl.jaas.config", "PlainLoginModule required user_ann=\"secret-1\"");
         for (pairs, text) in [
-            (&[][..], "GSSAPI"),
+            (&[][..], "--features gssapi"),
+            (&[OAUTH], "set sasl.oauthbearer.jwks.endpoint.url"),
+            (&[OAUTH, (HANDLER_KEY, oauth::HANDLERS[0])], "set sasl.oauthbearer.jwks.endpoint.url"),
+            (&[OAUTH, (URL, "ftp://keys")], "must be https://"),
+            (&[OAUTH, (URL, "file:/no/such/keys")], "the keys in /no/such/keys can't be used"),
+            (&[OAUTH, (URL, "file:/k"), (HANDLER_KEY, oauth::HANDLERS[2])], "remove one of the two"),
+            (&[OAUTH, ("sasl.oauthbearer.jwt.validator.class", "our.Validator")], "take our.Validator out"),
+            (&[("sasl.enabled.mechanisms", "PLAIN"), (HANDLER_KEY, "our.Ldap")], "take our.Ldap out"),
             (&[("sasl.enabled.mechanisms", "PLAIN,NTLM")], "NTLM"),
             (&[("sasl.enabled.mechanisms", "")], "names no mechanism"),
             (
@@ -296,6 +421,8 @@ mod tests {
         }
     }
 
+    const OAUTH: (&str, &str) = ("sasl.enabled.mechanisms", "OAUTHBEARER");
+    const URL: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.jwks.endpoint.url";
     /// The other listener is in order.
     const OUT_BY_SCRAM: (&str, &str) = ("listener.name.out.sasl.enabled.mechanisms", "SCRAM-SHA-512");
 

@@ -14,14 +14,12 @@ pub(crate) fn server(config: &BrokerConfig, listener: &str) -> Result<Option<Arc
     TlsServer::open(&options(config, listener)).map(|server| Some(Arc::new(server)))
 }
 
-/// What other nodes are greeted with; none where the listeners that nodes use are plain. Without a trust store they have to show a certificate that
-/// this node's own key store vouches for.
+/// What other nodes are greeted with at a listener; none where it is plain. Without a trust store they have to show a certificate that this node's
+/// own key store vouches for.
 ///
 /// # Errors
 /// The keys and certificates that the settings name can't be used.
-pub fn between_nodes(config: &BrokerConfig) -> Result<Option<Arc<TlsClient>>, TlsError> {
-    // Those for controllers have TLS if this one has it.
-    let listener = &config.inter_broker_listener_name;
+pub fn between_nodes(config: &BrokerConfig, listener: &str) -> Result<Option<Arc<TlsClient>>, TlsError> {
     if !is_encrypted(config, listener) {
         return Ok(None);
     }

@@ -2,12 +2,14 @@
 //! Kafka protocol.
 //!
 //! This room carries bytes and requests and knows nothing of what they mean. [`Stream`] is a connection of either door or to another node, and
-//! `tls` what it is secured with; `calls` are the requests of nodes to each other.
+//! `tls` what it is secured with; `calls` are the requests of nodes to each other, and `web` gets a document that the configuration names.
 mod address;
 mod calls;
 mod listening;
+mod memory;
 mod stream;
 mod tls;
+mod web;
 
 pub use address::{Address, LOCAL_HOST, is_loopback, is_unspecified, parse_address, parse_host};
 pub use calls::{
@@ -15,7 +17,9 @@ pub use calls::{
     TIMEOUT_MAX, Tcp, TcpOptions, Transport,
 };
 pub use listening::Sockets;
+pub use memory::MemoryStream;
 pub use stream::{Reader, Stream, Writer};
 pub use tls::{
     ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
 };
+pub use web::WebAddress;

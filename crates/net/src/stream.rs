@@ -1,6 +1,7 @@
-//! A connection with or without TLS, used the same way: wait until it is ready, then read or write what goes at once.
+//! A connection with or without TLS, or in memory, used the same way: wait until it is ready, then read or write what goes at once.
 //!
 //! Invariant: what a plain connection costs is what its socket costs.
+use crate::memory::MemoryStream;
 use crate::tls::TlsStream;
 use bytes::{BufMut, BytesMut};
 use futures_util::FutureExt as _;
@@ -21,6 +22,8 @@ pub enum Stream {
     Plain(TcpStream),
     /// Bytes go within a TLS session.
     Tls(Arc<TlsStream>),
+    /// Bytes stay in this process.
+    Memory(Arc<MemoryStream>),
 }
 
 impl From<TcpStream> for Stream {
@@ -36,18 +39,23 @@ impl From<TlsStream> for Stream {
 }
 
 impl Stream {
+    /// Both ends of a connection without a socket.
+    pub fn pair() -> [Stream; 2] {
+        MemoryStream::pair().map(|end| Stream::Memory(Arc::new(end)))
+    }
+
     /// The socket, if bytes can go over it as they are.
     pub fn plain(&self) -> Option<&TcpStream> {
         match self {
             Stream::Plain(socket) => Some(socket),
-            Stream::Tls(_) => None,
+            Stream::Tls(_) | Stream::Memory(_) => None,
         }
     }
 
     /// The TLS session, if there is one.
     pub fn tls(&self) -> Option<&TlsStream> {
         match self {
-            Stream::Plain(_) => None,
+            Stream::Plain(_) | Stream::Memory(_) => None,
             Stream::Tls(stream) => Some(stream),
         }
     }
@@ -60,6 +68,7 @@ impl Stream {
         match self {
             Stream::Plain(socket) => socket.ready(interest).await,
             Stream::Tls(stream) => Box::pin(stream.ready(interest)).await,
+            Stream::Memory(stream) => Box::pin(stream.ready(interest)).await,
         }
     }
 
@@ -71,6 +80,7 @@ impl Stream {
         match self {
             Stream::Plain(socket) => socket.readable().await,
             Stream::Tls(stream) => Box::pin(stream.ready(Interest::READABLE)).await.map(drop),
+            Stream::Memory(stream) => Box::pin(stream.ready(Interest::READABLE)).await.map(drop),
         }
     }
 
@@ -82,6 +92,7 @@ impl Stream {
         match self {
             Stream::Plain(socket) => socket.writable().await,
             Stream::Tls(stream) => Box::pin(stream.ready(Interest::WRITABLE)).await.map(drop),
+            Stream::Memory(stream) => Box::pin(stream.ready(Interest::WRITABLE)).await.map(drop),
         }
     }
 
@@ -93,6 +104,7 @@ impl Stream {
         match self {
             Stream::Plain(socket) => socket.try_read_buf(room),
             Stream::Tls(stream) => stream.try_read_buf(room),
+            Stream::Memory(stream) => stream.try_read_buf(room),
         }
     }
 
@@ -104,6 +116,7 @@ impl Stream {
         match self {
             Stream::Plain(socket) => socket.try_write_vectored(slices),
             Stream::Tls(stream) => stream.try_write_vectored(slices),
+            Stream::Memory(stream) => stream.try_write_vectored(slices),
         }
     }
 
@@ -115,7 +128,37 @@ impl Stream {
         match self {
             Stream::Plain(socket) => socket.try_write(bytes),
             Stream::Tls(stream) => stream.try_write_vectored(&[IoSlice::new(bytes)]),
+            Stream::Memory(stream) => stream.try_write_vectored(&[IoSlice::new(bytes)]),
         }
+    }
+
+    /// Waits until something has arrived, and takes it; 0 is the end. Can be dropped halfway.
+    ///
+    /// # Errors
+    /// The connection has failed.
+    pub async fn read_buf(&self, room: &mut impl BufMut) -> io::Result<usize> {
+        loop {
+            self.readable().await?;
+            match self.try_read_buf(room) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Puts all of these bytes on their way.
+    ///
+    /// # Errors
+    /// The connection has failed.
+    pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match self.try_write(bytes) {
+                Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.writable().await?,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Says that nothing more will be written, once what was is gone. What the other side still sends can be read. It takes a moment at most.
@@ -129,6 +172,10 @@ impl Stream {
         let socket = match self {
             Stream::Plain(socket) => socket,
             Stream::Tls(stream) => stream.socket(),
+            Stream::Memory(stream) => {
+                stream.finish();
+                return Ok(());
+            }
         };
         rustix::net::shutdown(socket, rustix::net::Shutdown::Write).map_err(io::Error::from)
     }
@@ -141,6 +188,7 @@ impl Stream {
                 (Reader::Plain(reader), Writer::Plain(writer))
             }
             Stream::Tls(stream) => (Reader::Tls(stream.clone()), Writer::Tls(stream)),
+            Stream::Memory(stream) => (Reader::Memory(stream.clone()), Writer::Memory(stream)),
         }
     }
 }
@@ -152,6 +200,8 @@ pub enum Reader {
     Plain(OwnedReadHalf),
     /// Of one with TLS.
     Tls(Arc<TlsStream>),
+    /// Of one in memory.
+    Memory(Arc<MemoryStream>),
 }
 
 /// The half of a connection that is written.
@@ -161,6 +211,8 @@ pub enum Writer {
     Plain(OwnedWriteHalf),
     /// Of one with TLS.
     Tls(Arc<TlsStream>),
+    /// Of one in memory.
+    Memory(Arc<MemoryStream>),
 }
 
 impl Reader {
@@ -172,6 +224,7 @@ impl Reader {
         match self {
             Reader::Plain(half) => half.ready(interest).await,
             Reader::Tls(stream) => Box::pin(stream.ready(interest)).await,
+            Reader::Memory(stream) => Box::pin(stream.ready(interest)).await,
         }
     }
 
@@ -187,6 +240,7 @@ impl Reader {
                 .now_or_never()
                 .unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into())),
             Reader::Tls(stream) => stream.try_read_buf(room),
+            Reader::Memory(stream) => stream.try_read_buf(room),
         }
     }
 
@@ -202,6 +256,9 @@ impl Reader {
             (Reader::Tls(reader), Writer::Tls(writer)) if Arc::ptr_eq(&reader, &writer) => {
                 Ok(Stream::Tls(reader))
             }
+            (Reader::Memory(reader), Writer::Memory(writer)) if Arc::ptr_eq(&reader, &writer) => {
+                Ok(Stream::Memory(reader))
+            }
             _ => Err(io::Error::other("the halves belong to different connections")),
         }
     }
@@ -216,6 +273,7 @@ impl Writer {
         match self {
             Writer::Plain(half) => half.try_write(bytes),
             Writer::Tls(stream) => stream.try_write_vectored(&[IoSlice::new(bytes)]),
+            Writer::Memory(stream) => stream.try_write_vectored(&[IoSlice::new(bytes)]),
         }
     }
 }

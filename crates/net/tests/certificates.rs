@@ -1,6 +1,8 @@
 //! Keys and certificates as people have them: every kind of store, and certificates that are odd or wrong. OpenSSL and keytool make what `rcgen`
 //! doesn't.
-use net::{ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream};
+use net::{
+    ClientAuth, Password, Store, StoreSource, Stream, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
+};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     date_time_ymd,
@@ -8,6 +10,7 @@ use rcgen::{
 use std::io;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
@@ -442,4 +445,46 @@ async fn changed_files_are_used_and_bad_ones_change_nothing() {
     client.look_at_files().await;
     greet(&server, &client, "two.example").await.map(drop).expect_err("nobody vouches for it any more");
     assert!(first.try_write_vectored(&[io::IoSlice::new(b"still there")]).is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn certificates_change_under_load_and_nobody_notices() {
+    let folder = Folder::new();
+    let renew = |number: usize| {
+        let mut params = named(&["localhost"]);
+        params.distinguished_name.push(DnType::CommonName, number.to_string());
+        folder.sign("server.pem", &params);
+    };
+    renew(0);
+    let (server, client) = folder.ends("server.pem");
+    let ends =
+        Arc::new((TlsServer::open(&server).expect("a server"), TlsClient::open(&client).expect("a client")));
+    let (newest, mut seen) = tokio::sync::watch::channel(String::new());
+    // Each has one connection all the time, and makes new ones beside it.
+    let busy = [0, 1, 2].map(|_| {
+        let (ends, newest) = (ends.clone(), newest.clone());
+        tokio::spawn(async move {
+            let (served, asked) = greet(&ends.0, &ends.1, "localhost").await.expect("a handshake");
+            let (served, asked) = (Stream::from(served), Stream::from(asked));
+            while !newest.is_closed() {
+                asked.write_all(b"x").await.expect("it is open");
+                assert_eq!(served.read_buf(&mut Vec::new()).await.expect("it is open"), 1);
+                let (_, new) = greet(&ends.0, &ends.1, "localhost").await.expect("no handshake fails");
+                newest.send_replace(new.subject().expect("a certificate"));
+            }
+        })
+    });
+    for number in 1..=10 {
+        // As somebody who copies a file leaves it for a moment.
+        folder.write("server.pem", &folder.read("server.pem")[..100]);
+        ends.0.look_at_files().await;
+        renew(number);
+        ends.0.look_at_files().await;
+        let is_new = seen.wait_for(|subject| *subject == format!("CN={number}"));
+        tokio::time::timeout(PATIENCE, is_new).await.expect("in time").expect("they go on");
+    }
+    drop(seen);
+    for task in busy {
+        task.await.expect("nothing failed");
+    }
 }

@@ -238,3 +238,16 @@ async fn a_handshake_that_never_ends_is_given_up() {
     let refused = TlsServer::new(server).accept(accepted).await.expect_err("nothing comes");
     assert_eq!(refused.kind(), io::ErrorKind::TimedOut);
 }
+
+#[tokio::test]
+async fn a_handshake_in_endless_small_records_is_refused_by_its_size() {
+    let (server, _) = configs();
+    let (accepted, mut connected) = sockets().await;
+    // A ClientHello of 64 KiB, a byte in each record: six times as much on the wire.
+    let hello = [1, 0, 0xff, 0xff].into_iter().chain(std::iter::repeat_n(0, 0xfff0));
+    let records: Vec<u8> = hello.flat_map(|byte| [22, 3, 1, 0, 1, byte]).collect();
+    let server = TlsServer::new(server);
+    let (refused, _sent) = tokio::join!(server.accept(accepted), connected.write_all(&records));
+    let refused = refused.expect_err("it has no end");
+    assert!(refused.to_string().contains("the handshake has more than"), "{refused}");
+}

@@ -7,6 +7,7 @@
 //! last the other nodes are not answered any more.
 //!
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
+use crate::calling::Ways;
 use crate::folders::{DataFolders, FolderError};
 use crate::ports::{Places, Ports, fill_in};
 use crate::settings::{Network, Settings};
@@ -18,13 +19,12 @@ use controller::config::SecurityProtocol;
 use controller::{Controller, ControllerOptions, layout};
 use ensemble::{Chroot, ClusterConfig, Coordinator, EmbeddedClient, Ensemble, RunningEnsemble, ZnodeTopic};
 use log::TailBudget;
-use net::{Address, Peers, Tcp, TcpOptions, TlsError};
+use net::{Address, TlsError};
 use security::Principal;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use zookeeper::ZooKeeperConfig;
 
@@ -111,7 +111,7 @@ pub struct Node {
     /// Locked for as long as the node lives.
     folders: DataFolders,
     listeners: Vec<(String, SocketAddr)>,
-    peers: Option<Peers>,
+    ways: Option<Ways>,
     ensemble: RunningEnsemble,
     kafka: kafka::RunningDoor,
     zookeeper: Option<zookeeper::RunningDoor>,
@@ -130,7 +130,12 @@ impl Node {
 
     /// The first step of a start: the node has its folders and ports and answers the other nodes.
     pub async fn open(world: World, network: Network, mut settings: Settings) -> Result<Node, StartError> {
-        let logins = kafka::Logins::new(&settings.broker, settings.jaas.as_ref())?;
+        let logins = kafka::Logins::new(&kafka::LoginSources {
+            config: &settings.broker,
+            file: settings.jaas.as_ref(),
+            disk: &*world.disk,
+            kerberos: settings.kerberos,
+        })?;
         moving::move_in(&world, &network, &settings).await?;
         let folders = DataFolders::open(&world, &settings)?;
         let node_id = settings.ensemble.node_id;
@@ -140,16 +145,14 @@ impl Node {
             login => login?,
         };
         let node_account = login.as_ref().map(|login| Principal::user(&login.name));
-        let by_sockets = || {
-            let tls = kafka::tls_between_nodes(&settings.broker)?;
-            let options = TcpOptions { login, tls, ..TcpOptions::new(node_id, Handle::current()) };
-            Ok::<_, TlsError>(Some(Arc::new(Tcp::new(options)) as Peers))
-        };
-        let (ports, peers) = match network {
+        let by_sockets = || Ways::by_sockets(&settings, login.as_ref()).map(Some);
+        let is_carried = matches!(network, Network::Carried(_));
+        let (ports, ways) = match network {
             Network::Sockets => (Ports::open(&settings).await?, by_sockets()?),
             Network::Opened(ports) => (ports, by_sockets()?),
-            Network::Carried(peers) => (Ports::default(), peers),
+            Network::Carried(peers) => (Ports::default(), peers.map(Ways::carried)),
         };
+        let peers = ways.as_ref().map(|ways| ways.to_quorum.clone());
         let listeners = ports.listeners()?;
         settings.for_clients = settings.for_clients.iter().map(|told| fill_in(told, &listeners)).collect();
         settings.for_peers = settings.for_peers.map(|told| fill_in(&told, &listeners));
@@ -165,14 +168,17 @@ impl Node {
         let gate = kafka::PeerGate {
             world: world.clone(),
             ensemble: ensemble.ensemble().clone(),
-            peers: peers.clone(),
+            peers,
             logins,
             node_account,
         };
         let kafka = kafka::open(ports.kafka, &settings.broker, gate).await;
         let zookeeper = match porch {
             Some((porch, config)) => Some(zookeeper::open(porch, config, ensemble.ensemble().clone()).await?),
-            None => None,
+            None => {
+                let config = settings.zookeeper.clone().filter(|_| is_carried);
+                config.map(|config| zookeeper::open_without_ports(config, ensemble.ensemble().clone()))
+            }
         };
         let sources = Sources {
             world: world.clone(),
@@ -188,7 +194,7 @@ impl Node {
             settings,
             folders,
             listeners,
-            peers,
+            ways,
             ensemble,
             kafka,
             zookeeper,
@@ -205,7 +211,7 @@ impl Node {
         self.join_cluster(cluster_id(self.ensemble()).as_deref())?;
         self.use_up_permissions();
         let own = self.folders.identity.cluster_id().map(str::to_owned);
-        if let Some(peers) = &self.peers
+        if let Some(Ways { to_quorum: peers, .. }) = &self.ways
             && let Some(theirs) = strangers::other_cluster(self.ensemble(), peers, own.as_deref()).await
         {
             return Err(StartError::OtherCluster { own: own.unwrap_or_default(), theirs });
@@ -260,9 +266,9 @@ impl Node {
             znodes: Some(Arc::new(ZnodeTopic::new(self.ensemble()))),
             internal_topics: Arc::new(controller.clone()),
             producer_ids: Arc::new(controller.clone()),
-            peers: self.peers.clone(),
+            peers: self.ways.as_ref().map(|ways| ways.to_brokers.clone()),
             places: places.map(|(id, place)| (id, place.clone())).collect(),
-            in_sync_replicas: self.peers.is_some().then(|| Arc::new(controller.clone()) as _),
+            in_sync_replicas: self.ways.is_some().then(|| Arc::new(controller.clone()) as _),
         });
         let broker = self.until_failure(starting).await??;
         // The tree knows all that is here by this node's number now; the rest are strays.
@@ -293,6 +299,11 @@ impl Node {
     /// The door of the Kafka protocol, for clients and for other nodes.
     pub fn kafka(&self) -> &kafka::RunningDoor {
         &self.kafka
+    }
+
+    /// The door for ZooKeeper clients, if the node has it.
+    pub fn zookeeper(&self) -> Option<&zookeeper::RunningDoor> {
+        self.zookeeper.as_ref()
     }
 
     /// Who changes the cluster's metadata; none before the node serves, or without a broker.
@@ -362,9 +373,8 @@ impl Node {
     /// Stops everything in order. After a success the next start needs no recovery. Returns how many connections of the Kafka protocol
     /// had to be left behind.
     pub async fn stop(self) -> Result<usize, String> {
-        if let (Some(controller), Some(peers), Some(broker)) = (self.controller(), &self.peers, &self.broker)
-        {
-            parting::hand_over_partitions(controller, broker, peers).await;
+        if let (Some(controller), Some(ways), Some(broker)) = (self.controller(), &self.ways, &self.broker) {
+            parting::hand_over_partitions(controller, broker, &ways.to_brokers).await;
         }
         self.kafka.dismiss_clients();
         self.admin.iter().for_each(RunningAdmin::stop);

@@ -5,6 +5,7 @@ use controller::config::{BrokerConfig, Listener};
 use ensemble::{Chroot, EnsembleConfig};
 use net::{Address, Peers};
 use security::jaas::JaasFile;
+use security::sasl::gssapi::OpenService;
 use std::path::PathBuf;
 use uuid::Uuid;
 use zookeeper::ZooKeeperConfig;
@@ -43,6 +44,8 @@ pub struct Settings {
     pub own_line: Option<Address>,
     /// What the JAAS file says (`java.security.auth.login.config`), if there is one.
     pub jaas: Option<JaasFile>,
+    /// The library of Kerberos, if this build has it.
+    pub kerberos: Option<OpenService>,
     /// How many nodes the configuration names, this one included.
     pub cluster_size: usize,
 }
@@ -68,6 +71,7 @@ impl Settings {
             for_peers: None,
             own_line: None,
             jaas: None,
+            kerberos: None,
             cluster_size: 1,
             broker,
         }
@@ -92,6 +96,6 @@ pub enum Network {
     Sockets,
     /// By sockets. The ports are open already, so that others could be told of them first.
     Opened(Ports),
-    /// By whoever started it, who hands in frames ([`crate::Node::kafka`]) and carries those of the node; without a carrier it is alone.
+    /// By whoever started it, who hands in bytes ([`crate::Node::kafka`], [`crate::Node::zookeeper`]) and carries those of the node; without a carrier it is alone.
     Carried(Option<Peers>),
 }

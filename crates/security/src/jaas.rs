@@ -21,6 +21,10 @@ pub enum LoginModuleKind {
     Scram,
     /// `org.apache.zookeeper.server.auth.DigestLoginModule`.
     Digest,
+    /// `org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule`.
+    OAuthBearer,
+    /// `com.sun.security.auth.module.Krb5LoginModule`.
+    Kerberos,
     /// Another class.
     Other,
 }
@@ -57,6 +61,10 @@ impl LoginModule {
             "org.apache.kafka.common.security.plain.PlainLoginModule" => LoginModuleKind::Plain,
             "org.apache.kafka.common.security.scram.ScramLoginModule" => LoginModuleKind::Scram,
             "org.apache.zookeeper.server.auth.DigestLoginModule" => LoginModuleKind::Digest,
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule" => {
+                LoginModuleKind::OAuthBearer
+            }
+            "com.sun.security.auth.module.Krb5LoginModule" => LoginModuleKind::Kerberos,
             _ => LoginModuleKind::Other,
         }
     }

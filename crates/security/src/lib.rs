@@ -1,6 +1,7 @@
 //! Who somebody is and what he may do, the same for both doors, and pure: callers bring moments and random bytes.
 //!
-//! [`sasl`] are the logins, and [`jaas`] reads the configuration that has their passwords. What a connection has proven ([`Proof`]) becomes one
+//! [`sasl`] are the logins, and [`jaas`] reads the configuration that has their passwords; [`jwt`] judges tokens of OAuth, [`kerberos`] names principals.
+//! What a connection has proven ([`Proof`]) becomes one
 //! [`Subject`] by the [`SubjectRules`] of the configuration: a principal for Kafka and identities for ZooKeeper. What it may do with topics and
 //! groups is for the [`Authorizer`] to say, and how much of it for [`quota`]; znodes have their own ACLs, in the crate `tree`. The names are
 //! Kafka's and ZooKeeper's own.
@@ -10,6 +11,8 @@ mod id;
 pub mod jaas;
 mod java_pattern;
 mod java_regex;
+pub mod jwt;
+pub mod kerberos;
 mod mapping;
 mod principal;
 pub mod quota;

@@ -20,7 +20,7 @@ enum Rule {
 }
 
 #[derive(Clone, Debug)]
-struct Replace {
+pub(crate) struct Replace {
     /// The pattern for the whole subject, which decides whether the rule fits.
     whole: Regex,
     /// The pattern as it is: Java replaces everything that it finds.
@@ -46,10 +46,29 @@ enum Piece {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Letters {
+pub(crate) enum Letters {
     AsTheyAre,
     Lower,
     Upper,
+}
+
+impl Letters {
+    /// What the end of a rule asks for, and the rest of the text.
+    pub(crate) fn read(text: &str) -> (Letters, &str) {
+        match text.split_at_checked(1) {
+            Some(("L", rest)) => (Letters::Lower, rest),
+            Some(("U", rest)) => (Letters::Upper, rest),
+            _ => (Letters::AsTheyAre, text),
+        }
+    }
+
+    pub(crate) fn of(self, name: String) -> String {
+        match self {
+            Letters::AsTheyAre => name,
+            Letters::Lower => name.to_lowercase(),
+            Letters::Upper => name.to_uppercase(),
+        }
+    }
 }
 
 /// A value of `ssl.principal.mapping.rules` that can't be taken.
@@ -74,7 +93,7 @@ impl MappingRules {
     pub fn name(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
-            Rule::Replace(rule) => rule.whole.is_match(subject).then(|| rule.replace(subject)),
+            Rule::Replace(rule) => rule.fits(subject).then(|| rule.replace(subject, true)),
         })
     }
 }
@@ -101,11 +120,7 @@ impl FromStr for MappingRules {
                 };
                 let (pattern, body) = up_to_slash(body).ok_or_else(unclosed)?;
                 let (replacement, body) = up_to_slash(body).ok_or_else(unclosed)?;
-                let (letters, behind) = match body.chars().next() {
-                    Some('L') => (Letters::Lower, &body[1..]),
-                    Some('U') => (Letters::Upper, &body[1..]),
-                    _ => (Letters::AsTheyAre, body),
-                };
+                let (letters, behind) = Letters::read(body);
                 let rule = Replace::new(pattern, replacement, letters).map_err(|reason| fault(&reason))?;
                 (Rule::Replace(Box::new(rule)), behind)
             } else {
@@ -137,7 +152,7 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 impl Replace {
-    fn new(pattern: &str, replacement: &str, letters: Letters) -> Result<Replace, String> {
+    pub(crate) fn new(pattern: &str, replacement: &str, letters: Letters) -> Result<Replace, String> {
         let translated = java_regex::translate(pattern).map_err(|error| error.to_string())?;
         // The first lines of the crate's errors point into the translated text.
         let compile = |pattern: &str| {
@@ -150,8 +165,13 @@ impl Replace {
         Ok(Replace { whole, part, replacement, letters })
     }
 
-    /// What Java's `replaceAll` makes of the subject: behind a match it may find an empty one at the same place.
-    fn replace(&self, subject: &str) -> String {
+    /// Whether the pattern fits the whole subject.
+    pub(crate) fn fits(&self, subject: &str) -> bool {
+        self.whole.is_match(subject)
+    }
+
+    /// What Java's `replaceAll` or `replaceFirst` makes of the subject: behind a match it may find an empty one at the same place.
+    pub(crate) fn replace(&self, subject: &str, all: bool) -> String {
         let mut name = String::with_capacity(subject.len());
         let (mut from, mut copied) = (0, 0);
         while from <= subject.len() {
@@ -160,17 +180,16 @@ impl Replace {
             name.push_str(&subject[copied..whole.start()]);
             self.expand(&found, &mut name);
             copied = whole.end();
+            if !all {
+                break;
+            }
             from = whole.end();
             if whole.is_empty() {
                 from += subject[from..].chars().next().map_or(1, char::len_utf8);
             }
         }
         name.push_str(&subject[copied..]);
-        match self.letters {
-            Letters::AsTheyAre => name,
-            Letters::Lower => name.to_lowercase(),
-            Letters::Upper => name.to_uppercase(),
-        }
+        self.letters.of(name)
     }
 
     fn expand(&self, found: &Captures<'_>, name: &mut String) {

@@ -77,7 +77,9 @@ impl SubjectRules {
             }
             Proof::Sasl { name } => (Principal::user(name), vec![Id::new("sasl", name)]),
             Proof::Kerberos { name, principal } => {
-                (Principal::user(name), vec![Id::new("sasl", name), Id::new("sasl", principal)])
+                let mut ids = vec![Id::new("sasl", name), Id::new("sasl", principal)];
+                ids.dedup();
+                (Principal::user(name), ids)
             }
             Proof::Token { owner } => (owner.clone(), vec![Id::new("sasl", owner.name())]),
         };

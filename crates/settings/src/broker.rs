@@ -266,17 +266,13 @@ impl BrokerConfig {
                 || i64::from(network.failed_authentication_delay_ms) < network.connections_max_idle_ms,
             "connection.failed.authentication.delay.ms must be shorter than connections.max.idle.ms",
         );
-        // Nodes reach each other at whichever of these answers, and must know how to speak there.
-        let is_for_nodes = |listener: &&Listener| {
-            listener.name == self.inter_broker_listener_name
-                || self.controller_listener_names.contains(&listener.name)
-        };
-        let mut for_nodes = self.listeners.iter().filter(is_for_nodes).map(|it| it.protocol.is_encrypted());
-        let first = for_nodes.next();
+        // The voters reach each other at whichever of these answers, and must know how to speak there.
+        let is_for_voters = |listener: &&Listener| self.controller_listener_names.contains(&listener.name);
+        let mut for_voters = self.listeners.iter().filter(is_for_voters).map(|it| it.protocol.is_encrypted());
+        let first = for_voters.next();
         require(
-            for_nodes.all(|is_encrypted| Some(is_encrypted) == first),
-            "the listeners in controller.listener.names and inter.broker.listener.name must all have TLS, or none of them; change \
-             listener.security.protocol.map",
+            for_voters.all(|is_encrypted| Some(is_encrypted) == first),
+            "the listeners in controller.listener.names must all have TLS, or none of them; change listener.security.protocol.map",
         );
         require(
             self.groups.rebalance_protocols.iter().any(|protocol| protocol == "classic"),

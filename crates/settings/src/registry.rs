@@ -146,6 +146,7 @@ const LISTENER_MECHANISM_KEYS: &[&str] = &[
 /// The key that `listener.name.<listener>.<...>` overrides for one listener.
 pub(super) fn listener_override_base(name: &str) -> Option<&str> {
     let (_, base) = name.strip_prefix("listener.name.")?.split_once('.')?;
+    let base = base.strip_prefix("oauthbearer.").filter(|key| key.starts_with("sasl.")).unwrap_or(base);
     Some(LISTENER_MECHANISM_KEYS.iter().find(|key| base.ends_with(*key)).copied().unwrap_or(base))
 }
 

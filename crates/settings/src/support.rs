@@ -15,6 +15,7 @@ pub const STATIC_HERE: &[&str] = &[
     "listeners",
     "sasl.enabled.mechanisms",
     "sasl.jaas.config",
+    "sasl.kerberos.principal.to.local.rules",
 ];
 
 /// Whether the server reads the key at start only, although Kafka changes it at run time; also if it is set for one listener.
@@ -107,6 +108,7 @@ pub(super) fn find_refusal(
 
 /// Keys under their older names, with those that say the same today.
 const OLDER_NAMES: &[(&str, &[&str])] = &[
+    ("delegation.token.master.key", &["delegation.token.secret.key"]),
     (
         "log.message.timestamp.difference.max.ms",
         &["log.message.timestamp.after.max.ms", "log.message.timestamp.before.max.ms"],

@@ -6,6 +6,7 @@
 use crate::throttle::ConnectionThrottle;
 use crate::words::Whitelist;
 use net::TlsOptions;
+use security::sasl::gssapi::Kerberos;
 use security::{Passwords, SubjectRules};
 
 /// ZooKeeper's `clientPort` when nothing is configured.
@@ -55,8 +56,10 @@ pub struct ZooKeeperConfig {
     pub super_digest: Option<String>,
     /// `zookeeper.DigestAuthenticationProvider.enabled`.
     pub digest_enabled: bool,
-    /// Who may log in by SASL: the section `Server` of the JAAS file. `None` if nobody can.
+    /// Who may log in with a password: the section `Server` of the JAAS file. `None` if nobody can.
     pub logins: Option<Passwords>,
+    /// How clients log in by Kerberos, if that section names a keytab.
+    pub kerberos: Option<Kerberos>,
     /// `allowSaslFailedClients`: whether a client stays whose login has failed.
     pub keeps_failed_logins: bool,
     /// `enforce.auth.schemes`, if they are enforced: a client must have proven something by one of them before it may ask for anything.
@@ -119,6 +122,7 @@ impl Default for ZooKeeperConfig {
             super_digest: None,
             digest_enabled: true,
             logins: None,
+            kerberos: None,
             keeps_failed_logins: false,
             required_schemes: Vec::new(),
             subjects: SubjectRules::default(),

@@ -18,6 +18,7 @@ use crate::words::text::java_ip;
 use base::{Mutex, World};
 use ensemble::{Census, Ensemble, Identities, Mode};
 use hashbrown::{DefaultHashBuilder, HashTable};
+use net::Stream;
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::io;
@@ -133,7 +134,8 @@ struct Visitors {
 /// [`RunningDoor::stop`] does.
 pub struct RunningDoor {
     door: Arc<Door>,
-    accepting: JoinHandle<()>,
+    /// None without ports.
+    accepting: Option<JoinHandle<()>>,
     /// They end with the door.
     tasks: Vec<JoinHandle<()>>,
 }
@@ -143,10 +145,27 @@ pub struct RunningDoor {
 /// # Errors
 /// The system gives no means to watch sockets.
 pub async fn open(porch: Porch, config: ZooKeeperConfig, ensemble: Ensemble) -> io::Result<RunningDoor> {
-    let world = ensemble.world().clone();
     let (resting, poll) = RestRoom::open()?;
     let addresses = porch.addresses();
     let listener = porch.leave().await?;
+    let mut running = start(config, ensemble, addresses, resting);
+    running.accepting = Some(tokio::spawn(accept(running.door.clone(), listener)));
+    running.tasks.push(tokio::spawn(resting::watch(running.door.clone(), poll)));
+    Ok(running)
+}
+
+/// A server that clients reach through [`RunningDoor::in_process`] alone, for a simulator.
+pub fn open_without_ports(config: ZooKeeperConfig, ensemble: Ensemble) -> RunningDoor {
+    start(config, ensemble, Addresses::default(), RestRoom::default())
+}
+
+fn start(
+    config: ZooKeeperConfig,
+    ensemble: Ensemble,
+    addresses: Addresses,
+    resting: RestRoom,
+) -> RunningDoor {
+    let world = ensemble.world().clone();
     let outstanding_max = AtomicUsize::new(config.global_outstanding_limit as usize);
     let door = Arc::new(Door {
         addresses,
@@ -174,13 +193,32 @@ pub async fn open(porch: Porch, config: ZooKeeperConfig, ensemble: Ensemble) -> 
     if door.config.audits {
         audit::follow_sessions(&door.ensemble);
     }
-    let accepting = tokio::spawn(accept(door.clone(), listener));
-    let mut tasks =
-        vec![tokio::spawn(resting::watch(door.clone(), poll)), tokio::spawn(resting::sweep(door.clone()))];
+    let mut tasks = vec![tokio::spawn(resting::sweep(door.clone()))];
     if door.config.read_only_mode {
         tasks.push(tokio::spawn(readonly::attend(door.clone())));
     }
-    Ok(RunningDoor { door, accepting, tasks })
+    RunningDoor { door, accepting: None, tasks }
+}
+
+/// A way through the door without a socket: the same bytes, and the same code behind them.
+#[derive(Clone)]
+pub struct InProcess {
+    door: Arc<Door>,
+}
+
+impl InProcess {
+    /// Connects somebody at `remote`; his end of the connection, which is closed if the door doesn't take him. It must be called inside the
+    /// node's runtime.
+    pub fn connect(&self, remote: SocketAddr) -> Stream {
+        let [client, server] = Stream::pair();
+        let door = self.door.clone();
+        if let Some(connection) =
+            Some(&door).filter(|door| !door.is_stopping()).and_then(|it| it.register(remote))
+        {
+            tokio::spawn(async move { door.after(&connection, serving::open(&connection, server).await) });
+        }
+        client
+    }
 }
 
 impl RunningDoor {
@@ -191,6 +229,11 @@ impl RunningDoor {
             audit::server("serverStart", audit::Result::Success);
         }
         self.door.serving.store(true, Relaxed);
+    }
+
+    /// Another way through this door, without a socket.
+    pub fn in_process(&self) -> InProcess {
+        InProcess { door: self.door.clone() }
     }
 
     /// What the AdminServer answers of this door.
@@ -220,8 +263,10 @@ impl RunningDoor {
         }
         self.door.stopping.store(true, Relaxed);
         self.door.stop.notify_one();
-        // A panic of the accept loop has been reported by the runtime; the connections are told in any case.
-        let _ = self.accepting.await;
+        if let Some(accepting) = self.accepting {
+            // A panic of the accept loop has been reported by the runtime; the connections are told in any case.
+            let _ = accepting.await;
+        }
         for connection in self.door.connections() {
             connection.finish();
         }

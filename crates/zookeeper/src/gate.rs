@@ -1,14 +1,15 @@
 //! What a client has to prove before it may ask for anything, and its logins by SASL.
 //!
 //! Invariants: a request of somebody who hasn't proven what he must is refused before anybody looks at it, and ends his connection; a login under
-//! way is one small state, and a message of it costs a few hashes.
+//! way is one small state, and a message of it costs a few hashes or the check of one ticket.
 use crate::auth;
 use crate::door::Door;
 use crate::request::{Body, Read, Refused};
 use bytes::Bytes;
 use jute::{AuthPacket, ErrorCode, OpCode};
 use security::Proof;
-use security::sasl::{DigestMd5Server, RANDOM_BYTES, Step};
+use security::sasl::gssapi::GssapiServer;
+use security::sasl::{DigestMd5Server, RANDOM_BYTES, SaslError, Step};
 use std::net::SocketAddr;
 
 /// The scheme of those who log in by SASL.
@@ -20,7 +21,39 @@ pub(crate) struct Gate {
     /// Whether it may ask for more than to log in.
     is_open: bool,
     /// A login under way.
-    login: Option<Box<DigestMd5Server>>,
+    login: Option<Box<Login>>,
+}
+
+/// The server's side of a login.
+#[derive(Debug)]
+enum Login {
+    Digest(DigestMd5Server),
+    Gssapi(GssapiServer),
+}
+
+impl Login {
+    /// The login that a first message begins; none if nobody can log in. Clients name no mechanism, but only a ticket comes unasked.
+    fn begin(message: &[u8], door: &Door) -> Option<Login> {
+        match (&door.config.kerberos, &door.config.logins) {
+            (Some(kerberos), passwords) if !message.is_empty() || passwords.is_none() => {
+                Some(Login::Gssapi(GssapiServer::new(kerberos)))
+            }
+            (_, passwords) => passwords.as_ref().map(|_| {
+                let mut random = [0; RANDOM_BYTES];
+                door.world.random.fill(&mut random);
+                Login::Digest(DigestMd5Server::new(&random))
+            }),
+        }
+    }
+
+    fn step(&mut self, message: &[u8], door: &Door) -> Result<Step, SaslError> {
+        match self {
+            Login::Digest(server) => {
+                server.step(message, door.config.logins.as_ref().ok_or(SaslError::Over)?)
+            }
+            Login::Gssapi(server) => server.step(message),
+        }
+    }
 }
 
 impl Gate {
@@ -64,16 +97,12 @@ impl Gate {
 
     /// Takes the next message of a login by SASL.
     pub(crate) fn log_in(&mut self, message: Option<&[u8]>, remote: SocketAddr, door: &Door) -> Read {
-        let Some(passwords) = &door.config.logins else {
+        let message = message.unwrap_or_default();
+        let Some(mut login) = self.login.take().or_else(|| Login::begin(message, door).map(Box::new)) else {
             tracing::info!(%remote, "a client wants to log in by SASL, but no JAAS file says who may (java.security.auth.login.config)");
             return self.failed(door);
         };
-        let mut login = self.login.take().unwrap_or_else(|| {
-            let mut random = [0; RANDOM_BYTES];
-            door.world.random.fill(&mut random);
-            Box::new(DigestMd5Server::new(&random))
-        });
-        match login.step(message.unwrap_or_default(), passwords) {
+        match login.step(message, door) {
             Ok(Step::Continue(challenge)) => {
                 self.login = Some(login);
                 Read::Auth { identities: Vec::new(), body: Body::Token(Some(challenge.into())) }
@@ -92,7 +121,8 @@ impl Gate {
                 self.note(door, SASL);
                 tracing::debug!(%remote, principal = %subject.principal(), "a client has logged in by SASL");
                 let identities = ensemble::proven_identities(&subject).collect();
-                Read::Auth { identities, body: Body::Token(Some(answer)) }
+                // Java's client knows the end of a login by Kerberos from the null.
+                Read::Auth { identities, body: Body::Token(Some(answer).filter(|it| !it.is_empty())) }
             }
             Err(error) => {
                 tracing::warn!(%remote, %error, "a client can't log in");

@@ -35,7 +35,7 @@ mod writes;
 
 pub use commands::Commands;
 pub use config::{DEFAULT_CLIENT_PORT, QuorumView, SecurePort, ZooKeeperConfig};
-pub use door::{RunningDoor, VERSION, open};
+pub use door::{InProcess, RunningDoor, VERSION, open, open_without_ports};
 pub use porch::{Porch, listen};
 pub use ports::{BindError, BoundPort, bind};
 pub use request::served_requests;

@@ -75,6 +75,7 @@ pub(crate) async fn open(
     let door = connection.door();
     let patience = Duration::from_millis(u64::from(door.config.sessionless_timeout_ms));
     let first = tokio::select! {
+        biased;
         first = tokio::time::timeout(patience, first(connection, stream, frames)) => first,
         () = ended(connection) => return None,
     };

@@ -9,7 +9,6 @@ use crate::ports::{Addresses, BoundPort, Greeting, Listeners};
 use crate::words::{self, Whitelist, Word};
 use base::{Disk, World};
 use bytes::BytesMut;
-use net::Stream;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -100,35 +99,18 @@ async fn answer(socket: TcpStream, greeting: &Greeting, words: &Words) -> io::Re
     let stream = greeting.greet(socket).await?;
     let mut first = BytesMut::with_capacity(FIRST_BYTES_MAX);
     while first.len() < Word::BYTES {
-        if read(&stream, &mut first).await? == 0 {
+        if stream.read_buf(&mut first).await? == 0 {
             return Ok(());
         }
     }
     // Anything else is a client, who finds another server.
     let Some(word) = first.first_chunk().and_then(|bytes| Word::of_bytes(*bytes)) else { return Ok(()) };
     let text = words::answer_without_server(&words.allowed, &*words.disk, word);
-    let mut rest = text.as_bytes();
-    while !rest.is_empty() {
-        match stream.try_write(rest) {
-            Ok(count) => rest = &rest[count..],
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => stream.writable().await?,
-            Err(error) => return Err(error),
-        }
-    }
+    stream.write_all(text.as_bytes()).await?;
     stream.finish().await?;
     // Bytes that nobody reads would cost the client the answer.
-    while read(&stream, &mut first).await? > 0 {
+    while stream.read_buf(&mut first).await? > 0 {
         first.clear();
     }
     Ok(())
-}
-
-async fn read(stream: &Stream, room: &mut BytesMut) -> io::Result<usize> {
-    loop {
-        stream.readable().await?;
-        match stream.try_read_buf(room) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            outcome => return outcome,
-        }
-    }
 }

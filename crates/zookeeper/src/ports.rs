@@ -108,7 +108,7 @@ pub(crate) struct Listeners {
 }
 
 /// Where clients connect.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Addresses {
     /// `clientPort`.
     pub(crate) client: Option<SocketAddr>,

@@ -44,8 +44,10 @@ impl Resting {
 }
 
 /// The sockets of resting connections, and those that rest only after a silence.
+#[derive(Default)]
 pub(crate) struct RestRoom {
-    registry: Registry,
+    /// None at a door without ports, where nobody rests.
+    registry: Option<Registry>,
     /// The numbers of connections that something has arrived for, each at most once.
     called: Mutex<Vec<u64>>,
     calls: Notify,
@@ -57,25 +59,23 @@ impl RestRoom {
     /// An empty one, and what [`watch`] polls.
     pub(crate) fn open() -> io::Result<(RestRoom, Poll)> {
         let poll = Poll::new()?;
-        let room = RestRoom {
-            registry: poll.registry().try_clone()?,
-            called: Mutex::default(),
-            calls: Notify::new(),
-            busy: Mutex::default(),
-            arrivals: Notify::new(),
-        };
+        let room = RestRoom { registry: Some(poll.registry().try_clone()?), ..RestRoom::default() };
         Ok((room, poll))
+    }
+
+    fn registry(&self) -> io::Result<&Registry> {
+        self.registry.as_ref().ok_or_else(|| io::ErrorKind::Unsupported.into())
     }
 
     /// Watches a socket from now on, also for what has arrived before.
     pub(crate) fn watch(&self, stream: &TcpStream, id: u64) -> io::Result<()> {
         let token = Token(usize::try_from(id).map_err(|_| io::ErrorKind::InvalidInput)?);
-        self.registry.register(&mut SourceFd(&stream.as_raw_fd()), token, Interest::READABLE)
+        self.registry()?.register(&mut SourceFd(&stream.as_raw_fd()), token, Interest::READABLE)
     }
 
     /// Watches a socket no longer.
     pub(crate) fn forget(&self, stream: &TcpStream) -> io::Result<()> {
-        self.registry.deregister(&mut SourceFd(&stream.as_raw_fd()))
+        self.registry()?.deregister(&mut SourceFd(&stream.as_raw_fd()))
     }
 
     /// Calls a connection back. It may be called under any lock.

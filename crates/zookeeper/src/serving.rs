@@ -324,7 +324,7 @@ impl Serving {
         let Serving { connection, session, reader, writer, frames, gate, .. } = self;
         let socket = match rejoin(&connection, reader, writer)? {
             Stream::Plain(socket) => socket.into_std()?,
-            stream @ Stream::Tls(_) => return Ok(Some((session, stream, frames, gate))),
+            stream => return Ok(Some((session, stream, frames, gate))),
         };
         match connection.rest(session, socket)? {
             None => Ok(None),
@@ -525,7 +525,8 @@ impl Serving {
             }
         };
         tokio::select! {
-            () = self.connection.woken(reads && self.unwritten.is_empty() && self.calls.is_empty()) => Ok(()),
+            // In one order, so that a simulation runs the same twice. Whoever called is heard anyway, in the round that follows.
+            biased;
             ready = self.reader.ready(interest) => {
                 if !reads {
                     // Its pings can't be read meanwhile; who takes his answers lives.
@@ -533,6 +534,7 @@ impl Serving {
                 }
                 if reads && ready?.is_readable() { self.fill() } else { Ok(()) }
             }
+            () = self.connection.woken(reads && self.unwritten.is_empty() && self.calls.is_empty()) => Ok(()),
         }
     }
 

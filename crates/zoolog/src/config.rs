@@ -7,10 +7,12 @@ mod doors;
 mod logins;
 mod number;
 mod providers;
+mod quorum;
 mod tls;
 mod zoo;
 
 pub(crate) use doors::{Door, Doors};
+pub(crate) use logins::KERBEROS;
 pub(crate) use net::{is_loopback, is_unspecified, parse_address};
 
 use base::Disk;
@@ -321,7 +323,7 @@ impl Loading {
         }
         let broker = self.broker(pairs.clone());
         let Some(broker) = broker.filter(|_| self.errors.is_empty()) else { return Err(self.errors) };
-        let (broker, cluster) = self.cluster(&zoo, broker, pairs, id, zookeeper.client_port);
+        let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
         self.logins(disk, &zoo, &broker, &mut zookeeper);
         let jaas = self.kafka_logins(disk, &zoo, &broker);
@@ -484,13 +486,17 @@ impl Loading {
     /// Works out who the others are. The broker's settings change if this node has to listen where its line says.
     fn cluster(
         &mut self,
+        disk: &dyn Disk,
         zoo: &ZooSettings,
         broker: BrokerConfig,
         mut pairs: Vec<(String, String)>,
         id: Option<i32>,
         client_port: u16,
     ) -> (BrokerConfig, Cluster) {
-        let said = Said { zoo, broker: &broker, id, join: &self.join, client_port };
+        let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_deref());
+        let secured = secured.map_err(|error| self.refuse(error)).unwrap_or_default();
+        let said =
+            Said { zoo, broker: &broker, id, join: &self.join, client_port, secured: secured.as_ref() };
         let resolved = match said.resolve() {
             Ok(resolved) => resolved,
             Err(errors) => {
@@ -498,7 +504,7 @@ impl Loading {
                 return (broker, Cluster::default());
             }
         };
-        let warnings = resolved.warnings.into_iter();
+        let warnings = resolved.warnings.into_iter().chain(zoo.quorum.warning());
         self.warnings.extend(warnings.map(|text| Remark { origin: None, text }));
         if resolved.listener.is_empty() {
             return (broker, resolved.cluster);

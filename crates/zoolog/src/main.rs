@@ -12,6 +12,8 @@ mod dev;
 mod diagnostics;
 mod export;
 mod import;
+#[cfg(feature = "gssapi")]
+mod kerberos;
 mod machine;
 mod recover;
 mod signals;

@@ -1,6 +1,6 @@
 //! From what the files and flags say to what a node is told, in one place.
 use crate::advertised::Naming;
-use crate::config::{Door, NodeConfig};
+use crate::config::{Door, KERBEROS, NodeConfig};
 use crate::machine;
 use controller::config::Listener;
 use node::Settings;
@@ -45,6 +45,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
         for_peers: Some(for_peers),
         own_line: config.cluster.own,
         jaas: config.jaas,
+        kerberos: KERBEROS,
         cluster_size: config.cluster.size,
         broker: config.broker,
     }

@@ -6,6 +6,7 @@ use controller::tokens::DelegationToken;
 use kafka_wire::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use kafka_wire::{Bytes, ErrorCode, Str};
 use security::Principal;
+use security::authorizer::{AclOperation, ResourceType};
 
 /// How long to wait until a token is shown here.
 pub(super) const TIMEOUT_MS: u64 = 30_000;
@@ -32,7 +33,9 @@ async fn create(
         ["", _] | [_, ""] => requester.clone(),
         [principal_type, name] => user(principal_type, name)?,
     };
-    if owner != requester && !call.peer.subject.is_super() {
+    if owner != requester
+        && !call.rights().on_tokens(AclOperation::CreateTokens, ResourceType::User, &owner.to_string())
+    {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED);
     }
     let renewers =

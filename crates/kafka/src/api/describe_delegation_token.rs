@@ -1,4 +1,4 @@
-//! DescribeDelegationToken: the tokens that somebody owns or may renew; super users see all.
+//! DescribeDelegationToken: the tokens that somebody owns, has asked for or may renew, and those that ACLs show him.
 use super::Call;
 use crate::tokens::{may_change, settings_for};
 use controller::tokens::DelegationToken;
@@ -7,6 +7,7 @@ use kafka_wire::messages::describe_delegation_token::{
 };
 use kafka_wire::messages::{DescribeDelegationTokenRequest, DescribeDelegationTokenResponse};
 use kafka_wire::{Bytes, Str};
+use security::authorizer::{AclOperation, ResourceType};
 use security::{Principal, TokenSecret};
 
 pub(super) async fn handle(
@@ -25,13 +26,19 @@ pub(super) async fn handle(
                 let is_it = |it: &Principal| {
                     it.principal_type() == &*owner.principal_type && it.name() == &*owner.principal_name
                 };
-                is_it(&token.owner) || token.renewers.iter().any(is_it)
+                is_it(&token.owner) || is_it(&token.requester) || token.renewers.iter().any(is_it)
             })
         })
     };
     let view = call.door.node.controller.view();
     let tokens = view.access.tokens().filter(|token| is_asked_for(token));
-    let tokens = tokens.filter(|token| may_change(&call.peer.subject, token));
+    let (subject, rights) = (&call.peer.subject, call.rights().quietly());
+    let tokens = tokens.filter(|token| {
+        may_change(subject, token)
+            || token.requester == *subject.principal()
+            || rights.on_tokens(AclOperation::Describe, ResourceType::DelegationToken, &token.id)
+            || rights.on_tokens(AclOperation::DescribeTokens, ResourceType::User, &token.owner.to_string())
+    });
     let tokens = tokens.map(|token| described(token, &settings.secret)).collect();
     DescribeDelegationTokenResponse { tokens, ..Default::default() }
 }

@@ -329,6 +329,25 @@ async fn a_thousand_failed_logins_leave_the_others_alone() {
 }
 
 #[tokio::test]
+async fn those_who_wait_for_their_refusal_keep_nobody_else_waiting() {
+    // Their answers never come in this test, so whoever waited behind them would never be served.
+    let node = start(&[("connection.failed.authentication.delay.ms", "500000")]).await;
+    let wrong = SaslAuthenticateRequest { auth_bytes: Bytes::from_static(b"\0ann\0wrong") }.into();
+    let mut refused = Vec::new();
+    for _ in 0..100 {
+        let mut client = node.client().await;
+        handshake(&mut client, 1, "PLAIN").await;
+        client.send(2, &wrong).await;
+        refused.push(client);
+    }
+    let mut client = node.client().await;
+    assert_eq!(log_in(&mut client, Mechanism::Plain, ("ann", "ann-pw")).await.error_code, ErrorCode::NONE);
+    is_served(&mut client).await;
+    assert!(refused.iter().all(|client| client.stream.try_read(&mut [0]).is_err()), "nobody knows yet");
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_login_that_ends_is_renewed_on_the_same_connection_by_the_same_user() {
     let node = start(&[("connections.max.reauth.ms", "3600000")]).await;
     let ann = ("ann", "ann-pw");

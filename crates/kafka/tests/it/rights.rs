@@ -148,7 +148,7 @@ fn subject(name: &str) -> Subject {
     rules.subject(&Proof::Sasl { name: name.to_owned() }).expect("nothing to map")
 }
 
-fn allow(user: &str, (operation, resource_type): Right, name: &str) -> AclCreation {
+pub(crate) fn allow(user: &str, (operation, resource_type): Right, name: &str) -> AclCreation {
     AclCreation {
         resource_type: resource_type.code(),
         resource_name: Str::from(name),
@@ -520,6 +520,38 @@ async fn with_an_authorizer_nodes_alone_write_kafkas_znodes() {
     assert_eq!(acl(&node, &format!("/brokers/topics/{TOPIC}")), "r");
     assert_eq!(acl(&node, "/controller"), "r");
     drop(admin);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_start_keeps_whom_an_administrator_has_named_in_the_acls_of_kafkas_znodes() {
+    let list = |everybody: Option<&str>| {
+        let entry = |perms: &str, scheme, id| tree::Acl::new(perms.parse().expect("letters"), scheme, id);
+        let named = entry("cdrwa", "ip", "10.0.0.7");
+        tree::AclList::from(
+            std::iter::once(named)
+                .chain(everybody.map(|it| entry(it, "world", "anyone")))
+                .collect::<Vec<_>>(),
+        )
+    };
+    // The last one would let everybody give himself every right.
+    let chosen = [
+        ("/config/topics", Some("r"), Some("r")),
+        ("/config/clients", None, None),
+        ("/kafka-acl/Topic", Some("cr"), Some("r")),
+    ];
+    let node = Node::with(AUTHORIZER).await;
+    let writes = chosen.map(|(path, everybody, _)| ensemble::Write::SetAcl {
+        path: path.to_owned(),
+        acl: list(everybody),
+        version: -1,
+    });
+    node.tree.multi(writes.to_vec()).await.expect("they are written");
+    let node = node.restart(AUTHORIZER).await;
+    for (path, _, everybody) in chosen {
+        let acl = node.node.ensemble().read(|view| view.tree().get(path).map(|znode| znode.acl().clone()));
+        assert_eq!(acl, Some(list(everybody)), "{path}");
+    }
     node.stop().await;
 }
 

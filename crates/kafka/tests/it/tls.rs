@@ -19,13 +19,13 @@ use tokio::runtime::Handle;
 const LOOK: Duration = Duration::from_millis(10);
 
 /// An authority, and a folder with what it has signed.
-struct Office {
+pub(crate) struct Office {
     dir: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Office {
-    fn new() -> Office {
+    pub(crate) fn new() -> Office {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
@@ -35,12 +35,12 @@ impl Office {
         office
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
     /// Makes a key and a certificate for somebody at this machine; where they are.
-    fn sign(&self, name: &str) -> String {
+    pub(crate) fn sign(&self, name: &str) -> String {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("an address");
         params.distinguished_name.push(DnType::CommonName, name);

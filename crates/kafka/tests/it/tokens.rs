@@ -1,6 +1,7 @@
 //! Delegation tokens: who gets one, what it is good for, and when that ends.
 use crate::logins::{authenticate, handshake, log_in, start};
 use crate::node::Node;
+use crate::rights::allow;
 use crate::wire::{Client, ask};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,10 +9,12 @@ use ensemble::Coordinator;
 use hmac::{Hmac, Mac};
 use kafka_wire::messages::create_delegation_token::CreatableRenewers;
 use kafka_wire::messages::{
-    CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
-    ExpireDelegationTokenRequest, MetadataRequest, RenewDelegationTokenRequest,
+    CreateAclsRequest, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
+    DescribeDelegationTokenRequest, ExpireDelegationTokenRequest, MetadataRequest,
+    RenewDelegationTokenRequest,
 };
 use kafka_wire::{Bytes, ErrorCode};
+use security::authorizer::{AclOperation, ResourceType};
 use security::sasl::Mechanism;
 use sha2::{Digest, Sha256};
 
@@ -157,6 +160,34 @@ async fn tokens_are_for_those_who_have_logged_in_and_are_theirs() {
     while with_token(&node, &id, &of_carl.hmac).await.is_ok() {}
     let late = renew(&mut bob, &of_carl.hmac).await.0;
     assert!([ErrorCode::DELEGATION_TOKEN_EXPIRED, ErrorCode::DELEGATION_TOKEN_NOT_FOUND].contains(&late));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn acls_say_who_gets_and_sees_the_tokens_of_others() {
+    let authorizer = ("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer");
+    // Under its older name.
+    let secret = ("delegation.token.master.key", SECRET.1);
+    let node = start(&[secret, authorizer, ("super.users", "User:ANONYMOUS")]).await;
+    let mut admin = Client::connect(node.node.places().kafka[1]).await;
+    let mut give = async |user: &str, operation, resource_type, name: &str| {
+        let request = CreateAclsRequest { creations: vec![allow(user, (operation, resource_type), name)] };
+        assert_eq!(ask!(admin, CreateAcls 3, request).results[0].error_code, ErrorCode::NONE);
+    };
+    let (mut ann, mut bob) = (known(&node, ANN).await, known(&node, BOB).await);
+    let refused = ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED;
+    assert_eq!(create(&mut ann, &[], "carl").await.error_code, refused);
+    give("ann", AclOperation::CreateTokens, ResourceType::User, "User:carl").await;
+    assert_eq!(create(&mut ann, &[], "dora").await.error_code, refused);
+    let (of_carl, of_ann) = (create(&mut ann, &[], "carl").await, create(&mut ann, &[], "").await);
+    assert_eq!((of_carl.error_code, &*of_carl.principal_name), (ErrorCode::NONE, "carl"));
+    assert_eq!(described(&mut ann).await.len(), 2, "she has asked for both");
+    assert_eq!(described(&mut bob).await, [""; 0]);
+    give("bob", AclOperation::DescribeTokens, ResourceType::User, "User:carl").await;
+    assert_eq!(described(&mut bob).await, [&*of_carl.token_id]);
+    give("bob", AclOperation::Describe, ResourceType::DelegationToken, &of_ann.token_id).await;
+    assert_eq!(described(&mut bob).await.len(), 2);
+    assert_eq!(renew(&mut bob, &of_ann.hmac).await.0, ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH);
     node.stop().await;
 }
 

@@ -74,15 +74,7 @@ impl Talk<'_> {
         let header =
             RequestHeader { api: request.api(), version, correlation_id: self.last_id, client_id: None };
         let frame = request.to_frame(&header).map_err(io::Error::other)?.concat();
-        let mut rest = &frame[..];
-        while !rest.is_empty() {
-            self.stream.writable().await?;
-            match self.stream.try_write(rest) {
-                Ok(written) => rest = rest.get(written..).unwrap_or_default(),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
-            }
-        }
+        self.stream.write_all(&frame).await?;
         loop {
             if let Some(frame) = self.frames.next_frame().map_err(io::Error::other)? {
                 let (id, response) =

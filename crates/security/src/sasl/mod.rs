@@ -3,11 +3,12 @@
 //! Invariants: a message of more than [`MESSAGE_BYTES_MAX`] is refused before it is looked at; a failure ends the exchange and tells neither
 //! whether the user exists nor anything that the client sent; secrets are compared in constant time.
 //!
-//! [`SaslServer`] serves the mechanisms of Kafka listeners, [`DigestMd5Server`] ZooKeeper's. [`SaslClient`] is the other side, for nodes that
-//! call each other. [`oauthbearer`] reads and writes the messages of OAUTHBEARER; who checks tokens is not in this crate.
+//! [`SaslServer`] serves the mechanisms with passwords of Kafka listeners, [`DigestMd5Server`] ZooKeeper's. [`SaslClient`] is the other side, for nodes
+//! that call each other. [`oauthbearer`] is for tokens of OAuth, [`gssapi`] for tickets of Kerberos; their messages may be longer.
 
 mod client;
 mod digest_md5;
+pub mod gssapi;
 pub mod oauthbearer;
 mod plain;
 pub mod scram;
@@ -16,6 +17,7 @@ mod server;
 use std::fmt;
 use std::str::FromStr;
 
+use crate::jwt::BadToken;
 use crate::subject::Proof;
 pub use client::SaslClient;
 pub use digest_md5::DigestMd5Server;
@@ -28,7 +30,7 @@ pub const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// The random bytes that an exchange needs.
 pub const RANDOM_BYTES: usize = 24;
 
-/// A mechanism of a Kafka listener (`sasl.enabled.mechanisms`).
+/// A mechanism with passwords of a Kafka listener (`sasl.enabled.mechanisms`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mechanism {
     /// The password itself; it wants TLS.
@@ -94,7 +96,7 @@ pub struct Login {
     pub expires_ms: Option<i64>,
 }
 
-/// A login that has failed. The text may be sent to the other side: it holds nothing that came from there.
+/// A login that has failed. The text may be sent to the other side: it holds no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
     /// A message that is none of the mechanism's.
@@ -108,6 +110,12 @@ pub enum SaslError {
     /// A wrong password, or a user that there isn't.
     #[error("Authentication failed: invalid credentials with SASL mechanism {0}")]
     InvalidCredentials(&'static str),
+    /// A token of OAuth that isn't good.
+    #[error("Authentication failed: the token is not accepted, {0}")]
+    Token(BadToken),
+    /// A ticket of Kerberos that isn't good, or whose principal gets no name.
+    #[error("Authentication failed with SASL mechanism GSSAPI: {0}")]
+    Kerberos(String),
     /// A client wants to act as somebody else than who it proves to be.
     #[error("Authentication failed: the authorization id is not the user name")]
     OtherAuthorizationId,

@@ -4,14 +4,53 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::SaslError;
+use super::{Login, SaslError, Step};
+use crate::jwt::{BadToken, Bearer};
 use crate::secret::Secret;
+use crate::subject::Proof;
 
-const NAME: &str = "OAUTHBEARER";
+/// The mechanism's name.
+pub const NAME: &str = "OAUTHBEARER";
 /// `sasl.server.max.receive.size`: tokens may be long.
 const MESSAGE_BYTES_MAX: usize = 512 << 10;
 /// Between the parts of a message, and all that a client says to a refusal.
 const SEPARATOR: char = '\x01';
+
+/// One login of a client.
+#[derive(Debug, Default)]
+pub struct OAuthBearerServer {
+    /// What becomes of the next message, unless it is the first.
+    end: Option<SaslError>,
+}
+
+impl OAuthBearerServer {
+    /// Takes the client's next message; `judge` says whom a token is for.
+    ///
+    /// # Errors
+    /// [`SaslError::Token`] after the client was told so, [`SaslError::Malformed`], [`SaslError::OtherAuthorizationId`], [`SaslError::Over`].
+    pub fn step(
+        &mut self,
+        message: &[u8],
+        judge: impl FnOnce(&str) -> Result<Bearer, BadToken>,
+    ) -> Result<Step, SaslError> {
+        if let Some(end) = self.end.replace(SaslError::Over) {
+            return Err(end);
+        }
+        let BearerToken { token, authorization_id, .. } = BearerToken::parse(message)?;
+        match judge(token.expose()) {
+            Ok(Bearer { name, expires_ms }) if authorization_id.is_empty() || authorization_id == name => {
+                let proof = Proof::Sasl { name };
+                Ok(Step::Done(Login { answer: Vec::new(), proof, expires_ms: Some(expires_ms) }))
+            }
+            Ok(_) => Err(SaslError::OtherAuthorizationId),
+            Err(bad) => {
+                self.end = Some(SaslError::Token(bad));
+                let status = if bad == BadToken::Scope { "insufficient_scope" } else { "invalid_token" };
+                Ok(Step::Continue(refusal(status, None)))
+            }
+        }
+    }
+}
 
 /// A client's first message: `n,[a=authzid],` and, each with a `\x01` behind it, `auth=Bearer TOKEN` and extensions.
 #[derive(Clone, Debug)]

@@ -4,6 +4,8 @@
 mod acls;
 mod identities;
 mod jaas;
+mod kerberos;
 mod logins;
 mod quotas;
 mod rfc;
+mod tokens;

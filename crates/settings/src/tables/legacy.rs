@@ -21,7 +21,7 @@ server_rows! { LEGACY, OlderKafka, WhenSet, Acts;
         Nothing("a stopping node tries until its leaderships have moved or its time is up");
     "delegation.token.master.key", Password, None, Any, ReadOnly,
         "The older name of delegation.token.secret.key.",
-        Nothing(NO_SASL);
+        Acts;
     "eligible.leader.replicas.enable", Boolean, Some("false"), Any, ReadOnly,
         "Whether replicas that left the in-sync set safely may lead again.",
         Nothing("a replica that left the in-sync set leads again only by an unclean election");

@@ -23,13 +23,11 @@ pub(super) const NO_METRICS: &str = "there are no metrics in this form; /metrics
 pub(super) const ANY_RENEWAL: &str = "a renewed certificate may have any names";
 /// Parts of Java's TLS.
 pub(super) const TLS_INSIDE: &str = "TLS is part of this server";
-/// TLS.
-pub(super) const NO_TLS: &str =
-    "TLS is not available; keep the ports inside a network that you trust, or put a TLS proxy in front";
-/// SASL and what comes with it.
-pub(super) const NO_SASL: &str = "nobody logs in here; keep the ports inside a network that you trust";
-/// Kerberos at the door for ZooKeeper clients.
-pub(super) const NO_KERBEROS: &str = "Kerberos is not available; clients log in by DIGEST-MD5, with the users in the section Server of the JAAS file";
+/// Netty's ways to survive many handshakes.
+pub(super) const HANDSHAKES: &str =
+    "maxCnxns and maxClientCnxns limit handshakes, too, and each has ten seconds";
+/// What a server needs to log in somewhere by Kerberos or OAuth.
+pub(super) const OWN_LOGIN: &str = "a node checks tickets and tokens and gets none itself; nodes know each other by a password or by certificates";
 /// Certificates that are no longer good.
 pub(super) const NO_REVOCATION: &str =
     "nobody is asked whether a certificate was revoked; ACLs and logins say what its holder may do";

@@ -3,7 +3,7 @@
 //! Names, types, defaults and ranges are those of Kafka 4.3; the sentences are our own.
 use super::server_rows;
 
-server_rows! { SASL, Kafka, Always, Nothing(NO_SASL);
+server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
     "authorizer.class.name", String, Some(""), Any, ReadOnly,
         "The class that decides who may do what. Empty means that everything is allowed.",
         Differs("Both names of Kafka's own authorizer are known, kafka.security.authorizer.AclAuthorizer and \
@@ -32,7 +32,7 @@ server_rows! { SASL, Kafka, Always, Nothing(NO_SASL);
         "The class that supplies credentials when the broker logs in as a client.";
     "sasl.enabled.mechanisms", List, Some("GSSAPI"), LIST, PerBroker,
         "The SASL mechanisms that clients may log in with.",
-        Differs("Kafka's default is for Kerberos, which is not available: set PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.");
+        Differs("There are PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER; GSSAPI needs a build with the feature `gssapi`.");
     "sasl.jaas.config", Password, None, Any, PerBroker,
         "The login settings of SASL in JAAS form. On a broker it is written with the prefix of a listener \
          and a mechanism.",
@@ -42,9 +42,11 @@ server_rows! { SASL, Kafka, Always, Nothing(NO_SASL);
     "sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, PerBroker,
         "The shortest time between two refreshes of the Kerberos login, in milliseconds.";
     "sasl.kerberos.principal.to.local.rules", List, Some("DEFAULT"), LIST, PerBroker,
-        "Rules that shorten Kerberos principals to user names; the first that matches wins.";
+        "Rules that shorten Kerberos principals to user names; the first that matches wins.",
+        Acts;
     "sasl.kerberos.service.name", String, None, Any, PerBroker,
-        "The service part of the broker's Kerberos principal.";
+        "The service part of the broker's Kerberos principal.",
+        Nothing("the option principal of the Krb5LoginModule names the service");
     "sasl.kerberos.ticket.renew.jitter", Double, Some("0.05"), Any, PerBroker,
         "The random share added to the time at which the ticket is renewed.";
     "sasl.kerberos.ticket.renew.window.factor", Double, Some("0.8"), Any, PerBroker,
@@ -103,36 +105,48 @@ server_rows! { SASL, Kafka, Always, Nothing(NO_SASL);
     "sasl.oauthbearer.client.credentials.client.secret", Password, None, Any, ReadOnly,
         "The client secret for OAuth's client credentials grant.";
     "sasl.oauthbearer.clock.skew.seconds", Int, Some("30"), Any, ReadOnly,
-        "How far the clocks of this node and the OAuth service may differ, in seconds.";
+        "How far the clocks of this node and the OAuth service may differ, in seconds.",
+        Acts;
     "sasl.oauthbearer.expected.audience", List, Some(""), LIST, ReadOnly,
-        "The audiences of which a token must name at least one. Empty skips the check.";
+        "The audiences of which a token must name at least one. Empty skips the check.",
+        Acts;
     "sasl.oauthbearer.expected.issuer", String, None, Any, ReadOnly,
-        "The issuer that a token must name. Unset skips the check.";
+        "The issuer that a token must name. Unset skips the check.",
+        Acts;
     "sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, Some("3600000"), Any, ReadOnly,
-        "How often the keys of the OAuth service are read again, in milliseconds.";
+        "How often the keys of the OAuth service are read again, in milliseconds.",
+        Acts;
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Long, Some("10000"), Any, ReadOnly,
-        "The longest wait before reading the keys is tried again, in milliseconds.";
+        "The longest wait before reading the keys is tried again, in milliseconds.",
+        Differs("Tokens that name an unknown key have the keys read again at most so often.");
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Long, Some("100"), Any, ReadOnly,
-        "The first wait before reading the keys is tried again, in milliseconds.";
+        "The first wait before reading the keys is tried again, in milliseconds.",
+        Acts;
     "sasl.oauthbearer.jwks.endpoint.url", String, None, Any, ReadOnly,
-        "Where the keys of the OAuth service are read, a web address or a file.";
+        "Where the keys of the OAuth service are read, a web address or a file.",
+        Acts;
     "sasl.oauthbearer.jwt.retriever.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"),
         Any, ReadOnly,
         "The class that fetches tokens.";
     "sasl.oauthbearer.jwt.validator.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"),
         Any, ReadOnly,
-        "The class that checks tokens.";
+        "The class that checks tokens.",
+        Differs("Kafka's DefaultJwtValidator and BrokerJwtValidator are known. Another class stops the start.");
     "sasl.oauthbearer.scope", String, None, Any, ReadOnly,
         "The scope that is asked of the OAuth service.";
     "sasl.oauthbearer.scope.claim.name", String, Some("scope"), Any, ReadOnly,
-        "The claim of a token that holds its scopes.";
+        "The claim of a token that holds its scopes.",
+        Nothing("scopes give no rights; ACLs do");
     "sasl.oauthbearer.sub.claim.name", String, Some("sub"), Any, ReadOnly,
-        "The claim of a token that holds the user.";
+        "The claim of a token that holds the user.",
+        Acts;
     "sasl.oauthbearer.token.endpoint.url", String, None, Any, ReadOnly,
         "Where tokens are fetched, a web address or a file.";
     "sasl.server.callback.handler.class", Class, None, Any, ReadOnly,
         "The class that checks credentials on the server, written with the prefix of a listener and a \
-         mechanism.";
+         mechanism.",
+        Differs("Kafka's own classes are known, and another one stops the start. Without one, OAUTHBEARER checks signatures if \
+                 sasl.oauthbearer.jwks.endpoint.url is set.");
     "sasl.server.max.receive.size", Int, Some("524288"), Any, ReadOnly,
         "The largest message that is read before a client has logged in, in bytes.",
         Acts;

@@ -143,9 +143,9 @@ fn broker_listeners_that_are_refused() {
     );
     refused(
         &[
-            ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
-            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"),
-            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093,OTHER://:9094"),
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL,OTHER:PLAINTEXT"),
+            ("controller.listener.names", "CONTROLLER,OTHER"),
         ],
         "must all have TLS, or none of them",
     );

@@ -3,6 +3,7 @@
 //!
 //! Invariants: the ways of saying it agree or are refused; a node that has a line of its own listens where that line says; a node
 //! without others is alone, whatever its own line says.
+use super::quorum::Secured;
 use super::zoo::ZooSettings;
 use super::{is_loopback, is_unspecified};
 use ensemble::{ConfiguredVoter, Member, Members, Role};
@@ -65,6 +66,8 @@ pub(super) struct Said<'a> {
     pub(super) join: &'a [Address],
     /// The port for ZooKeeper clients.
     pub(super) client_port: u16,
+    /// What `sslQuorum` asks of the port of the lines.
+    pub(super) secured: Option<&'a Secured>,
 }
 
 /// What follows from it.
@@ -316,9 +319,18 @@ impl Said<'_> {
         warnings
     }
 
-    /// Lets the node listen where its line says, unless it does.
+    /// Lets the node listen where its line says, unless it does, and speak to the others as `sslQuorum` says.
     fn add_listener(&self, resolved: &mut Resolved) -> Result<(), String> {
-        let Some(own) = &resolved.cluster.own else { return Ok(()) };
+        let Some(own) = resolved.cluster.own.clone() else {
+            match (self.secured, resolved.cluster.is_alone) {
+                (None, _) => {}
+                (Some(_), true) => {
+                    resolved.warnings.push("sslQuorum has no effect on a server that is alone".to_owned())
+                }
+                (Some(_), false) => resolved.listener = self.peer_listener(None),
+            }
+            return Ok(());
+        };
         if own.port == self.client_port {
             return Err(format!(
                 "{own} is where the other nodes reach this one, but ZooKeeper clients have the same port (clientPort); change one \
@@ -326,44 +338,62 @@ impl Said<'_> {
             ));
         }
         let broker = self.broker;
-        if broker.listeners.iter().any(|listener| listener.port == own.port) {
-            return Ok(());
-        }
+        let at_line = broker.listeners.iter().find(|listener| listener.port == own.port);
         let for_peers = |listener: &&Listener| broker.controller_listener_names.contains(&listener.name);
         // The port of a server.N is ZooKeeper's, and Kafka's listener for controllers doesn't stand for it.
-        let is_zookeepers = !self.zoo.members.is_empty();
-        if let Some(listener) = broker.listeners.iter().find(for_peers).filter(|_| !is_zookeepers) {
-            resolved.warnings.push(format!(
+        let forwarded = broker.listeners.iter().find(for_peers).filter(|_| self.zoo.members.is_empty());
+        match at_line.or(forwarded) {
+            Some(listener) if self.secured.is_some() => {
+                return Err(format!(
+                    "sslQuorum is for a port that only a line server.N opens, but the other nodes come to the listener {listener}; \
+                     give the line another port, or remove sslQuorum and secure the listener with Kafka's keys"
+                ));
+            }
+            Some(listener) if at_line.is_none() => resolved.warnings.push(format!(
                 "the other nodes are told to reach this one at {own}, but it listens for them on {listener}; something has to \
                  forward that port"
-            ));
-            return Ok(());
-        }
-        let is_free = |name: &&str| !broker.listeners.iter().any(|listener| listener.name == **name);
-        let given = broker.controller_listener_names.first().map(String::as_str);
-        let Some(name) = given.into_iter().chain(PEER_LISTENERS).find(is_free) else { return Ok(()) };
-        // As ZooKeeper does it, only the named address is listened on (quorumListenOnAllIPs).
-        let host = Some(own.host.clone()).filter(|host| !self.zoo.listens_on_all && !is_unspecified(host));
-        // Nodes speak to each other in one way, whichever listener they reach.
-        let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
-        let is_encrypted = of_brokers.is_some_and(SecurityProtocol::is_encrypted);
-        let protocol = if is_encrypted { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
-        let added = Listener { name: name.to_owned(), protocol, host, port: own.port };
-        let listeners: Vec<String> =
-            broker.listeners.iter().chain([&added]).map(ToString::to_string).collect();
-        let set = |key: &str, value: String| (key.to_owned(), value);
-        resolved.listener.push(set("listeners", listeners.join(",")));
-        if given != Some(name) {
-            let names = broker.controller_listener_names.iter().map(String::as_str).chain([name]);
-            let names: Vec<&str> = names.collect();
-            resolved.listener.push(set("controller.listener.names", names.join(",")));
-        }
-        const MAP: &str = "listener.security.protocol.map";
-        let is_said = is_encrypted || broker.file_value(MAP).is_some();
-        if let Some(map) = broker.value(MAP).filter(|_| is_said && broker.listener_protocol(name).is_none()) {
-            resolved.listener.push(set(MAP, format!("{map},{name}:{protocol}")));
+            )),
+            Some(_) => {}
+            None => resolved.listener = self.peer_listener(Some(&own)),
         }
         Ok(())
+    }
+
+    /// The settings of a listener for the other nodes. Without a line of its own the node only calls theirs.
+    fn peer_listener(&self, own: Option<&Address>) -> Vec<(String, String)> {
+        let broker = self.broker;
+        let is_free = |name: &&str| !broker.listeners.iter().any(|listener| listener.name == **name);
+        let given = broker.controller_listener_names.first().map(String::as_str);
+        let Some(name) = given.into_iter().chain(PEER_LISTENERS).find(is_free) else { return Vec::new() };
+        // Unless zoo.cfg says more, it is encrypted if that of brokers is.
+        let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
+        let protocol = match self.secured {
+            Some(secured) => secured.protocol,
+            None if of_brokers.is_some_and(SecurityProtocol::is_encrypted) => SecurityProtocol::Ssl,
+            None => SecurityProtocol::Plaintext,
+        };
+        let mut settings: Vec<_> = self.secured.iter().flat_map(|secured| secured.settings(name)).collect();
+        let mut set = |key: &str, value: String| settings.push((key.to_owned(), value));
+        if let Some(own) = own {
+            // As ZooKeeper does it, only the named address is listened on (quorumListenOnAllIPs).
+            let host =
+                Some(own.host.clone()).filter(|host| !self.zoo.listens_on_all && !is_unspecified(host));
+            let added = Listener { name: name.to_owned(), protocol, host, port: own.port };
+            let listeners: Vec<String> =
+                broker.listeners.iter().chain([&added]).map(ToString::to_string).collect();
+            set("listeners", listeners.join(","));
+        }
+        if given != Some(name) {
+            let names = broker.controller_listener_names.iter().map(String::as_str).chain([name]);
+            set("controller.listener.names", names.collect::<Vec<_>>().join(","));
+        }
+        const MAP: &str = "listener.security.protocol.map";
+        let is_said = protocol.is_encrypted() || broker.file_value(MAP).is_some();
+        let is_missing = is_said && broker.listener_protocol(name).is_none();
+        if let Some(map) = broker.value(MAP).filter(|_| is_missing || self.secured.is_some()) {
+            set(MAP, format!("{map},{name}:{protocol}"));
+        }
+        settings
     }
 
     /// The named nodes in ZooKeeper's form.

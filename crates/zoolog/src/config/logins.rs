@@ -5,16 +5,26 @@ use super::zoo::{Proofs, ZooSettings};
 use super::{Loading, Remark};
 use base::Disk;
 use base::properties::{FILE_BYTES_MAX, text_of};
+use security::SubjectRules;
 use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
-use security::{Passwords, SubjectRules};
+use security::kerberos::Naming;
+use security::sasl::gssapi::{self, Kerberos, OpenService};
 use settings::BrokerConfig;
 use std::path::Path;
+use std::sync::Arc;
 use zookeeper::ZooKeeperConfig;
 
 /// The key that names the JAAS file.
 const JAAS_KEY: &str = "java.security.auth.login.config";
 /// The key by which logins are asked for.
 const SCHEMES_KEY: &str = "enforce.auth.schemes";
+
+/// The library of Kerberos, if this build has it.
+#[cfg(feature = "gssapi")]
+pub(crate) const KERBEROS: Option<OpenService> = Some(crate::kerberos::open);
+/// The library of Kerberos, if this build has it.
+#[cfg(not(feature = "gssapi"))]
+pub(crate) const KERBEROS: Option<OpenService> = None;
 
 impl Loading {
     /// Tells the door what its clients can and must prove, and what follows from that.
@@ -26,15 +36,17 @@ impl Loading {
         door: &mut ZooKeeperConfig,
     ) {
         let proofs = &zoo.proofs;
-        door.logins = match users(disk, proofs) {
-            Ok(users) => users,
-            // Servers that nobody logs in to have started with such a file.
-            Err(reason) => {
-                let text = format!("no ZooKeeper client can log in by SASL: {reason}");
-                self.warnings.push(Remark { origin: self.origin_of(JAAS_KEY), text });
-                None
-            }
+        // Servers that nobody logs in to have started with a file that is of no use.
+        let origin = self.origin_of(JAAS_KEY);
+        let mut warn = |how: &str, reason: String| {
+            let text = format!("no ZooKeeper client can log in by {how}: {reason}");
+            self.warnings.push(Remark { origin: origin.clone(), text });
         };
+        let modules = modules(disk, proofs).map_err(|reason| warn("SASL", reason)).unwrap_or_default();
+        let module = |kind| modules.iter().find(|module| module.kind() == kind);
+        door.logins = module(LoginModuleKind::Digest).map(LoginModule::users);
+        door.kerberos = module(LoginModuleKind::Kerberos)
+            .and_then(|module| kerberos(module, proofs).map_err(|reason| warn("Kerberos", reason)).ok());
         door.subjects = subject_rules(proofs, broker);
         let Some(required) = &proofs.required else { return };
         if required.is_empty() {
@@ -65,7 +77,7 @@ impl Loading {
     }
 }
 
-fn jaas_file(disk: &dyn Disk, path: &Path) -> Result<JaasFile, String> {
+pub(super) fn jaas_file(disk: &dyn Disk, path: &Path) -> Result<JaasFile, String> {
     let shown = path.display();
     let content =
         disk.read_file(path, FILE_BYTES_MAX).map_err(|error| format!("{shown} cannot be read: {error}"))?;
@@ -78,7 +90,7 @@ fn missing(scheme: &str, door: &ZooKeeperConfig) -> Option<String> {
         "ip" => None,
         "digest" if door.digest_enabled => None,
         "digest" => Some("DigestAuthenticationProvider.enabled is false".to_owned()),
-        "sasl" if door.logins.is_some() => None,
+        "sasl" if door.logins.is_some() || door.kerberos.is_some() => None,
         "sasl" => Some(format!("no JAAS file says who may log in; name one in {JAAS_KEY}")),
         "x509" if door.tls.is_some() => None,
         "x509" => {
@@ -88,22 +100,30 @@ fn missing(scheme: &str, door: &ZooKeeperConfig) -> Option<String> {
     }
 }
 
-/// The users of the JAAS file who may log in; none if it isn't about ZooKeeper clients.
-fn users(disk: &dyn Disk, proofs: &Proofs) -> Result<Option<Passwords>, String> {
-    let Some(path) = &proofs.jaas_file else { return Ok(None) };
+/// The login modules of the JAAS file for ZooKeeper clients; none if it isn't about them.
+fn modules(disk: &dyn Disk, proofs: &Proofs) -> Result<Vec<LoginModule>, String> {
+    let Some(path) = &proofs.jaas_file else { return Ok(Vec::new()) };
     let (shown, section) = (path.display(), &proofs.jaas_section);
     let file = jaas_file(disk, path)?;
-    let Some(modules) = file.section(section) else {
-        return match proofs.wants_sasl {
-            true => Err(format!("{shown} has no section {section}, which lists the users")),
-            false => Ok(None),
-        };
-    };
-    let is_digest = |module: &&LoginModule| module.kind() == LoginModuleKind::Digest;
-    let module = modules.iter().find(is_digest).ok_or_else(|| {
-        format!("the section {section} of {shown} has no org.apache.zookeeper.server.auth.DigestLoginModule; other ways to log in are not available")
-    })?;
-    Ok(Some(module.users()))
+    let is_known =
+        |module: &LoginModule| matches!(module.kind(), LoginModuleKind::Digest | LoginModuleKind::Kerberos);
+    match file.section(section) {
+        Some(modules) if modules.iter().any(is_known) => Ok(modules.to_vec()),
+        Some(_) => Err(format!(
+            "the section {section} of {shown} has neither org.apache.zookeeper.server.auth.DigestLoginModule nor \
+             com.sun.security.auth.module.Krb5LoginModule"
+        )),
+        None if proofs.wants_sasl => Err(format!("{shown} has no section {section}, which lists the users")),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// How clients log in with the key that a `Krb5LoginModule` names.
+fn kerberos(module: &LoginModule, proofs: &Proofs) -> Result<Kerberos, String> {
+    let open = KERBEROS.ok_or(gssapi::NOT_BUILT)?;
+    let rules = proofs.kerberos_rules.parse().map_err(|error| format!("security.auth_to_local: {error}"))?;
+    let naming = Naming::ZooKeeper { rules, keeps_host: proofs.keeps_host, keeps_realm: proofs.keeps_realm };
+    Ok(Kerberos { service: open(module)?, naming: Arc::new(naming) })
 }
 
 /// Who clients are to both doors, by what they have proven.
@@ -173,9 +193,12 @@ mod tests {
     fn a_jaas_file_that_lets_nobody_in_is_told_of() {
         let wants = [("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")];
         let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required keyTab=x; };";
-        for (jaas, said) in
-            [("", "no section Server"), ("Server {", "line 1"), (kerberos, "DigestLoginModule")]
-        {
+        for (jaas, said) in [
+            ("", "no section Server"),
+            ("Server {", "line 1"),
+            ("Server { our.Module required; };", "DigestLoginModule"),
+            (kerberos, "by Kerberos"),
+        ] {
             let config = configured(jaas, &wants).expect("it starts");
             let warnings: Vec<_> = config.warnings.iter().map(ToString::to_string).collect();
             assert!(warnings.iter().any(|line| line.contains(said)), "{warnings:?}");

@@ -56,7 +56,7 @@ impl Tls {
 }
 
 /// A store with its password. A file with the password counts more than the password itself, as in `X509Util`.
-fn store(
+pub(super) fn store(
     setting: &str,
     location: Option<&String>,
     password: Option<&Secret>,

@@ -1,6 +1,7 @@
 //! What zoo.cfg and the system properties of a ZooKeeper server say, in the shape in which the parts of a node take it. The keys themselves
 //! are rows of the crate `settings`.
 use super::is_unspecified;
+use super::quorum::QuorumSecurity;
 use super::tls::Tls;
 use admin::AdminConfig;
 use ensemble::Member;
@@ -66,6 +67,8 @@ pub(crate) struct ZooSettings {
     pub(crate) proofs: Proofs,
     /// `secureClientPort`, `client.portUnification` and the keys of TLS.
     pub(crate) tls: Tls,
+    /// `sslQuorum`, `ssl.quorum.*` and `quorum.auth.*`
+    pub(crate) quorum: QuorumSecurity,
 }
 
 /// What the settings say about how clients prove who they are.
@@ -83,6 +86,12 @@ pub(crate) struct Proofs {
     pub(crate) sasl_super_users: HashSet<String>,
     /// `X509AuthenticationProvider.superUser`
     pub(crate) x509_super_user: Option<String>,
+    /// `security.auth_to_local`
+    pub(crate) kerberos_rules: String,
+    /// Unless `kerberos.removeHostFromPrincipal`.
+    pub(crate) keeps_host: bool,
+    /// Unless `kerberos.removeRealmFromPrincipal`.
+    pub(crate) keeps_realm: bool,
 }
 
 impl Proofs {
@@ -99,6 +108,9 @@ impl Proofs {
             required,
             sasl_super_users,
             x509_super_user: said.x509_super_user.clone(),
+            kerberos_rules: said.kerberos_rules.clone(),
+            keeps_host: !said.kerberos_removes_host,
+            keeps_realm: !said.kerberos_removes_realm,
         }
     }
 }
@@ -188,6 +200,7 @@ impl Reading {
             init_limit: said.init_limit.map(i32::unsigned_abs),
             sync_limit: said.sync_limit.map(i32::unsigned_abs),
             tls: Tls::of(&said),
+            quorum: QuorumSecurity::of(&said),
             proofs: Proofs::of(&said, super_users, wants_sasl),
             door: door(&said),
         }
@@ -387,12 +400,6 @@ mod tests {
         assert!(refusal("server.1", "localhost").contains("electionPort"));
         assert!(read(&[("server.2147483647", "h:1:2")]).members.contains_key(&i32::MAX));
         assert!(refusal("server.2147483648", "h:1:2").contains("0 to 2147483647"));
-    }
-
-    #[test]
-    fn what_would_leave_a_door_open_is_refused() {
-        assert!(refusal("quorum.auth.enableSasl", "true").contains("logs in"));
-        assert_eq!(told("enforce.auth.enabled", "false"), "");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Names, types, defaults and ranges are those of ZooKeeper 3.9; the sentences are our own.
 use super::zookeeper_rows;
 
-zookeeper_rows! { SECURITY, Nothing(NO_KERBEROS);
+zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
     "DigestAuthenticationProvider.digestAlg", ZooKeeperProperty, String, Some("SHA1"), Any,
         "The digest of passwords in ids of the scheme `digest`.",
         Only(&["SHA1", "SHA-1"], "ids of the scheme digest are SHA-1; ids with another digest match nobody");
@@ -52,16 +52,18 @@ zookeeper_rows! { SECURITY, Nothing(NO_KERBEROS);
         "Names of this ensemble, of which clients of the scheme `ensemble` must name one.",
         Nothing("the scheme ensemble is not available");
     "java.security.auth.login.config", ZooKeeperProperty, String, None, Any,
-        "The JAAS file. Its section Server lists the users who may log in by SASL, as user_NAME=\"password\"; KafkaServer those of Kafka listeners.",
+        "The JAAS file. Its section Server lists the users who may log in by SASL, as user_NAME=\"password\", or names a keytab; KafkaServer is for Kafka listeners.",
         Acts;
     "kerberos.canonicalizeHostNames", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether host names in principals are looked up first.";
     "kerberos.minReLoginTimeMs", ZooKeeperProperty, Long, Some("60000"), Any,
         "The shortest time between two Kerberos logins, in milliseconds.";
     "kerberos.removeHostFromPrincipal", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the host is cut off a client's principal.";
+        "Whether the host is cut off a client's principal.",
+        Acts;
     "kerberos.removeRealmFromPrincipal", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the realm is cut off a client's principal.";
+        "Whether the realm is cut off a client's principal.",
+        Acts;
     "kinit", ZooKeeperProperty, String, Some("/usr/bin/kinit"), Any,
         "The path of the kinit command.";
     "letAnySaslUserDoX", ZooKeeperProperty, String, None, Any,
@@ -69,29 +71,29 @@ zookeeper_rows! { SECURITY, Nothing(NO_KERBEROS);
         Nothing("an ACL that is for everybody says world:anyone");
     "quorum.auth.enableSasl", ZooCfg, Boolean, Some("false"), Any,
         "Whether servers log in at each other.",
-        Refused(NO_SASL);
+        Differs("They do with quorum.auth.serverRequireSasl=true, all by one name, and need sslQuorum=true for it.");
     "quorum.auth.kerberos.servicePrincipal", ZooCfg, String, Some("zkquorum/localhost"), Any,
-        "The Kerberos principal of the servers.",
-        Nothing(NO_SASL);
+        "The Kerberos principal of the servers.";
     "quorum.auth.learner.saslLoginContext", ZooCfg, String, Some("QuorumLearner"), Any,
         "The section of the JAAS file for connecting servers.",
-        Nothing(NO_SASL);
+        Acts;
     "quorum.auth.learnerRequireSasl", ZooCfg, Boolean, Some("false"), Any,
         "Whether a server only connects to servers that log in.",
-        Refused(NO_SASL);
+        Only(&["true"], "a server knows whom it has called by the certificate");
     "quorum.auth.server.saslLoginContext", ZooCfg, String, Some("QuorumServer"), Any,
         "The section of the JAAS file for servers that are connected to.",
-        Nothing(NO_SASL);
+        Acts;
     "quorum.auth.serverRequireSasl", ZooCfg, Boolean, Some("false"), Any,
         "Whether a server only takes connections of servers that log in.",
-        Refused(NO_SASL);
+        Acts;
     "requireKerberosConfig", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether a missing Kerberos configuration stops the start.";
     "sasl.serverconfig", ZooKeeperProperty, String, Some("Server"), Any,
         "The section of the JAAS file with the users who may log in.",
         Acts;
     "security.auth_to_local", ZooKeeperProperty, String, Some("DEFAULT"), Any,
-        "Rules that shorten Kerberos principals to names.";
+        "Rules that shorten Kerberos principals to names.",
+        Acts;
     "server.principal", ZooKeeperProperty, String, None, Any,
         "The Kerberos principal that clients expect of the server.";
     "server.realm", ZooKeeperProperty, String, None, Any,
@@ -107,7 +109,7 @@ zookeeper_rows! { SECURITY, Nothing(NO_KERBEROS);
         Acts;
 }
 
-zookeeper_rows! { TLS, Nothing(NO_TLS);
+zookeeper_rows! { TLS, Acts;
     "client.certReload", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether changed key and trust stores are read again.",
         Only(&["true"], "changed stores are always read again, within a minute");
@@ -119,7 +121,7 @@ zookeeper_rows! { TLS, Nothing(NO_TLS);
         Nothing("TLS is spoken by one library, with what is safe today");
     "portUnification", ZooCfg, Boolean, Some("false"), Any,
         "Whether servers take connections with and without TLS from each other.",
-        Only(&["false"], NO_TLS);
+        Only(&["false"], "the port of servers has TLS or it has not; change sslQuorum on all of them together");
     "secureClientPort", ZooCfg, Int, None, Any,
         "The port for clients with TLS.",
         Acts;
@@ -133,17 +135,16 @@ zookeeper_rows! { TLS, Nothing(NO_TLS);
         "The library that does TLS for clients.",
         Nothing(NO_JAVA);
     "sslQuorum", ZooCfg, Boolean, Some("false"), Any,
-        "Whether servers talk to each other over TLS.",
-        Refused("TLS is not available, so servers would talk to each other in the open; remove the key");
+        "Whether servers talk to each other over TLS at the ports of their lines server.N, with the keys ssl.quorum.*.";
     "sslQuorumReloadCertFiles", ZooCfg, Boolean, Some("false"), Any,
         "Whether servers read changed key and trust stores again.",
-        Only(&["false"], NO_TLS);
+        Only(&["true"], "changed stores are always read again, within a minute");
 }
 
 /// Writes the keys that exist for clients (`ssl.`) and for other servers (`ssl.quorum.`) alike.
 macro_rules! tls_rows {
-    ($table:ident, $prefix:literal, $effect:expr) => {
-        zookeeper_rows! { $table, $effect;
+    ($table:ident, $prefix:literal, $of_names:expr) => {
+        zookeeper_rows! { $table, Acts;
             concat!($prefix, "allowReverseDnsLookup"), ZooKeeperProperty, Boolean, None, Any,
                 "Whether a certificate may be matched to the name that the peer's address stands for.",
                 Only(&["false"], "names are compared with the host that was connected to");
@@ -167,7 +168,7 @@ macro_rules! tls_rows {
                 Nothing("nio.sessionlessCnxnTimeout says how long a client may take");
             concat!($prefix, "hostnameVerification"), ZooKeeperProperty, Boolean, Some("true"), Any,
                 "Whether a server's certificate must fit its host name.",
-                Only(&["true"], "it is for the connecting side, which has settings of its own");
+                $of_names;
             concat!($prefix, "keyStore.location"), ZooKeeperProperty, String, None, Any,
                 "The file with the key and certificate of this server.";
             concat!($prefix, "keyStore.password"), ZooKeeperProperty, Password, None, Any,
@@ -196,5 +197,9 @@ macro_rules! tls_rows {
     };
 }
 
-tls_rows!(CLIENT_TLS, "ssl.", Acts);
-tls_rows!(QUORUM_TLS, "ssl.quorum.", Nothing(NO_TLS));
+tls_rows!(
+    CLIENT_TLS,
+    "ssl.",
+    Only(&["true"], "it is for the connecting side, which has settings of its own")
+);
+tls_rows!(QUORUM_TLS, "ssl.quorum.", Acts);

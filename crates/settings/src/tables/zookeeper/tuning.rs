@@ -36,10 +36,10 @@ zookeeper_rows! { TUNING, Nothing(NO_CACHES);
         "Whether the Netty server limits what it reads ahead of a client.";
     "netty.server.earlyDropSecureConnectionHandshakes", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the Netty server turns TLS connections away while it starts.",
-        Nothing(NO_TLS);
+        Nothing(HANDSHAKES);
     "netty.server.outstandingHandshake.limit", ZooKeeperProperty, Int, Some("-1"), Any,
         "How many TLS handshakes the Netty server does at a time.",
-        Nothing(NO_TLS);
+        Nothing(HANDSHAKES);
     "nio.directBufferBytes", ZooKeeperProperty, Int, Some("65536"), Any,
         "The size of buffers outside of the JVM's heap, in bytes.";
     "nio.numSelectorThreads", ZooKeeperProperty, Int, None, Any,

@@ -1,0 +1,201 @@
+//! The keys of an OAuth service, kept as new as the file or the web address that has them (`sasl.oauthbearer.jwks.endpoint.url`).
+//!
+//! Invariants: one reading at a time, and clients can't ask for more of them than the settings allow; what can't be read changes nothing and is
+//! told; a service that is away holds up no start, because the node is more than this listener.
+use super::{PREFIX, Said};
+use base::{Disk, World};
+use net::{Password, Store, StoreSource, TlsClient, TlsOptions, WebAddress};
+use security::jaas::LoginModule;
+use security::jwt::{BadToken, Bearer, KeySet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// The largest set of keys. Those of large services take a tenth of it.
+const KEYS_BYTES_MAX: usize = 512 << 10;
+/// The shortest time between two readings, whatever the settings say.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// Where Debian, Red Hat, SUSE and Alpine keep the authorities that the machine trusts.
+const SYSTEM_AUTHORITIES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+/// The keys, and where they come from.
+#[derive(Debug)]
+pub(super) struct Keys {
+    source: Source,
+    /// None until they were asked for once.
+    known: watch::Sender<Option<Arc<KeySet>>>,
+    /// Notified when a token names a key that isn't known.
+    missed: Notify,
+    refresh: Duration,
+    backoff: Duration,
+    backoff_max: Duration,
+}
+
+#[derive(Debug)]
+enum Source {
+    File(PathBuf),
+    Web(WebAddress, Option<TlsClient>),
+}
+
+impl Keys {
+    /// The keys at `url`. A file is read at once; the options `ssl.*` of the login module say whom to trust on the web.
+    pub(super) fn new(
+        url: &str,
+        said: &Said<'_>,
+        module: Option<&LoginModule>,
+        disk: &dyn Disk,
+    ) -> Result<Keys, String> {
+        let source = Source::of(url, module, disk)?;
+        let known = match &source {
+            Source::File(path) => {
+                let keys = of_file(disk, path)
+                    .map_err(|why| format!("the keys in {source} can't be used: {why}"))?;
+                Some(Arc::new(keys))
+            }
+            Source::Web(..) => None,
+        };
+        let time = |key: &str| Duration::from_millis(said.number(key)).max(PAUSE_MIN);
+        Ok(Keys {
+            source,
+            known: watch::Sender::new(known),
+            missed: Notify::new(),
+            refresh: time("jwks.endpoint.refresh.ms"),
+            backoff: time("jwks.endpoint.retry.backoff.ms"),
+            backoff_max: time("jwks.endpoint.retry.backoff.max.ms"),
+        })
+    }
+
+    /// Has a token judged by the keys of the moment. If it names another one, they are read again soon.
+    pub(super) fn with(
+        &self,
+        judge: impl FnOnce(&KeySet) -> Result<Bearer, BadToken>,
+    ) -> Result<Bearer, BadToken> {
+        let known = self.known.borrow().clone().unwrap_or_default();
+        let judged = judge(&known);
+        if judged == Err(BadToken::UnknownKey) {
+            self.missed.notify_one();
+        }
+        judged
+    }
+
+    /// Waits until they were asked for once.
+    pub(super) async fn ready(&self) {
+        let mut known = self.known.subscribe();
+        // The sender is here, so waiting can't fail.
+        let _asked = known.wait_for(Option::is_some).await;
+    }
+
+    /// Reads them again and again.
+    pub(super) async fn follow(&self, world: &World) {
+        loop {
+            self.renew(world).await;
+            let missed = async { tokio::join!(self.missed.notified(), tokio::time::sleep(self.backoff_max)) };
+            // Either way it is time.
+            let _missed = tokio::time::timeout(self.refresh, missed).await;
+        }
+    }
+
+    /// Reads them until that works.
+    async fn renew(&self, world: &World) {
+        let (mut pause, mut told) = (self.backoff, None);
+        loop {
+            let reason = match self.source.read(world).await {
+                Ok(keys) => {
+                    let keys = Some(Arc::new(keys));
+                    if self.known.send_replace(keys.clone()) != keys || told.is_some() {
+                        tracing::info!(source = %self.source, "the keys of the OAuth service were read");
+                    }
+                    return;
+                }
+                Err(reason) => reason,
+            };
+            self.known.send_modify(|known| *known = Some(known.take().unwrap_or_default()));
+            if told.as_ref() != Some(&reason) {
+                tracing::error!(source = %self.source, reason, "the keys of the OAuth service can't be read; those known so far stay in use");
+                told = Some(reason);
+            }
+            tokio::time::sleep(pause).await;
+            pause = pause.saturating_mul(2).min(self.backoff_max);
+        }
+    }
+}
+
+impl Source {
+    fn of(url: &str, module: Option<&LoginModule>, disk: &dyn Disk) -> Result<Source, String> {
+        if let Some(path) = url.strip_prefix("file:") {
+            return Ok(Source::File(path.strip_prefix("//").unwrap_or(path).into()));
+        }
+        let address = WebAddress::parse(url).ok_or_else(|| {
+            format!("{PREFIX}jwks.endpoint.url must be https://HOST/PATH, http://HOST/PATH or file:/PATH")
+        })?;
+        if !address.is_encrypted() {
+            if !net::is_loopback(address.host()) {
+                tracing::warn!(%address, "whoever can change what comes from there can log in as anybody; use https");
+            }
+            return Ok(Source::Web(address, None));
+        }
+        let tls =
+            TlsClient::open(&tls_options(module, disk)).map_err(|error| format!("{address}: {error}"))?;
+        Ok(Source::Web(address, Some(tls)))
+    }
+
+    async fn read(&self, world: &World) -> Result<KeySet, String> {
+        match self {
+            Source::File(path) => {
+                let (disk, path) = (world.disk.clone(), path.clone());
+                let read = tokio::task::spawn_blocking(move || of_file(&*disk, &path));
+                read.await.map_err(|error| error.to_string())?
+            }
+            Source::Web(address, tls) => {
+                let json =
+                    address.get(tls.as_ref(), KEYS_BYTES_MAX).await.map_err(|error| error.to_string())?;
+                KeySet::parse(&json).map_err(|error| error.to_string())
+            }
+        }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Source::File(path) => path.display().fmt(f),
+            Source::Web(address, _) => address.fmt(f),
+        }
+    }
+}
+
+fn of_file(disk: &dyn Disk, path: &Path) -> Result<KeySet, String> {
+    let json = disk.read_file(path, KEYS_BYTES_MAX as u64).map_err(|error| error.to_string())?;
+    KeySet::parse(&json).map_err(|error| error.to_string())
+}
+
+/// What the service is greeted with: as the options of the login module say, else with the authorities of the machine.
+fn tls_options(module: Option<&LoginModule>, disk: &dyn Disk) -> TlsOptions {
+    let option = |name: &str| module.and_then(|module| module.option(name));
+    let store = |name: &str, path: Option<&str>| {
+        let setting = format!("ssl.{name}.location");
+        let path = option(&setting).map(|path| path.expose()).or(path)?;
+        let password = |key: &str| option(key).cloned().map(Password::Text);
+        Some(Store {
+            source: StoreSource::File(path.into()),
+            password: password(&format!("ssl.{name}.password")),
+            key_password: password("ssl.key.password"),
+            setting,
+        })
+    };
+    let of_system = SYSTEM_AUTHORITIES.into_iter().find(|path| disk.exists(Path::new(path)));
+    TlsOptions {
+        key_store: store("keystore", None),
+        trust_store: store("truststore", of_system),
+        checks_names: option("ssl.endpoint.identification.algorithm")
+            .is_none_or(|it| !it.expose().is_empty()),
+        ..TlsOptions::default()
+    }
+}

@@ -1,0 +1,148 @@
+//! Logins with tokens of OAuth at one listener: what the settings ask of a token, and whose signature it needs.
+//!
+//! Invariant: tokens without a signature are taken only where no keys are named, and a warning says so.
+mod keys;
+
+use crate::logins::{LoginsError, Method, Sources, of_mechanism};
+use base::World;
+use controller::config::{BrokerConfig, ConfigValue};
+use keys::Keys;
+use security::jaas::LoginModule;
+use security::jwt::{BadToken, Bearer, Signer, TokenRules};
+
+/// The handlers that check signatures: since Kafka 3.4, and before.
+const SIGNED_HANDLERS: [&str; 2] = [
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+];
+const UNSECURED_HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+/// What `sasl.server.callback.handler.class` may say.
+pub(crate) const HANDLERS: [&str; 3] = [SIGNED_HANDLERS[0], SIGNED_HANDLERS[1], UNSECURED_HANDLER];
+/// What `sasl.oauthbearer.jwt.validator.class` may say.
+const VALIDATORS: [&str; 2] = [
+    "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+    "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+];
+const PREFIX: &str = "sasl.oauthbearer.";
+
+/// How tokens are judged at a listener.
+#[derive(Debug)]
+pub(crate) struct OAuth {
+    rules: TokenRules,
+    /// None where tokens are unsecured.
+    keys: Option<Keys>,
+}
+
+/// The keys `sasl.oauthbearer.*` at a listener.
+struct Said<'a> {
+    config: &'a BrokerConfig,
+    listener: &'a str,
+}
+
+impl Said<'_> {
+    fn value(&self, key: &str) -> Option<ConfigValue> {
+        of_mechanism(self.config, self.listener, Method::OAuthBearer, &format!("{PREFIX}{key}"))
+    }
+
+    fn text(&self, key: &str) -> Option<String> {
+        self.value(key).map(|value| value.to_string()).filter(|text| !text.is_empty())
+    }
+
+    /// Less than nothing counts as nothing.
+    fn number(&self, key: &str) -> u64 {
+        self.text(key).and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+}
+
+impl OAuth {
+    /// Reads the settings of a listener that has this login module and this class of handlers.
+    pub(crate) fn new(
+        sources: &Sources<'_>,
+        listener: &str,
+        module: Option<&LoginModule>,
+        handler: Option<&str>,
+    ) -> Result<OAuth, LoginsError> {
+        let said = Said { config: sources.config, listener };
+        let refuse = |reason: String| LoginsError::of(listener, Method::OAuthBearer, reason);
+        if let Some(class) = said.text("jwt.validator.class").filter(|it| !VALIDATORS.contains(&it.as_str()))
+        {
+            return Err(refuse(format!(
+                "Java classes can't be loaded; take {class} out of {PREFIX}jwt.validator.class"
+            )));
+        }
+        match (said.text("jwks.endpoint.url"), handler, module) {
+            (Some(_), Some(UNSECURED_HANDLER), _) => Err(refuse(format!(
+                "{PREFIX}jwks.endpoint.url names keys, but the handler class takes tokens without a signature; remove one of the two"
+            ))),
+            (Some(url), ..) => {
+                let keys = Keys::new(&url, &said, module, sources.disk).map_err(refuse)?;
+                Ok(OAuth { rules: signed_rules(&said), keys: Some(keys) })
+            }
+            (None, Some(UNSECURED_HANDLER), _) | (None, None, Some(_)) => {
+                tracing::warn!(
+                    listener,
+                    "OAUTHBEARER takes unsecured tokens, so everybody can log in as anybody; that is for tests, set {PREFIX}jwks.endpoint.url"
+                );
+                Ok(OAuth { rules: unsecured_rules(module).map_err(refuse)?, keys: None })
+            }
+            (None, ..) => Err(refuse(format!(
+                "set {PREFIX}jwks.endpoint.url to where the keys of the OAuth service are"
+            ))),
+        }
+    }
+
+    /// Whom a token is for at this moment.
+    pub(crate) fn judge(&self, token: &str, now_ms: i64) -> Result<Bearer, BadToken> {
+        match &self.keys {
+            Some(keys) => keys.with(|known| self.rules.judge(token, Signer::Keys(known), now_ms)),
+            None => self.rules.judge(token, Signer::Nobody, now_ms),
+        }
+    }
+
+    /// Waits until the keys were asked for once, with whatever result.
+    pub(crate) async fn ready(&self) {
+        if let Some(keys) = &self.keys {
+            keys.ready().await;
+        }
+    }
+
+    /// Keeps the keys as the service has them.
+    pub(crate) async fn follow(&self, world: &World) {
+        if let Some(keys) = &self.keys {
+            keys.follow(world).await;
+        }
+    }
+}
+
+fn signed_rules(said: &Said<'_>) -> TokenRules {
+    TokenRules {
+        subject_claim: said.text("sub.claim.name").unwrap_or_default(),
+        scope_claim: String::new(),
+        required_scopes: Vec::new(),
+        issuer: said.text("expected.issuer"),
+        audiences: match said.value("expected.audience") {
+            Some(ConfigValue::List(audiences)) => audiences,
+            _ => Vec::new(),
+        },
+        skew_ms: said.number("clock.skew.seconds").cast_signed().saturating_mul(1000),
+    }
+}
+
+/// What the options `unsecuredValidator*` of the login module say.
+fn unsecured_rules(module: Option<&LoginModule>) -> Result<TokenRules, String> {
+    let option = |name: &str, default: &str| {
+        let given = module.and_then(|module| module.option(&format!("unsecuredValidator{name}")));
+        given.map(|text| text.expose().trim()).filter(|text| !text.is_empty()).unwrap_or(default).to_owned()
+    };
+    let skew_ms = option("AllowableClockSkewMs", "0").parse::<u32>();
+    Ok(TokenRules {
+        subject_claim: option("PrincipalClaimName", "sub"),
+        scope_claim: option("ScopeClaimName", "scope"),
+        required_scopes: option("RequiredScope", "").split_whitespace().map(str::to_owned).collect(),
+        issuer: None,
+        audiences: Vec::new(),
+        skew_ms: skew_ms
+            .map_err(|_| "unsecuredValidatorAllowableClockSkewMs must be a number from 0 on")?
+            .into(),
+    })
+}

@@ -1,0 +1,290 @@
+//! Logins with tokens of OAuth: whose signature they need, where its keys come from, and what happens at a token's end.
+use crate::connections::wait_until;
+use crate::logins::{authenticate, handshake, start};
+use crate::node::Node;
+use crate::tls::Office;
+use crate::wire::{Client, PATIENCE, ask};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use base::{Mutex, World};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::{CreateDelegationTokenRequest, MetadataRequest, SaslAuthenticateResponse};
+use net::{Store, StoreSource, Stream, TlsOptions, TlsServer};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+const OAUTH: (&str, &str) = ("sasl.enabled.mechanisms", "OAUTHBEARER");
+/// By a delegation token a client learns who it is.
+const SECRET: (&str, &str) = ("delegation.token.secret.key", "secret");
+const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const JAAS: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config";
+const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
+const QUICKLY: (&str, &str) = ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "20");
+const HOUR_S: i64 = 3600;
+const LOOK: Duration = Duration::from_millis(10);
+
+fn text(bytes: impl AsRef<[u8]>) -> String {
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// Claims for a user that are good for so many seconds; `more` begins with a comma.
+fn claims(user: &str, seconds: i64, more: &str) -> String {
+    let now = World::system().clock.wall_ms() / 1000;
+    text(format!(r#"{{"sub":"{user}","iat":{now},"exp":{}{more}}}"#, now + seconds))
+}
+
+fn unsigned(claims: &str) -> String {
+    format!("{}.{claims}.", text(r#"{"alg":"none"}"#))
+}
+
+/// A key of an OAuth service.
+struct Key {
+    id: &'static str,
+    pair: Ed25519KeyPair,
+}
+
+impl Key {
+    fn new(id: &'static str) -> Key {
+        Key { id, pair: Ed25519KeyPair::generate().expect("a key") }
+    }
+
+    /// The set that has it alone.
+    fn set(&self) -> String {
+        let (id, x) = (self.id, text(self.pair.public_key()));
+        format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"{id}","x":"{x}"}}]}}"#)
+    }
+
+    fn sign(&self, claims: &str) -> String {
+        let signed = format!("{}.{claims}", text(format!(r#"{{"alg":"EdDSA","kid":"{}"}}"#, self.id)));
+        format!("{signed}.{}", text(self.pair.sign(signed.as_bytes())))
+    }
+
+    fn token(&self) -> String {
+        self.sign(&claims("ann", HOUR_S, ""))
+    }
+}
+
+/// Shows a token behind the handshake; the last answer.
+async fn show(client: &mut Client, token: &str) -> SaslAuthenticateResponse {
+    let answer = authenticate(client, 2, format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()).await;
+    if answer.auth_bytes.is_empty() {
+        return answer;
+    }
+    assert!(answer.auth_bytes.starts_with(br#"{"status":"#), "{answer:?}");
+    authenticate(client, 2, b"\x01").await
+}
+
+/// A client that has logged in, and for how long; or what it is told.
+async fn log_in(node: &Node, token: &str) -> Result<(Client, i64), String> {
+    let mut client = node.client().await;
+    assert_eq!(handshake(&mut client, 1, "OAUTHBEARER").await.0, ErrorCode::NONE);
+    let answer = show(&mut client, token).await;
+    if answer.error_code == ErrorCode::NONE {
+        return Ok((client, answer.session_lifetime_ms));
+    }
+    assert_eq!(answer.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+    client.expect_close().await;
+    Err(answer.error_message.expect("a reason").to_string())
+}
+
+async fn who(node: &Node, token: &str) -> Result<String, String> {
+    let (mut client, _) = log_in(node, token).await?;
+    let request = CreateDelegationTokenRequest::default();
+    Ok(ask!(client, CreateDelegationToken 2, request).principal_name.to_string())
+}
+
+async fn until_taken(node: &Node, token: &str) {
+    let taken = async {
+        while log_in(node, token).await.is_err() {
+            tokio::time::sleep(LOOK).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, taken).await.expect("the key is read in time");
+}
+
+/// A web server with one answer.
+struct Web {
+    port: u16,
+    answer: Mutex<String>,
+    asked: AtomicUsize,
+}
+
+impl Web {
+    async fn start(tls: Option<TlsServer>, keys: &str) -> Arc<Web> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let port = listener.local_addr().expect("its address").port();
+        let web = Arc::new(Web { port, answer: Mutex::default(), asked: AtomicUsize::new(0) });
+        web.say(200, keys);
+        let serving = web.clone();
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let stream = match &tls {
+                    Some(tls) => tls.accept(socket).await.map(Stream::from),
+                    None => Ok(Stream::from(socket)),
+                };
+                let Ok(stream) = stream else { continue };
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n")
+                    && stream.read_buf(&mut request).await.is_ok_and(|n| n > 0)
+                {}
+                let answer = serving.answer.lock().clone();
+                serving.asked.fetch_add(1, Relaxed);
+                // A node that stops doesn't wait for it.
+                let _sent = stream.write_all(answer.as_bytes()).await;
+            }
+        });
+        web
+    }
+
+    fn say(&self, status: u16, body: &str) {
+        *self.answer.lock() = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    }
+
+    /// Waits until the node has had the answer of the moment.
+    async fn heard(&self) {
+        let before = self.asked.load(Relaxed);
+        wait_until(|| self.asked.load(Relaxed) > before + 1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_signed_token_says_who_somebody_is_and_a_new_key_is_looked_for() {
+    let (folder, old, new) = (tempfile::tempdir().expect("a folder"), Key::new("old"), Key::new("new"));
+    let file = folder.path().join("keys.json");
+    std::fs::write(&file, old.set()).expect("the disk works");
+    let handler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+    let node = start(&[
+        OAUTH,
+        SECRET,
+        QUICKLY,
+        (URL, &format!("file://{}", file.display())),
+        ("listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class", handler),
+        ("listener.name.sasl_plaintext.sasl.oauthbearer.expected.audience", "kafka,log"),
+        ("sasl.oauthbearer.expected.issuer", "us"),
+        ("sasl.oauthbearer.sub.claim.name", "name"),
+    ])
+    .await;
+    let with = |seconds, iss: &str, aud: &str| {
+        claims("7", seconds, &format!(r#","name":"ann","iss":"{iss}","aud":"{aud}""#))
+    };
+    let good = with(HOUR_S, "us", "log");
+    assert_eq!(who(&node, &old.sign(&good)).await.as_deref(), Ok("ann"));
+    for (token, why) in [
+        (unsigned(&good), "signature"),
+        (Key::new("old").sign(&good), "signature"),
+        (new.sign(&good), "key"),
+        (old.sign(&with(-31, "us", "log")), "expired"),
+        (old.sign(&with(HOUR_S, "them", "log")), "issuer"),
+        (old.sign(&with(HOUR_S, "us", "web")), "audience"),
+    ] {
+        let told = who(&node, &token).await.expect_err(why);
+        assert!(told.contains(why) && !told.contains(&token), "{told}");
+    }
+    std::fs::write(&file, new.set()).expect("the disk works");
+    until_taken(&node, &new.sign(&good)).await;
+    who(&node, &old.sign(&good)).await.expect_err("its key is gone");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn keys_come_from_the_web_and_stay_while_it_fails() {
+    let (old, new) = (Key::new("old"), Key::new("new"));
+    let web = Web::start(None, "").await;
+    web.say(503, "");
+    let url = format!("http://127.0.0.1:{}/keys", web.port);
+    let node =
+        start(&[OAUTH, QUICKLY, (URL, &url), ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "20")]).await;
+    assert!(log_in(&node, &old.token()).await.is_err(), "it has started without keys");
+    web.say(200, &old.set());
+    until_taken(&node, &old.token()).await;
+    let endless = new.set() + &" ".repeat(600_000);
+    for (status, body) in [(500, new.set()), (200, "<html>".to_owned()), (200, endless)] {
+        web.say(status, &body);
+        web.heard().await;
+        assert!(log_in(&node, &old.token()).await.is_ok(), "{status}");
+    }
+    // Nobody has to ask for it.
+    web.say(200, &new.set());
+    web.heard().await;
+    assert!(log_in(&node, &new.token()).await.is_ok());
+    assert!(log_in(&node, &old.token()).await.is_err());
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn keys_come_over_tls_from_whom_the_node_trusts_and_clients_cannot_hurry_that() {
+    let (office, other, key) = (Office::new(), Office::new(), Key::new("k"));
+    let source = StoreSource::File(office.sign("web").into());
+    let key_store = Some(Store { setting: "web".to_owned(), source, password: None, key_password: None });
+    let tls = TlsServer::open(&TlsOptions { key_store, ..TlsOptions::default() }).expect("a server");
+    let web = Web::start(Some(tls), &key.set()).await;
+    for (trusted, host, is_taken) in
+        [(&other, "127.0.0.1", false), (&office, "localhost", false), (&office, "127.0.0.1", true)]
+    {
+        let jaas = format!(r#"{MODULE} ssl.truststore.location="{}";"#, trusted.path("ca").display());
+        let url = format!("https://{host}:{}/keys", web.port);
+        let slowly = (QUICKLY.0, "3600000");
+        let node = start(&[OAUTH, slowly, (URL, &url), (JAAS, &jaas)]).await;
+        assert_eq!(log_in(&node, &key.token()).await.is_ok(), is_taken, "{host}");
+        for _ in 0..20 {
+            assert!(log_in(&node, &Key::new("unknown").token()).await.is_err());
+        }
+        assert_eq!(web.asked.load(Relaxed), usize::from(is_taken));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn unsecured_tokens_are_as_the_login_module_wants_them() {
+    let jaas =
+        format!(r#"{MODULE} unsecuredLoginStringClaim_sub="node" unsecuredValidatorRequiredScope="a b";"#);
+    let node = start(&[OAUTH, SECRET, (JAAS, &jaas)]).await;
+    let scoped = |scope: &str| claims("bob", HOUR_S, &format!(r#","scope":{scope}"#));
+    assert_eq!(who(&node, &unsigned(&scoped(r#"["b","a"]"#))).await.as_deref(), Ok("bob"));
+    assert!(who(&node, &unsigned(&scoped(r#""a""#))).await.expect_err("b is missing").contains("scope"));
+    assert!(
+        who(&node, &Key::new("k").sign(&scoped(r#""a b""#)))
+            .await
+            .expect_err("nobody checks it")
+            .contains("signed")
+    );
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_login_ends_with_its_token_unless_another_one_is_shown() {
+    let node = start(&[OAUTH, (JAAS, &format!("{MODULE};"))]).await;
+    let token = |user, seconds| unsigned(&claims(user, seconds, ""));
+    for (user, is_renewed) in [("ann", true), ("bob", false)] {
+        let (mut client, lifetime_ms) = log_in(&node, &token("ann", HOUR_S)).await.expect("it is good");
+        assert!((1..=HOUR_S * 1000).contains(&lifetime_ms), "{lifetime_ms}");
+        // Another login is taken a second after the first.
+        while handshake(&mut client, 1, "OAUTHBEARER").await.0 == ErrorCode::ILLEGAL_SASL_STATE {
+            tokio::time::sleep(10 * LOOK).await;
+        }
+        let again = show(&mut client, &token(user, 3 * HOUR_S)).await;
+        assert_eq!(again.session_lifetime_ms > HOUR_S * 1000, is_renewed, "{again:?}");
+        assert_eq!(again.error_code.is_error(), !is_renewed);
+    }
+    let mut client = loop {
+        // On a slow machine it may be over before it is shown.
+        if let Ok((client, _)) = log_in(&node, &token("ann", 2)).await {
+            break client;
+        }
+    };
+    let frame = client.frame(12, &MetadataRequest::default().into());
+    let closed = async {
+        let mut answers = [0; 4096];
+        while client.stream.write_all(&frame).await.is_ok()
+            && client.stream.read(&mut answers).await.is_ok_and(|n| n > 0)
+        {
+            tokio::time::sleep(10 * LOOK).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, closed).await.expect("it is closed in the end");
+    node.stop().await;
+}

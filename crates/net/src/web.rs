@@ -1,0 +1,214 @@
+//! Gets one small document from a web server that the configuration names, such as the keys of an OAuth service.
+//!
+//! Invariants: it takes at most [`PATIENCE`] and as much memory as the caller allows; only the server that was named is asked, so a redirection is
+//! an error; a document is whole or it is none.
+use crate::calls::connect;
+use crate::{Address, Stream, TlsClient, parse_address, parse_host};
+use httparse::Status;
+use std::time::Duration;
+use std::{fmt, io};
+
+/// How long all of it may take.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// How many headers an answer may have.
+const HEADERS_MAX: usize = 128;
+
+/// An address that begins with `http://` or `https://`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebAddress {
+    is_encrypted: bool,
+    /// The host, and the port if it is written.
+    authority: String,
+    server: Address,
+    /// Path and query.
+    target: String,
+}
+
+impl WebAddress {
+    /// Reads an address; `None` if it is something else, or has a user and a password in it.
+    pub fn parse(text: &str) -> Option<WebAddress> {
+        let (scheme, rest) = text.split('#').next()?.split_once("://")?;
+        let (is_encrypted, port) = match scheme.to_ascii_lowercase().as_str() {
+            "http" => (false, 80),
+            "https" => (true, 443),
+            _ => return None,
+        };
+        let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let server =
+            parse_address(authority).or_else(|| Some(Address { host: parse_host(authority)?, port }))?;
+        let target = format!("/{}", target.strip_prefix('/').unwrap_or(target));
+        let is_one_word = rest.bytes().all(|byte| byte.is_ascii_graphic());
+        is_one_word.then(|| WebAddress { is_encrypted, authority: authority.to_owned(), server, target })
+    }
+
+    /// Whether it begins with `https://`.
+    pub fn is_encrypted(&self) -> bool {
+        self.is_encrypted
+    }
+
+    /// The server's name or address.
+    pub fn host(&self) -> &str {
+        &self.server.host
+    }
+
+    /// The document there. `tls` says whom to trust if the address is encrypted.
+    ///
+    /// # Errors
+    /// The server can't be reached or trusted, takes too long, says anything but 200, or more than `bytes_max` in all.
+    pub async fn get(&self, tls: Option<&TlsClient>, bytes_max: usize) -> io::Result<Vec<u8>> {
+        tokio::time::timeout(PATIENCE, self.ask(tls, bytes_max)).await?
+    }
+
+    async fn ask(&self, tls: Option<&TlsClient>, bytes_max: usize) -> io::Result<Vec<u8>> {
+        let socket = connect(&self.server).await?;
+        let stream = match (self.is_encrypted, tls) {
+            (false, _) => Stream::from(socket),
+            (true, Some(tls)) => Stream::from(tls.connect(socket, &self.server.host).await?),
+            (true, None) => return Err(io::Error::other("no authority is trusted")),
+        };
+        let WebAddress { target, authority, .. } = self;
+        let request = format!(
+            "GET {target} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: zoolog\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).await?;
+        let mut answer = Vec::new();
+        loop {
+            let has_ended = stream.read_buf(&mut answer).await? == 0;
+            if answer.len() > bytes_max {
+                return Err(invalid(format!("the answer has more than {bytes_max} bytes")));
+            }
+            match document(&answer, has_ended)? {
+                Some(document) => return Ok(document),
+                None if has_ended => return Err(invalid("the answer breaks off")),
+                None => {}
+            }
+        }
+    }
+}
+
+/// Without the query, which may hold a secret.
+impl fmt::Display for WebAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.is_encrypted { "https" } else { "http" };
+        write!(f, "{scheme}://{}{}", self.authority, self.target.split('?').next().unwrap_or_default())
+    }
+}
+
+/// The document in an answer; `None` if more has to come.
+fn document(answer: &[u8], has_ended: bool) -> io::Result<Option<Vec<u8>>> {
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut head = httparse::Response::new(&mut headers);
+    let parsed = head.parse(answer).map_err(|error| invalid(format!("the answer is no HTTP: {error}")))?;
+    let Status::Complete(head_bytes) = parsed else { return Ok(None) };
+    let header = |name: &str| {
+        let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+        Some(String::from_utf8_lossy(found.value).trim().to_owned())
+    };
+    if let Some(status) = head.code.filter(|status| *status != 200) {
+        let moved = header("location").map(|to| format!("; if {to:?} is right, name that address"));
+        return Err(invalid(format!(
+            "the server answers with the status {status}{}",
+            moved.unwrap_or_default()
+        )));
+    }
+    let body = &answer[head_bytes..];
+    if header("transfer-encoding").is_some() {
+        return chunks(body);
+    }
+    Ok(match header("content-length") {
+        Some(length) => body.get(..length.parse().map_err(|_| invalid("the answer's length is no number"))?),
+        None => Some(body).filter(|_| has_ended),
+    }
+    .map(<[u8]>::to_vec))
+}
+
+/// A body that comes in chunks; `None` if more has to come.
+fn chunks(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
+    let mut document = Vec::new();
+    loop {
+        let size =
+            httparse::parse_chunk_size(body).map_err(|_| invalid("a chunk of the answer has no size"))?;
+        let Status::Complete((skipped, size)) = size else { return Ok(None) };
+        if size == 0 {
+            return Ok(Some(document));
+        }
+        let size = usize::try_from(size).unwrap_or(usize::MAX);
+        let Some((chunk, [_, _, rest @ ..])) = body[skipped..].split_at_checked(size) else {
+            return Ok(None);
+        };
+        document.extend_from_slice(chunk);
+        body = rest;
+    }
+}
+
+fn invalid(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    #[test]
+    fn addresses_of_the_web() {
+        let parsed = |text| WebAddress::parse(text).map(|it| (it.server.to_string(), it.target));
+        let both = |server: &str, target: &str| Some((server.to_owned(), target.to_owned()));
+        assert_eq!(parsed("HTTPS://id.example/a/b?c=d#e"), both("id.example:443", "/a/b?c=d"));
+        assert_eq!(parsed("http://[::1]:8080"), both("[::1]:8080", "/"));
+        assert_eq!(parsed("http://[::1]?a"), both("[::1]:80", "/?a"));
+        for bad in [
+            "ftp://a/b",
+            "a/b",
+            "http:///b",
+            "http://a:x/",
+            "http://u:pw@a/",
+            "http://a/b c",
+            "http://a/\r\nb",
+        ] {
+            assert_eq!(parsed(bad), None, "{bad}");
+        }
+        let shown = WebAddress::parse("https://a:1/keys?secret").map(|it| it.to_string());
+        assert_eq!(shown.as_deref(), Some("https://a:1/keys"));
+    }
+
+    #[test]
+    fn a_document_is_whole_or_none() {
+        for rest in [
+            "Content-Length: 5\r\n\r\nhello",
+            "transfer-encoding: chunked\r\n\r\n2\r\nhe\r\n3;x\r\nllo\r\n0\r\n",
+        ] {
+            let answer = format!("HTTP/1.1 200 OK\r\n{rest}").into_bytes();
+            assert_eq!(document(&answer, false).expect("good").as_deref(), Some(&b"hello"[..]));
+            for end in 0..answer.len() {
+                assert_eq!(document(&answer[..end], true).expect("good so far"), None, "{end}");
+            }
+        }
+        let until_closed = b"HTTP/1.0 200 OK\r\n\r\nhello";
+        assert_eq!(document(until_closed, false).expect("good"), None);
+        assert_eq!(document(until_closed, true).expect("good").as_deref(), Some(&b"hello"[..]));
+        let moved =
+            document(b"HTTP/1.1 302 Found\r\nLocation: /new\r\n\r\n", false).expect_err("not followed");
+        assert!(moved.to_string().contains("302") && moved.to_string().contains("/new"), "{moved}");
+        let huge = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\nab";
+        assert_eq!(document(huge, false).expect("good so far"), None);
+    }
+
+    #[tokio::test]
+    async fn an_answer_without_an_end_is_given_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = format!("http://{}/keys", listener.local_addr().expect("its address"));
+        let serving = async {
+            let (mut socket, _) = listener.accept().await.expect("a client");
+            let mut request = [0; 18];
+            socket.read_exact(&mut request).await.expect("a request");
+            assert_eq!(&request, b"GET /keys HTTP/1.1");
+            socket.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.expect("it listens");
+            while socket.write_all(&[b' '; 4096]).await.is_ok() {}
+        };
+        let address = WebAddress::parse(&address).expect("an address");
+        let (got, ()) = tokio::join!(address.get(None, 10_000), serving);
+        assert_eq!(got.expect_err("too long").to_string(), "the answer has more than 10000 bytes");
+    }
+}

@@ -1,0 +1,152 @@
+//! The public keys of an OAuth service (a JSON Web Key Set, RFC 7517), and the signatures that they check (RFC 7518, RFC 8037).
+//!
+//! Invariant: the key decides which algorithms there are. No token chooses one that its key wasn't made for, and none that needs a shared secret.
+
+use aws_lc_rs::signature::{self as ways, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
+use serde::Deserialize;
+
+use super::{BadToken, decode};
+
+/// How many keys a set may have. A token without `kid` is tried with each.
+const KEYS_MAX: usize = 64;
+/// In front of the two coordinates of a point (SEC 1).
+const WHOLE_POINT: u8 = 4;
+
+/// The keys of a service. The default has none.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeySet(Vec<Key>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Key {
+    id: Option<String>,
+    /// The only one that it is for, if it says so.
+    algorithm: Option<String>,
+    numbers: Numbers,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Numbers {
+    Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
+    Curve { name: String, point: Vec<u8> },
+}
+
+/// A key as it is written.
+#[derive(Deserialize)]
+struct Written {
+    kty: String,
+    kid: Option<String>,
+    alg: Option<String>,
+    #[serde(rename = "use")]
+    purpose: Option<String>,
+    crv: Option<String>,
+    n: Option<String>,
+    e: Option<String>,
+    x: Option<String>,
+    y: Option<String>,
+}
+
+/// Why a text is no set of keys.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum KeySetError {
+    /// It is something else.
+    #[error("it is no JSON of the form {{\"keys\":[...]}}")]
+    Unreadable,
+    /// Nothing in it is of use.
+    #[error("it has no key for signatures of the type RSA, EC or OKP")]
+    NoKey,
+    /// There are too many.
+    #[error("it has {0} keys, allowed are {KEYS_MAX}")]
+    TooMany(usize),
+}
+
+impl KeySet {
+    /// Reads a set. Keys that check no signatures, or are of an unknown kind, are passed over, as the RFC wants it.
+    ///
+    /// # Errors
+    /// [`KeySetError`].
+    pub fn parse(json: &[u8]) -> Result<KeySet, KeySetError> {
+        #[derive(Deserialize)]
+        struct Set {
+            keys: Vec<serde_json::Value>,
+        }
+        let set: Set = serde_json::from_slice(json).map_err(|_| KeySetError::Unreadable)?;
+        let written = set.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok());
+        let keys: Vec<Key> = written.filter_map(Key::of).collect();
+        match keys.len() {
+            0 => Err(KeySetError::NoKey),
+            1..=KEYS_MAX => Ok(KeySet(keys)),
+            count => Err(KeySetError::TooMany(count)),
+        }
+    }
+
+    /// Whether the holder of the key with this id, or of any key, has signed the message.
+    pub(super) fn check(
+        &self,
+        id: Option<&str>,
+        algorithm: &str,
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), BadToken> {
+        let mut named = self.0.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
+        named.peek().ok_or(BadToken::UnknownKey)?;
+        match named.any(|key| key.has_signed(algorithm, message, signature)) {
+            true => Ok(()),
+            false => Err(BadToken::Signature),
+        }
+    }
+}
+
+impl Key {
+    fn of(written: Written) -> Option<Key> {
+        if written.purpose.is_some_and(|purpose| purpose != "sig") {
+            return None;
+        }
+        // Java's BigInteger writes a nought in front, and some services keep it.
+        let number = |text: &str| Some(decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect());
+        let numbers = match written.kty.as_str() {
+            "RSA" => Numbers::Rsa { modulus: number(&written.n?)?, exponent: number(&written.e?)? },
+            "EC" => {
+                let point = [vec![WHOLE_POINT], decode(&written.x?)?, decode(&written.y?)?].concat();
+                Numbers::Curve { name: written.crv?, point }
+            }
+            "OKP" => Numbers::Curve { name: written.crv?, point: decode(&written.x?)? },
+            _ => return None,
+        };
+        Some(Key { id: written.kid, algorithm: written.alg, numbers })
+    }
+
+    fn has_signed(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+        if self.algorithm.as_deref().is_some_and(|own| own != algorithm) {
+            return false;
+        }
+        match &self.numbers {
+            Numbers::Rsa { modulus, exponent } => by_rsa(algorithm).is_some_and(|way| {
+                RsaPublicKeyComponents { n: modulus, e: exponent }.verify(way, message, signature).is_ok()
+            }),
+            Numbers::Curve { name, point } => by_curve(algorithm, name)
+                .is_some_and(|way| UnparsedPublicKey::new(way, point).verify(message, signature).is_ok()),
+        }
+    }
+}
+
+fn by_rsa(algorithm: &str) -> Option<&'static RsaParameters> {
+    match algorithm {
+        "RS256" => Some(&ways::RSA_PKCS1_2048_8192_SHA256),
+        "RS384" => Some(&ways::RSA_PKCS1_2048_8192_SHA384),
+        "RS512" => Some(&ways::RSA_PKCS1_2048_8192_SHA512),
+        "PS256" => Some(&ways::RSA_PSS_2048_8192_SHA256),
+        "PS384" => Some(&ways::RSA_PSS_2048_8192_SHA384),
+        "PS512" => Some(&ways::RSA_PSS_2048_8192_SHA512),
+        _ => None,
+    }
+}
+
+fn by_curve(algorithm: &str, curve: &str) -> Option<&'static dyn ways::VerificationAlgorithm> {
+    match (algorithm, curve) {
+        ("ES256", "P-256") => Some(&ways::ECDSA_P256_SHA256_FIXED),
+        ("ES384", "P-384") => Some(&ways::ECDSA_P384_SHA384_FIXED),
+        ("ES512", "P-521") => Some(&ways::ECDSA_P521_SHA512_FIXED),
+        ("EdDSA" | "Ed25519", "Ed25519") => Some(&ways::ED25519),
+        _ => None,
+    }
+}

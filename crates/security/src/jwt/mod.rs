@@ -1,0 +1,175 @@
+//! Tokens of an OAuth service (JSON Web Tokens, RFC 7519): whether one is good, and for whom.
+//!
+//! Invariants: no claim is looked at before the signature is checked; where there are keys a token without a signature is never good; a reason
+//! holds nothing of the token.
+
+mod keys;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+pub use keys::{KeySet, KeySetError};
+
+/// Whose word a token must be.
+#[derive(Clone, Copy, Debug)]
+pub enum Signer<'a> {
+    /// That of the holder of one of these keys.
+    Keys(&'a KeySet),
+    /// Nobody's: everybody writes his own, as for Kafka's `OAuthBearerUnsecuredValidatorCallbackHandler`.
+    Nobody,
+}
+
+/// What a token must say.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenRules {
+    /// The claim that names the user.
+    pub subject_claim: String,
+    /// The claim that lists the scopes.
+    pub scope_claim: String,
+    /// The scopes of which it must have all.
+    pub required_scopes: Vec<String>,
+    /// Who must have issued it.
+    pub issuer: Option<String>,
+    /// The audiences of which it must name one, if there are any.
+    pub audiences: Vec<String>,
+    /// How far the clock of its issuer may be off.
+    pub skew_ms: i64,
+}
+
+/// Whom a good token is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bearer {
+    /// The user.
+    pub name: String,
+    /// Until when, in milliseconds since 1970.
+    pub expires_ms: i64,
+}
+
+/// Why a token is not good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadToken {
+    /// It is something else.
+    #[error("it is no JSON Web Token")]
+    Unreadable,
+    /// The service may have a new key.
+    #[error("the key that it names is not known")]
+    UnknownKey,
+    /// It was changed, or written by somebody else.
+    #[error("its signature is not the OAuth service's")]
+    Signature,
+    /// There are no keys to check it with.
+    #[error("it is signed, and this listener takes unsecured tokens alone")]
+    Signed,
+    /// What every token has.
+    #[error("it doesn't say {0}")]
+    Lacks(&'static str),
+    /// Its time is over.
+    #[error("it has expired")]
+    Expired,
+    /// Its time has not come.
+    #[error("it is not valid yet")]
+    Early,
+    /// `iss`
+    #[error("its issuer is not the expected one")]
+    Issuer,
+    /// `aud`
+    #[error("it is for another audience")]
+    Audience,
+    /// One of [`TokenRules::required_scopes`].
+    #[error("it lacks a scope that is required")]
+    Scope,
+}
+
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    /// What must be understood, of which nothing is here.
+    crit: Option<Value>,
+}
+
+impl TokenRules {
+    /// Whom a token is for at this moment.
+    ///
+    /// # Errors
+    /// It isn't good.
+    pub fn judge(&self, token: &str, signer: Signer<'_>, now_ms: i64) -> Result<Bearer, BadToken> {
+        let claims = claims(token, signer)?;
+        let expires_ms = self.end(&claims, signer, now_ms)?;
+        let text = |claim: &str| claims.get(claim).and_then(Value::as_str);
+        if self.issuer.is_some() && text("iss") != self.issuer.as_deref() {
+            return Err(BadToken::Issuer);
+        }
+        let is_expected = |audience: &str| self.audiences.iter().any(|expected| expected == audience);
+        if !self.audiences.is_empty() && !texts(claims.get("aud")).any(is_expected) {
+            return Err(BadToken::Audience);
+        }
+        let scopes: Vec<&str> =
+            texts(claims.get(&self.scope_claim)).flat_map(str::split_whitespace).collect();
+        if !self.required_scopes.iter().all(|scope| scopes.contains(&scope.as_str())) {
+            return Err(BadToken::Scope);
+        }
+        let name = text(&self.subject_claim).map(str::trim).filter(|name| !name.is_empty());
+        Ok(Bearer { name: name.ok_or(BadToken::Lacks("who its user is"))?.to_owned(), expires_ms })
+    }
+
+    /// Until when a token is good, if it is now.
+    fn end(&self, claims: &Map<String, Value>, signer: Signer<'_>, now_ms: i64) -> Result<i64, BadToken> {
+        // Seconds, perhaps with a fraction. What is too large for a number becomes the largest.
+        let moment = |claim: &str| match claims.get(claim) {
+            None => Ok(None),
+            Some(value) => value.as_f64().map(|s| Some((s * 1000.0) as i64)).ok_or(BadToken::Unreadable),
+        };
+        let expires_ms = moment("exp")?.ok_or(BadToken::Lacks("when it expires (exp)"))?;
+        let issued_ms = moment("iat")?;
+        if issued_ms.is_none() && matches!(signer, Signer::Keys(_)) {
+            return Err(BadToken::Lacks("when it was issued (iat)"));
+        }
+        let latest_ms = now_ms.saturating_add(self.skew_ms);
+        if issued_ms.into_iter().chain(moment("nbf")?).any(|from_ms| from_ms > latest_ms) {
+            return Err(BadToken::Early);
+        }
+        // What is taken only because clocks differ is good for as long as they may.
+        let ends = [expires_ms, expires_ms.saturating_add(self.skew_ms)];
+        ends.into_iter().find(|end_ms| *end_ms > now_ms).ok_or(BadToken::Expired)
+    }
+}
+
+/// What a token says, if it is the signer who says it.
+fn claims(token: &str, signer: Signer<'_>) -> Result<Map<String, Value>, BadToken> {
+    let (signed, signature) = token.rsplit_once('.').ok_or(BadToken::Unreadable)?;
+    let (header, claims) = signed.split_once('.').ok_or(BadToken::Unreadable)?;
+    let header: Header = json(header)?;
+    if header.crit.is_some() {
+        return Err(BadToken::Unreadable);
+    }
+    match signer {
+        Signer::Keys(keys) => {
+            let signature = decode(signature).ok_or(BadToken::Unreadable)?;
+            keys.check(header.kid.as_deref(), &header.alg, signed.as_bytes(), &signature)?;
+        }
+        Signer::Nobody if header.alg == "none" && signature.is_empty() => {}
+        Signer::Nobody => return Err(BadToken::Signed),
+    }
+    json(claims)
+}
+
+fn json<T: serde::de::DeserializeOwned>(part: &str) -> Result<T, BadToken> {
+    decode(part).and_then(|bytes| serde_json::from_slice(&bytes).ok()).ok_or(BadToken::Unreadable)
+}
+
+/// Base64 for URLs. It is to have no padding, but some write it.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}
+
+/// A claim that is one text or a list of them.
+fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
+    let all = match claim {
+        Some(Value::Array(all)) => all.as_slice(),
+        one => one.map(std::slice::from_ref).unwrap_or_default(),
+    };
+    all.iter().filter_map(Value::as_str)
+}

@@ -1,0 +1,127 @@
+//! SASL GSSAPI (RFC 4752): a client shows a Kerberos ticket, and both sides agree that nothing protects what follows; TLS is there for that.
+//!
+//! Tickets are checked by the system's Kerberos library, which only some builds have: it comes in as a [`Service`].
+//!
+//! Invariant: a client is who its ticket says, whoever else it asks to act as.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::{Login, SaslError, Step};
+use crate::jaas::LoginModule;
+use crate::kerberos::Naming;
+use crate::subject::Proof;
+
+/// The mechanism's name.
+pub const NAME: &str = "GSSAPI";
+/// What to tell somebody who asks a build without the library for Kerberos.
+pub const NOT_BUILT: &str =
+    "this build has no Kerberos; `cargo build --release --features gssapi` makes one that has";
+/// The longest message. Tickets of Active Directory have up to 64 KiB.
+const MESSAGE_BYTES_MAX: usize = 128 << 10;
+/// The bit for "no security layer", and the size of its buffers.
+const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
+
+/// Finds the key that a `Krb5LoginModule` names, or says why not.
+pub type OpenService = fn(&LoginModule) -> Result<Arc<dyn Service>, String>;
+
+/// Whom clients bring tickets for.
+pub trait Service: fmt::Debug + Send + Sync {
+    /// The realm of principals that name none.
+    fn default_realm(&self) -> &str;
+    /// Begins with a client.
+    fn context(&self) -> Box<dyn Context>;
+}
+
+/// What the library knows of one client. Errors are in its words.
+pub trait Context: fmt::Debug + Send + Sync {
+    /// Takes a token: the answer, which may be empty, and the client's principal once that is proven.
+    fn accept(&mut self, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String>;
+    /// Signs a message for the client.
+    fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String>;
+    /// What the client has signed.
+    fn open(&mut self, message: &[u8]) -> Result<Vec<u8>, String>;
+}
+
+/// How clients log in by Kerberos at a door.
+#[derive(Clone, Debug)]
+pub struct Kerberos {
+    /// Who checks their tickets.
+    pub service: Arc<dyn Service>,
+    /// What they are called.
+    pub naming: Arc<Naming>,
+}
+
+/// One login of a client.
+#[derive(Debug)]
+pub struct GssapiServer {
+    at: Kerberos,
+    context: Box<dyn Context>,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    /// Tokens come until the principal is proven.
+    Accepting,
+    /// The client is to say that it has the last token.
+    Accepted(String),
+    /// It is to choose a layer.
+    Offered(String),
+    Over,
+}
+
+impl GssapiServer {
+    /// Begins a login.
+    pub fn new(at: &Kerberos) -> GssapiServer {
+        GssapiServer { at: at.clone(), context: at.service.context(), state: State::Accepting }
+    }
+
+    /// Takes the client's next message.
+    ///
+    /// # Errors
+    /// [`SaslError::Kerberos`], [`SaslError::Malformed`], [`SaslError::Over`]. The exchange is over then.
+    pub fn step(&mut self, message: &[u8]) -> Result<Step, SaslError> {
+        let state = std::mem::replace(&mut self.state, State::Over);
+        if message.len() > MESSAGE_BYTES_MAX {
+            return Err(malformed("it is too long"));
+        }
+        match state {
+            State::Accepting => match self.context.accept(message).map_err(SaslError::Kerberos)? {
+                (answer, Some(principal)) if answer.is_empty() => self.offer(principal),
+                (answer, principal) => {
+                    self.state = principal.map_or(State::Accepting, State::Accepted);
+                    Ok(Step::Continue(answer))
+                }
+            },
+            State::Accepted(principal) if message.is_empty() => self.offer(principal),
+            State::Accepted(_) => Err(malformed("it should be empty")),
+            State::Offered(principal) => self.finish(message, principal),
+            State::Over => Err(SaslError::Over),
+        }
+    }
+
+    fn offer(&mut self, principal: String) -> Result<Step, SaslError> {
+        let offer = self.context.wrap(&NO_LAYER).map_err(SaslError::Kerberos)?;
+        self.state = State::Offered(principal);
+        Ok(Step::Continue(offer))
+    }
+
+    fn finish(&mut self, message: &[u8], principal: String) -> Result<Step, SaslError> {
+        let choice = self.context.open(message).map_err(SaslError::Kerberos)?;
+        if choice.len() < NO_LAYER.len() || choice[0] != NO_LAYER[0] {
+            return Err(malformed("it chooses a security layer that was not offered"));
+        }
+        let name = self.at.naming.name(&principal, self.at.service.default_realm());
+        let name = name.ok_or_else(|| SaslError::Kerberos(format!("no rule gives {principal} a name")))?;
+        Ok(Step::Done(Login {
+            answer: Vec::new(),
+            proof: Proof::Kerberos { name, principal },
+            expires_ms: None,
+        }))
+    }
+}
+
+fn malformed(reason: &'static str) -> SaslError {
+    SaslError::Malformed { mechanism: NAME, reason }
+}

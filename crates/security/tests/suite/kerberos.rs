@@ -1,0 +1,141 @@
+//! Names of Kerberos principals, and the exchange around a library that stands in for the system's.
+
+use security::Proof;
+use security::kerberos::{LocalRules, Naming};
+use security::sasl::gssapi::{Context, GssapiServer, Kerberos, Service};
+use security::sasl::{SaslError, Step};
+use std::sync::Arc;
+
+const REALM: &str = "OURS.ORG";
+
+fn rules(text: &str) -> LocalRules {
+    text.parse().unwrap_or_else(|error| panic!("{error}"))
+}
+
+#[test]
+fn the_first_rule_that_fits_names_a_principal() {
+    let naming = Naming::Kafka(rules(
+        r"RULE:[1:$1@$0](.*@THEIRS\.ORG)s/@.*///L, RULE:[2:$1.$2](app\..*)s/\./-/g,RULE:[2:$1.$2](job\..*)s/\./-//U
+          RULE:[1:$1@$0](.*@WHOLE) DEFAULT",
+    ));
+    for (principal, name) in [
+        ("ann@OURS.ORG", Some("ann")),
+        ("kafka/host@OURS.ORG", Some("kafka")),
+        ("Bob@THEIRS.ORG", Some("bob")),
+        ("app/a.b@ANY", Some("app-a-b")),
+        ("job/a.b@ANY", Some("JOB-A.B")),
+        ("ann@THEIRSxORG", None),
+        ("ann@ours.org", None),
+        // A name has neither @ nor /.
+        ("ann@WHOLE", None),
+        (r"ann\@OURS.ORG@ELSE", None),
+        ("a/b/c@OURS.ORG", None),
+        ("@OURS.ORG", None),
+        ("ann", None),
+    ] {
+        assert_eq!(naming.name(principal, REALM).as_deref(), name, "{principal}");
+    }
+}
+
+#[test]
+fn zookeeper_keeps_host_and_realm_unless_it_is_told_not_to() {
+    for (keeps_host, keeps_realm, name) in [
+        (true, true, "app/h@OURS.ORG"),
+        (false, true, "app@OURS.ORG"),
+        (true, false, "app/h"),
+        (false, false, "app"),
+    ] {
+        let naming = Naming::ZooKeeper { rules: rules("DEFAULT"), keeps_host, keeps_realm };
+        assert_eq!(naming.name("app/h@OURS.ORG", REALM).as_deref(), Some(name));
+        assert_eq!(naming.name("app/h@ELSE", REALM).as_deref(), Some("app/h@ELSE"), "he is not our app");
+        assert_eq!(naming.name("WELLKNOWN/ANONYMOUS@WELLKNOWN:ANONYMOUS", REALM), None);
+    }
+}
+
+#[test]
+fn what_is_no_rule_is_refused() {
+    for bad in [
+        "default",
+        "DEFAULTS",
+        "RULE:[1:$1",
+        "RULE:[x:$1]",
+        "RULE:[1:$2]",
+        "RULE:[1:$]",
+        "RULE:[1:$1](",
+        "RULE:[1:$1]([)",
+        "RULE:[1:$1]s/a/b",
+        "RULE:[1:$1]/X",
+    ] {
+        let error = format!("DEFAULT,{bad}").parse::<LocalRules>().expect_err(bad);
+        assert_eq!(error.rule, bad);
+    }
+}
+
+/// A ticket is `ticket:PRINCIPAL`, or `mutual:PRINCIPAL` if it wants an answer; what is signed has an `!` in front.
+#[derive(Debug)]
+struct Library;
+
+impl Service for Library {
+    fn default_realm(&self) -> &str {
+        REALM
+    }
+
+    fn context(&self) -> Box<dyn Context> {
+        Box::new(Library)
+    }
+}
+
+impl Context for Library {
+    fn accept(&mut self, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
+        match String::from_utf8_lossy(token).split_once(':') {
+            Some(("ticket", principal)) => Ok((Vec::new(), Some(principal.to_owned()))),
+            Some(("mutual", principal)) => Ok((b"me".to_vec(), Some(principal.to_owned()))),
+            _ => Err("no ticket".to_owned()),
+        }
+    }
+
+    fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
+        Ok([b"!", message].concat())
+    }
+
+    fn open(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
+        message.strip_prefix(b"!").map(<[u8]>::to_vec).ok_or_else(|| "not signed".to_owned())
+    }
+}
+
+/// What the server says to each message.
+fn exchange(messages: &[&[u8]]) -> Vec<Result<Step, SaslError>> {
+    let at = Kerberos { service: Arc::new(Library), naming: Arc::new(Naming::Kafka(rules("DEFAULT"))) };
+    let mut server = GssapiServer::new(&at);
+    messages.iter().map(|message| server.step(message)).collect()
+}
+
+#[test]
+fn a_client_is_who_its_ticket_says_once_it_wants_no_layer() {
+    let offer = Ok(Step::Continue(b"!\x01\0\0\0".to_vec()));
+    let short = exchange(&[b"ticket:ann@OURS.ORG", b"!\x01\0\0\0admin", b""]);
+    let long = exchange(&[b"mutual:ann@OURS.ORG", b"", b"!\x01\0\0\0", b""]);
+    assert_eq!(long[0], Ok(Step::Continue(b"me".to_vec())));
+    assert_eq!(long[1..], short);
+    let [first, Ok(Step::Done(login)), Err(SaslError::Over)] = &short[..] else { panic!("{short:?}") };
+    assert_eq!(*first, offer);
+    assert_eq!(login.proof, Proof::Kerberos { name: "ann".to_owned(), principal: "ann@OURS.ORG".to_owned() });
+}
+
+#[test]
+fn a_login_by_kerberos_fails_at_any_step_and_stays_failed() {
+    let (ticket, long) = (b"ticket:ann@OURS.ORG", [b"ticket:".as_slice(), &[b'a'; 200_000]].concat());
+    let failing: [&[&[u8]]; 7] = [
+        &[b"none"],
+        &[&long],
+        &[b"mutual:ann@OURS.ORG", b"more"],
+        &[ticket, b"\x01\0\0\0"],
+        &[ticket, b"!\x04\0\x10\0"],
+        &[ticket, b"!"],
+        &[b"ticket:ann@ELSE", b"!\x01\0\0\0"],
+    ];
+    for (case, messages) in failing.into_iter().enumerate() {
+        let said = exchange(&[messages, &[ticket]].concat());
+        assert!(matches!(said[..], [.., Err(_), Err(SaslError::Over)]), "case {case}: {said:?}");
+    }
+}

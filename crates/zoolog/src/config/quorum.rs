@@ -1,0 +1,285 @@
+//! TLS and logins between nodes in ZooKeeper's words (`sslQuorum`, `ssl.quorum.*`, `quorum.auth.*`), as the settings of the listener at which the
+//! lines `server.N` meet.
+//!
+//! Invariants: what is asked for holds, or the node doesn't start; a password that ZooKeeper would never send goes over TLS alone.
+use super::logins::jaas_file;
+use super::tls::store;
+use base::Disk;
+use base::properties::{FILE_BYTES_MAX, text_of};
+use net::{ClientAuth, Password, Store, StoreSource};
+use security::Secret;
+use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
+use settings::{SecurityProtocol, ServerSettings};
+use std::path::Path;
+
+/// What zoo.cfg says.
+#[derive(Clone, Debug)]
+pub(crate) struct QuorumSecurity {
+    has_tls: bool,
+    /// The key store and the trust store.
+    stores: [Option<Store>; 2],
+    client_auth: String,
+    checks_names: bool,
+    protocols: Option<Vec<String>>,
+    cipher_suites: Option<Vec<String>>,
+    has_logins: bool,
+    requires_login: bool,
+    /// The sections of the JAAS file for those who are called and for those who call.
+    sections: [String; 2],
+}
+
+/// The listener that follows from it.
+#[derive(Debug)]
+pub(super) struct Secured {
+    pub(super) protocol: SecurityProtocol,
+    /// Kafka's keys without the listener's prefix.
+    keys: Vec<(String, Secret)>,
+}
+
+impl Secured {
+    /// The settings of a listener of this name.
+    pub(super) fn settings(&self, listener: &str) -> impl Iterator<Item = (String, String)> {
+        let prefix = format!("listener.name.{}.", listener.to_lowercase());
+        let own =
+            self.keys.iter().map(move |(key, value)| (format!("{prefix}{key}"), value.expose().to_owned()));
+        let mechanism = ("sasl.mechanism.controller.protocol".to_owned(), "PLAIN".to_owned());
+        own.chain(self.protocol.has_logins().then_some(mechanism))
+    }
+}
+
+impl QuorumSecurity {
+    pub(super) fn of(said: &ServerSettings) -> QuorumSecurity {
+        let key_store = store(
+            "ssl.quorum.keyStore.location",
+            said.quorum_key_store.as_ref(),
+            said.quorum_key_store_password.as_ref(),
+            said.quorum_key_store_password_file.as_ref(),
+        );
+        let trust_store = store(
+            "ssl.quorum.trustStore.location",
+            said.quorum_trust_store.as_ref(),
+            said.quorum_trust_store_password.as_ref(),
+            said.quorum_trust_store_password_file.as_ref(),
+        );
+        QuorumSecurity {
+            has_tls: said.quorum_tls,
+            stores: [key_store, trust_store],
+            client_auth: said.quorum_client_auth.clone(),
+            checks_names: said.quorum_checks_names,
+            protocols: said.quorum_protocols.clone(),
+            cipher_suites: said.quorum_cipher_suites.clone(),
+            has_logins: said.quorum_logins,
+            requires_login: said.quorum_requires_login,
+            sections: [said.quorum_server_section.clone(), said.quorum_learner_section.clone()],
+        }
+    }
+
+    /// What the user should know.
+    pub(super) fn warning(&self) -> Option<String> {
+        let text = "quorum.auth.enableSasl has no effect without quorum.auth.serverRequireSasl=true: servers don't log in";
+        (self.has_logins && !self.requires_login).then(|| text.to_owned())
+    }
+
+    /// The listener that is asked for, if any is. `jaas` is the JAAS file.
+    pub(super) fn resolve(&self, disk: &dyn Disk, jaas: Option<&Path>) -> Result<Option<Secured>, String> {
+        if self.requires_login && !self.has_logins {
+            return Err("quorum.auth.serverRequireSasl needs quorum.auth.enableSasl=true".to_owned());
+        }
+        if self.requires_login && !self.has_tls {
+            return Err("with quorum.auth.serverRequireSasl a server logs in by sending its password; set sslQuorum=true, so that \
+                        nobody can read it"
+                .to_owned());
+        }
+        if !self.has_tls {
+            return Ok(None);
+        }
+        let mut secured = Secured { protocol: SecurityProtocol::Ssl, keys: self.tls_keys(disk)? };
+        if self.requires_login {
+            let path = jaas.ok_or(
+                "quorum.auth.serverRequireSasl needs a JAAS file; name it in java.security.auth.login.config",
+            )?;
+            let file = jaas_file(disk, path).map_err(|reason| format!("the JAAS file {reason}"))?;
+            secured.protocol = SecurityProtocol::SaslSsl;
+            secured.keys.push(("sasl.enabled.mechanisms".to_owned(), "PLAIN".into()));
+            secured.keys.push(("plain.sasl.jaas.config".to_owned(), self.account(&file)?));
+        }
+        Ok(Some(secured))
+    }
+
+    /// What isn't said is set to nothing, so that no key or password of Kafka's listeners counts here.
+    fn tls_keys(&self, disk: &dyn Disk) -> Result<Vec<(String, Secret)>, String> {
+        let client_auth = match ClientAuth::from_name(&self.client_auth) {
+            Some(ClientAuth::Required) => "required",
+            Some(ClientAuth::Requested) => "requested",
+            Some(ClientAuth::None) => "none",
+            None => {
+                return Err(format!("ssl.quorum.clientAuth is {}; use need, want or none", self.client_auth));
+            }
+        };
+        let names = if self.checks_names { "https" } else { "" };
+        let fixed = [
+            ("client.auth", client_auth),
+            ("endpoint.identification.algorithm", names),
+            ("key.password", ""),
+        ];
+        let mut keys: Vec<_> =
+            fixed.iter().map(|(key, value)| (format!("ssl.{key}"), Secret::from(*value))).collect();
+        for (name, store) in ["keystore", "truststore"].into_iter().zip(&self.stores) {
+            let Some(Store { source: StoreSource::File(path), password, .. }) = store else {
+                return Err(
+                    "sslQuorum needs ssl.quorum.keyStore.location and ssl.quorum.trustStore.location"
+                        .to_owned(),
+                );
+            };
+            keys.push((format!("ssl.{name}.location"), path.to_string_lossy().as_ref().into()));
+            keys.push((format!("ssl.{name}.password"), read_password(disk, password.as_ref())?));
+        }
+        for (key, list) in
+            [("ssl.enabled.protocols", &self.protocols), ("ssl.cipher.suites", &self.cipher_suites)]
+        {
+            keys.extend(list.as_ref().map(|list| (key.to_owned(), list.join(",").as_str().into())));
+        }
+        Ok(keys)
+    }
+
+    /// The one account of all servers, as Kafka's login module has it.
+    fn account(&self, file: &JaasFile) -> Result<Secret, String> {
+        let module = |section: &String| {
+            let is_digest = |module: &&LoginModule| module.kind() == LoginModuleKind::Digest;
+            file.section(section).unwrap_or_default().iter().find(is_digest).ok_or_else(|| {
+                format!("the JAAS file has no section {section} with a DigestLoginModule; servers can't log in at each other by Kerberos")
+            })
+        };
+        let [server, learner] = &self.sections;
+        let users = module(server)?.users();
+        let known = module(learner)?.login().filter(|(name, password)| users.fit(name, password.expose()));
+        let (name, password) = known.ok_or_else(|| {
+            format!("the JAAS file's section {learner} needs the username and password of a user of its section {server}")
+        })?;
+        if let Some(other) = users.users().find(|user| *user != name) {
+            return Err(format!(
+                "all servers log in by one name, here {name}; take {other} out of the JAAS file's section {server}"
+            ));
+        }
+        let quoted = |text: &str| {
+            text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n").replace('\r', r"\r")
+        };
+        let (name, password) = (quoted(name), quoted(password.expose()));
+        let class = "org.apache.kafka.common.security.plain.PlainLoginModule";
+        Ok(format!(r#"{class} required username="{name}" password="{password}" user_{name}="{password}";"#)
+            .as_str()
+            .into())
+    }
+}
+
+fn read_password(disk: &dyn Disk, password: Option<&Password>) -> Result<Secret, String> {
+    match password {
+        None => Ok(Secret::default()),
+        Some(Password::Text(text)) => Ok(text.clone()),
+        Some(Password::File(path)) => match disk.read_file(path, FILE_BYTES_MAX) {
+            Ok(content) => Ok(text_of(&content).lines().next().unwrap_or_default().into()),
+            Err(error) => Err(format!(
+                "the password of a store of ssl.quorum can't be read from {}: {error}",
+                path.display()
+            )),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::{NodeConfig, load};
+    use base::SystemDisk;
+    use settings::SecurityProtocol;
+
+    const LINES: [(&str, &str); 3] =
+        [("server.1", "a:2888:3888"), ("server.2", "b:2888:3888"), ("node.id", "1")];
+    const TLS: [(&str, &str); 3] = [
+        ("sslQuorum", "true"),
+        ("ssl.quorum.keyStore.location", "/key"),
+        ("ssl.quorum.trustStore.location", "/ca"),
+    ];
+    const LOGINS: [(&str, &str); 2] =
+        [("quorum.auth.enableSasl", "true"), ("quorum.auth.serverRequireSasl", "true")];
+
+    fn configured(parts: &[&[(&str, &str)]]) -> Result<NodeConfig, String> {
+        let pairs: Vec<_> =
+            parts.concat().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        load(&SystemDisk, &[], &pairs, &[])
+            .map_err(|errors| errors.iter().map(|it| format!("{it}; ")).collect())
+    }
+
+    fn warnings(config: &NodeConfig) -> String {
+        config.warnings.iter().map(|it| format!("{it}; ")).collect()
+    }
+
+    #[test]
+    fn the_port_of_the_own_line_gets_the_keys_of_the_quorum_and_no_others() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("password").display().to_string();
+        std::fs::write(&file, "of-file\n").expect("a file");
+        let more = [
+            ("ssl.quorum.keyStore.passwordPath", file.as_str()),
+            ("ssl.quorum.hostnameVerification", "false"),
+            ("ssl.key.password", "of-kafka"),
+        ];
+        let config = configured(&[&LINES, &TLS, &more]).expect("good");
+        let listeners: Vec<_> = config.broker.listeners.iter().map(|it| (it.port, it.protocol)).collect();
+        assert_eq!(listeners, [(9092, SecurityProtocol::Plaintext), (2888, SecurityProtocol::Ssl)]);
+        for (key, value) in [
+            ("keystore.location", "/key"),
+            ("keystore.password", "of-file"),
+            ("key.password", ""),
+            ("client.auth", "required"),
+            ("endpoint.identification.algorithm", ""),
+        ] {
+            assert_eq!(config.broker.file_value(&format!("listener.name.controller.ssl.{key}")), Some(value));
+        }
+        assert_eq!(warnings(&config), "");
+        // An observer without a line has no such port, and calls the others all the same.
+        let observer =
+            configured(&[&LINES, &TLS, &[("node.id", "3"), ("peerType", "observer")]]).expect("good").broker;
+        assert_eq!(observer.listeners.len(), 1);
+        assert_eq!(
+            observer.listener_protocol(&observer.controller_listener_names[0]),
+            Some(SecurityProtocol::Ssl)
+        );
+    }
+
+    #[test]
+    fn what_would_not_hold_is_refused_or_told() {
+        let refusal = |parts: &[&[(&str, &str)]]| configured(parts).expect_err("it is refused");
+        assert!(refusal(&[&LINES, &TLS[..2]]).contains("ssl.quorum.trustStore.location"));
+        assert!(refusal(&[&LINES, &TLS, &[("ssl.quorum.clientAuth", "x")]]).contains("need, want or none"));
+        assert!(
+            refusal(&[&LINES, &TLS, &[("listeners", "PLAINTEXT://:2888")]]).contains("PLAINTEXT://:2888")
+        );
+        assert!(refusal(&[&LINES, &LOGINS]).contains("sslQuorum=true"));
+        assert!(refusal(&[&LINES, &TLS, &LOGINS[1..]]).contains("enableSasl=true"));
+        assert!(refusal(&[&LINES, &TLS, &LOGINS]).contains("JAAS file"));
+        assert!(warnings(&configured(&[&TLS]).expect("it is alone")).contains("sslQuorum has no effect"));
+        assert!(
+            warnings(&configured(&[&LINES, &LOGINS[..1]]).expect("good")).contains("servers don't log in")
+        );
+    }
+
+    #[test]
+    fn servers_log_in_by_the_one_account_of_the_jaas_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("jaas.conf").display().to_string();
+        let with = |users: &str| {
+            let class = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+            let jaas = format!(
+                r#"QuorumServer {{ {class} {users}; }}; QuorumLearner {{ {class} username=zk password="a\"\\b"; }};"#
+            );
+            std::fs::write(&path, jaas).expect("a file");
+            configured(&[&LINES, &TLS, &LOGINS, &[("java.security.auth.login.config", &path)]])
+        };
+        let config = with(r#"user_zk="a\"\\b""#).expect("good");
+        assert_eq!(config.broker.listeners[1].protocol, SecurityProtocol::SaslSsl);
+        let login = kafka::node_login(&config.broker, None).expect("good").expect("they log in");
+        assert_eq!((login.name.as_str(), login.password.expose()), ("zk", r#"a"\b"#));
+        assert!(with("user_zk=other").expect_err("it is refused").contains("section QuorumLearner needs"));
+        assert!(with(r#"user_zk="a\"\\b" user_two=x"#).expect_err("it is refused").contains("take two out"));
+    }
+}
