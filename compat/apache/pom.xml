@@ -66,6 +66,22 @@
       </dependencies>
     </profile>
     <profile>
+      <id>streams-4.3.1</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka-streams</artifactId>
+          <version>4.3.1</version>
+        </dependency>
+        <!-- Without it an application doesn't say why it fails. -->
+        <dependency>
+          <groupId>org.slf4j</groupId>
+          <artifactId>slf4j-simple</artifactId>
+          <version>1.7.36</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>kafka-3.9.1</id>
       <dependencies>
         <dependency>

@@ -46,6 +46,12 @@ impl From<AdminError> for Failure {
     }
 }
 
+impl From<broker::groups::Refusal> for Failure {
+    fn from(refusal: broker::groups::Refusal) -> Failure {
+        Failure::new(refusal.code, refusal.message)
+    }
+}
+
 /// Kafka's code for a refusal of the controller.
 pub(crate) fn code(error: &AdminError) -> ErrorCode {
     ErrorCode(error.code())

@@ -15,6 +15,8 @@ mod alter_user_scram_credentials;
 mod api_versions;
 mod broker_loggers;
 mod config_resources;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod controlled_shutdown;
 mod create_acls;
 mod create_delegation_token;
@@ -61,6 +63,8 @@ mod produce;
 mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod streams_group_describe;
+mod streams_group_heartbeat;
 mod sync_group;
 mod topics;
 mod txn_offset_commit;
@@ -191,6 +195,8 @@ fn batch(request: &Request) -> usize {
         Request::DescribeGroups(request) => request.groups.len(),
         Request::DescribeTransactions(request) => request.transactional_ids.len(),
         Request::OffsetFetch(request) => request.groups.len(),
+        Request::ConsumerGroupDescribe(request) => request.group_ids.len(),
+        Request::StreamsGroupDescribe(request) => request.group_ids.len(),
         Request::DescribeProducers(request) => {
             request.topics.iter().map(|topic| topic.partition_indexes.len()).sum()
         }
@@ -335,6 +341,10 @@ served! {
     UnregisterBroker: Alter => unregister_broker;
     DescribeTransactions: Items => describe_transactions;
     ListTransactions: Items => list_transactions;
+    ConsumerGroupHeartbeat: Items => consumer_group_heartbeat;
+    ConsumerGroupDescribe: Items => consumer_group_describe;
     ListConfigResources: DescribeConfigs => list_config_resources;
     DescribeTopicPartitions: Items => describe_topic_partitions;
+    StreamsGroupHeartbeat: Items => streams_group_heartbeat;
+    StreamsGroupDescribe: Items => streams_group_describe;
 }

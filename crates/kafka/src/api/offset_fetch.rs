@@ -46,7 +46,7 @@ async fn one_group(call: &Call<'_>, mut request: OffsetFetchRequest) -> OffsetFe
         });
         partitions.collect()
     });
-    let found = fetch(call, &request.group_id, wanted, request.require_stable).await;
+    let found = fetch(call, &request.group_id, None, wanted, request.require_stable).await;
     match found {
         Ok(offsets) => {
             let offsets = offsets.into_iter().map(|offset| (offset.topic.clone(), old_partition(offset)));
@@ -95,6 +95,7 @@ fn old_refused(topic: OffsetFetchRequestTopic, error_code: ErrorCode) -> OffsetF
 async fn fetch(
     call: &Call<'_>,
     group_id: &str,
+    member: Option<(&str, i32)>,
     partitions: Option<Vec<(Arc<str>, i32)>>,
     require_stable: bool,
 ) -> Result<Vec<FetchedOffset>, ErrorCode> {
@@ -104,7 +105,7 @@ async fn fetch(
     }
     let wants_all = partitions.is_none();
     let request = GroupRequest { group_id: Arc::from(group_id), partitions, require_stable };
-    let mut offsets = call.door.node.broker.groups().fetch_offsets(request).await?;
+    let mut offsets = call.door.node.broker.groups().fetch_offsets_as(member, request).await?;
     if wants_all && rights.are_limited() {
         let rights = rights.quietly();
         offsets.retain(|offset| rights.on_topic(AclOperation::Describe, &offset.topic));
@@ -138,7 +139,9 @@ async fn one_of_many(
         }
         partitions
     });
-    let found = fetch(call, &group.group_id, wanted, require_stable).await;
+    let member = (group.member_epoch >= 0)
+        .then(|| (group.member_id.as_deref().unwrap_or_default(), group.member_epoch));
+    let found = fetch(call, &group.group_id, member, wanted, require_stable).await;
     let offsets = match found {
         Ok(offsets) => offsets,
         Err(error_code) => {

@@ -17,7 +17,7 @@ use kafka_wire::messages::{
 use kafka_wire::{Bytes, ErrorCode, Str, Uuid};
 
 /// Asks for the group's coordinator until its groups are loaded.
-async fn coordinate(client: &mut Client, group: &str) {
+pub(crate) async fn coordinate(client: &mut Client, group: &str) {
     let request = FindCoordinatorRequest { coordinator_keys: vec![Str::from(group)], ..Default::default() };
     let response = ask!(client, FindCoordinator 4, request);
     assert_eq!(response.coordinators[0].error_code, ErrorCode::NONE);

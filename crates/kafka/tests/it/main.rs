@@ -13,6 +13,7 @@ mod hostile;
 mod listeners;
 mod logins;
 mod metadata;
+mod modern_groups;
 mod node;
 mod node_logins;
 mod oauth;

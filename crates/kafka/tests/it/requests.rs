@@ -1,4 +1,5 @@
 //! A request of every API about one topic, group and transactional id, in every version; and the errors in the answer.
+use crate::modern_groups::{application, consumer};
 use crate::node::Node;
 use crate::phases::describe;
 use crate::wire::{batch, produce_request};
@@ -173,6 +174,13 @@ fn about_topic(api: ApiKey, version: i16, topic: &str, topic_id: Uuid) -> Reques
             let topics = vec![ReassignableTopic { name, partitions: vec![ReassignablePartition::default()] }];
             AlterPartitionReassignmentsRequest { topics, ..Default::default() }.into()
         }
+        // With these epochs nobody becomes a member.
+        ApiKey::ConsumerGroupHeartbeat => {
+            ConsumerGroupHeartbeatRequest { member_epoch: 1, ..consumer(GROUP, &[topic]) }.into()
+        }
+        ApiKey::StreamsGroupHeartbeat => {
+            StreamsGroupHeartbeatRequest { member_epoch: 1, ..application(GROUP, topic, &[]) }.into()
+        }
         ApiKey::AlterReplicaLogDirs => {
             let topics = vec![AlterReplicaLogDirTopic { name, partitions: vec![0] }];
             let dirs = vec![AlterReplicaLogDir { path: "/nowhere".into(), topics }];
@@ -194,6 +202,12 @@ fn about_others(api: ApiKey, version: i16) -> Request {
         // Without a protocol nobody becomes a member.
         ApiKey::JoinGroup => {
             JoinGroupRequest { group_id, session_timeout_ms: 10_000, ..Default::default() }.into()
+        }
+        ApiKey::ConsumerGroupDescribe => {
+            ConsumerGroupDescribeRequest { group_ids: vec![group_id], ..Default::default() }.into()
+        }
+        ApiKey::StreamsGroupDescribe => {
+            StreamsGroupDescribeRequest { group_ids: vec![group_id], ..Default::default() }.into()
         }
         ApiKey::Heartbeat => HeartbeatRequest { group_id, ..Default::default() }.into(),
         ApiKey::LeaveGroup if version < 3 => {
@@ -369,6 +383,10 @@ pub(crate) fn errors(version: i16, response: Response) -> Vec<ErrorCode> {
         Response::Heartbeat(it) => vec![it.error_code],
         Response::LeaveGroup(it) => vec![it.error_code],
         Response::SyncGroup(it) => vec![it.error_code],
+        Response::ConsumerGroupHeartbeat(it) => vec![it.error_code],
+        Response::ConsumerGroupDescribe(it) => each!(it.groups),
+        Response::StreamsGroupHeartbeat(it) => vec![it.error_code],
+        Response::StreamsGroupDescribe(it) => each!(it.groups),
         Response::DescribeGroups(it) => each!(it.groups),
         Response::ListGroups(it) => vec![it.error_code],
         Response::ApiVersions(it) => vec![it.error_code],

@@ -17,7 +17,7 @@ use security::authorizer::ResourceType::{self, *};
 use security::authorizer::{AclPermissionType, CLUSTER_NAME, PatternType};
 use security::{Proof, Subject, SubjectRules, parse_super_users};
 
-const AUTHORIZER: &[(&str, &str)] = &[
+pub(crate) const AUTHORIZER: &[(&str, &str)] = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:admin"),
 ];
@@ -85,6 +85,10 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::AddRaftVoter, &[(Alter, Cluster)], NO_CLUSTER),
     (ApiKey::RemoveRaftVoter, &[(Alter, Cluster)], NO_CLUSTER),
     (ApiKey::UnregisterBroker, &[(Alter, Cluster)], NO_CLUSTER),
+    (ApiKey::ConsumerGroupHeartbeat, &[(Read, Group), (Describe, Topic)], NO_GROUP),
+    (ApiKey::ConsumerGroupDescribe, &[(Describe, Group)], NO_GROUP),
+    (ApiKey::StreamsGroupHeartbeat, &[(Read, Group), (Describe, Topic)], NO_GROUP),
+    (ApiKey::StreamsGroupDescribe, &[(Describe, Group)], NO_GROUP),
     (ApiKey::ListConfigResources, &[(DescribeConfigs, Cluster)], NO_CLUSTER),
     (ApiKey::DescribeTopicPartitions, &[(Describe, Topic)], NO_TOPIC),
 ];
@@ -113,18 +117,18 @@ const OF_LOGINS: &[ApiKey] = &[
 ];
 
 /// Somebody at the door of a node.
-struct Person {
+pub(crate) struct Person {
     way: kafka::InProcessConnection,
 }
 
 impl Person {
-    fn new(node: &Node, name: &str) -> Person {
+    pub(crate) fn new(node: &Node, name: &str) -> Person {
         let way = node.node.kafka().in_process();
         Person { way: way.connect_as(subject(name), ([127, 0, 0, 1], 7).into(), "PLAINTEXT") }
     }
 
     /// Sends a request; `None` if the door closes the connection.
-    async fn ask(&self, version: i16, request: Request) -> Option<Response> {
+    pub(crate) async fn ask(&self, version: i16, request: Request) -> Option<Response> {
         let api = request.api();
         let header = RequestHeader { api, version, correlation_id: 1, client_id: Some("test".into()) };
         let frame = request.to_frame(&header).unwrap_or_else(|error| panic!("{api} {version}: {error}"));
@@ -135,7 +139,7 @@ impl Person {
     }
 
     /// The errors in the answer to a request.
-    async fn errors(&self, version: i16, request: Request) -> Vec<ErrorCode> {
+    pub(crate) async fn errors(&self, version: i16, request: Request) -> Vec<ErrorCode> {
         let api = request.api();
         let answer = self.ask(version, request).await;
         requests::errors(version, answer.unwrap_or_else(|| panic!("{api} {version} closes the connection")))
@@ -169,7 +173,7 @@ fn name_of(resource_type: ResourceType) -> &'static str {
     }
 }
 
-async fn create(admin: &Person, creations: Vec<AclCreation>) {
+pub(crate) async fn create(admin: &Person, creations: Vec<AclCreation>) {
     let errors = admin.errors(3, CreateAclsRequest { creations }.into()).await;
     assert!(errors.iter().all(|error| *error == ErrorCode::NONE), "{errors:?}");
 }

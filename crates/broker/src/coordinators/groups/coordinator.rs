@@ -8,10 +8,10 @@ use super::api::{
 };
 use super::classic::State;
 use super::entry::Entry;
-use super::kind::Kind;
-use super::records::GroupRecord;
+use super::members::Reply;
 use crate::ErrorCode;
-use crate::coordinators::machine::Machine;
+use crate::coordinators::effects::Effects;
+use crate::coordinators::machine::Context;
 use crate::coordinators::shard::{Errands, Shard, Sweep};
 use crate::coordinators::shards::Shards;
 use crate::internal_topics::InternalTopics;
@@ -22,7 +22,6 @@ use bytes::Bytes;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::oneshot;
 
 /// The topic that groups and their offsets live in.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -91,40 +90,42 @@ impl Groups {
     /// JoinGroup: answered when the rebalance is through, or at once where none is needed.
     pub async fn join(&self, request: JoinRequest) -> JoinReply {
         let asked_as = request.member_id.clone();
-        let reply = match self.start_join(request) {
-            Ok(reply) => reply.await.map_err(|_| ErrorCode::NOT_COORDINATOR),
-            Err(error) => Err(error),
-        };
-        reply.unwrap_or_else(|error| JoinReply::refused(asked_as, error))
+        self.try_join(request).await.unwrap_or_else(|error| JoinReply::refused(asked_as, error))
     }
 
-    fn start_join(&self, mut request: JoinRequest) -> Result<oneshot::Receiver<JoinReply>, ErrorCode> {
+    async fn try_join(&self, mut request: JoinRequest) -> Result<JoinReply, ErrorCode> {
         let group_id = named(&request.group_id)?.clone();
         for protocol in &mut request.protocols {
             protocol.metadata = Bytes::copy_from_slice(&protocol.metadata);
         }
-        let fresh_id = self.fresh_member_id(&request);
-        let joining = self.shards.step(&group_id, |entry, context, effects| {
+        let checked = self.shards.step(&group_id, |entry, context, effects| {
             let groups = &context.view.broker_config.groups;
             let allowed = groups.min_session_timeout_ms..=groups.max_session_timeout_ms;
             if !allowed.contains(&request.session_timeout_ms) {
                 return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
             }
-            let is_fresh = entry.is_vacant();
-            if is_fresh && !request.member_id.is_empty() {
-                return Err(ErrorCode::UNKNOWN_MEMBER_ID);
-            }
-            entry.is_founded = true;
-            let Kind::Classic(classic) = &mut entry.kind;
-            let reply = classic.join(request, fresh_id, context, effects);
-            if is_fresh && effects.notes.is_empty() {
-                // The group is recorded from its first member on, so that it is listed after a restart.
-                let value = Some(classic.group.to_empty_value());
-                effects.notes.push(GroupRecord::Group { group_id: group_id.clone(), value });
-            }
-            Ok(reply)
+            entry.make_way_for_classic(effects);
+            Ok(())
         });
-        joining?.at_once()
+        checked?.at_once()?;
+        let fresh_id = self.fresh_member_id(&request);
+        self.reply(&group_id, |entry, context, effects| entry.join(request, fresh_id, context, effects)).await
+    }
+
+    /// Has a group decide about a JoinGroup or a SyncGroup, and waits for the reply.
+    async fn reply<T>(
+        &self,
+        group_id: &Arc<str>,
+        decide: impl FnOnce(&mut Entry, &Context<'_>, &mut Effects<Entry>) -> Result<Reply<T>, ErrorCode>,
+    ) -> Result<T, ErrorCode> {
+        let mut is_decided = false;
+        let answer = self.shards.step(group_id, |entry, context, effects| {
+            decide(entry, context, effects).inspect(|reply| is_decided = matches!(reply, Reply::Decided(_)))
+        })?;
+        match if is_decided { answer.committed().await?? } else { answer.at_once()? } {
+            Reply::Decided(reply) => Ok(reply),
+            Reply::Parked(reply) => reply.await.map_err(|_| ErrorCode::NOT_COORDINATOR),
+        }
     }
 
     /// The id of a new member: its instance or client id and a random part, as Kafka makes it.
@@ -137,8 +138,8 @@ impl Groups {
     /// SyncGroup: answered when the leader's assignment is committed. A member that comes while the groups are being loaded has to join again:
     /// its rebalance is forgotten, and Java's consumers give up at COORDINATOR_LOAD_IN_PROGRESS here.
     pub async fn sync(&self, request: SyncRequest) -> SyncReply {
-        match self.start_sync(request) {
-            Ok(reply) => reply.await.unwrap_or_else(|_| SyncReply::refused(ErrorCode::NOT_COORDINATOR)),
+        match self.try_sync(request).await {
+            Ok(reply) => reply,
             Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => {
                 SyncReply::refused(ErrorCode::REBALANCE_IN_PROGRESS)
             }
@@ -146,26 +147,18 @@ impl Groups {
         }
     }
 
-    fn start_sync(&self, mut request: SyncRequest) -> Result<oneshot::Receiver<SyncReply>, ErrorCode> {
+    async fn try_sync(&self, mut request: SyncRequest) -> Result<SyncReply, ErrorCode> {
         let group_id = named(&request.group_id)?.clone();
         for (_, assignment) in &mut request.assignments {
             *assignment = Bytes::copy_from_slice(assignment);
         }
-        let syncing = self.shards.step(&group_id, |entry, context, effects| {
-            entry.check_exists(ErrorCode::UNKNOWN_MEMBER_ID)?;
-            let Kind::Classic(classic) = &mut entry.kind;
-            Ok(classic.sync(request, context, effects))
-        });
-        syncing?.at_once()
+        self.reply(&group_id, |entry, context, effects| entry.sync(request, context, effects)).await
     }
 
     /// Heartbeat. While the groups are being loaded every member is taken to be alive.
     pub fn heartbeat(&self, request: &HeartbeatRequest) -> ErrorCode {
         let beaten = named(&request.group_id).and_then(|group_id| {
-            self.shards.step(group_id, |entry, context, _| {
-                let Kind::Classic(classic) = &mut entry.kind;
-                classic.group.heartbeat(context.now, request)
-            })
+            self.shards.step(group_id, |entry, context, _| entry.heartbeat(request, context))
         });
         match beaten {
             Ok(answer) => answer.at_once(),
@@ -177,13 +170,9 @@ impl Groups {
     /// LeaveGroup of one or more members.
     pub async fn leave(&self, group_id: Arc<str>, leavers: Vec<Leaver>) -> LeaveReply {
         let left = async {
-            let leaving = self.shards.ask(named(&group_id)?, |entry, context, effects| {
-                let Kind::Classic(classic) = &mut entry.kind;
-                Ok(classic.step(context, effects, |group, now, limits, moves| {
-                    group.leave(now, limits, leavers, moves)
-                }))
-            });
-            leaving.await
+            self.shards
+                .ask(named(&group_id)?, |entry, context, effects| entry.leave(leavers, context, effects))
+                .await
         };
         match left.await {
             Ok(members) => LeaveReply { error: ErrorCode::NONE, members },
@@ -204,8 +193,24 @@ impl Groups {
     /// # Errors
     /// 16 and 14 for the whole group.
     pub async fn fetch_offsets(&self, request: OffsetFetchRequest) -> Result<Vec<FetchedOffset>, ErrorCode> {
+        self.fetch_offsets_as(None, request).await
+    }
+
+    /// The same for somebody who may name his member id and epoch (v9 on).
+    ///
+    /// # Errors
+    /// Also 25 and 113 if those are not the group's.
+    pub async fn fetch_offsets_as(
+        &self,
+        member: Option<(&str, i32)>,
+        request: OffsetFetchRequest,
+    ) -> Result<Vec<FetchedOffset>, ErrorCode> {
         let group_id = request.group_id.clone();
-        match self.shards.ask(&group_id, |entry, _, _| Ok(entry.fetch_offsets(request))).await {
+        let fetched = self.shards.ask(&group_id, |entry, _, _| {
+            member.map_or(Ok(()), |(id, epoch)| entry.kind.admit_fetch(id, epoch))?;
+            Ok(entry.fetch_offsets(request))
+        });
+        match fetched.await {
             // Java's consumers before 3.9 give up at 15 where offsets are fetched.
             Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) => Err(ErrorCode::NOT_COORDINATOR),
             fetched => fetched,
@@ -256,7 +261,7 @@ impl Groups {
             filter.is_empty() || filter.iter().any(|name| name.eq_ignore_ascii_case(own))
         };
         let mut listed = Vec::new();
-        self.shards.visit(|entry| listed.push(entry.kind.list()))?;
+        self.shards.visit(|entry| listed.push(entry.kind.list(&entry.id)))?;
         listed.retain(|group| passes(states, group.state) && passes(types, group.group_type));
         listed.sort_by(|left, right| left.group_id.cmp(&right.group_id));
         Ok(listed)

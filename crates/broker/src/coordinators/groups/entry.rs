@@ -59,18 +59,35 @@ impl Machine for Entry {
     }
 
     fn handle(&mut self, event: Event<Then>, context: &Context<'_>, effects: &mut Effects<Entry>) {
-        self.kind.handle(event, context, effects);
+        self.kind.handle(&self.id, event, context, effects);
     }
 
     fn apply(&mut self, record: GroupRecord, origin: Origin) {
         match record {
             GroupRecord::Group { group_id, value: Some(value) } => {
-                self.kind = Kind::Classic(Classic::new(Group::from_value(group_id, value, origin.now)));
+                let mut group = Group::from_value(group_id, value, origin.now);
+                group.renew_all(origin.now);
+                self.kind = Kind::Classic(Classic::new(group));
                 self.is_founded = true;
             }
-            GroupRecord::Group { group_id, value: None } => {
-                self.kind = Kind::new(group_id, origin.now);
-                self.is_founded = false;
+            GroupRecord::Group { value: None, .. } => {
+                if matches!(self.kind, Kind::Classic(_)) {
+                    self.end(origin.now);
+                }
+            }
+            GroupRecord::Consumer(_, record) => {
+                self.is_founded |= !record.is_tombstone();
+                self.kind.apply_consumer(record);
+                if matches!(&self.kind, Kind::Consumer(group) if group.is_vacant()) {
+                    self.end(origin.now);
+                }
+            }
+            GroupRecord::Streams(_, record) => {
+                self.is_founded |= !record.is_tombstone();
+                self.kind.apply_streams(record);
+                if matches!(&self.kind, Kind::Streams(group) if group.is_vacant()) {
+                    self.end(origin.now);
+                }
             }
             GroupRecord::Offset { topic, partition, value, .. } => {
                 self.is_founded |= value.is_some();
@@ -93,6 +110,12 @@ impl Machine for Entry {
 }
 
 impl Entry {
+    /// The last record of the members is gone.
+    fn end(&mut self, now: Now) {
+        self.kind = Kind::new(self.id.clone(), now);
+        self.is_founded = false;
+    }
+
     /// Refuses a request about a group that does not exist.
     pub(super) fn check_exists(&self, error: ErrorCode) -> Result<(), ErrorCode> {
         if self.is_vacant() { Err(error) } else { Ok(()) }
@@ -105,8 +128,12 @@ impl Entry {
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        // Older versions cannot say that an epoch is stale.
+        if !request.knows_group_id_not_found && self.kind.has_modern_member(&request.member_id) {
+            return Err(ErrorCode::UNSUPPORTED_VERSION);
+        }
         match self.is_vacant() {
-            false => self.kind.admit_commit(&request, context.now)?,
+            false => self.kind.admit_commit(&request, context)?,
             true if request.generation < 0 => {}
             true if request.knows_group_id_not_found => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
             true => return Err(ErrorCode::ILLEGAL_GENERATION),
@@ -208,7 +235,7 @@ impl Entry {
     }
 
     /// Asks for the tombstones of the members' records.
-    fn record_end(&self, effects: &mut Effects<Entry>) {
-        effects.records.push(GroupRecord::Group { group_id: self.id.clone(), value: None });
+    pub(super) fn record_end(&self, effects: &mut Effects<Entry>) {
+        effects.records.extend(self.kind.tombstones(&self.id));
     }
 }

@@ -1,8 +1,13 @@
 //! The kinds of groups, and what all of them answer in their own way.
 use super::api::{CommitRequest, DescribedGroup, ListedGroup};
-use super::classic::{Classic, Group, State, Then};
+use super::classic::{CONSUMER_PROTOCOL_TYPE, Classic, Group, State, Then};
+use super::consumer::{ConsumerGroup, ConsumerRecord};
 use super::entry::Entry;
+use super::heartbeats::record_consumers;
+use super::modern::{Draft, Recorded};
 use super::offsets::ExpiryBasis;
+use super::records::GroupRecord;
+use super::streams::{StreamsGroup, StreamsRecord};
 use crate::ErrorCode;
 use crate::coordinators::effects::Effects;
 use crate::coordinators::machine::{Context, Event, Now};
@@ -10,8 +15,11 @@ use std::sync::Arc;
 
 /// The members of a group, by the protocol that they speak. A group that only has offsets is a classic one that nobody has joined.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "every entry begins as a classic group")]
 pub(crate) enum Kind {
     Classic(Classic),
+    Consumer(Box<ConsumerGroup>),
+    Streams(Box<StreamsGroup>),
 }
 
 impl Kind {
@@ -20,9 +28,64 @@ impl Kind {
         Kind::Classic(Classic::new(Group::new(group_id, now)))
     }
 
-    pub(super) fn handle(&mut self, event: Event<Then>, context: &Context<'_>, effects: &mut Effects<Entry>) {
+    pub(super) fn handle(
+        &mut self,
+        id: &Arc<str>,
+        event: Event<Then>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) {
+        match (self, event) {
+            (Kind::Classic(classic), event) => classic.handle(event, context, effects),
+            (Kind::Consumer(group), Event::Loaded | Event::Due) => {
+                let mut draft = Draft::of(&mut **group);
+                draft.tick(id, context);
+                record_consumers(id, draft, context, effects);
+            }
+            (Kind::Streams(group), event @ (Event::Loaded | Event::Due)) => {
+                if matches!(event, Event::Loaded) {
+                    group.loaded();
+                }
+                let mut draft = Draft::of(&mut **group);
+                draft.tick(id, context);
+                effects.records.extend(
+                    draft.finish().into_iter().map(|record| GroupRecord::Streams(id.clone(), record)),
+                );
+            }
+            (Kind::Consumer(_) | Kind::Streams(_), Event::Written(..) | Event::Unloaded) => {}
+        }
+    }
+
+    /// Takes in a record of a consumer group. A value makes the group one; a tombstone may be all that compaction has left of an earlier life.
+    pub(super) fn apply_consumer(&mut self, record: ConsumerRecord) {
+        if !matches!(self, Kind::Consumer(_)) && !record.is_tombstone() {
+            *self = Kind::Consumer(Box::default());
+        }
+        if let Kind::Consumer(group) = self {
+            group.apply(record);
+        }
+    }
+
+    /// The same for a streams group.
+    pub(super) fn apply_streams(&mut self, record: StreamsRecord) {
+        if !matches!(self, Kind::Streams(_)) && !record.is_tombstone() {
+            *self = Kind::Streams(Box::default());
+        }
+        if let Kind::Streams(group) = self {
+            group.apply(record);
+        }
+    }
+
+    /// The tombstones of the members' records.
+    pub(super) fn tombstones(&self, id: &Arc<str>) -> Vec<GroupRecord> {
         match self {
-            Kind::Classic(classic) => classic.handle(event, context, effects),
+            Kind::Classic(_) => vec![GroupRecord::Group { group_id: id.clone(), value: None }],
+            Kind::Consumer(group) => {
+                group.tombstones().into_iter().map(|it| GroupRecord::Consumer(id.clone(), it)).collect()
+            }
+            Kind::Streams(group) => {
+                group.tombstones().into_iter().map(|it| GroupRecord::Streams(id.clone(), it)).collect()
+            }
         }
     }
 
@@ -30,12 +93,22 @@ impl Kind {
     pub(super) fn deadline(&self) -> Option<u64> {
         match self {
             Kind::Classic(classic) => classic.group.next_deadline(),
+            Kind::Consumer(group) => group.deadline(),
+            Kind::Streams(group) => group.deadline(),
         }
     }
 
     /// Whether the sender may commit offsets. A member that does is alive.
-    pub(super) fn admit_commit(&mut self, request: &CommitRequest, now: Now) -> Result<(), ErrorCode> {
+    pub(super) fn admit_commit(
+        &mut self,
+        request: &CommitRequest,
+        context: &Context<'_>,
+    ) -> Result<(), ErrorCode> {
+        let member = (&*request.member_id, request.generation);
+        let partitions = request.offsets.iter().map(|one| (&*one.topic, one.partition));
         match self {
+            Kind::Consumer(group) => group.check_commit(member, partitions, context.view),
+            Kind::Streams(group) => group.check_commit(member, partitions),
             Kind::Classic(Classic { group, .. }) => {
                 group.validate_commit(
                     &request.member_id,
@@ -43,10 +116,28 @@ impl Kind {
                     request.generation,
                 )?;
                 if matches!(group.state, State::Stable | State::PreparingRebalance) {
-                    group.renew(now, &request.member_id);
+                    group.renew(context.now, &request.member_id);
                 }
                 Ok(())
             }
+        }
+    }
+
+    /// Whether this is a member that has an epoch of its own, and no generation.
+    pub(super) fn has_modern_member(&self, id: &str) -> bool {
+        match self {
+            Kind::Consumer(group) => group.has_modern_member(id),
+            Kind::Streams(group) => group.has_member(id),
+            _ => false,
+        }
+    }
+
+    /// Whether somebody who names himself as a member with this epoch may fetch offsets.
+    pub(super) fn admit_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
+        match self {
+            Kind::Consumer(group) => group.check_fetch(member_id, epoch),
+            Kind::Streams(group) => group.check_fetch(member_id, epoch),
+            _ => Ok(()),
         }
     }
 
@@ -54,6 +145,7 @@ impl Kind {
     pub(super) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Kind::Classic(classic) => classic.group.validate_offset_delete(),
+            Kind::Consumer(_) | Kind::Streams(_) => Ok(()),
         }
     }
 
@@ -61,6 +153,9 @@ impl Kind {
     pub(super) fn validate_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Kind::Classic(classic) => classic.group.validate_delete(),
+            Kind::Consumer(_) | Kind::Streams(_) => {
+                self.is_deserted().then_some(()).ok_or(ErrorCode::NON_EMPTY_GROUP)
+            }
         }
     }
 
@@ -68,6 +163,8 @@ impl Kind {
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
             Kind::Classic(classic) => classic.group.is_subscribed_to(topic),
+            Kind::Consumer(group) => group.is_subscribed_to(topic),
+            Kind::Streams(group) => group.is_subscribed_to(topic),
         }
     }
 
@@ -77,6 +174,8 @@ impl Kind {
             Kind::Classic(Classic { group, .. }) => {
                 group.state == State::Empty && group.pending_joins.is_empty()
             }
+            Kind::Consumer(group) => group.is_empty(),
+            Kind::Streams(group) => group.is_empty(),
         }
     }
 
@@ -92,6 +191,7 @@ impl Kind {
                 }
                 _ => None,
             },
+            Kind::Consumer(_) | Kind::Streams(_) => Some(ExpiryBasis::Commit),
         }
     }
 
@@ -99,13 +199,22 @@ impl Kind {
     pub(super) fn describe(&self) -> Result<DescribedGroup, ErrorCode> {
         match self {
             Kind::Classic(classic) => Ok(classic.group.describe()),
+            Kind::Consumer(_) | Kind::Streams(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
         }
     }
 
     /// The group as ListGroups shows it.
-    pub(super) fn list(&self) -> ListedGroup {
+    pub(super) fn list(&self, id: &Arc<str>) -> ListedGroup {
+        let listed = |protocol_type: &str, group_type, state| ListedGroup {
+            group_id: id.clone(),
+            protocol_type: Arc::from(protocol_type),
+            state,
+            group_type,
+        };
         match self {
             Kind::Classic(classic) => classic.group.list(),
+            Kind::Consumer(group) => listed(CONSUMER_PROTOCOL_TYPE, "consumer", group.state()),
+            Kind::Streams(group) => listed("streams", "streams", group.state()),
         }
     }
 }

@@ -1,14 +1,24 @@
 //! Groups of every kind with their committed offsets, and their records in `__consumer_offsets`.
 //!
 //! `coordinator` takes the requests. `entry` is the machine of one group id: its `offsets`, and its members, whose `kind` has a folder each.
+//! `members` brings the requests of the classic protocol to them, `heartbeats` those of consumer and streams groups, which share `modern`.
 pub mod api;
 mod classic;
+mod consumer;
 mod coordinator;
 mod entry;
+mod heartbeats;
 mod kind;
+mod members;
+mod modern;
 mod offsets;
 mod records;
 mod staging;
+mod streams;
+#[cfg(test)]
+mod tests;
 
 pub use classic::Protocol;
 pub use coordinator::{Groups, OFFSETS_TOPIC};
+pub use modern::{Client, Refusal};
+pub use streams::{StreamsReply, topics as topology_topics};

@@ -2,6 +2,8 @@
 //!
 //! Written as Kafka 4.3 writes them: group metadata with key version 2 and value version 3, offset commits with key
 //! version 1 and value version 3 (1 where the client set a retention of its own). All older versions can be read.
+use super::consumer::ConsumerRecord;
+use super::streams::StreamsRecord;
 use crate::coordinators::machine::{Encoded, Record};
 use bytes::Bytes;
 use kafka_wire::messages::consumer_offsets::MemberMetadata;
@@ -58,23 +60,30 @@ pub(crate) struct OffsetValue {
 }
 
 /// What a record says.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum GroupRecord {
     /// A group's state, or its end.
     Group { group_id: Arc<str>, value: Option<GroupValue> },
     /// A committed offset, or its removal.
     Offset { group_id: Arc<str>, topic: Arc<str>, partition: i32, value: Option<OffsetValue> },
+    /// A part of a consumer group.
+    Consumer(Arc<str>, ConsumerRecord),
+    /// A part of a streams group.
+    Streams(Arc<str>, StreamsRecord),
 }
 
 impl Record for GroupRecord {
     fn entity(&self) -> Arc<str> {
         match self {
             GroupRecord::Group { group_id, .. } | GroupRecord::Offset { group_id, .. } => group_id.clone(),
+            GroupRecord::Consumer(group_id, _) | GroupRecord::Streams(group_id, _) => group_id.clone(),
         }
     }
 
     fn encode(&self) -> Result<Encoded, EncodeError> {
         match self {
+            GroupRecord::Consumer(group_id, record) => record.encode(group_id),
+            GroupRecord::Streams(group_id, record) => record.encode(group_id),
             GroupRecord::Group { group_id, value } => {
                 let key = GroupMetadataKey { group: text(group_id) };
                 let value =
@@ -94,6 +103,16 @@ impl Record for GroupRecord {
         let Some(version) = key.first_chunk::<2>().map(|version| i16::from_be_bytes(*version)) else {
             return Err(format!("a key of {} bytes has no version", key.len()));
         };
+        if ConsumerRecord::has_type(version) {
+            let (group, record) =
+                ConsumerRecord::decode(version, key, value).map_err(|error| error.to_string())?;
+            return Ok(Some(GroupRecord::Consumer(shared(&group), record)));
+        }
+        if StreamsRecord::has_type(version) {
+            let (group, record) =
+                StreamsRecord::decode(version, key, value).map_err(|error| error.to_string())?;
+            return Ok(Some(GroupRecord::Streams(shared(&group), record)));
+        }
         let key = Bytes::copy_from_slice(key);
         let value = value.map(Bytes::copy_from_slice);
         match version {
@@ -274,7 +293,7 @@ mod tests {
 
     #[test]
     fn unknown_kinds_are_skipped_and_damaged_ones_reported() {
-        assert_eq!(GroupRecord::decode(b"\0\x03\0\x01g", None), Ok(None));
+        assert_eq!(GroupRecord::decode(b"\0\x63\0\x01g", None), Ok(None));
         assert!(GroupRecord::decode(b"\0", None).is_err());
         assert!(GroupRecord::decode(b"\0\x01\0\x05g", None).is_err());
         assert!(GroupRecord::decode(b"\0\x02\0\x01g", Some(b"\0\x09")).is_err());

@@ -55,7 +55,7 @@ impl Entry {
             request.generation >= 0 || !request.member_id.is_empty() || request.instance_id.is_some();
         let admitted = match self.is_vacant() {
             true if request.generation >= 0 => Err(ErrorCode::ILLEGAL_GENERATION),
-            false if names_member => self.kind.admit_commit(&request, context.now),
+            false if names_member => self.kind.admit_commit(&request, context),
             _ => Ok(()),
         };
         match admitted {

@@ -18,7 +18,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-pub(super) use group::{Group, State, Then};
+pub(super) use group::{CONSUMER_PROTOCOL_TYPE, Group, State, Then};
+pub(super) use member::Member;
 pub use member::Protocol;
 
 /// A classic group with the requests that wait for its rebalance.

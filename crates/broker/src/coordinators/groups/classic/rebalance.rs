@@ -569,6 +569,13 @@ impl Group {
         }
     }
 
+    /// Starts the session timeouts of all members anew.
+    pub(crate) fn renew_all(&mut self, now: Now) {
+        self.members
+            .values_mut()
+            .for_each(|member| member.expires_at = Some(now.plus(member.session_timeout_ms)));
+    }
+
     /// LeaveGroup of one or more members.
     pub(crate) fn leave(
         &mut self,
@@ -702,13 +709,23 @@ impl Group {
     /// The group has been loaded from its records: session timeouts start, and a group that has outgrown
     /// `group.max.size` rebalances.
     pub(crate) fn loaded(&mut self, now: Now, limits: &Limits, effects: &mut Effects) {
-        let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
-        for id in ids {
-            self.renew(now, &id);
-        }
+        self.renew_all(now);
         if self.members.len() > limits.max_size {
             self.prepare(now, limits, effects);
         }
+    }
+
+    /// The group is about to become one of another kind: everybody who waits is told to join again.
+    pub(crate) fn send_back(&mut self, now: Now, effects: &mut Effects) {
+        let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
+        for id in ids {
+            self.park_join(&id, None, effects);
+            let parked = self.members.get_mut(&id).and_then(|member| member.awaiting_sync.take());
+            effects
+                .syncs
+                .extend(parked.map(|ticket| (ticket, SyncReply::refused(ErrorCode::REBALANCE_IN_PROGRESS))));
+        }
+        self.renew_all(now);
     }
 
     /// Another node coordinates the group now: everybody who waits is sent there.

@@ -1,0 +1,1 @@
+"""Consumer groups of KIP-848 and streams groups, with outside clients."""

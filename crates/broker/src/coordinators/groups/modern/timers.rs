@@ -1,0 +1,83 @@
+//! What a group waits for from its members. A member that lets a timer run out is removed.
+//!
+//! Records know no time, so they only note who came or went; the group looks at those in a tick that is due at once.
+use kafka_wire::Str;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a member owes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Wait {
+    /// Any heartbeat.
+    Heartbeat,
+    /// The word that it has given up what it was told to; of a classic member, a JoinGroup.
+    Rebalance,
+    /// A classic member's SyncGroup.
+    Sync,
+}
+
+impl Wait {
+    /// What a member did that let it run out.
+    pub(crate) fn missed(self) -> &'static str {
+        match self {
+            Wait::Heartbeat => "it sent no heartbeat within its session timeout",
+            Wait::Rebalance => "it did not follow a rebalance within its max.poll.interval.ms",
+            Wait::Sync => "it did not fetch its assignment within its max.poll.interval.ms",
+        }
+    }
+}
+
+const WAITS: [Wait; 3] = [Wait::Heartbeat, Wait::Rebalance, Wait::Sync];
+
+/// The timers of one group, in monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(crate) struct Timers {
+    by_member: BTreeMap<Str, [Option<u64>; WAITS.len()]>,
+    by_time: BTreeSet<(u64, Str, Wait)>,
+    noted: BTreeSet<Str>,
+}
+
+impl Timers {
+    /// Starts a timer anew, or stops it.
+    pub(crate) fn set(&mut self, member: &Str, wait: Wait, at: Option<u64>) {
+        let times = self.by_member.entry(member.clone()).or_default();
+        if let Some(before) = std::mem::replace(&mut times[wait as usize], at) {
+            self.by_time.remove(&(before, member.clone(), wait));
+        }
+        if times.iter().all(Option::is_none) {
+            self.by_member.remove(member);
+        }
+        self.by_time.extend(at.map(|at| (at, member.clone(), wait)));
+    }
+
+    /// Starts a timer unless it runs.
+    pub(crate) fn ensure(&mut self, member: &Str, wait: Wait, at: u64) {
+        if self.by_member.get(member).is_none_or(|times| times[wait as usize].is_none()) {
+            self.set(member, wait, Some(at));
+        }
+    }
+
+    /// Stops all timers of a member.
+    pub(crate) fn forget(&mut self, member: &Str) {
+        WAITS.into_iter().for_each(|wait| self.set(member, wait, None));
+    }
+
+    /// Notes that a member came or went.
+    pub(crate) fn note(&mut self, member: &Str) {
+        self.noted.insert(member.clone());
+    }
+
+    pub(crate) fn take_noted(&mut self) -> BTreeSet<Str> {
+        std::mem::take(&mut self.noted)
+    }
+
+    /// Takes out the next member whose time is up.
+    pub(crate) fn take_late(&mut self, now: u64) -> Option<(Str, Wait)> {
+        let (_, member, wait) = self.by_time.first().filter(|(at, ..)| *at <= now)?.clone();
+        self.forget(&member);
+        Some((member, wait))
+    }
+
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        if self.noted.is_empty() { self.by_time.first().map(|(at, ..)| *at) } else { Some(0) }
+    }
+}

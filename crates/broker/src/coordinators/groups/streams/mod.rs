@@ -1,0 +1,30 @@
+//! Streams groups (KIP-1071): members bring the topology of their Kafka Streams application, and the coordinator assigns its tasks.
+//!
+//! `group` is the state and `record` its form in the log. `topology` judges what members bring, and `plan` what follows from it with the cluster's
+//! topics. `heartbeat` moves a member, `sticky` computes targets, and `directory` tells members where the others' state can be queried.
+mod describe;
+mod directory;
+mod group;
+mod heartbeat;
+mod plan;
+mod record;
+mod sticky;
+mod topology;
+
+pub(crate) use group::StreamsGroup;
+pub use heartbeat::StreamsReply;
+pub(super) use heartbeat::validate;
+pub(crate) use record::StreamsRecord;
+pub use topology::topics;
+
+/// What a member does with a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Role {
+    /// It runs the task.
+    Active,
+    /// It keeps a copy of the task's state.
+    Standby,
+}
+
+/// The assignments of a streams group are numbers of tasks under a role and the id of a subtopology.
+type Duty = (Role, kafka_wire::Str);

@@ -1,0 +1,50 @@
+//! ConsumerGroupDescribe: consumer groups with their members and what those have and are to have (KIP-848).
+use super::{Call, keep_first, operations};
+use crate::errors::Failure;
+use kafka_wire::messages::consumer_group_describe::DescribedGroup;
+use kafka_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
+use kafka_wire::{ErrorCode, Str};
+use security::authorizer::AclOperation;
+
+pub(super) async fn handle(
+    call: &Call<'_>,
+    mut request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
+    keep_first(&mut request.group_ids, Str::clone);
+    let groups = request.group_ids.into_iter().map(|group_id| match describe(call, &group_id) {
+        Ok(group) => DescribedGroup {
+            authorized_operations: operations::on_group(
+                &call.rights(),
+                request.include_authorized_operations,
+                &group_id,
+            ),
+            group_id,
+            ..group
+        },
+        Err(failure) => DescribedGroup {
+            error_code: failure.code,
+            error_message: failure.message,
+            group_id,
+            ..Default::default()
+        },
+    });
+    ConsumerGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
+}
+
+fn describe(call: &Call<'_>, group_id: &str) -> Result<DescribedGroup, Failure> {
+    let rights = call.rights();
+    if !rights.on_group(AclOperation::Describe, group_id) {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
+    }
+    let group = call.door.node.broker.groups().describe_consumer_group(group_id)?;
+    if !topics(&group).all(|name| rights.on_topic(AclOperation::Describe, name)) {
+        let reason = "The group has topics that the client may not describe.";
+        return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, reason));
+    }
+    Ok(group)
+}
+
+fn topics(group: &DescribedGroup) -> impl Iterator<Item = &Str> {
+    let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+    assignments.flat_map(|assignment| &assignment.topic_partitions).map(|topic| &topic.topic_name)
+}

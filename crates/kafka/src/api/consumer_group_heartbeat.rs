@@ -1,0 +1,46 @@
+//! ConsumerGroupHeartbeat: a member of a consumer group joins, stays or leaves, and learns its partitions (KIP-848).
+use super::Call;
+use crate::errors::Failure;
+use broker::groups::Client;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use security::authorizer::AclOperation;
+
+/// The first version in which members choose their own ids (KIP-1082).
+const OWN_ID_SINCE: i16 = 1;
+
+pub(super) async fn handle(
+    call: &Call<'_>,
+    request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    beat(call, request).await.unwrap_or_else(|failure| ConsumerGroupHeartbeatResponse {
+        error_code: failure.code,
+        error_message: failure.message,
+        ..Default::default()
+    })
+}
+
+async fn beat(
+    call: &Call<'_>,
+    request: ConsumerGroupHeartbeatRequest,
+) -> Result<ConsumerGroupHeartbeatResponse, Failure> {
+    let rights = call.rights();
+    if !rights.on_group(AclOperation::Read, &request.group_id) {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
+    }
+    if !request
+        .subscribed_topic_names
+        .iter()
+        .flatten()
+        .all(|name| rights.on_topic(AclOperation::Describe, name))
+    {
+        return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
+    }
+    if call.version >= OWN_ID_SINCE && request.member_id.is_empty() {
+        return Err(Failure::new(ErrorCode::INVALID_REQUEST, "MemberId can't be empty."));
+    }
+    let client = Client { id: call.client_id(), host: &call.peer.host };
+    let rights = rights.quietly();
+    let may_describe = |name: &str| rights.on_topic(AclOperation::Describe, name);
+    Ok(call.door.node.broker.groups().consumer_heartbeat(request, client, may_describe).await?)
+}

@@ -1,0 +1,54 @@
+//! StreamsGroupDescribe: streams groups with their topology, their members and the tasks of those (KIP-1071).
+use super::{Call, keep_first, operations};
+use crate::errors::Failure;
+use kafka_wire::messages::streams_group_describe::DescribedGroup;
+use kafka_wire::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use kafka_wire::{ErrorCode, Str};
+use security::authorizer::AclOperation;
+
+pub(super) async fn handle(
+    call: &Call<'_>,
+    mut request: StreamsGroupDescribeRequest,
+) -> StreamsGroupDescribeResponse {
+    keep_first(&mut request.group_ids, Str::clone);
+    let groups = request.group_ids.into_iter().map(|group_id| match describe(call, &group_id) {
+        Ok(group) => DescribedGroup {
+            authorized_operations: operations::on_group(
+                &call.rights(),
+                request.include_authorized_operations,
+                &group_id,
+            ),
+            group_id,
+            ..group
+        },
+        Err(failure) => DescribedGroup {
+            error_code: failure.code,
+            error_message: failure.message,
+            group_id,
+            ..Default::default()
+        },
+    });
+    StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
+}
+
+fn describe(call: &Call<'_>, group_id: &str) -> Result<DescribedGroup, Failure> {
+    let rights = call.rights();
+    if !rights.on_group(AclOperation::Describe, group_id) {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
+    }
+    let group = call.door.node.broker.groups().describe_streams_group(group_id)?;
+    if !topics(&group).all(|name| rights.on_topic(AclOperation::Describe, name)) {
+        let reason = "The group has topics that the client may not describe.";
+        return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, reason));
+    }
+    Ok(group)
+}
+
+fn topics(group: &DescribedGroup) -> impl Iterator<Item = &Str> {
+    let subtopologies = group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+    subtopologies.flat_map(|it| {
+        let internal =
+            it.repartition_source_topics.iter().chain(&it.state_changelog_topics).map(|topic| &topic.name);
+        it.source_topics.iter().chain(&it.repartition_sink_topics).chain(internal)
+    })
+}

@@ -1,0 +1,81 @@
+//! StreamsGroupHeartbeat: a thread of a Kafka Streams application joins, stays or leaves, and learns its tasks (KIP-1071). Internal topics that
+//! the application lacks are created on the way, with the member's rights.
+use super::Call;
+use crate::errors::{Failure, text};
+use broker::groups::{Client, StreamsReply, topology_topics};
+use controller::admin::{AdminError, NewTopic};
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::streams_group_heartbeat::{KeyValue, TopicInfo};
+use kafka_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use security::authorizer::AclOperation;
+
+/// How many topics one heartbeat creates. The next one goes on, and comes after [`SOON_MS`].
+const CREATIONS_MAX: usize = 16;
+const SOON_MS: i32 = 250;
+
+/// How long a heartbeat waits until a topic shows.
+const CREATION_TIMEOUT_MS: u64 = 1_000;
+
+pub(super) async fn handle(
+    call: &Call<'_>,
+    request: StreamsGroupHeartbeatRequest,
+) -> StreamsGroupHeartbeatResponse {
+    beat(call, request).await.unwrap_or_else(|failure| StreamsGroupHeartbeatResponse {
+        error_code: failure.code,
+        error_message: failure.message,
+        status: Some(Vec::new()),
+        ..Default::default()
+    })
+}
+
+async fn beat(
+    call: &Call<'_>,
+    request: StreamsGroupHeartbeatRequest,
+) -> Result<StreamsGroupHeartbeatResponse, Failure> {
+    let rights = call.rights();
+    if !rights.on_group(AclOperation::Read, &request.group_id) {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
+    }
+    let subtopologies = request.topology.as_ref().map_or(&[][..], |topology| &topology.subtopologies);
+    if !topology_topics(subtopologies).all(|name| rights.on_topic(AclOperation::Describe, name)) {
+        return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
+    }
+    let client = Client { id: call.client_id(), host: &call.peer.host };
+    let StreamsReply { mut response, missing } =
+        call.door.node.broker.groups().streams_heartbeat(&request, client).await?;
+    let mut failures = Vec::new();
+    for topic in missing.iter().take(CREATIONS_MAX) {
+        failures.extend(create(call, topic).await.err().map(|why| format!("{} ({why})", topic.name)));
+    }
+    if failures.is_empty() && !missing.is_empty() {
+        response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(SOON_MS);
+    }
+    if let Some(status) = response.status.iter_mut().flatten().last().filter(|_| !failures.is_empty()) {
+        status.status_detail =
+            text(format!("{}; Creation failed: {}.", status.status_detail, failures.join(", ")));
+    }
+    Ok(response)
+}
+
+/// Creates an internal topic, or says why not.
+async fn create(call: &Call<'_>, wanted: &TopicInfo) -> Result<(), String> {
+    if !call.rights().on_cluster_or_topic(AclOperation::Create, &wanted.name) {
+        return Err("Unauthorized to CREATE on the topic".to_owned());
+    }
+    let setting = |config: &KeyValue| (config.key.to_string(), Some(config.value.to_string()));
+    let topic = NewTopic {
+        name: wanted.name.to_string(),
+        partitions: wanted.partitions,
+        replication_factor: if wanted.replication_factor == 0 { -1 } else { wanted.replication_factor },
+        assignments: Vec::new(),
+        configs: wanted.topic_configs.iter().map(setting).collect(),
+    };
+    if call.mutations(0).take(topic.partitions).is_err() {
+        return Err("the quota of changes to topics is used up for now".to_owned());
+    }
+    match call.door.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
+        // Another member was quicker, or the topic is on its way.
+        Ok(_) | Err(AdminError::TopicExists(_) | AdminError::RequestTimedOut(_)) => Ok(()),
+        Err(error) => Err(error.to_string()),
+    }
+}
