@@ -304,3 +304,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_transaction_times_out_at_a_coordinator_whose_wall_clock_is_behind() {
+    let (mut story, producer) = Story::at_epoch(0);
+    story.join(producer, 0, Joining::Add);
+    story.now.wall -= 900_000;
+    story.fail_over();
+    story.now.monotonic += u64::from(TIMEOUT_MS.unsigned_abs());
+    story.pass(0);
+    assert_eq!(story.state(), Some(TransactionState::Ongoing));
+    story.now.monotonic += 1;
+    story.pass(0);
+    assert_eq!(story.deliver(), Some((1, false)));
+}

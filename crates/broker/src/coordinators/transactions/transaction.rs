@@ -36,6 +36,8 @@ pub(crate) struct Transaction {
     pub(super) status: Option<Status>,
     /// What the present producer was before its epoch rose. It may not have heard of that, and may ask for its epoch under this name.
     former: Option<Producer>,
+    /// Since when this coordinator has known the transaction to be open, by its monotonic clock.
+    open_since: Option<u64>,
     /// Requests that wait until the markers are written.
     waiting: Vec<oneshot::Sender<()>>,
 }
@@ -94,7 +96,7 @@ impl Machine for Transaction {
     }
 
     fn new(id: Arc<str>, _: Now) -> Transaction {
-        Transaction { id, status: None, former: None, waiting: Vec::new() }
+        Transaction { id, status: None, former: None, open_since: None, waiting: Vec::new() }
     }
 
     fn handle(&mut self, event: Event<Infallible>, _: &Context<'_>, effects: &mut Effects<Transaction>) {
@@ -104,7 +106,9 @@ impl Machine for Transaction {
         }
     }
 
-    fn apply(&mut self, record: TransactionRecord, _: Origin) {
+    fn apply(&mut self, record: TransactionRecord, origin: Origin) {
+        let is_open = record.status.as_ref().is_some_and(|status| status.state == TransactionState::Ongoing);
+        self.open_since = is_open.then(|| self.open_since.unwrap_or(origin.now.monotonic));
         self.status = record.status;
         if !self.is_ending() {
             // Who waits hears that its sender is gone.
@@ -282,7 +286,11 @@ impl Transaction {
         else {
             return;
         };
-        if context.now.wall.saturating_sub(status.started_at) > i64::from(status.timeout_ms) {
+        // A wall clock that was set back, or is behind that of the last coordinator, must not hold up readers of committed records.
+        let known_for = self.open_since.map_or(0, |since| context.now.monotonic.saturating_sub(since));
+        if context.now.wall.saturating_sub(status.started_at) > i64::from(status.timeout_ms)
+            || known_for > status.timeout_ms.unsigned_abs().into()
+        {
             tracing::info!(
                 transactional_id = &*self.id,
                 status.timeout_ms,
