@@ -299,5 +299,7 @@ fn copy_piece(source: &Log, copy: &Log) -> Result<usize, LogError> {
         copy.truncate_fully_and_start_at(first)?;
     }
     copy.append_with_offsets(&batches)?;
+    // Or the copy would keep every transaction in mind as one whose marker isn't committed.
+    copy.advance_high_watermark(source.high_watermark());
     Ok(size)
 }

@@ -1,6 +1,6 @@
 //! A partition's side of transactions: what it lets in, and what readers of committed data get from leader and follower.
 use super::cluster::{TestCluster, consumer_fetch};
-use super::{Node, WALL_START_MS, batch, builder};
+use super::{Node, Setup, WALL_START_MS, batch, builder};
 use crate::partition::{Guard, Marker, Partition};
 use crate::requests::{Acks, FetchRequest, Isolation};
 use crate::{Broker, ErrorCode};
@@ -95,4 +95,21 @@ async fn a_follower_knows_the_transactions_and_goes_on_with_them_as_leader() {
     second.append_marker(marker(8, true)).expect("it leads");
     cluster.until("all is committed", || cluster.high_watermark(1) == 5).await;
     assert_eq!(read_committed(&cluster.broker(1)).await, (5, vec![(7, 0)], 5));
+}
+
+#[tokio::test]
+async fn a_replica_takes_its_transactions_to_another_folder() {
+    let setup = Setup { folders: 2, ..Setup::new(&[]) };
+    setup.cluster.put("t", 1, &[]);
+    let node = setup.start().await;
+    let before = node.broker.partition_for_test("t", 0);
+    begin(&before, 7);
+    before.append_marker(marker(7, false)).expect("it leads");
+    begin(&before, 8);
+    let other = || node.broker.describe_log_dirs(&|_, _| true).remove(1);
+    assert_eq!(node.broker.move_replica("t", 0, &other().path), Ok(()));
+    while node.broker.partition_for_test("t", 0).log().dir() == before.log().dir() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(read_committed(&node.broker).await, (2, vec![(7, 0)], 2));
 }
