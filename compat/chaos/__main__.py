@@ -17,7 +17,7 @@ from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
 from chaos import faults, oracles
-from chaos.load import ORDERED, PLAIN, Load
+from chaos.load import PLANTS, TOPICS, Load
 from chaos.producers import PARTITIONS
 from chaos.report import Report
 from harness.cluster import Cluster
@@ -55,7 +55,7 @@ def play_round(cluster, load, fault, chance, report):
         fault.strike(cluster, chance, say)
         repaired = time.monotonic()
         cluster.wait_whole(RECOVERY_SECONDS)
-        cluster.wait_in_sync([ORDERED, PLAIN], RECOVERY_SECONDS)
+        cluster.wait_in_sync(TOPICS, RECOVERY_SECONDS)
         healed = time.monotonic() - repaired
     except (AssertionError, NodeError) as error:
         problems.append(f"no recovery: {error}")
@@ -83,7 +83,7 @@ def judge_disks(cluster):
         code = cluster.terminate(number)
         if code != 0:
             problems.append(f"node {number} ended its clean stop with {code}")
-    for topic in (ORDERED, PLAIN):
+    for topic in TOPICS:
         for partition in range(PARTITIONS):
             copies = {}
             for number in cluster.ids:
@@ -102,7 +102,7 @@ def run(options):
     cluster = Cluster(options.nodes, SETTINGS, proxied=True, folder=folder)
     try:
         cluster.start()
-        load = Load(cluster)
+        load = Load(cluster, options.plant)
         chosen = [fault for fault in faults.known() if fault.name == options.fault]
         dealt = faults.deal(chance, alone=options.nodes == 1)
         for number in range(1, options.rounds + 1):
@@ -118,7 +118,7 @@ def run(options):
         report.problems.append(str(error))
     finally:
         cluster.close()
-    if not report.problems:
+    if not report.problems or options.plant:
         shutil.rmtree(folder, ignore_errors=True)
     else:
         say(f"the nodes' folders are in {folder}")
@@ -132,6 +132,7 @@ def main():
     parser.add_argument("--seed", type=int, default=int(time.time()))
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--fault", choices=sorted({fault.name for fault in faults.known()}), help="only this one")
+    parser.add_argument("--plant", choices=PLANTS, help="plant this bug, and demand that it is caught")
     parser.add_argument("--keep-going", action="store_true", help="play all rounds even if one finds something")
     parser.add_argument("--report", type=Path, help="also write the report to this file")
     options = parser.parse_args()
@@ -143,6 +144,10 @@ def main():
     say(text)
     if options.report:
         options.report.write_text(text + "\n")
+    if options.plant:
+        # Not any problem will do: the judges of records must have found it.
+        say(f"{options.plant} was {'caught' if report.verdict.problems else 'not caught'}")
+        sys.exit(0 if report.verdict.problems else 1)
     sys.exit(1 if report.problems else 0)
 
 

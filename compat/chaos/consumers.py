@@ -25,12 +25,12 @@ class Follower(Actor):
 
     kind = "consumer"
 
-    def __init__(self, bootstrap, topics):
+    def __init__(self, bootstrap, topics, isolation="read_committed"):
         super().__init__("follower")
         self.partitions = [(topic, partition) for topic in topics for partition in range(PARTITIONS)]
         self.records = {at: {} for at in self.partitions}
         self.next = {at: 0 for at in self.partitions}
-        self.consumer = consumer(bootstrap, "chaos-follower")
+        self.consumer = consumer(bootstrap, "chaos-follower", **{"isolation.level": isolation})
         self.consumer.assign([TopicPartition(topic, partition, 0) for topic, partition in self.partitions])
 
     def step(self):

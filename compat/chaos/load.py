@@ -5,7 +5,7 @@ import time
 from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
-from chaos import oracles
+from chaos import oracles, transactions
 from chaos.consumers import Committer, Follower
 from chaos.coordination import ROOT, Notes, connect
 from chaos.ephemerals import FOLDER, Leaver, Owner
@@ -17,7 +17,9 @@ from harness import topics
 from harness.feed import Feed, tree_of
 from harness.waiting import wait_until
 
-ORDERED, PLAIN = "chaos-idempotent", "chaos-plain"
+ORDERED, PLAIN, TRANSACTIONAL = TOPICS = ["chaos-idempotent", "chaos-plain", "chaos-transactional"]
+# Lies between the nodes and their clients, which the judges must find.
+PLANTS = ["aborted-is-shown", "commit-aborts"]
 IDLE_SECONDS = 60.0
 FLUSH_SECONDS = 60.0
 CATCH_UP_SECONDS = 30.0
@@ -28,10 +30,10 @@ LATE_MS = 40_000
 class Load:
     """Starts the clients on a cluster that serves; `check` is called while it is whole."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, plant=None):
         self.cluster = cluster
         replicas = min(3, len(cluster.ids))
-        for topic in (ORDERED, PLAIN):
+        for topic in TOPICS:
             topics.create(cluster.kafka, topic, PARTITIONS, copies=replicas, min_insync_replicas=max(1, replicas - 1))
         self.notes = Notes()
         keeper = connect(cluster.zk)
@@ -41,15 +43,16 @@ class Load:
         keeper.close()
         self.ordered = RecordWriter(cluster.kafka, ORDERED, "idempotent producer", enable_idempotence=True)
         self.plain = RecordWriter(cluster.kafka, PLAIN, "producer, acks=all", message_timeout_ms=20_000)
+        self.transactor = transactions.Transactor(cluster.kafka, TRANSACTIONAL, commits_abort=plant == "commit-aborts")
         self.writers = [Writer(cluster.zk, self.notes, number) for number in range(2)]
         self.watchers = [Watcher(cluster.zk, self.notes, number) for number in range(2)]
-        self.follower = Follower(cluster.kafka, [ORDERED, PLAIN])
+        self.follower = Follower(cluster.kafka, TOPICS, "read_uncommitted" if plant == "aborted-is-shown" else "read_committed")
         self.committer = Committer(cluster.kafka, ORDERED)
         # In the order in which they are stopped: those that change something first.
         self.changing = [
             *self.writers, *(Holder(cluster.zk, number) for number in range(3)),
             *(Owner(cluster.zk, number) for number in range(1)), Leaver(cluster.zk.split(","), self.notes, 0),
-            self.ordered, self.plain,
+            self.ordered, self.plain, self.transactor,
         ]
         self.watching = [*(Reader(cluster.zk, self.notes, number) for number in range(2)), *self.watchers, self.committer]
         self.actors = [*self.changing, *self.watching, self.follower]
@@ -81,6 +84,10 @@ class Load:
             left = producer.flush(FLUSH_SECONDS)
             if left:
                 problems.append(f"{producer.name}: {left} records were not answered in {FLUSH_SECONDS} s")
+        try:
+            self.transactor.finish(FLUSH_SECONDS)
+        except AssertionError as error:
+            problems.append(f"transactions do not get on: {error}")
         problems += self.late_watches()
         for actor in self.watching:
             actor.pause()
@@ -103,9 +110,9 @@ class Load:
         return problems
 
     def late_records(self):
-        """Topics stand still: the consumer must reach every acknowledged record."""
+        """Topics stand still: the consumer must reach every acknowledged record, which it can't behind a transaction that hangs."""
         ends = {at: -1 for at in self.follower.partitions}
-        for producer in (self.ordered, self.plain):
+        for producer in (self.ordered, self.plain, self.transactor):
             for record in producer.sent:
                 if record.offset is not None:
                     ends[record.topic, record.partition] = max(record.offset, ends[record.topic, record.partition])
@@ -170,6 +177,8 @@ class Load:
         for producer, ordered in ((self.ordered, True), (self.plain, False)):
             held = {partition: self.follower.records[producer.topic, partition] for partition in range(PARTITIONS)}
             verdict.add(oracles.judge_records(producer.sent, held, ordered))
+        held = {partition: self.follower.records[TRANSACTIONAL, partition] for partition in range(PARTITIONS)}
+        verdict.add(transactions.judge(self.transactor.transactions, held))
         return verdict
 
     def judge_trees(self):

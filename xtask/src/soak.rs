@@ -60,13 +60,21 @@ impl Part {
             Part::Storms => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
             Part::Nodes => one(format!("cargo xtask sim --nodes --seeds 200 --seed {seed}")),
             Part::Properties => one(format!(
-                "env PROPTEST_RNG_SEED={seed} cargo test --package jute --package kafka-wire --package log --package security --package takeover --package tree"
+                "env PROPTEST_RNG_SEED={seed} cargo test --package jute --package kafka-wire --package log@{} --package security --package takeover --package tree",
+                // Another crate of that name is among the dependencies.
+                env!("CARGO_PKG_VERSION")
             )),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Suites => one("cargo xtask compat".to_owned()),
-            Part::Mutants => ["sim --mutants", "sim --nodes --mutants", "model --mutants"]
-                .map(|arguments| format!("cargo xtask {arguments}"))
-                .to_vec(),
+            Part::Mutants => [
+                "sim --mutants",
+                "sim --nodes --mutants",
+                "model --mutants",
+                "chaos --rounds 1 --plant aborted-is-shown",
+                "chaos --rounds 1 --plant commit-aborts",
+            ]
+            .map(|arguments| format!("cargo xtask {arguments}"))
+            .to_vec(),
             Part::Model => one("cargo xtask model --large".to_owned()),
         }
     }

@@ -1,11 +1,13 @@
 //! Bugs that are planted into whole nodes, to show that the laws find them. Invariant: the node's own code is the one that runs in
 //! production; a bug is something that another one does beside it in its process ([`Mutant::haunt`], [`Mutant::haunt_broker`]), or a
-//! change of what passes between the node and its clients ([`Mutant::overtakes`], [`Tamper`]).
+//! change of what passes between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
+//! [`Mutant::twist_response`], [`Tamper`]).
 use super::network::Parcel;
 use super::zk::{Body, Said};
 use base::Mutex;
 use controller::{Controller, IsrChange};
 use ensemble::{Ensemble, ZNODES_TOPIC};
+use kafka_wire::{Request, Response};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -25,16 +27,31 @@ pub enum Mutant {
     StaleReadAfterMove,
     /// A replica joins the in-sync ones before it has caught up.
     IsrBeforeCatchUp,
+    /// A fetch names no aborted transactions.
+    AbortedListEmpty,
+    /// The last stable offset is the high watermark.
+    StableAtHighWatermark,
+    /// A commit is acknowledged, and its markers abort.
+    CommitAborts,
+    /// An offset of a transaction never gets to its group.
+    OffsetOfTransactionLost,
+    /// A transaction that its producer has left is never aborted.
+    TransactionNeverTimesOut,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 5] = [
+    pub const ALL: [Mutant; 10] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
         Mutant::StaleReadAfterMove,
         Mutant::IsrBeforeCatchUp,
+        Mutant::AbortedListEmpty,
+        Mutant::StableAtHighWatermark,
+        Mutant::CommitAborts,
+        Mutant::OffsetOfTransactionLost,
+        Mutant::TransactionNeverTimesOut,
     ];
 
     /// Its name on the command line.
@@ -45,6 +62,11 @@ impl Mutant {
             Mutant::ErrorBeforeCommitted => "error-before-committed",
             Mutant::StaleReadAfterMove => "stale-read-after-move",
             Mutant::IsrBeforeCatchUp => "isr-before-catch-up",
+            Mutant::AbortedListEmpty => "aborted-list-empty",
+            Mutant::StableAtHighWatermark => "stable-at-high-watermark",
+            Mutant::CommitAborts => "commit-aborts",
+            Mutant::OffsetOfTransactionLost => "offset-of-transaction-lost",
+            Mutant::TransactionNeverTimesOut => "transaction-never-times-out",
         }
     }
 
@@ -55,7 +77,13 @@ impl Mutant {
 
     /// Whether nodes need a broker to show it; where they need none they have none, because that is faster.
     pub(super) fn needs_brokers(self) -> bool {
-        self == Mutant::IsrBeforeCatchUp
+        !matches!(
+            self,
+            Mutant::WatchBeforeApply
+                | Mutant::ExpireOnFollowerClock
+                | Mutant::ErrorBeforeCommitted
+                | Mutant::StaleReadAfterMove
+        )
     }
 
     /// Plants what acts beside the ensemble of a node. Must be called inside the node's runtime.
@@ -69,6 +97,34 @@ impl Mutant {
     pub(super) fn haunt_broker(self, controller: &Controller) {
         if self == Mutant::IsrBeforeCatchUp {
             drop(tokio::spawn(widen_in_sync_replicas(controller.clone())));
+        }
+    }
+
+    /// Changes what a client of Kafka asks.
+    pub(super) fn twist_request(self, request: &mut Request) {
+        match (self, request) {
+            (Mutant::StableAtHighWatermark, Request::Fetch(fetch)) => fetch.isolation_level = 0,
+            (Mutant::CommitAborts, Request::EndTxn(end)) => end.committed = false,
+            (Mutant::OffsetOfTransactionLost, Request::TxnOffsetCommit(commit)) => {
+                let partitions = commit.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+                partitions.for_each(|partition| partition.partition_index += 1);
+            }
+            (Mutant::TransactionNeverTimesOut, Request::InitProducerId(init)) => {
+                init.transaction_timeout_ms = 900_000
+            }
+            _ => {}
+        }
+    }
+
+    /// Changes what a client of Kafka is answered.
+    pub(super) fn twist_response(self, response: &mut Response) {
+        let Response::Fetch(fetched) = response else { return };
+        for partition in fetched.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            match self {
+                Mutant::AbortedListEmpty => partition.aborted_transactions = None,
+                Mutant::StableAtHighWatermark => partition.last_stable_offset = partition.high_watermark,
+                _ => {}
+            }
         }
     }
 

@@ -253,6 +253,11 @@ impl Network {
         state.push(if overtakes { at_ms } else { in_order_ms }, parcel);
     }
 
+    /// The bug that is planted.
+    pub(super) fn mutant(&self) -> Option<Mutant> {
+        self.state.lock().mutant
+    }
+
     /// Whether a node's process is the one that a parcel was sent to. The process that a client has opened its connection to may be gone:
     /// its successor must not execute what was late, after what the client asked for meanwhile.
     pub(super) fn reaches(&self, node: usize, parcel: &Parcel) -> bool {

@@ -4,6 +4,7 @@
 use super::committer::Committer;
 use super::consumer::Consumer;
 use super::producer::Producer;
+use super::transactor::Transactor;
 use super::{PARTITIONS, TOPIC, Tally};
 use crate::nodes::dice::Dice;
 use crate::nodes::network::{Network, Parcel};
@@ -34,6 +35,7 @@ pub(super) enum Role {
     Producer(Producer),
     Consumer(Consumer),
     Committer(Committer),
+    Transactor(Transactor),
 }
 
 struct Flight {
@@ -72,9 +74,26 @@ impl Agent {
         Agent::new(id, network, dice, nodes, durable, Role::Producer(Producer::new(id)))
     }
 
-    /// A consumer from the beginning.
-    pub(in crate::nodes) fn consumer(id: usize, network: Arc<Network>, dice: Dice, nodes: usize) -> Agent {
-        Agent::new(id, network, dice, nodes, false, Role::Consumer(Consumer::default()))
+    /// A consumer from the beginning: of all records, or of the committed ones.
+    pub(in crate::nodes) fn consumer(
+        id: usize,
+        network: Arc<Network>,
+        dice: Dice,
+        nodes: usize,
+        reads_committed: bool,
+    ) -> Agent {
+        Agent::new(id, network, dice, nodes, false, Role::Consumer(Consumer::new(reads_committed)))
+    }
+
+    /// A transactional producer, of version 1 or 2.
+    pub(in crate::nodes) fn transactor(
+        id: usize,
+        network: Arc<Network>,
+        dice: Dice,
+        nodes: usize,
+        is_v2: bool,
+    ) -> Agent {
+        Agent::new(id, network, dice, nodes, false, Role::Transactor(Transactor::new(id, is_v2)))
     }
 
     /// A consumer group's commits.
@@ -104,6 +123,7 @@ impl Agent {
         match &mut self.role {
             Role::Producer(producer) => producer.rest(),
             Role::Committer(committer) => committer.rest(),
+            Role::Transactor(transactor) => transactor.rest(),
             Role::Consumer(_) => {}
         }
     }
@@ -114,6 +134,7 @@ impl Agent {
             Role::Producer(producer) => producer.is_idle(),
             Role::Consumer(consumer) => consumer.is_at(ends),
             Role::Committer(committer) => committer.is_done(),
+            Role::Transactor(transactor) => transactor.is_done(),
         }
     }
 
@@ -123,6 +144,7 @@ impl Agent {
             Role::Producer(producer) => producer.acknowledged(),
             Role::Consumer(consumer) => consumer.consumed(),
             Role::Committer(committer) => committer.acknowledged(),
+            Role::Transactor(transactor) => transactor.committed(),
         }
     }
 
@@ -148,6 +170,7 @@ impl Agent {
             Role::Producer(producer) => producer.next(&mut self.dice, &self.leaders, now_ms, tally),
             Role::Consumer(consumer) => consumer.next(&self.leaders, &self.epochs),
             Role::Committer(committer) => committer.next(&mut self.dice, now_ms),
+            Role::Transactor(transactor) => transactor.next(&mut self.dice, &self.leaders, now_ms, tally),
         };
         match asked {
             Some((node, ask)) => self.send(node.unwrap_or(any), ask, now_ms),
@@ -172,8 +195,11 @@ impl Agent {
         };
         let Some(flight) = self.flight.take() else { return Ok(()) };
         let decoded = decode_response(flight.api, flight.version, frame);
-        let (_, response) =
+        let (_, mut response) =
             decoded.map_err(|error| format!("a response to {:?} is none: {error}", flight.api))?;
+        if let Some(mutant) = self.network.mutant() {
+            mutant.twist_response(&mut response);
+        }
         self.network.note(format_args!("kafka client {}: {}", self.id, shown(&response)));
         let went_well = match response {
             Response::Metadata(metadata) => self.learn(&metadata, now_ms),
@@ -183,6 +209,7 @@ impl Agent {
                 Role::Producer(producer) => producer.hear(response, tally)?,
                 Role::Consumer(consumer) => consumer.hear(response, run, tally)?,
                 Role::Committer(committer) => committer.hear(response)?,
+                Role::Transactor(transactor) => transactor.hear(response, tally)?,
             },
         };
         if !went_well {
@@ -223,7 +250,10 @@ impl Agent {
         self.leaders.len() == PARTITIONS as usize
     }
 
-    fn send(&mut self, node: usize, (request, version): Ask, now_ms: u64) {
+    fn send(&mut self, node: usize, (mut request, version): Ask, now_ms: u64) {
+        if let Some(mutant) = self.network.mutant() {
+            mutant.twist_request(&mut request);
+        }
         if node != self.node {
             self.connection += 1;
             self.node = node;
@@ -245,8 +275,10 @@ impl Agent {
         self.flight = None;
         self.connection += 1;
         self.leaders.clear();
-        if let Role::Committer(committer) = &mut self.role {
-            committer.forget_coordinator();
+        match &mut self.role {
+            Role::Committer(committer) => committer.forget_coordinator(),
+            Role::Transactor(transactor) => transactor.forget_coordinators(),
+            Role::Producer(_) | Role::Consumer(_) => {}
         }
         self.wait_until_ms = now_ms + BACKOFF_MS;
     }
@@ -261,8 +293,8 @@ fn shown(response: &Response) -> String {
                 .map(|one| {
                     let bytes = one.records.as_ref().map_or(0, |records| records.len());
                     format!(
-                        "{} {:?} hw {} {bytes} bytes",
-                        one.partition_index, one.error_code, one.high_watermark
+                        "{} {:?} hw {} stable {} {bytes} bytes",
+                        one.partition_index, one.error_code, one.high_watermark, one.last_stable_offset
                     )
                 })
                 .collect();

@@ -1,4 +1,4 @@
-//! A consumer that reads every partition from its beginning, at the leader.
+//! A consumer that reads every partition from its beginning, at the leader: all records, or the committed ones.
 //!
 //! Invariants: its position never goes back, and no leader says that it is out of range; what it was shown stays as it was. It says which
 //! epoch it takes the leader to be of (KIP-320): one that was deposed and has not heard of it yet may lack what its successor has shown.
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use kafka_wire::messages::FetchRequest;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use kafka_wire::{ErrorCode, Request, Response, Str};
-use log::{Batch, Scratch};
-use std::collections::BTreeMap;
+use log::{Batch, Scratch, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
 
 const FETCH_VERSION: i16 = 12;
 /// How long a leader may wait for something new.
@@ -23,6 +23,7 @@ const FAULTS: [ErrorCode; 2] = [ErrorCode::OFFSET_OUT_OF_RANGE, ErrorCode::CORRU
 /// The consumer.
 #[derive(Default)]
 pub(super) struct Consumer {
+    reads_committed: bool,
     positions: BTreeMap<i32, i64>,
     turn: i32,
     consumed: u64,
@@ -32,6 +33,10 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
+    pub(super) fn new(reads_committed: bool) -> Consumer {
+        Consumer { reads_committed, ..Consumer::default() }
+    }
+
     pub(super) fn consumed(&self) -> u64 {
         self.consumed
     }
@@ -70,6 +75,7 @@ impl Consumer {
             max_wait_ms: WAIT_MS,
             min_bytes: 1,
             max_bytes: MAX_BYTES,
+            isolation_level: self.reads_committed.into(),
             session_epoch: NO_SESSION,
             topics: vec![topic],
             ..Default::default()
@@ -115,34 +121,56 @@ impl Consumer {
                 self.asked, fetched.high_watermark
             ));
         }
+        let until = if self.reads_committed { fetched.last_stable_offset } else { fetched.high_watermark };
         let mut position = self.position(partition);
         let bytes = fetched.records.map(|records| records.to_bytes()).unwrap_or_default();
+        let mut listed = fetched.aborted_transactions.unwrap_or_default();
+        // The producers whose batches are aborted ones, up to their next marker of an abort.
+        let mut aborting = BTreeSet::new();
         // The last batch may be cut off.
         for batch in Batch::iter(bytes).map_while(Result::ok) {
-            let mut scratch = Scratch::new();
-            let records =
-                batch.records(&mut scratch).map_err(|error| format!("a consumed batch: {error}"))?;
-            for record in records {
-                let record = record.map_err(|error| format!("a consumed record: {error}"))?;
-                if record.offset < position {
-                    continue;
-                }
-                if record.offset >= fetched.high_watermark {
-                    return Err(format!(
-                        "{partition}/{} was shown above the high watermark {}",
-                        record.offset, fetched.high_watermark
-                    ));
-                }
-                position = record.offset + 1;
-                self.consumed += 1;
-                tally.show(
-                    partition,
-                    record.offset,
-                    Bytes::copy_from_slice(record.value.unwrap_or_default()),
-                )?;
+            let header = batch.header();
+            if header.last_offset() >= until {
+                return Err(format!(
+                    "{partition}/{} was shown, but its reader's part ends at {until}",
+                    header.last_offset()
+                ));
             }
+            let begun = listed.extract_if(.., |aborted| aborted.first_offset <= header.last_offset());
+            aborting.extend(begun.map(|aborted| aborted.producer_id));
+            if Verdict::of(&batch).is_some_and(|verdict| !verdict.commits) {
+                aborting.remove(&header.producer_id);
+            }
+            if !header.is_control() && !aborting.contains(&header.producer_id) {
+                self.take(partition, &batch, position, tally)?;
+            }
+            position = position.max(header.next_offset());
         }
         self.positions.insert(partition, position);
+        Ok(())
+    }
+
+    /// Takes the records of a batch from `position` on.
+    fn take(
+        &mut self,
+        partition: i32,
+        batch: &Batch,
+        position: i64,
+        tally: &mut Tally,
+    ) -> Result<(), String> {
+        let mut scratch = Scratch::new();
+        for record in batch.records(&mut scratch).map_err(|error| format!("a consumed batch: {error}"))? {
+            let record = record.map_err(|error| format!("a consumed record: {error}"))?;
+            if record.offset < position {
+                continue;
+            }
+            self.consumed += 1;
+            let data = Bytes::copy_from_slice(record.value.unwrap_or_default());
+            tally.show(partition, record.offset, data.clone())?;
+            if self.reads_committed {
+                tally.transactions.show(data)?;
+            }
+        }
         Ok(())
     }
 }

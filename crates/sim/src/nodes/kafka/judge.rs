@@ -22,5 +22,5 @@ pub(in crate::nodes) fn judge(tally: &Tally) -> Result<(), String> {
             }
         }
     }
-    Ok(())
+    tally.transactions.judge(tally.shown.values())
 }

@@ -1,4 +1,4 @@
-//! Kafka's half of the workload: idempotent producers with acks=all and consumers, which speak the wire's own frames to the real door,
+//! Kafka's half of the workload: idempotent and transactional producers with acks=all and consumers, which speak the wire's own frames to the real door,
 //! and the laws by which they are judged.
 mod agent;
 mod committer;
@@ -6,6 +6,8 @@ mod consumer;
 mod judge;
 mod producer;
 mod tally;
+mod transactions;
+mod transactor;
 
 pub(super) use agent::{Agent, FIRST_CLIENT};
 pub(super) use judge::judge;

@@ -1,6 +1,7 @@
 //! What producers were promised and consumers were shown.
 //!
 //! Invariant: what a consumer was shown at an offset stays there, whoever leads.
+use super::transactions::Transactions;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ pub(in crate::nodes) struct Tally {
     pub(super) acknowledged: Vec<(i32, Option<i64>, Vec<Bytes>)>,
     /// What was shown, by partition and offset.
     pub(super) shown: BTreeMap<(i32, i64), Bytes>,
+    pub(super) transactions: Transactions,
     /// The next number of a record.
     unique: u64,
 }

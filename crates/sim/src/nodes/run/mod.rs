@@ -158,11 +158,15 @@ impl Simulation {
             agents.push(Agent::producer(id, network.clone(), dice.fork(), plan.nodes, durable));
         }
         for id in producers..producers + consumers {
-            agents.push(Agent::consumer(id, network.clone(), dice.fork(), plan.nodes));
+            agents.push(Agent::consumer(id, network.clone(), dice.fork(), plan.nodes, false));
         }
         if plan.agents.is_some() {
             let id = producers + consumers;
             agents.push(Agent::committer(id, network.clone(), dice.fork(), plan.nodes));
+            agents.push(Agent::consumer(id + 1, network.clone(), dice.fork(), plan.nodes, true));
+            for is_v2 in [false, true] {
+                agents.push(Agent::transactor(agents.len(), network.clone(), dice.fork(), plan.nodes, is_v2));
+            }
         }
         let operator = Operator::new(network.clone(), dice.fork(), plan.nodes);
         Simulation {
@@ -248,10 +252,14 @@ impl Simulation {
             let mut silent = silent.filter_map(Client::session);
             silent.all(|id| ensemble.read(|view| view.tree().session(tree::SessionId(id)).is_none()))
         })?;
-        self.until(begun, "all batches are acknowledged and read, and the replicas equal", |simulation| {
-            let Some(ends) = simulation.ends_of_partitions() else { return simulation.agents.is_empty() };
-            simulation.agents.iter().all(|agent| agent.is_done(&ends))
-        })?;
+        self.until(
+            begun,
+            "all batches are acknowledged and read, no transaction hangs, and the replicas are equal",
+            |simulation| {
+                let Some(ends) = simulation.ends_of_partitions() else { return simulation.agents.is_empty() };
+                simulation.agents.iter().all(|agent| agent.is_done(&ends))
+            },
+        )?;
         self.until(begun, "all nodes have the same tree", Simulation::is_level)
     }
 

@@ -1,0 +1,30 @@
+"""The judge of transactions, shown broken promises one by one."""
+
+import pytest
+
+from chaos.history import DOUBT, OK, REFUSED, Sent
+from chaos.transactions import Transaction, judge
+
+WHOLE = {0: {5: b"0"}, 1: {7: b"0"}}
+HALF = {0: {5: b"0"}, 1: {}}
+NOTHING = {0: {}, 1: {}}
+
+
+def problems(outcome, held):
+    return judge([Transaction([Sent("t", 0, b"0", 5), Sent("t", 1, b"0", 7)], outcome)], held).problems
+
+
+@pytest.mark.parametrize("outcome, held", [(OK, WHOLE), (DOUBT, WHOLE), (DOUBT, NOTHING), (REFUSED, NOTHING)])
+def test_an_honest_history_passes(outcome, held):
+    assert problems(outcome, held) == []
+
+
+@pytest.mark.parametrize("outcome, held, said", [
+    (OK, NOTHING, "lost"),
+    (OK, HALF, "lost"),
+    (DOUBT, HALF, "lost"),
+    (OK, {0: {5: b"0", 6: b"0"}, 1: {7: b"0"}}, "duplicated"),
+    (REFUSED, HALF, "nobody has committed"),
+])
+def test_a_broken_promise_is_found(outcome, held, said):
+    assert said in problems(outcome, held)[0]

@@ -1,0 +1,389 @@
+//! A transactional producer, of version 1 or 2: records and an offset of its group, and then a commit or an abort. Now and then it dies
+//! in the middle, and comes back under the same transactional id or another one.
+//!
+//! Invariants: a request is sent again until it is answered or the transaction is lost; after a loss the producer gets a new epoch. In
+//! version 1 it does so after every transaction, because there a marker or an EndTxn that comes twice would end the next one (KIP-890).
+use super::agent::Ask;
+use super::transactions::Fate;
+use super::{PARTITIONS, TOPIC, Tally};
+use crate::nodes::dice::Dice;
+use bytes::Bytes;
+use kafka_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use kafka_wire::messages::offset_fetch::OffsetFetchRequestTopic;
+use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
+use kafka_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use kafka_wire::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest,
+    InitProducerIdRequest, OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
+};
+use kafka_wire::{ErrorCode, Request, Response, Str};
+use log::BatchBuilder;
+use std::collections::{BTreeMap, VecDeque};
+
+/// After so long the coordinator aborts a transaction.
+const TRANSACTION_TIMEOUT_MS: i32 = 2_000;
+/// How long a leader may wait for the others.
+const PRODUCE_TIMEOUT_MS: i32 = 1_000;
+/// Errors after which the request is sent again.
+const RETRIED: [ErrorCode; 12] = [
+    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    ErrorCode::NOT_COORDINATOR,
+    ErrorCode::CONCURRENT_TRANSACTIONS,
+    ErrorCode::UNSTABLE_OFFSET_COMMIT,
+    ErrorCode::NOT_LEADER_OR_FOLLOWER,
+    ErrorCode::LEADER_NOT_AVAILABLE,
+    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    ErrorCode::REQUEST_TIMED_OUT,
+    ErrorCode::NOT_ENOUGH_REPLICAS,
+    ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+    ErrorCode::KAFKA_STORAGE_ERROR,
+];
+/// Errors that lose the transaction: it has timed out, or a node that was deposed and has not heard of it lacks what its successor knows.
+const LOSING: [ErrorCode; 6] = [
+    ErrorCode::INVALID_PRODUCER_EPOCH,
+    ErrorCode::PRODUCER_FENCED,
+    ErrorCode::INVALID_TXN_STATE,
+    ErrorCode::TRANSACTION_ABORTABLE,
+    ErrorCode::INVALID_PRODUCER_ID_MAPPING,
+    ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+];
+
+/// A coordinator, by the type of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Coordinator {
+    Group = 0,
+    Transaction = 1,
+}
+
+/// What is to be asked.
+#[derive(Clone, Debug)]
+enum Step {
+    /// Begins an epoch; if `is_another`, under a new transactional id, so that only its timeout ends what the old one has left.
+    Init {
+        is_another: bool,
+    },
+    AddPartition(i32),
+    Produce(Batch),
+    AddOffsets,
+    CommitOffset,
+    End {
+        commits: bool,
+    },
+    /// A batch of a transaction that is aborted by now. It is sent once, and must not open another one.
+    Late(Batch),
+    /// Asks for the group's offset.
+    Look {
+        is_last: bool,
+    },
+}
+
+const INIT: Step = Step::Init { is_another: false };
+
+#[derive(Clone, Debug)]
+struct Batch {
+    partition: i32,
+    records: Vec<Bytes>,
+    bytes: Bytes,
+}
+
+/// The producer.
+pub(super) struct Transactor {
+    name: usize,
+    is_v2: bool,
+    /// How many transactional ids it has left behind.
+    lives: u32,
+    coordinators: BTreeMap<Coordinator, usize>,
+    looks_for: Option<Coordinator>,
+    /// Producer id and epoch.
+    identity: (i64, i16),
+    /// The number of the newest transaction.
+    number: usize,
+    steps: VecDeque<Step>,
+    next_ms: u64,
+    rests: bool,
+    is_done: bool,
+    committed: u64,
+}
+
+impl Transactor {
+    pub(super) fn new(name: usize, is_v2: bool) -> Transactor {
+        Transactor {
+            name,
+            is_v2,
+            lives: 0,
+            coordinators: BTreeMap::new(),
+            looks_for: None,
+            identity: (-1, -1),
+            number: 0,
+            steps: VecDeque::from([INIT]),
+            next_ms: 0,
+            rests: false,
+            is_done: false,
+            committed: 0,
+        }
+    }
+
+    pub(super) fn rest(&mut self) {
+        self.rests = true;
+    }
+
+    /// Whether it rests, and has seen its group's offset since.
+    pub(super) fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    pub(super) fn committed(&self) -> u64 {
+        self.committed
+    }
+
+    /// The connection broke: the coordinators may be others.
+    pub(super) fn forget_coordinators(&mut self) {
+        self.coordinators.clear();
+    }
+
+    fn key(&self, of: Coordinator) -> Str {
+        Str::from(match of {
+            Coordinator::Group => format!("transacting{}", self.name),
+            Coordinator::Transaction => format!("transactor{}.{}", self.name, self.lives),
+        })
+    }
+
+    /// What to send next, and to which node if that matters.
+    pub(super) fn next(
+        &mut self,
+        dice: &mut Dice,
+        leaders: &BTreeMap<i32, usize>,
+        now_ms: u64,
+        tally: &mut Tally,
+    ) -> Option<(Option<usize>, Ask)> {
+        if self.steps.is_empty() && !self.is_done && now_ms >= self.next_ms {
+            self.next_ms = now_ms + dice.below(200);
+            self.steps = match self.rests {
+                true => VecDeque::from([Step::Look { is_last: true }]),
+                false => self.plan(dice, tally),
+            };
+        }
+        if let Some(Step::Init { is_another: is_another @ true }) = self.steps.front_mut() {
+            *is_another = false;
+            self.lives += 1;
+            self.coordinators.remove(&Coordinator::Transaction);
+        }
+        let step = self.steps.front()?;
+        let of = match step {
+            Step::Produce(batch) | Step::Late(batch) => {
+                self.looks_for = None;
+                return Some((Some(leaders.get(&batch.partition).copied()?), self.ask(step)));
+            }
+            Step::CommitOffset | Step::Look { .. } => Coordinator::Group,
+            _ => Coordinator::Transaction,
+        };
+        let Some(node) = self.coordinators.get(&of).copied() else {
+            self.looks_for = Some(of);
+            let request =
+                FindCoordinatorRequest { key: self.key(of), key_type: of as i8, ..Default::default() };
+            return Some((None, (request.into(), 2)));
+        };
+        self.looks_for = None;
+        if matches!(step, Step::End { commits: true }) {
+            tally.transactions.decide(self.number, Fate::Doubtful);
+        }
+        Some((Some(node), self.ask(step)))
+    }
+
+    /// The steps of the next transaction.
+    fn plan(&mut self, dice: &mut Dice, tally: &mut Tally) -> VecDeque<Step> {
+        let has_offset = dice.chance(500);
+        self.number = tally.transactions.begin(self.name, has_offset);
+        let mut steps = VecDeque::new();
+        // Every transaction has an epoch of its own, so its sequences begin with 0.
+        let mut sequences = BTreeMap::new();
+        let mut batch = |dice: &mut Dice| {
+            let partition = dice.index(PARTITIONS as usize) as i32;
+            let records: Vec<Bytes> = (0..dice.between(1, 2)).map(|_| tally.data()).collect();
+            records.iter().for_each(|record| tally.transactions.add(self.number, record.clone()));
+            let sequence: &mut i32 = sequences.entry(partition).or_default();
+            let bytes = build(self.identity, *sequence, &records);
+            *sequence += records.len() as i32;
+            Batch { partition, records, bytes }
+        };
+        for _ in 0..dice.between(1, 3) {
+            let batch = batch(dice);
+            steps.extend((!self.is_v2).then_some(Step::AddPartition(batch.partition)));
+            steps.push_back(Step::Produce(batch));
+        }
+        if has_offset {
+            steps.extend((!self.is_v2).then_some(Step::AddOffsets));
+            steps.push_back(Step::CommitOffset);
+        }
+        if dice.chance(80) {
+            // It dies.
+            steps.push_back(Step::Init { is_another: dice.chance(300) });
+            return steps;
+        }
+        let commits = dice.chance(700);
+        steps.push_back(Step::End { commits });
+        if !commits && dice.chance(500) {
+            steps.push_back(Step::Late(batch(dice)));
+        }
+        steps.extend(dice.chance(200).then_some(Step::Look { is_last: false }));
+        steps.extend((!self.is_v2).then_some(INIT));
+        steps
+    }
+
+    fn ask(&self, step: &Step) -> Ask {
+        let (transactional_id, group_id) = (self.key(Coordinator::Transaction), self.key(Coordinator::Group));
+        let (producer_id, producer_epoch) = self.identity;
+        let version = |first: i16, second: i16| if self.is_v2 { second } else { first };
+        let name = Str::from(TOPIC);
+        match step {
+            Step::Init { .. } => {
+                let request = InitProducerIdRequest {
+                    transactional_id: Some(transactional_id),
+                    transaction_timeout_ms: TRANSACTION_TIMEOUT_MS,
+                    ..Default::default()
+                };
+                (request.into(), 4)
+            }
+            Step::AddPartition(partition) => {
+                let request = AddPartitionsToTxnRequest {
+                    v3_and_below_transactional_id: transactional_id,
+                    v3_and_below_producer_id: producer_id,
+                    v3_and_below_producer_epoch: producer_epoch,
+                    v3_and_below_topics: vec![AddPartitionsToTxnTopic { name, partitions: vec![*partition] }],
+                    ..Default::default()
+                };
+                (request.into(), 3)
+            }
+            Step::Produce(batch) | Step::Late(batch) => (produce(transactional_id, batch), version(9, 12)),
+            Step::AddOffsets => {
+                (AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch, group_id }.into(), 3)
+            }
+            Step::CommitOffset => {
+                let partition = TxnOffsetCommitRequestPartition {
+                    committed_offset: self.number as i64,
+                    ..Default::default()
+                };
+                let topics = vec![TxnOffsetCommitRequestTopic { name, partitions: vec![partition] }];
+                let request = TxnOffsetCommitRequest {
+                    transactional_id,
+                    group_id,
+                    producer_id,
+                    producer_epoch,
+                    topics,
+                    ..Default::default()
+                };
+                (request.into(), version(3, 5))
+            }
+            Step::End { commits } => (
+                EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: *commits }.into(),
+                version(3, 5),
+            ),
+            Step::Look { .. } => {
+                let topics = Some(vec![OffsetFetchRequestTopic { name, partition_indexes: vec![0] }]);
+                (
+                    OffsetFetchRequest { group_id, topics, require_stable: true, ..Default::default() }
+                        .into(),
+                    7,
+                )
+            }
+        }
+    }
+
+    /// Takes an answer; false if the metadata is to be asked anew, after a pause.
+    pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
+        let (error, number) =
+            outcome(&response).ok_or_else(|| format!("transactor {} got {response:?}", self.name))?;
+        if RETRIED.contains(&error)
+            && (self.looks_for.is_some() || !matches!(self.steps.front(), Some(Step::Late(_))))
+        {
+            self.coordinators.clear();
+            return Ok(false);
+        }
+        if let Some(of) = self.looks_for.filter(|_| error == ErrorCode::NONE) {
+            self.coordinators.extend(usize::try_from(number).map(|node| (of, node)));
+            return Ok(true);
+        }
+        let Some(step) = self.steps.pop_front() else { return Ok(true) };
+        match (step, response) {
+            (Step::Late(_), _) => {}
+            (_, _) if LOSING.contains(&error) => {
+                self.steps = VecDeque::from([INIT]);
+                self.coordinators.clear();
+                return Ok(false);
+            }
+            (step, _) if error != ErrorCode::NONE => {
+                return Err(format!("transactor {} asked {step:?} and is refused with {error:?}", self.name));
+            }
+            (Step::Init { .. }, Response::InitProducerId(given)) => {
+                self.identity = (given.producer_id, given.producer_epoch)
+            }
+            (Step::Produce(batch), _) => {
+                tally.acknowledged.push((batch.partition, Some(number), batch.records))
+            }
+            (Step::End { commits }, Response::EndTxn(ended)) => {
+                if self.is_v2 {
+                    self.identity = (ended.producer_id, ended.producer_epoch);
+                }
+                if commits {
+                    self.committed += 1;
+                    tally.transactions.decide(self.number, Fate::Committed);
+                }
+            }
+            (Step::Look { is_last }, _) => {
+                tally.transactions.tell(self.name, number, is_last)?;
+                self.is_done = is_last;
+            }
+            _ => {}
+        }
+        Ok(true)
+    }
+}
+
+fn build((id, epoch): (i64, i16), sequence: i32, records: &[Bytes]) -> Bytes {
+    let mut builder = BatchBuilder::new(0).producer(id, epoch, sequence).transactional();
+    for record in records {
+        builder.append(1_700_000_000_000, None, Some(record), &[]).expect("small records fit a batch");
+    }
+    builder.build().expect("small records fit a batch").to_bytes()
+}
+
+fn produce(transactional_id: Str, batch: &Batch) -> Request {
+    let partition = PartitionProduceData { index: batch.partition, records: Some(batch.bytes.clone()) };
+    let topic =
+        TopicProduceData { name: Str::from(TOPIC), partition_data: vec![partition], ..Default::default() };
+    ProduceRequest {
+        transactional_id: Some(transactional_id),
+        acks: -1,
+        timeout_ms: PRODUCE_TIMEOUT_MS,
+        topic_data: vec![topic],
+    }
+    .into()
+}
+
+/// An answer's error, and the number that it is about: a node or an offset. None for an answer about nothing.
+fn outcome(response: &Response) -> Option<(ErrorCode, i64)> {
+    Some(match response {
+        Response::FindCoordinator(found) => (found.error_code, found.node_id.into()),
+        Response::InitProducerId(given) => (given.error_code, -1),
+        Response::AddPartitionsToTxn(added) => (
+            added.results_by_topic_v3_and_below.first()?.results_by_partition.first()?.partition_error_code,
+            -1,
+        ),
+        Response::Produce(produced) => {
+            let answer = produced.responses.first()?.partition_responses.first()?;
+            (answer.error_code, answer.base_offset)
+        }
+        Response::AddOffsetsToTxn(added) => (added.error_code, -1),
+        Response::TxnOffsetCommit(committed) => {
+            (committed.topics.first()?.partitions.first()?.error_code, -1)
+        }
+        Response::EndTxn(ended) => (ended.error_code, -1),
+        Response::OffsetFetch(fetched) if fetched.error_code.is_error() => (fetched.error_code, -1),
+        Response::OffsetFetch(fetched) => {
+            let answer = fetched.topics.first()?.partitions.first()?;
+            (answer.error_code, answer.committed_offset)
+        }
+        _ => return None,
+    })
+}
