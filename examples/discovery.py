@@ -24,17 +24,19 @@ class Instance:
         self.zk.start()
         self.zk.create(f"{SERVICE}/members/{name}", f"10.0.0.1:{name}".encode(), ephemeral=True, makepath=True)
         self._resigns = threading.Event()
-        threading.Thread(target=self._run, daemon=True).start()
-
-    def _run(self):
-        self.zk.Election(f"{SERVICE}/election", self.name).run(self._lead)
+        self._election = self.zk.Election(f"{SERVICE}/election", name)
+        self._candidate = threading.Thread(target=self._election.run, args=(self._lead,), daemon=True)
+        self._candidate.start()
 
     def _lead(self):
         self.leads.set()
         self._resigns.wait()
 
     def stop(self):
+        # The election has to be left while the session is still there.
         self._resigns.set()
+        self._election.cancel()
+        self._candidate.join()
         self.zk.stop()
 
 
@@ -45,7 +47,9 @@ members = second.zk.get_children(f"{SERVICE}/members")
 print(f"members: {sorted(members)}, leader: {first.name}")
 
 first.stop()
-successor = next(one for one in (second, third) if one.leads.wait(10))
+while not second.leads.wait(0.05) and not third.leads.is_set():
+    pass
+successor = second if second.leads.is_set() else third
 print(f"members: {sorted(successor.zk.get_children(f'{SERVICE}/members'))}, leader: {successor.name}")
 
 monitor = KafkaConsumer(bootstrap_servers=KAFKA, consumer_timeout_ms=10_000, auto_offset_reset="earliest")

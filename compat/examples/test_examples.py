@@ -47,7 +47,7 @@ def run(program, server):
         env={**os.environ, "ZOOLOG_ZK": server.zk, "ZOOLOG_KAFKA": server.kafka, "PYTHONDONTWRITEBYTECODE": "1"},
         capture_output=True, text=True, timeout=90,
     )
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.returncode == 0 and "Traceback" not in done.stderr, done.stdout + done.stderr
     return done.stdout.splitlines()
 
 

@@ -48,6 +48,8 @@ def type_page(terminal: Terminal, page: Path) -> None:
                 print(f"({step.line})", flush=True)
             case pages.Command(server=str(line)):
                 terminal.start(line)
+            case pages.Command(follows=True):
+                terminal.follow(step.line)
             case pages.Command():
                 terminal.run(step.line)
     terminal.stop()

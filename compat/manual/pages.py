@@ -18,8 +18,8 @@ STOP = re.compile(r"\bPress\s+Ctrl-C\b")
 BUILDS = (["cargo", "build", "--release"], ["cargo", "xtask", "test"], ["pip", "install"])
 # The ways in which the pages call the program.
 PROGRAMS = ("zoolog", "target/release/zoolog")
-# A call of the program that ends by itself has one of these.
-ENDS = {"--help", "--version", "help"}
+# What may follow its name in a call that starts nodes, unless help is asked for.
+SERVES = ([], ["serve"], ["dev"])
 
 
 @dataclass(frozen=True)
@@ -44,9 +44,14 @@ class Command:
         if self.words[:3] == ["cargo", "run", "--release"]:
             arguments = self.words[3:]
             return shlex.join(["target/release/zoolog", *arguments[arguments[:1] == ["--"]:]])
-        if self.words[:1] and self.words[0] in PROGRAMS and not ENDS & set(self.words):
+        if self.words[:1] and self.words[0] in PROGRAMS and self.words[1:2] in SERVES and "--help" not in self.words:
             return self.line
         return None
+
+    @property
+    def follows(self) -> bool:
+        """Whether it prints what happens until Ctrl-C."""
+        return self.words[0] in PROGRAMS and (self.words[1:2] == ["watch"] or "-f" in self.words)
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,6 @@
 """A folder and a shell as a new user of a fresh checkout has them, with Apache's tools on the path."""
 
+import contextlib
 import os
 import shlex
 import signal
@@ -83,6 +84,7 @@ class Terminal:
         """Puts into `folder` what a reader has."""
         self.folder = folder
         self.servers: list[Server] = []
+        self.followers: list[Server] = []
         # What was printed since the page last showed some of it; a server goes on printing.
         self._printed: list[str | Server] = []
         release = folder / "target" / "release"
@@ -117,6 +119,14 @@ class Terminal:
         self.servers.append(server)
         self._printed.append(server)
 
+    def follow(self, line: str) -> None:
+        """A command that goes on printing what happens, once it has begun to."""
+        self.wait_ready()
+        print(f"$ {line} &", flush=True)
+        follower = Server(line, self.folder, self.environment)
+        self.followers.append(follower)
+        wait_until(lambda: follower.printed, START_SECONDS, f"`{line}` to print")
+
     def wait_ready(self) -> None:
         """Waits until everything that was started serves."""
         for server in self.servers:
@@ -127,21 +137,30 @@ class Terminal:
         self.wait_ready()
         printed = "".join(part.printed if isinstance(part, Server) else part for part in self._printed)
         self._printed = []
-        missing = output.missing_in(printed)
+
+        def find_missing() -> str | None:
+            return output.missing_in(printed + "".join(follower.printed for follower in self.followers))
+
+        if self.followers:
+            with contextlib.suppress(AssertionError):
+                wait_until(lambda: find_missing() is None, START_SECONDS, "what is followed")
+        missing = find_missing()
         assert missing is None, f"the page shows a line that was not printed, or not in its turn: {missing}"
 
     def stop(self) -> None:
         """Ctrl-C for everything that runs; all must end cleanly."""
         self.wait_ready()
         print("^C", flush=True)
-        for server in self.servers:
-            server.interrupt()
-        codes = {server.line: server.end() for server in self.servers}
+        codes = {}
+        for group in (self.followers, self.servers):
+            for one in group:
+                one.interrupt()
+            codes |= {one.line: one.end() for one in group}
         assert set(codes.values()) <= {0}, f"not every server ended cleanly: {codes}"
-        self.servers = []
+        self.servers, self.followers = [], []
 
     def close(self) -> None:
         """Ends what a failed page leaves."""
-        for server in self.servers:
+        for server in self.followers + self.servers:
             server.kill()
-        self.servers = []
+        self.servers, self.followers = [], []

@@ -8,7 +8,7 @@ import pytest
 from harness.node import from_environment
 from manual import pages
 
-PAGES = ["README.md", "docs/start.md", "docs/operating/cluster.md", "docs/operating/secured.md"]
+PAGES = ["README.md", "docs/start.md", "docs/using/command-line.md", "docs/operating/cluster.md", "docs/operating/secured.md"]
 
 
 @pytest.mark.timeout(600)

@@ -25,7 +25,7 @@ mod write;
 mod znodes;
 
 pub use config::{Check, Verdict, parse_setting};
-pub use terminal::wants_colour;
+pub use terminal::{agrees, wants_colour};
 pub use verb::Verb;
 
 use failure::Failure;
@@ -43,20 +43,12 @@ pub struct Program {
 
 /// Does what was typed.
 pub fn run(verb: Verb, program: Program) -> ExitCode {
-    conclude(async {
-        let mut context = Context::new(verb.target().cloned().unwrap_or_default(), program);
-        let done = verb.carry_out(&mut context).await;
-        context.close().await;
-        done
-    })
-}
-
-/// Runs a command to its end, and says why if it has failed.
-fn conclude(command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(format!("the command cannot be started: {error}")));
     let done = runtime.and_then(|runtime| {
-        let done = runtime.block_on(command);
+        let mut context = Context::new(verb.target().cloned().unwrap_or_default(), program);
+        let done = runtime.block_on(verb.carry_out(&mut context));
+        runtime.block_on(context.close());
         // A thread may still wait for a key, or for the name of a host.
         runtime.shutdown_background();
         done

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a server that is well takes at most.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(5);
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -102,10 +102,7 @@ async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), cli
 }
 
 /// What a ZooKeeper server says of itself, or why it is unwell.
-pub(crate) async fn look_at_server(
-    server: &Address,
-    access: &Access<ZooKeeperLogin>,
-) -> Result<Value, String> {
+async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Result<Value, String> {
     let said = four_letters(server, access, "srvr").await.map_err(|error| explained(&error))?;
     let fact = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let number = |name| fact(name).and_then(|text| text.trim().parse::<u64>().ok());

@@ -21,13 +21,15 @@ impl Consent {
         if !is_there() {
             return Err(Failure::Usage(format!("to {deed} without a terminal to ask at, add --yes")));
         }
-        prompt(&format!("Do you want to {}? [y/N] ", printable(deed.as_bytes(), &[])));
-        let mut answer = String::new();
-        match io::stdin().read_line(&mut answer).map(|_| answer.trim().to_lowercase()).as_deref() {
-            Ok("y" | "yes") => Ok(()),
-            _ => Err(Failure::Failed("nothing was changed".to_owned())),
-        }
+        if agrees(deed) { Ok(()) } else { Err(Failure::Failed("nothing was changed".to_owned())) }
     }
+}
+
+/// Asks at the terminal whether the user wants to do something.
+pub fn agrees(deed: &str) -> bool {
+    prompt(&format!("Do you want to {}? [y/N] ", printable(deed.as_bytes(), &[])));
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).is_ok() && matches!(&*answer.trim().to_lowercase(), "y" | "yes")
 }
 
 /// Whether a stream gets colour: a terminal does, unless `NO_COLOR` or `TERM` say otherwise.

@@ -54,21 +54,21 @@ enum Deed {
 }
 
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Create {
+struct Create {
     /// Its name
-    pub(crate) topic: String,
+    topic: String,
     /// Its settings, such as retention.ms=60000
     #[arg(value_name = "KEY=VALUE", value_parser = parse_setting)]
-    pub(crate) settings: Vec<(String, String)>,
+    settings: Vec<(String, String)>,
     /// How many partitions it has [default: the cluster's]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
-    pub(crate) partitions: Option<i32>,
+    partitions: Option<i32>,
     /// How many copies each has [default: the cluster's]
     #[arg(short, long, alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
-    pub(crate) replicas: Option<i16>,
+    replicas: Option<i16>,
     /// Is content with a topic that is there already
     #[arg(long)]
-    pub(crate) if_not_exists: bool,
+    if_not_exists: bool,
 }
 
 impl Topics {
@@ -110,7 +110,7 @@ impl Topics {
 }
 
 impl Create {
-    pub(crate) async fn run(self, kafka: &Kafka, out: &mut Output) -> Result<(), Failure> {
+    async fn run(self, kafka: &Kafka, out: &mut Output) -> Result<(), Failure> {
         let Create { topic: name, settings, partitions, replicas, if_not_exists } = self;
         let new = NewTopic { name, partitions, replicas, settings };
         let (sentence, is_new) = match kafka.create_topic(&new).await {
@@ -124,7 +124,7 @@ impl Create {
     }
 }
 
-pub(crate) fn summary(topic: &Topic) -> Value {
+fn summary(topic: &Topic) -> Value {
     let partitions = || topic.partitions.iter();
     json!({
         "topic": topic.name,
@@ -135,7 +135,7 @@ pub(crate) fn summary(topic: &Topic) -> Value {
     })
 }
 
-pub(crate) async fn details(kafka: &Kafka, name: &str, has_defaults: bool) -> Result<Value, Failure> {
+async fn details(kafka: &Kafka, name: &str, has_defaults: bool) -> Result<Value, Failure> {
     let cluster = kafka.cluster_with(&[name]).await?;
     let topic = cluster.topic(name)?;
     let led: Vec<i32> = topic.partitions.iter().filter(|it| it.leader >= 0).map(|it| it.index).collect();

@@ -272,14 +272,14 @@ impl Create {
             true => Failure::Missing(format!("{at}: its parent is missing; --parents creates it")),
             false => of_writing(error, bytes),
         })?;
+        let mut tell = || out.done(&format!("Created {path}"), &json!({"path": path})).and_then(|()| out.flush());
+        if !self.ephemeral || is_shell {
+            return tell();
+        }
         let holding = async {
-            out.done(&format!("Created {path}"), &json!({"path": path}))?;
-            out.flush()?;
-            if self.ephemeral && !is_shell {
-                note("it lives until Ctrl-C");
-                return Err(keep_alive(session).await.into());
-            }
-            Ok(())
+            tell()?;
+            note("it lives until Ctrl-C");
+            Err(keep_alive(session).await.into())
         };
         crate::verb::until_interrupted(holding).await.unwrap_or(Ok(()))
     }

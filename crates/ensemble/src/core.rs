@@ -258,7 +258,10 @@ impl Core {
     }
 
     fn follow(&self, leader: Option<i32>, epoch: i32) {
-        tracing::info!(?leader, epoch, "the quorum's leader changed");
+        match leader {
+            Some(leader) => tracing::info!(leader, epoch, "the quorum's leader changed"),
+            None => tracing::info!(epoch, "the quorum has no leader"),
+        }
         self.measures().leader_changed(leader.is_some(), self.world.clock.monotonic_ms());
         let other = leader.filter(|leader| *leader != self.config.node_id);
         self.order.follow_leader(&self.state, other.map(|leader| (leader, epoch)));

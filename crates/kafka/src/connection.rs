@@ -56,7 +56,7 @@ const HELD_PIECES_MAX: usize = 8;
 /// Why the door closes a connection.
 #[derive(Debug, thiserror::Error)]
 enum Fault {
-    #[error("{0} (socket.request.max.bytes)")]
+    #[error("{}", crate::stranger::explain(.0))]
     Size(#[from] BadSize),
     #[error(transparent)]
     Request(#[from] BadRequest),

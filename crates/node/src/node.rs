@@ -108,6 +108,8 @@ pub enum StartError {
 pub struct Node {
     world: World,
     settings: Settings,
+    /// The id that the settings want a cluster to get that has none yet.
+    new_cluster_id: Option<String>,
     /// Locked for as long as the node lives.
     folders: DataFolders,
     listeners: Vec<(String, SocketAddr)>,
@@ -158,6 +160,7 @@ impl Node {
         settings.for_peers = settings.for_peers.map(|told| fill_in(&told, &listeners));
         settings.ensemble.directory_id = folders.identity.directory_id();
         settings.ensemble.is_transplanted = folders.identity.is_taken_over();
+        let new_cluster_id = settings.ensemble.cluster.cluster_id.take();
         settings.ensemble.cluster.cluster_id = folders.identity.cluster_id().map(str::to_owned);
         advertise(&settings.for_peers, node_id, &mut settings.ensemble.cluster);
         let porch = match (ports.zookeeper, &settings.zookeeper) {
@@ -192,6 +195,7 @@ impl Node {
         Ok(Node {
             world,
             settings,
+            new_cluster_id,
             folders,
             listeners,
             ways,
@@ -233,7 +237,7 @@ impl Node {
             world: self.world.clone(),
             config: self.settings.broker.clone(),
             advertised: self.settings.for_clients.clone(),
-            cluster_id: self.folders.identity.cluster_id().map(str::to_owned),
+            cluster_id: self.folders.identity.cluster_id().map(str::to_owned).or(self.new_cluster_id.take()),
         };
         let claim = place::Claim {
             told: &self.settings.chroot,

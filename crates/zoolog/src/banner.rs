@@ -31,16 +31,13 @@ fn text(places: &Places) -> String {
     }
     let data: Vec<String> = places.data.iter().map(|dir| dir.display().to_string()).collect();
     text += &format!("data in {}\n", data.join(", "));
-    if let Some(zookeeper) = places.zookeeper.map(reachable) {
+    if let Some(zookeeper) = places.zookeeper {
         let znode = places.topics.as_deref().unwrap_or("/");
-        text += &format!("try: zkCli.sh -server {zookeeper} ls {znode}\n");
+        text += &format!("try: zoolog ls {znode}{}\n", flag("--zk", zookeeper, 2181));
     }
-    if let Some(kafka) = places.kafka.first().map(|address| reachable(*address)) {
-        text += &format!(
-            "try: kafka-topics.sh --bootstrap-server {kafka} --create --topic orders --partitions 3\n\
-             try: kafka-console-consumer.sh --bootstrap-server {kafka} --topic __znodes --from-beginning \
-             --property print.key=true\n"
-        );
+    if let Some(kafka) = places.kafka.first() {
+        let at = flag("--kafka", *kafka, 9092);
+        text += &format!("try: zoolog read __znodes -f{at}\ntry: zoolog write orders apples{at}\n");
     }
     text += "ready\n";
     text
@@ -61,6 +58,17 @@ pub(crate) fn warning(places: &Places) -> Option<String> {
             open.join(", ")
         )
     })
+}
+
+/// What our command line has to be told to find a door; nothing if it is where that looks anyway.
+fn flag(name: &str, address: SocketAddr, usual_port: u16) -> String {
+    let is_local =
+        address.ip().is_unspecified() || ["127.0.0.1", "::1"].contains(&&*address.ip().to_string());
+    if is_local && address.port() == usual_port {
+        String::new()
+    } else {
+        format!(" {name} {}", reachable(address))
+    }
 }
 
 /// An address that a client on this machine can use.
@@ -95,8 +103,8 @@ mod tests {
         assert_eq!(lines[2], "nodes listening on 127.0.0.1:2888");
         assert_eq!(lines[3], "http listening on 127.0.0.1:8080");
         assert_eq!(lines[4], "data in /a, /b");
-        assert!(lines[5].ends_with("-server localhost:2181 ls /kafka/brokers/topics"));
-        assert!(lines[7].contains(" 127.0.0.1:9092 "));
+        assert_eq!(lines[5..7], ["try: zoolog ls /kafka/brokers/topics", "try: zoolog read __znodes -f"]);
+        assert_eq!(flag("--zk", "[::]:2182".parse().expect("an address"), 2181), " --zk localhost:2182");
         assert_eq!(lines[8..], ["ready"]);
     }
 

@@ -2,67 +2,79 @@
 //!
 //! Invariant: nothing here reads a file or knows a key; a wrong use ends with exit code 2 before anything is touched.
 use crate::config::parse_address;
-use clap::{Args, Parser, Subcommand};
+use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use commands::Verb;
+pub(crate) use commands::parse_setting as parse_override;
 use net::Address;
 use std::path::PathBuf;
 
 const ABOUT: &str = "A ZooKeeper server and a Kafka broker in one process, each built on the other";
 
+// The help is wrapped to the terminal, so a paragraph is one line here; what is indented fits into 80 columns.
 const AFTER_HELP: &str = "\
-Without a command, a node starts with defaults: ZooKeeper clients of this machine on port 2181, its Kafka clients on port
-9092, data in ./zoolog-data. `zoolog serve --help` says how it is configured.";
+Without a command, a node starts with defaults: ports 2181 and 9092 for this machine, data in ./zoolog-data. A terminal is asked \
+first, unless that folder is there.
+
+Exit codes: 0 done, 1 failed or unwell, 2 wrong command line, 3 not there.";
 
 const SERVE_HELP: &str = "\
 Starts a node.
 
-Configuration files are Java property files, with the keys that ZooKeeper's zoo.cfg and Kafka's server.properties have. Both
-are optional and may come in any order; one file may also hold the keys of both. Of a key that occurs several times the last
+Configuration files are Java property files, with the keys that ZooKeeper's zoo.cfg and Kafka's server.properties have. Both \
+are optional and may come in any order; one file may also hold the keys of both. Of a key that occurs several times the last \
 one counts; --override comes after all files.";
 
 const SERVE_AFTER_HELP: &str = "\
-Where keys are described:
-  zoo.cfg            the ZooKeeper Administrator's Guide, \"Configuration Parameters\"; a system property zookeeper.X of a
-                     ZooKeeper is the key X or zookeeper.X here
-  server.properties  the Apache Kafka documentation, \"Broker Configs\"; on a running node, kafka-configs.sh --describe --all
-                     shows every key with its value and documentation
+The keys are those of the ZooKeeper Administrator's Guide and of Kafka's \"Broker Configs\". A system property zookeeper.X of a \
+ZooKeeper is the key X or zookeeper.X here. `zoolog config check` tries files out, and `zoolog config show --all` shows what a \
+running node has. Without any file or key, both ports are open to this machine alone.
 
-Keys that decide where things are; without any file or key both ports are open to this machine alone:
-  clientPort, clientPortAddress   where ZooKeeper clients connect (2181 on every address); port 0 takes a free one, and
-                                  clientPort= closes the door: the node is a Kafka alone
-  listeners                       where Kafka clients connect (PLAINTEXT://:9092); port 0 takes a free one, and listeners=
-                                  closes the door: the node is a ZooKeeper alone
-  advertised.listeners            what Kafka clients are told to connect to. Without it: the host of listeners, or this
-                                  machine's name if that is every address, or localhost if listeners is not set either
-  log.dirs                        the folders of partitions (dataDir, or ./zoolog-data)
-  dataDir                         the folder of the znode log (metadata.log.dir, or the first of log.dirs); the file myid in
-                                  it is this node's number, as node.id and broker.id are
-  dataLogDir                      the folder of the znode log, if it should be apart from dataDir
+Keys that decide where things are:
+  clientPort, clientPortAddress
+      where ZooKeeper clients connect (2181 on every address); port 0 takes a
+      free one, and clientPort= closes the door: the node is a Kafka alone
+  listeners
+      where Kafka clients connect (PLAINTEXT://:9092); port 0 takes a free
+      one, and listeners= closes the door: the node is a ZooKeeper alone
+  advertised.listeners
+      what Kafka clients are told to connect to. Without it: the host of
+      listeners, or this machine's name if that is every address, or
+      localhost if listeners is not set either
+  log.dirs
+      the folders of partitions (dataDir, or ./zoolog-data)
+  dataDir
+      the folder of the znode log (metadata.log.dir, or the first of
+      log.dirs); the file myid in it is this node's number, as node.id is
+  dataLogDir
+      the folder of the znode log, if it should be apart from dataDir
 
-Several nodes make a cluster, in any of three ways; `node.id` or the file myid says which of them a node is:
-  server.N=host:port:port         the voters, as in every zoo.cfg; the nodes reach each other at the first port, which can be that
-                                  of a Kafka listener, or else gets one of its own; the second one is not used
-  controller.quorum.voters        the same in Kafka's words: 1@host:port,2@host:port,3@host:port
-  --join                          a node of a cluster that runs already; this one follows it without a vote, until
-                                  kafka-metadata-quorum.sh add-controller gives it one
-Nothing has to be formatted: voters that start with empty folders agree on a new cluster.
+Several nodes make a cluster in any of three ways; nothing is formatted:
+  server.N=host:port:port
+      the voters, as in every zoo.cfg; the nodes reach each other at the first
+      port, which can be that of a Kafka listener; the second one is not used
+  controller.quorum.voters=1@host:port,2@host:port,3@host:port
+      the same in Kafka's words
+  --join
+      a node of a cluster that runs already; this one follows it without a
+      vote, until `zoolog node add` gives it one
 
 Exit codes: 0 after a clean stop (SIGTERM, SIGINT), 1 if the node could not start or had to stop, 2 for a wrong command line.
 
 Examples:
-  zoolog serve zoo.cfg server.properties --override log.dirs=/var/lib/zoolog --override num.partitions=3
+  zoolog serve zoo.cfg server.properties --override log.dirs=/var/lib/zoolog
   zoolog serve --join kafka1:9092,kafka2:9092 --override node.id=4";
 
 const DEV_HELP: &str = "\
 Starts a cluster of several nodes on this machine, for trying it out.
 
-Each node is a process of its own with its own folder and its own ports, which count up from those given. Its configuration is
+Each node is a process of its own with its own folder and its own ports, which count up from those given. Its configuration is \
 a file beside its folder, so that one node can be stopped and started again by itself. Ctrl-C stops all.";
 
 const RECOVER_HELP: &str = "\
 Makes a new quorum of one node's data, when a majority of the voters has lost theirs for good.
 
-Stop this node and keep the others stopped. The command shows what the data is and what may be lost, and asks before it changes anything. Then start
-this node, and after it the others, with their old folders or with empty ones: they join it.
+Stop this node and keep the others stopped. The command shows what the data is and what may be lost, and asks before it changes \
+anything. Then start this node, and after it the others, with their old folders or with empty ones: they join it.
 
 It takes the files and overrides that the node is started with, because they say where the data is and which node this is.";
 
@@ -73,15 +85,15 @@ const FIRST_PORT_MAX: i64 = 65_535 - NODES_MAX;
 
 /// What the user asked for.
 #[derive(Debug, Parser)]
-#[command(name = "zoolog", version, about = ABOUT, after_help = AFTER_HELP, max_term_width = 120)]
+#[command(name = "zoolog", version, about = ABOUT, after_help = AFTER_HELP, max_term_width = 100)]
 pub(crate) struct Cli {
     /// The command; none is `serve` without arguments.
     #[command(subcommand)]
     command: Option<Command>,
 
-    /// Which diagnostics go to the standard error: error, warn, info, debug, trace, or a list such as info,broker=debug
-    #[arg(long, global = true, env = "RUST_LOG", value_name = "FILTER", default_value = "info")]
-    pub(crate) log_level: String,
+    /// Which diagnostics go to the standard error: error, warn, info, debug, trace, or a list such as info,broker=debug [env: RUST_LOG] [default: info]
+    #[arg(long, global = true, value_name = "FILTER")]
+    pub(crate) log_level: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -92,6 +104,8 @@ enum Command {
     /// Starts a cluster of several nodes on this machine, for trying it out
     #[command(long_about = DEV_HELP)]
     Dev(Dev),
+    #[command(flatten)]
+    Ask(Box<Verb>),
     /// Makes a new quorum of one stopped node's data, when the others have lost theirs
     #[command(long_about = RECOVER_HELP)]
     Recover(Recover),
@@ -108,6 +122,8 @@ pub(crate) enum Task {
     Serve(Serve),
     /// Start nodes.
     Dev(Dev),
+    /// Ask a running cluster.
+    Ask(Box<Verb>),
     /// Make a new quorum.
     Recover(Recover),
     /// Move in.
@@ -130,6 +146,14 @@ pub(crate) struct Serve {
     /// Nodes of a cluster that this one joins, without a vote at first
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_node)]
     pub(crate) join: Vec<Address>,
+
+    /// Also reads KAFKA_*, ZOO_* and ZOOKEEPER_*, and uses the folders of the images that have these variables
+    #[arg(long)]
+    pub(crate) env: bool,
+
+    /// If started as root: gives the folders to this user, and goes on as that one
+    #[arg(long, value_name = "UID")]
+    pub(crate) run_as: Option<u32>,
 }
 
 /// The arguments of `recover`.
@@ -172,12 +196,25 @@ pub(crate) struct Dev {
     pub(crate) overrides: Vec<(String, String)>,
 }
 
+/// The whole command line. Verbs that ask a cluster have no diagnostics, so their help leaves that flag out.
+pub(crate) fn definition() -> clap::Command {
+    let hidden = Arg::new("log_level").long("log-level").global(true).hide(true);
+    let is_verb = |command: &clap::Command| Verb::has_subcommand(command.get_name());
+    Cli::command().mut_subcommands(|command| if is_verb(&command) { command.arg(&hidden) } else { command })
+}
+
 impl Cli {
+    /// What the arguments of this process say; it ends here if they are wrong, or ask for help.
+    pub(crate) fn read() -> Cli {
+        Cli::from_arg_matches(&definition().get_matches()).unwrap_or_else(|error| error.exit())
+    }
+
     /// What to do; without a command be a node with defaults.
     pub(crate) fn task(self) -> Task {
         match self.command {
             Some(Command::Serve(serve)) => Task::Serve(serve),
             Some(Command::Dev(dev)) => Task::Dev(dev),
+            Some(Command::Ask(verb)) => Task::Ask(verb),
             Some(Command::Recover(recover)) => Task::Recover(recover),
             Some(Command::Import(import)) => Task::Import(import),
             Some(Command::Export(export)) => Task::Export(export),
@@ -191,22 +228,13 @@ fn parse_node(text: &str) -> Result<Address, String> {
         .ok_or_else(|| "it should be in the form host:port, where that node has a Kafka listener".to_owned())
 }
 
-/// Splits at the first `=`. An empty value is kept: it takes a ZooKeeper key back to its default.
-pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
-        _ => Err("it should be in the form key=value".to_owned()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_definition_is_consistent() {
-        Cli::command().debug_assert();
+        definition().debug_assert();
     }
 
     #[test]
@@ -231,16 +259,5 @@ mod tests {
         for wrong in [["--nodes", "0"], ["--nodes", "10"], ["--kafka-port", "65535"]] {
             assert!(Cli::try_parse_from(["zoolog", "dev"].iter().chain(&wrong)).is_err(), "{wrong:?}");
         }
-    }
-
-    #[test]
-    fn overrides_split_at_the_first_equals_sign() {
-        let parse = |text: &str| parse_override(text).ok();
-        let pair = |key: &str, value: &str| Some((key.to_owned(), value.to_owned()));
-        assert_eq!(parse("superDigest=super:x="), pair("superDigest", "super:x="));
-        assert_eq!(parse(" a = b "), pair("a", "b"));
-        assert_eq!(parse("secureClientPort="), pair("secureClientPort", ""));
-        assert_eq!(parse("a"), None);
-        assert_eq!(parse("=b"), None);
     }
 }

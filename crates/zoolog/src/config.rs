@@ -1,9 +1,10 @@
-//! What the node is configured to be: defaults, then the files in their order, then the overrides of the command line.
+//! What the node is configured to be: defaults, then the files in their order, then variables, then the overrides of the command line.
 //!
 //! Invariants: a [`NodeConfig`] is complete and consistent; every mistake is reported at once and says where it stands; a key that
 //! nobody knows is warned about once. Which world a file belongs to follows from its keys, never from its name or place.
 mod cluster;
 mod doors;
+mod given;
 mod logins;
 mod number;
 mod providers;
@@ -12,6 +13,7 @@ mod tls;
 mod zoo;
 
 pub(crate) use doors::{Door, Doors};
+pub(crate) use given::{Given, LONE_PEER_PORT, Variable};
 pub(crate) use logins::KERBEROS;
 pub(crate) use net::{is_loopback, is_unspecified, parse_address};
 
@@ -63,6 +65,8 @@ pub(crate) struct NodeConfig {
     pub(crate) jaas: Option<JaasFile>,
     /// The other nodes.
     pub(crate) cluster: Cluster,
+    /// The id that the cluster gets if it is new.
+    pub(crate) new_cluster_id: Option<String>,
     /// Which of the two doors are open for clients.
     pub(crate) doors: Doors,
     /// Whether any of it stands in files.
@@ -78,6 +82,11 @@ impl NodeConfig {
     /// `dataDir`, if it is set.
     pub(crate) fn data_dir(&self) -> Option<PathBuf> {
         self.zoo.data_dir.clone()
+    }
+
+    /// The folders that the node writes to.
+    pub(crate) fn folders(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.znodes_dir].into_iter().chain(&self.zoo.data_dir).chain(&self.log_dirs)
     }
 
     /// The settings of the coordination side. `directory_id` is the identity of the folder of `__znodes`.
@@ -158,6 +167,7 @@ impl fmt::Display for Remark {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Origin {
     File { path: Arc<str>, lines: Vec<u32> },
+    Variable(Arc<str>),
     CommandLine,
 }
 
@@ -185,6 +195,7 @@ impl fmt::Display for Origin {
                 let lines: Vec<String> = lines.iter().map(u32::to_string).collect();
                 write!(f, "{path}:{}", lines.join(","))
             }
+            Origin::Variable(name) => f.write_str(name),
             Origin::CommandLine => f.write_str("--override"),
         }
     }
@@ -210,13 +221,29 @@ pub(crate) fn load(
     overrides: &[(String, String)],
     join: &[Address],
 ) -> Result<NodeConfig, Vec<Remark>> {
-    let mut loading = Loading { join: join.to_vec(), has_files: !files.is_empty(), ..Loading::default() };
-    for file in files {
+    let (files, overrides, join) = (files.to_vec(), overrides.to_vec(), join.to_vec());
+    load_given(disk, &Given { files, overrides, join, ..Given::default() })
+}
+
+/// The same with what a container says.
+pub(crate) fn load_given(disk: &dyn Disk, given: &Given) -> Result<NodeConfig, Vec<Remark>> {
+    let mut loading = Loading {
+        join: given.join.clone(),
+        has_files: !given.files.is_empty() || !given.variables.is_empty(),
+        is_no_broker: given.is_no_broker,
+        ..Loading::default()
+    };
+    for (key, value) in &given.defaults {
+        loading.add(key, value, Origin::Variable("--env".into()));
+    }
+    for file in &given.files {
         loading.read_file(disk, file);
     }
-    for (key, value) in overrides {
-        let (key, value) = (key.clone(), value.clone());
-        loading.entries.push(Entry { key, value, origin: Origin::CommandLine, in_zoo_cfg: false });
+    for Variable { name, key, value } in &given.variables {
+        loading.add(key, value, Origin::Variable(name.as_str().into()));
+    }
+    for (key, value) in &given.overrides {
+        loading.add(key, value, Origin::CommandLine);
     }
     loading.finish(disk)
 }
@@ -225,12 +252,17 @@ pub(crate) fn load(
 struct Loading {
     entries: Vec<Entry>,
     has_files: bool,
+    is_no_broker: bool,
     join: Vec<Address>,
     warnings: Vec<Remark>,
     errors: Vec<Remark>,
 }
 
 impl Loading {
+    fn add(&mut self, key: &str, value: &str, origin: Origin) {
+        self.entries.push(Entry { key: key.to_owned(), value: value.to_owned(), origin, in_zoo_cfg: false });
+    }
+
     fn read_file(&mut self, disk: &dyn Disk, path: &Path) {
         let Some((name, properties)) = self.read_properties(disk, path) else { return };
         let origin = |line| Origin::File { path: name.clone(), lines: vec![line] };
@@ -301,6 +333,9 @@ impl Loading {
         let mut doors = Doors::take(&mut self.entries);
         let zoo = self.zookeeper();
         let mut pairs = self.kafka_pairs();
+        if self.is_no_broker {
+            doors.keep_kafka_for_nodes(zoo.members.len() <= 1 && zoo.may_be_standalone, &mut pairs);
+        }
         let sets_folders = pairs.iter().any(|(key, _)| key == "log.dirs" || key == "log.dir");
         if let Some(dir) = zoo.data_dir.as_ref().filter(|_| !sets_folders) {
             pairs.push(("log.dirs".to_owned(), dir.display().to_string()));
@@ -358,6 +393,7 @@ impl Loading {
             chroot,
             jaas,
             cluster,
+            new_cluster_id: None,
             doors,
             has_files: self.has_files,
             permissions,
@@ -496,7 +532,7 @@ impl Loading {
         let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_deref());
         let secured = secured.map_err(|error| self.refuse(error)).unwrap_or_default();
         let said =
-            Said { zoo, broker: &broker, id, join: &self.join, client_port, secured: secured.as_ref() };
+            Said { zoo, broker: &broker, id, join: &self.join, client_port, secured: secured.as_ref(), is_no_broker: self.is_no_broker };
         let resolved = match said.resolve() {
             Ok(resolved) => resolved,
             Err(errors) => {

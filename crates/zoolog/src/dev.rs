@@ -5,7 +5,7 @@
 use crate::cli::Dev;
 use crate::signals::Signals;
 use crate::{FAILED, fail};
-use base::properties::Properties;
+use base::properties::{Properties, Property};
 use net::LOCAL_HOST;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ enum Event {
 }
 
 /// Starts the nodes and waits until all have ended. `log_level` is handed on to them.
-pub(crate) async fn run(dev: &Dev, log_level: &str, signals: &mut Signals) -> ExitCode {
+pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signals) -> ExitCode {
     let members = match prepare(dev) {
         Ok(members) => members,
         Err(reason) => return fail(&reason),
@@ -150,9 +150,9 @@ fn places(members: &[Member]) -> String {
         members.iter().map(|member| format!("localhost:{}", port(member))).collect::<Vec<_>>().join(",")
     };
     let (zookeeper, kafka) = (all(|member| member.zookeeper_port), all(|member| member.kafka_port));
-    text += &format!("try: zkCli.sh -server {zookeeper} ls /brokers/ids\n");
+    text += &format!("try: zoolog status --zk {zookeeper} --kafka {kafka}\n");
     text += &format!(
-        "try: kafka-topics.sh --bootstrap-server {kafka} --create --topic orders --partitions 3 --replication-factor {}\n",
+        "try: zoolog topic create orders --kafka {kafka} --partitions 3 --replicas {}\n",
         members.len().min(3)
     );
     text + READY + "\n"
@@ -220,13 +220,26 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     let (id, count) = (member.id, members.len());
     format!(
         "# Node {id} of {count}. `zoolog dev` writes this file anew whenever it starts.\n{}",
-        properties.to_text()
+        for_people(&properties)
     )
 }
 
-fn start(member: &Member, log_level: &str) -> std::io::Result<Child> {
+/// The text of a file in which values have `:` and `=` as people write them. Java escapes these, but only a key needs that.
+fn for_people(properties: &Properties) -> String {
+    let escaped = |key: &str, value: &str| Properties::from_iter([(key, value)]).to_text();
+    let line = |entry: &Property| {
+        let value = escaped("", &entry.value).replace("\\:", ":").replace("\\=", "=");
+        format!("{}{}", escaped(&entry.key, "").trim_end_matches('\n'), &value[1..])
+    };
+    properties.entries().iter().map(line).collect()
+}
+
+fn start(member: &Member, log_level: Option<&str>) -> std::io::Result<Child> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("serve").arg(&member.config).args(["--log-level", log_level]);
+    command
+        .arg("serve")
+        .arg(&member.config)
+        .args(log_level.into_iter().flat_map(|level| ["--log-level", level]));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // Signals of the terminal go to this process only, which hands them on once.
     command.process_group(0).kill_on_drop(true);
@@ -335,6 +348,15 @@ mod tests {
     }
 
     #[test]
+    fn the_files_are_written_as_people_write_them() {
+        let pairs = [("listeners", "PLAINTEXT://localhost:9092"), ("a:b", r"=c\:d=")];
+        let text = for_people(&pairs.into_iter().collect());
+        assert!(text.starts_with("listeners=PLAINTEXT://localhost:9092\n"), "{text}");
+        let read = Properties::parse(text.as_bytes()).expect("properties");
+        assert_eq!(read.entries().iter().map(|it| (&*it.key, &*it.value)).collect::<Vec<_>>(), pairs);
+    }
+
+    #[test]
     fn ports_must_not_overlap() {
         let folder = tempfile::tempdir().expect("a folder");
         let overlapping = Dev { kafka_port: 2183, ..dev(folder.path()) };
@@ -349,7 +371,7 @@ mod tests {
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[1], "node 2: zookeeper localhost:2182, kafka localhost:9093, data in /d/node2");
         assert!(lines[3].contains("localhost:2181,localhost:2182,localhost:2183"));
-        assert!(lines[4].ends_with("--replication-factor 3"));
+        assert!(lines[4].ends_with("--replicas 3"));
         assert_eq!(lines[5..], ["ready"]);
     }
 

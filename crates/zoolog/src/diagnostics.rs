@@ -2,8 +2,10 @@
 //!
 //! The lines of the audit log name their target, so that they can be picked out.
 mod audit;
+mod filter;
 
 pub(crate) use audit::finish;
+pub(crate) use filter::Filter;
 
 use kafka::loggers::{self, Level, Levels};
 use std::fmt;
@@ -19,7 +21,8 @@ use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// The parts of the program that have a level: its crates, and what tells of each use of a right, under Kafka's name for it.
-const PARTS: [&str; 13] = [
+const PARTS: [&str; 15] = [
+    "admin",
     "base",
     "broker",
     "controller",
@@ -27,6 +30,7 @@ const PARTS: [&str; 13] = [
     "kafka",
     "kafka.authorizer.logger",
     "log",
+    "net",
     "node",
     "peers",
     "quorum",
@@ -36,19 +40,22 @@ const PARTS: [&str; 13] = [
 ];
 
 /// Begins to tell.
-pub(crate) fn start(filter: Targets) {
+pub(crate) fn start(Filter { targets: filter, warning }: Filter) {
     let levels = levels_of(&filter);
     let (filter, handle) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer()
         .event_format(Lines { of_parts: Format::default().with_target(false), of_audit: Format::default() })
         .with_writer((|| audit::Line).with_filter(is_audit).or_else(io::stderr))
-        .with_ansi(io::stderr().is_terminal());
+        .with_ansi(commands::wants_colour(io::stderr().is_terminal()));
     tracing_subscriber::registry().with(filter).with(lines).init();
     loggers::install(levels, move |levels| {
         if let Err(error) = handle.reload(filter_of(levels)) {
             tracing::warn!(%error, "the levels of the log can't be changed");
         }
     });
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// Has the audit log told, whatever the level of the rest.

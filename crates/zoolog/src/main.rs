@@ -6,11 +6,13 @@
 //! Invariants: exit code 0 means a clean stop; every failure is one line on the standard error that says what to do.
 mod advertised;
 mod banner;
+mod bare;
 mod cli;
 mod config;
 mod dev;
 mod diagnostics;
 mod export;
+mod image;
 mod import;
 #[cfg(feature = "gssapi")]
 mod kerberos;
@@ -20,7 +22,6 @@ mod signals;
 mod wiring;
 
 use base::World;
-use clap::Parser;
 use cli::{Cli, Serve, Task};
 use config::NodeConfig;
 use net::Address;
@@ -30,7 +31,6 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
-use tracing_subscriber::filter::Targets;
 
 /// How long a clean stop may take.
 const STOP_PATIENCE: Duration = Duration::from_secs(30);
@@ -40,11 +40,23 @@ const FAILED: u8 = 1;
 const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let filter = match cli.log_level.parse::<Targets>() {
+    let cli = Cli::read();
+    if std::env::args_os().len() <= 1 && !bare::starts_a_node() {
+        return ExitCode::from(USAGE);
+    }
+    let log_level = cli.log_level.clone();
+    match cli.task() {
+        Task::Ask(verb) => commands::run(*verb, commands::Program { definition: cli::definition, check }),
+        task => with_diagnostics(task, log_level.as_deref()),
+    }
+}
+
+/// Does what needs threads and tells what it does.
+fn with_diagnostics(task: Task, log_level: Option<&str>) -> ExitCode {
+    let filter = match diagnostics::Filter::choose(log_level, std::env::var("RUST_LOG").ok().as_deref()) {
         Ok(filter) => filter,
-        Err(error) => {
-            eprintln!("zoolog: --log-level {}: {error}", cli.log_level);
+        Err(reason) => {
+            eprintln!("zoolog: {reason}");
             return ExitCode::from(USAGE);
         }
     };
@@ -53,7 +65,7 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(&format!("the threads of the node cannot be started: {error}")),
     };
-    let code = runtime.block_on(run(cli));
+    let code = runtime.block_on(run(task, log_level));
     // What still runs has been told to stop or must not be waited for.
     runtime.shutdown_background();
     diagnostics::finish();
@@ -66,17 +78,17 @@ fn fail(reason: &str) -> ExitCode {
     ExitCode::from(FAILED)
 }
 
-async fn run(cli: Cli) -> ExitCode {
-    let ended = carry_out(cli).await;
+async fn run(task: Task, log_level: Option<&str>) -> ExitCode {
+    let ended = carry_out(task, log_level).await;
     ended.unwrap_or_else(|error| fail(&format!("signals cannot be received: {error}")))
 }
 
 /// Does what was asked for. An error means that signals can't be received.
-async fn carry_out(cli: Cli) -> io::Result<ExitCode> {
-    let log_level = cli.log_level.clone();
-    Ok(match cli.task() {
+async fn carry_out(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
+    Ok(match task {
+        Task::Ask(_) => unreachable!("verbs have a runtime of their own"),
         Task::Serve(serve) => be_a_node(&serve, &mut Signals::listen()?).await,
-        Task::Dev(dev) => dev::run(&dev, &log_level, &mut Signals::listen()?).await,
+        Task::Dev(dev) => dev::run(&dev, log_level, &mut Signals::listen()?).await,
         // It leaves signals alone, so that Ctrl-C ends it while it asks.
         Task::Recover(recover) => recover::run(&recover),
         Task::Import(import) => import::run(&import),
@@ -91,7 +103,11 @@ fn configured(
     overrides: &[(String, String)],
     join: &[Address],
 ) -> Result<NodeConfig, ExitCode> {
-    let config = config::load(&*world.disk, files, overrides, join).map_err(|errors| {
+    told(config::load(&*world.disk, files, overrides, join))
+}
+
+fn told(loaded: Result<NodeConfig, Vec<config::Remark>>) -> Result<NodeConfig, ExitCode> {
+    let config = loaded.map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
         fail(&lines.join("\nzoolog: "))
     })?;
@@ -104,9 +120,43 @@ fn configured(
     Ok(config)
 }
 
+/// `config check`.
+fn check(given: &commands::Check) -> commands::Verdict {
+    let texts = |remarks: &[config::Remark]| remarks.iter().map(ToString::to_string).collect();
+    match config::load(&base::SystemDisk, &given.files, &given.overrides, &[]) {
+        Ok(config) => commands::Verdict { errors: Vec::new(), warnings: texts(&config.warnings) },
+        Err(errors) => commands::Verdict { errors: texts(&errors), warnings: Vec::new() },
+    }
+}
+
+/// What the node is to be, once the process is the user that it is to run as.
+async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> {
+    let config = if serve.env {
+        let reading = image::read(serve).await.map_err(|reason| fail(&reason))?;
+        let mut config = told(config::load_given(&*world.disk, &reading.given))?;
+        config.new_cluster_id = reading.cluster_id;
+        config
+    } else {
+        configured(world, &serve.files, &serve.overrides, &serve.join)?
+    };
+    if let Some(user) = serve.run_as {
+        image::run_as(user, &config).map_err(|reason| fail(&reason))?;
+    }
+    Ok(config)
+}
+
+fn not_ready(request: &signals::StopRequest) -> ExitCode {
+    tracing::info!("{} before the node was ready", request.name);
+    ExitCode::from(request.exit_code)
+}
+
 async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     let world = World::system();
-    let config = match configured(&world, &serve.files, &serve.overrides, &serve.join) {
+    let config = tokio::select! {
+        config = prepared(&world, serve) => config,
+        request = signals.next() => return not_ready(&request),
+    };
+    let config = match config {
         Ok(config) => config,
         Err(code) => return code,
     };
@@ -116,10 +166,7 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     let begun_ms = world.clock.monotonic_ms();
     let node = tokio::select! {
         node = Node::start(world.clone(), Network::Sockets, wiring::settings(config)) => node,
-        request = signals.next() => {
-            tracing::info!("{} before the node was ready", request.name);
-            return ExitCode::from(request.exit_code);
-        }
+        request = signals.next() => return not_ready(&request),
     };
     let node = match node {
         Ok(node) => node,

@@ -29,7 +29,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
     let for_peers = naming.for_peers(&for_clients);
     // The node knows the folder's identity, the cluster and its own address.
     let mut ensemble = config.ensemble(Uuid::nil());
-    ensemble.cluster = config.quorum(None, None);
+    ensemble.cluster = config.quorum(config.new_cluster_id.clone(), None);
     Settings {
         ensemble,
         data_dir: config.data_dir(),

@@ -43,6 +43,7 @@ macro_rules! calls {
 calls! {
     AddRaftVoter 0 AddRaftVoterRequest AddRaftVoterResponse;
     ApiVersions 0 ApiVersionsRequest ApiVersionsResponse;
+    ConsumerGroupDescribe 1 ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
     CreatePartitions 3 CreatePartitionsRequest CreatePartitionsResponse;
     CreateTopics 7 CreateTopicsRequest CreateTopicsResponse;
     DeleteGroups 2 DeleteGroupsRequest DeleteGroupsResponse;

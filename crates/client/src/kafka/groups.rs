@@ -6,8 +6,8 @@ use kafka_wire::messages::consumer_protocol::ConsumerProtocolAssignment;
 use kafka_wire::messages::describe_groups::DescribedGroupMember;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_wire::messages::{
-    DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, ListGroupsRequest,
-    OffsetCommitRequest, OffsetFetchRequest,
+    ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
+    ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
 };
 use kafka_wire::{Bytes, Decoder, ErrorCode, Message as _};
 use net::Address;
@@ -101,9 +101,36 @@ impl Kafka {
     pub async fn group(&self, name: &str) -> Result<Group, Error> {
         self.persist(|| async {
             let coordinator = self.coordinator(name).await?;
-            self.classic_group(&coordinator, name).await
+            match self.consumer_group(&coordinator, name).await? {
+                Some(group) => Ok(group),
+                None => self.classic_group(&coordinator, name).await,
+            }
         })
         .await
+    }
+
+    /// The group if its coordinator assigns the partitions (KIP-848).
+    async fn consumer_group(&self, coordinator: &Address, name: &str) -> Result<Option<Group>, Error> {
+        if !self.offers::<ConsumerGroupDescribeRequest>(coordinator).await? {
+            return Ok(None);
+        }
+        let request = ConsumerGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
+        let group = only(self.call(coordinator, &request).await?.groups, name)?;
+        match group.error_code {
+            ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION => return Ok(None),
+            code => check_group(code, name)?,
+        }
+        let members = group.members.into_iter().map(|member| {
+            let topics = member.assignment.topic_partitions.iter();
+            Member {
+                partitions: topics.flat_map(|it| each_of(&it.topic_name, &it.partitions)).collect(),
+                id: member.member_id.into(),
+                client: member.client_id.into(),
+                host: member.client_host.trim_start_matches('/').to_owned(),
+            }
+        });
+        let (state, assignor) = (group.group_state.into(), group.assignor_name.into());
+        Ok(Some(Group { kind: "consumer", state, assignor, members: members.collect() }))
     }
 
     async fn classic_group(&self, coordinator: &Address, name: &str) -> Result<Group, Error> {
@@ -219,5 +246,9 @@ fn check_group(code: ErrorCode, group: &str) -> Result<(), Error> {
 fn assigned(assignment: &Bytes) -> Vec<(String, i32)> {
     let mut body = Decoder::new(assignment.slice(assignment.len().min(2)..));
     let topics = ConsumerProtocolAssignment::decode(&mut body, 0).unwrap_or_default().assigned_partitions;
-    topics.iter().flat_map(|it| it.partitions.iter().map(|index| (it.topic.to_string(), *index))).collect()
+    topics.iter().flat_map(|it| each_of(&it.topic, &it.partitions)).collect()
+}
+
+fn each_of(topic: &str, partitions: &[i32]) -> impl Iterator<Item = (String, i32)> {
+    partitions.iter().map(|index| (topic.to_owned(), *index))
 }

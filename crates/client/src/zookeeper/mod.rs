@@ -64,6 +64,7 @@ pub struct Event {
 #[derive(Debug)]
 pub struct ZooKeeper {
     link: Link,
+    id: i64,
     chroot: String,
     patience: Duration,
     ping_interval: Duration,
@@ -103,14 +104,14 @@ impl ZooKeeper {
         };
         put_frame(link.outbox(), |out| request.encode(out));
         let granted = ConnectResponse::decode(&mut link.receive(access.timeout).await?).ok();
-        let timeout_ms = granted.and_then(|it| u64::try_from(it.timeout_ms).ok()).filter(|ms| *ms > 0);
-        let timeout_ms =
-            timeout_ms.ok_or_else(|| Error::unfit(to, "it grants no session; check the port"))?;
+        let granted = granted.filter(|granted| granted.timeout_ms > 0);
+        let granted = granted.ok_or_else(|| Error::unfit(to, "it grants no session; check the port"))?;
         let mut session = ZooKeeper {
             link,
+            id: granted.session_id,
             chroot: chroot.to_owned(),
             patience: access.timeout,
-            ping_interval: Duration::from_millis(timeout_ms.div_ceil(3)),
+            ping_interval: Duration::from_millis(granted.timeout_ms.unsigned_abs().div_ceil(3).into()),
             last_sent: Instant::now(),
             last_heard: Instant::now(),
             last_xid: 0,
@@ -150,6 +151,11 @@ impl ZooKeeper {
             Response::Sasl(answer) => Ok(answer.token.unwrap_or_default()),
             _ => Err(self.strange()),
         }
+    }
+
+    /// The number of the server, which is the first byte of the sessions that it opens.
+    pub fn server_number(&self) -> i32 {
+        i32::from(self.id.to_be_bytes()[0])
     }
 
     /// Waits for the next event, and keeps the session alive meanwhile.

@@ -32,27 +32,32 @@ pub(crate) async fn run(context: &mut Context) -> Result<(), Failure> {
         return Err(Failure::Usage("this is the shell already".to_owned()));
     }
     context.is_shell = true;
-    let mut editor = terminal::is_there().then(Editor::default);
-    if editor.is_some() {
-        prompt("`help` lists the commands, Tab completes, Ctrl-D ends.\n");
+    if terminal::is_there() {
+        converse(context).await;
+        return Ok(());
     }
-    loop {
-        let line = match &mut editor {
-            Some(editor) => typed_line(editor, context).await,
-            None => scripted_line(context).await?,
-        };
-        let Some(line) = line.filter(|line| !matches!(line.trim(), "exit" | "quit")) else { return Ok(()) };
-        let done = match editor {
-            Some(_) => {
-                until_interrupted(obey(&line, context)).await.unwrap_or(Err(Failure::Told(INTERRUPTED)))
-            }
-            None => obey(&line, context).await,
-        };
-        match done {
-            Err(failure) if editor.is_some() => drop(failure.tell()),
-            done => done?,
+    until_interrupted(follow_script(context)).await.unwrap_or(Err(Failure::Told(INTERRUPTED)))
+}
+
+async fn converse(context: &mut Context) {
+    prompt("`help` lists the commands, Tab completes, Ctrl-D ends.\n");
+    let mut editor = Editor::default();
+    while let Some(line) = typed_line(&mut editor, context).await.filter(|line| !is_end(line)) {
+        if let Some(Err(failure)) = until_interrupted(obey(&line, context)).await {
+            failure.tell();
         }
     }
+}
+
+async fn follow_script(context: &mut Context) -> Result<(), Failure> {
+    while let Some(line) = scripted_line(context).await?.filter(|line| !is_end(line)) {
+        obey(&line, context).await?;
+    }
+    Ok(())
+}
+
+fn is_end(line: &str) -> bool {
+    matches!(line.trim(), "exit" | "quit")
 }
 
 async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {

@@ -68,6 +68,8 @@ pub(super) struct Said<'a> {
     pub(super) client_port: u16,
     /// What `sslQuorum` asks of the port of the lines.
     pub(super) secured: Option<&'a Secured>,
+    /// Whether the node does without partitions, as its roles say.
+    pub(super) is_no_broker: bool,
 }
 
 /// What follows from it.
@@ -308,7 +310,7 @@ impl Said<'_> {
         let Some(roles) = roles else { return Vec::new() };
         let lacks = |role: &str| !roles.split(',').any(|given| given.trim() == role);
         let mut warnings = Vec::new();
-        if lacks("broker") {
+        if lacks("broker") && !self.is_no_broker {
             warnings.push(format!(
                 "process.roles is {roles}, but every node is a broker, too, and gets partitions"
             ));

@@ -1,7 +1,8 @@
 //! Which doors a configuration opens for clients, and whether it says where.
 //!
 //! An empty value closes a door: `listeners=` makes a ZooKeeper of the node, `clientPort=` a Kafka.
-use super::Entry;
+use super::{Entry, LONE_PEER_PORT};
+use settings::SecurityProtocol;
 
 /// What a configuration says of one door.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,5 +51,44 @@ impl Doors {
             entries.retain(|entry| entry.key != "listeners");
         }
         doors
+    }
+
+    /// Closes the Kafka door of a container that was a controller, or a ZooKeeper and has no word of Kafka. A lone ZooKeeper gets a listener at
+    /// which brokers join it; the servers of an ensemble have one by their lines.
+    pub(super) fn keep_kafka_for_nodes(&mut self, is_lone: bool, pairs: &mut Vec<(String, String)>) {
+        let has_roles = pairs.iter().any(|(key, _)| key == "process.roles");
+        if self.kafka == Door::Unsaid && is_lone && !has_roles {
+            // Kafka knows no broker without a listener for clients; it stays closed.
+            pairs.push(("listeners".to_owned(), format!("PLAINTEXT://:9092,CONTROLLER://:{LONE_PEER_PORT}")));
+            pairs.push(("controller.listener.names".to_owned(), "CONTROLLER".to_owned()));
+        }
+        if has_roles {
+            add_unused_listener(pairs);
+        }
+        if self.kafka == Door::Unsaid || has_roles {
+            self.kafka = Door::Closed;
+        }
+    }
+}
+
+/// Gives a controller the listener for brokers that the settings demand of every node. It is never opened.
+fn add_unused_listener(pairs: &mut Vec<(String, String)>) {
+    const MAP: &str = "listener.security.protocol.map";
+    let value = |key: &str| pairs.iter().rfind(|(it, _)| it == key).map(|(_, value)| value.trim().to_owned());
+    let name = value("inter.broker.listener.name").or_else(|| value("security.inter.broker.protocol"));
+    let name = name.unwrap_or_else(|| "PLAINTEXT".to_owned());
+    let has_name = |list: &str| list.split(',').any(|item| item.trim().split(':').next() == Some(&name));
+    let usual_map = SecurityProtocol::from_name(&name)
+        .is_none()
+        .then(|| format!("{}:PLAINTEXT", value("controller.listener.names").unwrap_or_default()));
+    let lists = [
+        ("listeners", value("listeners"), format!("{name}://localhost:0")),
+        ("advertised.listeners", value("advertised.listeners"), format!("{name}://localhost:0")),
+        (MAP, value(MAP).or(usual_map), format!("{name}:PLAINTEXT")),
+    ];
+    for (key, list, item) in lists {
+        if let Some(list) = list.filter(|list| !has_name(list)) {
+            pairs.push((key.to_owned(), format!("{list},{item}")));
+        }
     }
 }

@@ -1,0 +1,23 @@
+//! `zoolog` without any argument. It starts a node for whoever relies on that, and asks a person who may only want to see what the program is.
+use std::io::{self, IsTerminal as _};
+use std::path::Path;
+
+/// Where a node without settings has its data.
+const DATA: &str = "zoolog-data";
+
+/// Whether a node is to start. Scripts, `cargo run` and a folder with a node's data need no question.
+pub(crate) fn starts_a_node() -> bool {
+    let by_cargo = std::env::var_os("CARGO_PKG_NAME").is_some_and(|name| name == env!("CARGO_PKG_NAME"));
+    if by_cargo || !is_typed() || Path::new(DATA).exists() {
+        return true;
+    }
+    eprintln!("{}", crate::cli::definition().render_help());
+    commands::agrees(&format!("start a node here, with its data in ./{DATA}"))
+}
+
+/// Whether the process has a terminal to itself; one in the background would be stopped by a question.
+fn is_typed() -> bool {
+    // SAFETY: both calls only read numbers of this process.
+    let is_in_front = unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) == libc::getpgrp() };
+    is_in_front && io::stderr().is_terminal()
+}
