@@ -8,6 +8,7 @@ mod chaos;
 mod compat;
 mod guard;
 mod model;
+mod package;
 mod plan;
 mod process;
 mod release;
@@ -45,6 +46,8 @@ enum Command {
     },
     /// Run everything long with fresh seeds; what fails is named with the command that replays it
     Soak(soak::Arguments),
+    /// Build a static binary, and make of it a deb, an rpm, a container image and a Helm chart
+    Package(package::Arguments),
     /// Check the rules on source files that compilers don't know
     Tidy,
     /// Measure the server beside Apache ZooKeeper and Apache Kafka, and write bench/results/peers.md and its plots
@@ -105,6 +108,7 @@ fn main() -> ExitCode {
         Command::Test { list: true, .. } => plan::list(&root),
         Command::Test { only, .. } => plan::run(&root, &only),
         Command::Soak(arguments) => soak::run(&root, &arguments),
+        Command::Package(arguments) => package::run(&root, &arguments),
         Command::Tidy => tidy::run(&root),
         Command::Bench { report: true, .. } => bench::report(&root),
         Command::Bench { arguments, .. } => bench::peers(&root, &arguments),

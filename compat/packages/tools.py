@@ -1,0 +1,29 @@
+"""What the tests of packages share."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness.paths import ROOT, server_binary
+
+
+def needs(*tools: str, root: bool = False) -> None:
+    """Skips a test on a machine that can't run it."""
+    missing = [tool for tool in tools if not shutil.which(tool)] + (["root"] if root and os.geteuid() != 0 else [])
+    if missing:
+        pytest.skip(f"needs {', '.join(missing)}")
+
+
+def run(*words: object) -> str:
+    """What a command prints that succeeds."""
+    done = subprocess.run(list(map(str, words)), cwd=ROOT, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, (words, done.stdout[-3000:], done.stderr[-3000:])
+    return done.stdout
+
+
+def package(kind: str, into: Path) -> Path:
+    """Packages the binary under test."""
+    return Path(run("cargo", "xtask", "package", kind, "--binary", server_binary(), "--into", into).splitlines()[-1])

@@ -1,0 +1,7 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "zoolog.name" . }}
+  labels: {{- include "zoolog.labels" . | nindent 4 }}
+data:
+  zoolog.properties: | {{- include "zoolog.properties" . | trim | nindent 4 }}

@@ -1,0 +1,27 @@
+# For clients.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "zoolog.name" . }}
+  labels: {{- include "zoolog.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "zoolog.labels" . | nindent 4 }}
+  ports:
+    - {name: zookeeper, port: 2181}
+    - {name: kafka, port: 9092}
+    - {name: http, port: 8080}
+---
+# Gives each node a name, also before it is ready: it becomes so only together with the others.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "zoolog.name" . }}-nodes
+  labels: {{- include "zoolog.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "zoolog.labels" . | nindent 4 }}
+  ports:
+    - {name: zookeeper, port: 2181}
+    - {name: kafka, port: 9092}
+    - {name: nodes, port: 9093}

@@ -1,0 +1,92 @@
+//! The container image: the binary, a shell for health checks, and scripts under the names that compose files call.
+
+use std::fs;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use super::{VERSION, Workshop, copy, folder, libraries, on_path, put};
+use crate::process;
+
+/// The scripts of packaging/image/bin, and where the other images have them, too.
+const SCRIPTS: [(&str, &[&str]); 8] = [
+    ("run", &["etc/kafka/docker/run", "etc/confluent/docker/run"]),
+    ("kafka-topics", &["usr/bin/kafka-topics", "opt/kafka/bin/kafka-topics.sh"]),
+    (
+        "kafka-broker-api-versions",
+        &["usr/bin/kafka-broker-api-versions", "opt/kafka/bin/kafka-broker-api-versions.sh"],
+    ),
+    ("kafka-cluster", &["usr/bin/kafka-cluster", "opt/kafka/bin/kafka-cluster.sh"]),
+    ("nc", &["bin/nc"]),
+    ("cub", &["usr/bin/cub"]),
+    ("zkServer.sh", &["usr/bin/zkServer.sh"]),
+    ("zookeeper-shell", &["usr/bin/zookeeper-shell", "usr/bin/zkCli.sh"]),
+];
+
+pub(super) fn build(shop: &Workshop) -> Result<PathBuf> {
+    let context = shop.scratch.join("image");
+    fill(shop, &context.join("root"))?;
+    put(shop.text("image/Containerfile")?.as_bytes(), &context, "Containerfile", 0o644)?;
+    // A store of its own that needs neither a daemon nor a special file system.
+    let buildah = || {
+        let mut buildah = Command::new("buildah");
+        buildah.args(["--storage-driver", "vfs", "--root"]).arg(shop.scratch.join("store"));
+        buildah.arg("--runroot").arg(shop.scratch.join("state"));
+        buildah
+    };
+    process::output(
+        buildah().args(["bud", "--quiet", "--isolation", "chroot", "--tag", "zoolog"]).arg(&context),
+    )?;
+    let package = shop.into.join(format!("zoolog-{VERSION}-image.tar"));
+    if package.exists() {
+        fs::remove_file(&package).with_context(|| format!("cannot remove {}", package.display()))?;
+    }
+    let archive = format!("docker-archive:{}:zoolog:{VERSION}", package.display());
+    process::run(buildah().args(["push", "--quiet", "zoolog", &archive]))?;
+    process::output(buildah().args(["rmi", "--all"]))?;
+    Ok(package)
+}
+
+fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
+    let tool = |name: &str| on_path(name).with_context(|| format!("{name} is missing"));
+    let busybox = tool("busybox")?;
+    for (program, path) in
+        [(&shop.binary, "usr/bin/zoolog"), (&busybox, "bin/busybox"), (&tool("bash-static")?, "bin/bash")]
+    {
+        copy(program, tree, path, 0o755)?;
+        for library in libraries(program)? {
+            copy(Path::new(&library), tree, &library[1..], 0o755)?;
+        }
+    }
+    let applets = process::output(Command::new(&busybox).arg("--list"))?;
+    let applets = applets.lines().filter(|name| !["busybox", "sh", "nc"].contains(name));
+    let applets = applets.map(|name| (format!("bin/{name}"), "/bin/busybox"));
+    // BusyBox's own shell would take its nc whatever the path says.
+    let others = [("bin/sh".to_owned(), "/bin/bash"), ("usr/bin/env".to_owned(), "/bin/busybox")];
+    for (link, to) in applets.chain(others) {
+        symlink(to, tree.join(&link)).with_context(|| format!("cannot make the link {link}"))?;
+    }
+    for (name, paths) in SCRIPTS {
+        let script = shop.text(&format!("image/bin/{name}"))?;
+        paths.iter().try_for_each(|path| put(script.as_bytes(), tree, path, 0o755).map(drop))?;
+    }
+    put(b"root:x:0:0::/:/bin/sh\nzoolog:x:1000:1000::/:/bin/sh\n", tree, "etc/passwd", 0o644)?;
+    put(b"root:x:0:\nzoolog:x:1000:\n", tree, "etc/group", 0o644)?;
+    put(b"hosts: files dns\n", tree, "etc/nsswitch.conf", 0o644)?;
+    copy(&shop.root.join("LICENSE"), tree, "usr/share/doc/zoolog/copyright", 0o644)?;
+    for package in ["busybox-static", "bash-static"] {
+        let notice = format!("usr/share/doc/{package}/copyright");
+        let installed = Path::new("/").join(&notice);
+        if installed.exists() {
+            copy(&installed, tree, &notice, 0o644)?;
+        }
+    }
+    // Whoever the container is run as can write to these.
+    for (path, mode) in [("tmp", 0o1777), ("var/lib/kafka/data", 0o777)] {
+        folder(tree, path)?;
+        fs::set_permissions(tree.join(path), fs::Permissions::from_mode(mode))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,205 @@
+//! `cargo xtask package`: everything that people install, made of one binary and the files of packaging/.
+//!
+//! Invariants: every package holds the same stripped binary; what is installed never depends on who built it or with which umask; a tool that
+//! is missing is named before anything is built.
+
+mod image;
+mod system;
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail};
+use clap::ValueEnum;
+
+use crate::{process, toolbox};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The processor that packages are for: this machine's.
+const PROCESSOR: &str = std::env::consts::ARCH;
+
+/// The arguments of `cargo xtask package`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// Just these; all unless told
+    #[arg(value_enum)]
+    kinds: Vec<Kind>,
+    /// Package this binary, and build no static one
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// Where the packages go; target/packages unless told
+    #[arg(long, value_name = "FOLDER")]
+    into: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    /// The stripped binary, and its debug symbols beside it
+    Binary,
+    /// For Debian and Ubuntu
+    Deb,
+    /// For Fedora, RHEL and SUSE
+    Rpm,
+    /// A container image, for `docker load`
+    Image,
+    /// A Helm chart
+    Chart,
+}
+
+impl Kind {
+    /// The programs that it needs, each with its Debian package.
+    fn tools(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Kind::Binary | Kind::Chart => &[],
+            Kind::Deb => &[("dpkg-deb", "dpkg")],
+            Kind::Rpm => &[("rpmbuild", "rpm")],
+            Kind::Image => {
+                &[("buildah", "buildah"), ("busybox", "busybox-static"), ("bash-static", "bash-static")]
+            }
+        }
+    }
+}
+
+/// What packages are made of, and where.
+struct Workshop {
+    root: PathBuf,
+    into: PathBuf,
+    /// A folder that is removed afterwards.
+    scratch: PathBuf,
+    /// The stripped binary.
+    binary: PathBuf,
+}
+
+pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
+    let kinds = if arguments.kinds.is_empty() { Kind::value_variants() } else { &arguments.kinds };
+    let tools = kinds.iter().flat_map(|kind| kind.tools());
+    let missing: Vec<&str> =
+        tools.filter(|(tool, _)| on_path(tool).is_none()).map(|(_, package)| *package).collect();
+    if !missing.is_empty() {
+        bail!("tools are missing; on Debian: apt-get install {}", missing.join(" "));
+    }
+    let into = arguments.into.clone().unwrap_or_else(|| toolbox::target(root).join("packages"));
+    let into = std::path::absolute(into)?;
+    let scratch = into.join("unfinished");
+    if scratch.exists() {
+        fs::remove_dir_all(&scratch).with_context(|| format!("cannot remove {}", scratch.display()))?;
+    }
+    fs::create_dir_all(&scratch).with_context(|| format!("cannot make {}", scratch.display()))?;
+    let shop = Workshop { root: root.to_owned(), binary: scratch.join("zoolog"), into, scratch };
+    if kinds != [Kind::Chart] {
+        shop.strip(&arguments.binary.clone().map_or_else(|| build_static(root), Ok)?)?;
+    }
+    for kind in kinds {
+        let made = match kind {
+            Kind::Binary => shop.plain(),
+            Kind::Deb => system::deb(&shop),
+            Kind::Rpm => system::rpm(&shop),
+            Kind::Image => image::build(&shop),
+            Kind::Chart => shop.chart(),
+        };
+        println!("{}", made?.display());
+    }
+    fs::remove_dir_all(&shop.scratch).with_context(|| format!("cannot remove {}", shop.scratch.display()))
+}
+
+/// A release build that needs no library of the system. Naming the target keeps the flag away from macros and build scripts.
+fn build_static(root: &Path) -> Result<PathBuf> {
+    let target = format!("{PROCESSOR}-unknown-linux-gnu");
+    let mut cargo = Command::new("cargo");
+    cargo.current_dir(root).args([
+        "build",
+        "--release",
+        "--locked",
+        "--package",
+        "zoolog",
+        "--target",
+        &target,
+    ]);
+    process::run(cargo.env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static"))?;
+    Ok(toolbox::target(root).join(target).join("release").join("zoolog"))
+}
+
+impl Workshop {
+    fn symbols(&self) -> PathBuf {
+        self.scratch.join(format!("zoolog-{VERSION}-{PROCESSOR}.debug"))
+    }
+
+    fn strip(&self, built: &Path) -> Result<()> {
+        process::run(Command::new("objcopy").arg("--only-keep-debug").arg(built).arg(self.symbols()))?;
+        let mut strip = Command::new("objcopy");
+        strip.args(["--strip-all", "--add-gnu-debuglink"]).arg(self.symbols()).arg(built).arg(&self.binary);
+        process::run(&mut strip)
+    }
+
+    fn plain(&self) -> Result<PathBuf> {
+        let name = format!("zoolog-{VERSION}-{PROCESSOR}");
+        copy(&self.symbols(), &self.into, &format!("{name}.debug"), 0o644)?;
+        copy(&self.binary, &self.into, &name, 0o755)
+    }
+
+    fn chart(&self) -> Result<PathBuf> {
+        let package = self.into.join(format!("zoolog-{VERSION}.tgz"));
+        let mut tar = Command::new("tar");
+        tar.args(["--create", "--gzip", "--owner=0", "--group=0", "--transform=s/^chart/zoolog/", "--file"])
+            .arg(&package);
+        process::run(tar.arg("--directory").arg(self.root.join("packaging")).arg("chart"))?;
+        Ok(package)
+    }
+
+    /// A file of packaging/.
+    fn text(&self, name: &str) -> Result<String> {
+        fs::read_to_string(self.root.join("packaging").join(name))
+            .with_context(|| format!("cannot read packaging/{name}"))
+    }
+}
+
+/// Writes a file below `tree`; everybody may enter the folders that are made for it.
+fn put(content: &[u8], tree: &Path, path: &str, mode: u32) -> Result<PathBuf> {
+    let file = tree.join(path);
+    folder(tree, path.rsplit_once('/').map_or("", |(parent, _)| parent))?;
+    let written =
+        fs::write(&file, content).and_then(|()| fs::set_permissions(&file, fs::Permissions::from_mode(mode)));
+    written.with_context(|| format!("cannot write {}", file.display()))?;
+    Ok(file)
+}
+
+fn copy(from: &Path, tree: &Path, path: &str, mode: u32) -> Result<PathBuf> {
+    put(&fs::read(from).with_context(|| format!("cannot read {}", from.display()))?, tree, path, mode)
+}
+
+fn folder(tree: &Path, path: &str) -> Result<()> {
+    let whole = tree.join(path);
+    let missing: Vec<&Path> = whole.ancestors().take_while(|folder| !folder.exists()).collect();
+    for folder in missing.into_iter().rev() {
+        let made = fs::create_dir(folder)
+            .and_then(|()| fs::set_permissions(folder, fs::Permissions::from_mode(0o755)));
+        made.with_context(|| format!("cannot make {}", folder.display()))?;
+    }
+    Ok(())
+}
+
+fn on_path(tool: &str) -> Option<PathBuf> {
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|folder| folder.join(tool))
+        .find(|path| path.is_file())
+}
+
+/// The shared libraries that a program needs; none if it is static.
+fn libraries(program: &Path) -> Result<Vec<String>> {
+    let listed = Command::new("ldd").arg(program).output().context("cannot start `ldd`")?;
+    let listed = String::from_utf8_lossy(&listed.stdout);
+    Ok(listed.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_chart_has_the_version_of_the_program() {
+        let chart = include_str!("../../../packaging/chart/Chart.yaml");
+        assert!(chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")), "{chart}");
+    }
+}
