@@ -272,7 +272,8 @@ impl Create {
             true => Failure::Missing(format!("{at}: its parent is missing; --parents creates it")),
             false => of_writing(error, bytes),
         })?;
-        let mut tell = || out.done(&format!("Created {path}"), &json!({"path": path})).and_then(|()| out.flush());
+        let mut tell =
+            || out.done(&format!("Created {path}"), &json!({"path": path})).and_then(|()| out.flush());
         if !self.ephemeral || is_shell {
             return tell();
         }

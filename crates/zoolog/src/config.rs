@@ -531,8 +531,15 @@ impl Loading {
     ) -> (BrokerConfig, Cluster) {
         let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_deref());
         let secured = secured.map_err(|error| self.refuse(error)).unwrap_or_default();
-        let said =
-            Said { zoo, broker: &broker, id, join: &self.join, client_port, secured: secured.as_ref(), is_no_broker: self.is_no_broker };
+        let said = Said {
+            zoo,
+            broker: &broker,
+            id,
+            join: &self.join,
+            client_port,
+            secured: secured.as_ref(),
+            is_no_broker: self.is_no_broker,
+        };
         let resolved = match said.resolve() {
             Ok(resolved) => resolved,
             Err(errors) => {
