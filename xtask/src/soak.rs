@@ -60,7 +60,7 @@ impl Part {
             Part::Storms => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
             Part::Nodes => one(format!("cargo xtask sim --nodes --seeds 200 --seed {seed}")),
             Part::Properties => one(format!(
-                "env PROPTEST_RNG_SEED={seed} cargo test --package jute --package kafka-wire --package log@{} --package security --package takeover --package tree",
+                "env PROPTEST_RNG_SEED={seed} cargo test --package broker --package jute --package kafka-wire --package log@{} --package security --package takeover --package tree",
                 // Another crate of that name is among the dependencies.
                 env!("CARGO_PKG_VERSION")
             )),

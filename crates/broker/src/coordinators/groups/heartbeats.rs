@@ -210,7 +210,8 @@ pub(super) fn record_consumers(
     context: &Context<'_>,
     effects: &mut Effects<Entry>,
 ) {
-    let classic = draft.downgrade(context);
+    // A tick that wrote nothing must not try it: while appends fail, each try would bring the next tick at once.
+    let classic = if draft.is_blank() { None } else { draft.downgrade(context) };
     effects
         .records
         .extend(draft.finish().into_iter().map(|record| GroupRecord::Consumer(group_id.clone(), record)));

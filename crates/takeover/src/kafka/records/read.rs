@@ -7,7 +7,7 @@ use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS, Topic};
 use crate::kafka::fields::{Decoded, Reader};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use controller::layout::{DEFAULT_ENTITY, sanitized};
+use controller::layout::{DEFAULT_ENTITY, group_entity};
 use controller::quotas::QuotaEntity;
 use controller::tokens::DelegationToken;
 use log::id::format_id;
@@ -199,7 +199,7 @@ impl Replay {
             OF_TOPIC => format!("topics/{name}"),
             OF_BROKER if name.is_empty() => format!("brokers/{DEFAULT_ENTITY}"),
             OF_BROKER => format!("brokers/{name}"),
-            OF_GROUP => format!("groups/{}", sanitized(&name)),
+            OF_GROUP => format!("groups/{}", group_entity(&name)),
             OF_CLIENT_METRICS => {
                 self.subscriptions.extend(value.map(|_| name));
                 return Ok(());

@@ -6,7 +6,7 @@ use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS};
 use crate::kafka::fields::{Decoded, Writer};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use controller::layout::{DEFAULT_ENTITY, desanitized};
+use controller::layout::{DEFAULT_ENTITY, desanitized, group_of_entity};
 use controller::quotas::QuotaEntity;
 use controller::tokens::DelegationToken;
 use security::authorizer::AclBinding;
@@ -61,7 +61,7 @@ fn setting(entity: &str, key: &str, value: &str) -> Option<Writer> {
         ("topics", name) => config(OF_TOPIC, name),
         ("brokers", DEFAULT_ENTITY) => config(OF_BROKER, ""),
         ("brokers", name) => config(OF_BROKER, name),
-        ("groups", name) => config(OF_GROUP, &desanitized(name)?),
+        ("groups", name) => config(OF_GROUP, &group_of_entity(name)),
         ("client-metrics", name) => config(OF_CLIENT_METRICS, &desanitized(name)?),
         _ => match (QuotaEntity::at(entity)?, SCRAM_MECHANISMS.iter().find(|(_, name)| *name == key)) {
             (QuotaEntity::User(Entity::Named(user)), Some((mechanism, _))) => scram(&user, *mechanism, value),

@@ -43,8 +43,10 @@ pub(super) struct Index {
 }
 
 /// The last look at the topics of a regular expression. Times are monotonic milliseconds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Look {
+    /// What was found. The look counts only if this is what the group has: its append may have failed.
+    pub(super) matches: Arc<Matches>,
     pub(super) matched_at: u64,
     /// The hash of all topics of the cluster then.
     pub(super) all_topics: i64,

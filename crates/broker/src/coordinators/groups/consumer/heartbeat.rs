@@ -177,8 +177,9 @@ impl Draft<'_, ConsumerGroup> {
 
     /// Whether a regular expression has to be matched: it is new, topics came or went, or rights may have changed.
     fn is_due(&mut self, pattern: &Str, context: &Context<'_>) -> bool {
-        let is_known = self.patterns.contains_key(pattern);
-        let Some(look) = self.looks.get_mut(pattern).filter(|_| is_known) else { return true };
+        let known = self.patterns.get(pattern).cloned();
+        let counts = |look: &&mut Look| known.is_some_and(|known| Arc::ptr_eq(&known, &look.matches));
+        let Some(look) = self.looks.get_mut(pattern).filter(counts) else { return true };
         if context.now.monotonic < look.compare_at {
             return false;
         }
@@ -190,18 +191,20 @@ impl Draft<'_, ConsumerGroup> {
 
     /// Writes the topics of a regular expression. True if they are others than before.
     fn take_matches(&mut self, pattern: &Str, matched: &Matched, context: &Context<'_>) -> bool {
-        let is_same = self.patterns.get(pattern).is_some_and(|known| known.topics == matched.topics);
-        if is_same {
-            // Only now: the append of other topics may fail, and then they have to be found again.
-            let (matched_at, compare_at) = (context.now.monotonic, context.now.plus(PATTERN_REST_MS));
-            self.looks
-                .insert(pattern.clone(), Look { matched_at, all_topics: matched.all_topics, compare_at });
-        } else {
-            let matches = Matches { topics: matched.topics.clone(), version: 0, timestamp: context.now.wall };
-            self.write(ConsumerRecord::Pattern(pattern.clone(), Some(Arc::new(matches))));
-            self.looks.remove(pattern);
+        let known = self.patterns.get(pattern).filter(|known| known.topics == matched.topics).cloned();
+        let is_new = known.is_none();
+        let matches = known.unwrap_or_else(|| {
+            Arc::new(Matches { topics: matched.topics.clone(), version: 0, timestamp: context.now.wall })
+        });
+        if is_new {
+            self.write(ConsumerRecord::Pattern(pattern.clone(), Some(matches.clone())));
         }
-        !is_same
+        let (matched_at, compare_at) = (context.now.monotonic, context.now.plus(PATTERN_REST_MS));
+        self.looks.insert(
+            pattern.clone(),
+            Look { matches, matched_at, all_topics: matched.all_topics, compare_at },
+        );
+        is_new
     }
 }
 

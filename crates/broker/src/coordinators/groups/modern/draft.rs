@@ -34,6 +34,10 @@ impl<'a, G: Recorded> Draft<'a, G> {
         records.into_iter().for_each(|record| self.write(record));
     }
 
+    pub(crate) fn is_blank(&self) -> bool {
+        self.written.is_empty()
+    }
+
     /// The records, to be appended as one batch.
     pub(crate) fn finish(mut self) -> Vec<G::Record> {
         std::mem::take(&mut self.written)

@@ -29,7 +29,7 @@ pub(super) struct Consumer {
 }
 
 impl Bench {
-    /// A heartbeat, as `Groups` carries it. Nobody may know of topics whose names end in `secret`.
+    /// A heartbeat, as `Groups` carries it. Only the member `root` may know of topics whose names end in `secret`.
     pub(super) fn beat(&mut self, request: &Request) -> Result<Response, ErrorCode> {
         validate(request, &self.view).map_err(|refusal| refusal.code)?;
         let mut matched = None;
@@ -42,8 +42,9 @@ impl Bench {
                     Beat::Answered(response) => return Ok(response),
                     Beat::Unmatched(pattern) => pattern,
                 };
-            let finding =
-                std::pin::pin!(Matched::find(pattern, &self.view, |name| !name.ends_with("secret")));
+            let finding = std::pin::pin!(Matched::find(pattern, &self.view, |name| request.member_id
+                == "root"
+                || !name.ends_with("secret")));
             let Poll::Ready(found) = finding.poll(&mut Context::from_waker(Waker::noop())) else {
                 panic!("few topics")
             };
@@ -252,6 +253,32 @@ fn subscriptions_follow_the_topics_of_the_cluster() {
     a.pattern = "";
     settle(&mut bench, &mut [&mut a]);
     assert_eq!((a.told, bench.entry.kind.is_subscribed_to("log-2")), ([(later, 0)].into(), false));
+}
+
+#[test]
+fn members_with_one_pattern_and_different_rights_come_to_rest() {
+    let mut bench = Bench::new(&[]);
+    ["open", "secret"].into_iter().for_each(|name| _ = bench.topic(name, 2));
+    let [mut a, mut root] = ["a", "root"].map(|id| Consumer { pattern: ".*", ..Consumer::new(id, &[]) });
+    settle(&mut bench, &mut [&mut a, &mut root]);
+    let written = bench.log.len();
+    bench.pass(5000);
+    settle(&mut bench, &mut [&mut root, &mut a]);
+    assert_eq!(bench.log.len(), written);
+}
+
+#[test]
+fn a_topic_that_could_not_be_recorded_is_found_again() {
+    let mut bench = Bench::new(&[]);
+    let mut a = Consumer { pattern: ".*", ..Consumer::new("a", &[]) };
+    settle(&mut bench, &mut [&mut a]);
+    bench.topic("t", 1);
+    bench.pass(1000);
+    bench.is_broken = true;
+    assert_eq!(a.beat(&mut bench), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    bench.is_broken = false;
+    a.beat(&mut bench).unwrap();
+    assert_eq!(a.indexes(), [0]);
 }
 
 #[test]
