@@ -2,6 +2,7 @@
 //!
 //! Invariant: both sides of a comparison get the same settings where they have the same meaning; everything else stays at its default.
 use super::server::{Context, Kind, Variant};
+use super::tls::Certificate;
 use anyhow::{Context as _, Result, ensure};
 use std::fmt::Write as _;
 use std::fs;
@@ -32,6 +33,8 @@ pub(crate) struct Layout {
     pub(crate) zookeeper: Vec<SocketAddr>,
     /// Where Kafka clients connect.
     pub(crate) kafka: Vec<SocketAddr>,
+    /// Where they connect with TLS, if there is a certificate.
+    pub(crate) secured: Vec<SocketAddr>,
     /// Where Apache's servers reach each other.
     pub(crate) quorum: Vec<SocketAddr>,
     /// Where ZooKeeper's servers elect their leader.
@@ -45,6 +48,7 @@ pub(crate) struct Launch {
     pub(crate) kind: Kind,
     pub(crate) variant: Variant,
     pub(crate) layout: Layout,
+    pub(crate) certificate: Option<Certificate>,
     pub(crate) folder: PathBuf,
 }
 
@@ -132,7 +136,7 @@ impl Launch {
         let mut settings = vec![
             ("clientPort", self.layout.zookeeper[node].port().to_string()),
             ("clientPortAddress", self.layout.zookeeper[node].ip().to_string()),
-            ("listeners", format!("PLAINTEXT://{}", self.layout.kafka[node])),
+            ("listeners", self.for_clients(node)),
             ("log.dirs", path(&self.data(node))),
             ("maxClientCnxns", "0".to_owned()),
         ];
@@ -165,18 +169,24 @@ impl Launch {
     }
 
     fn kafka(&self, node: usize) -> Vec<(&'static str, String)> {
-        let (clients, controller) = (self.layout.kafka[node], self.layout.quorum[node]);
+        let (clients, controller) = (self.for_clients(node), self.layout.quorum[node]);
         let mut settings = vec![
             ("process.roles", "broker,controller".to_owned()),
             ("node.id", (node + 1).to_string()),
             ("controller.quorum.voters", voters(&self.layout.quorum)),
-            ("listeners", format!("PLAINTEXT://{clients},CONTROLLER://{controller}")),
-            ("advertised.listeners", format!("PLAINTEXT://{clients}")),
+            ("listeners", format!("{clients},CONTROLLER://{controller}")),
+            ("advertised.listeners", clients),
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("log.dirs", path(&self.data(node))),
         ];
         settings.extend(self.broker());
         settings
+    }
+
+    /// The listeners for Kafka clients. Topics are made through the plain one in any case.
+    fn for_clients(&self, node: usize) -> String {
+        let secured = self.certificate.as_ref().map(|_| format!(",SSL://{}", self.layout.secured[node]));
+        format!("PLAINTEXT://{}{}", self.layout.kafka[node], secured.unwrap_or_default())
     }
 
     /// What ours and Kafka get alike: internal topics with as many copies as there are nodes, and files that go soon.
@@ -190,6 +200,10 @@ impl Launch {
             ("group.consumer.assignment.interval.ms", "0".to_owned()),
             ("log.segment.delete.delay.ms", DELETE_DELAY_MS.to_owned()),
         ];
+        if let Some(certificate) = &self.certificate {
+            settings.push(("ssl.keystore.type", "PEM".to_owned()));
+            settings.push(("ssl.keystore.location", path(&certificate.file)));
+        }
         if self.variant.flush_each {
             settings.push(("log.flush.interval.messages", "1".to_owned()));
         }

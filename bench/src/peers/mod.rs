@@ -18,6 +18,7 @@ mod report;
 mod server;
 mod store;
 mod summary;
+mod tls;
 mod workload;
 mod zk;
 

@@ -4,6 +4,7 @@
 use super::launch::{Launch, Layout};
 use super::process::{Process, Usage};
 use super::ready;
+use super::tls::Certificate;
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,9 @@ pub(crate) enum Kind {
 pub(crate) struct Variant {
     /// Partitions flush every batch (`flush.messages=1`).
     pub(crate) flush_each: bool,
+    /// Records are produced and consumed over TLS 1.3.
+    #[serde(default)]
+    pub(crate) tls: bool,
 }
 
 /// Where everything is.
@@ -74,11 +78,24 @@ impl Cluster {
         let folder = tempfile::Builder::new().prefix("zoolog-bench-").tempdir_in(&context.folder);
         let folder = folder.with_context(|| format!("making a folder in {}", context.folder.display()))?;
         let mut layout = Layout::default();
-        for ports in [&mut layout.zookeeper, &mut layout.kafka, &mut layout.quorum, &mut layout.election] {
+        for ports in [
+            &mut layout.zookeeper,
+            &mut layout.kafka,
+            &mut layout.secured,
+            &mut layout.quorum,
+            &mut layout.election,
+        ] {
             *ports = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
         }
-        let launch =
-            Launch { context: context.clone(), kind, variant, layout, folder: folder.path().to_owned() };
+        let certificate = variant.tls.then(|| Certificate::make(folder.path())).transpose()?;
+        let launch = Launch {
+            context: context.clone(),
+            kind,
+            variant,
+            layout,
+            certificate,
+            folder: folder.path().to_owned(),
+        };
         for node in 0..nodes {
             launch.prepare(node)?;
         }
@@ -132,6 +149,11 @@ impl Cluster {
     /// Where Kafka clients connect, by node (the number of node `i` is `i + 1`); nobody listens there in a ZooKeeper ensemble.
     pub(crate) fn kafka(&self) -> &[SocketAddr] {
         &self.launch.layout.kafka
+    }
+
+    /// Where the load connects to a node with TLS, and what it is shown there; none if it connects without.
+    pub(crate) fn secured(&self, node: usize) -> Option<(SocketAddr, &Certificate)> {
+        Some((self.launch.layout.secured[node], self.launch.certificate.as_ref()?))
     }
 
     /// Where the nodes keep their data.

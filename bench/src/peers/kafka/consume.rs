@@ -135,10 +135,10 @@ impl Consume {
     ) -> Result<Vec<(usize, Consumer)>> {
         let mut consumers = Vec::new();
         for _ in 0..self.readers {
-            for (node, address) in cluster.kafka().iter().enumerate() {
+            for node in 0..cluster.kafka().len() {
                 let led: Vec<i32> = topic.led_by(node).collect();
                 if !led.is_empty() {
-                    consumers.push((node, Consumer::new(*address, topic, &led, template)?));
+                    consumers.push((node, Consumer::new(cluster, node, topic, &led, template)?));
                 }
             }
         }

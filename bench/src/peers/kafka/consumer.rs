@@ -6,10 +6,10 @@ use super::cursor::Cursor;
 use super::link::Link;
 use super::payload::Template;
 use super::topic::Topic;
+use crate::peers::server::Cluster;
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_wire::{ApiKey, ErrorCode, Uuid};
-use std::net::SocketAddr;
 
 /// The first version whose topics have ids instead of names; the answers of older ones look different.
 const FETCH_WITH_IDS: i16 = 13;
@@ -61,14 +61,15 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    /// A consumer from the beginning of some partitions, which the node at `address` leads and which hold copies of `template`.
+    /// A consumer from the beginning of some partitions, which this node leads and which hold copies of `template`.
     pub(super) fn new(
-        address: SocketAddr,
+        cluster: &Cluster,
+        node: usize,
         topic: &Topic,
         partitions: &[i32],
         template: &Template,
     ) -> Result<Consumer> {
-        let client = Client::open(address)?;
+        let client = Client::open(cluster.kafka()[node])?;
         let version = client.version::<FetchRequest>(ApiKey::Fetch)?;
         ensure!(version >= FETCH_WITH_IDS, "the server has no Fetch {FETCH_WITH_IDS}");
         let positions = (0..).zip(&topic.leaders).map(|(index, _)| {
@@ -76,7 +77,7 @@ impl Consumer {
             Position { offset: 0, moved: wanted, wanted }
         });
         Ok(Consumer {
-            link: Link::open(address)?,
+            link: Link::open(cluster, node)?,
             version,
             topic_id: topic.id,
             positions: positions.collect(),

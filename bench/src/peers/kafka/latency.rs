@@ -11,7 +11,7 @@ use super::traffic::{Traffic, Watch};
 use crate::peers::figures::Figure;
 use crate::peers::server::Cluster;
 use crate::peers::workload::Plan;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use base::SystemClock;
 use hdrhistogram::Histogram;
 use std::collections::VecDeque;
@@ -68,15 +68,14 @@ impl Latency {
         let manner =
             Manner { acks: self.acks, batches: 1, idempotent: false, alone: true, in_flight: IN_FLIGHT };
         let producer = |(partition, leader): (i32, &usize)| {
-            let address = cluster.kafka().get(*leader).context("a leader is a node")?;
-            Producer::new(*address, topic, &[partition], template, manner)
+            Producer::new(cluster, *leader, topic, &[partition], template, manner)
         };
         let producers = (0..).zip(&topic.leaders).map(producer).collect::<Result<_>>()?;
         let mut consumers = Vec::new();
-        for (node, address) in cluster.kafka().iter().enumerate() {
+        for node in 0..cluster.kafka().len() {
             let led: Vec<i32> = topic.led_by(node).collect();
             if !led.is_empty() {
-                consumers.push(Consumer::new(*address, topic, &led, template)?);
+                consumers.push(Consumer::new(cluster, node, topic, &led, template)?);
             }
         }
         Ok(Traffic::new(producers, consumers))

@@ -1,7 +1,9 @@
 //! A non-blocking connection for load: frames go out of memory that stays where it is, answers are read where they arrived.
+use crate::peers::server::Cluster;
+use crate::peers::tls::Session;
 use anyhow::{Context, Result, bail, ensure};
 use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 
@@ -14,6 +16,7 @@ const ANSWER_BYTES_MAX: usize = 128 << 20;
 /// One connection.
 pub(super) struct Link {
     stream: TcpStream,
+    tls: Option<Session>,
     inbox: Vec<u8>,
     /// What of the inbox has arrived and was not handed out.
     filled: Range<usize>,
@@ -22,34 +25,47 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn open(address: SocketAddr) -> Result<Link> {
-        let stream = TcpStream::connect(address)?;
+    /// Connects to a node, with TLS if the cluster has it.
+    pub(super) fn open(cluster: &Cluster, node: usize) -> Result<Link> {
+        let secured = cluster.secured(node);
+        let mut stream = TcpStream::connect(secured.map_or(cluster.kafka()[node], |(address, _)| address))?;
         stream.set_nodelay(true)?;
+        let tls = secured.map(|(_, certificate)| certificate.greet(&mut stream)).transpose()?;
         stream.set_nonblocking(true)?;
-        Ok(Link { stream, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
+        Ok(Link { stream, tls, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
     }
 
     /// Writes what the socket takes of `bytes`, and how much that was.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<usize> {
         let mut written = 0;
         while written < bytes.len() {
-            match self.stream.write(&bytes[written..]) {
+            let taken = match &mut self.tls {
+                Some(tls) => tls.write(&mut self.stream, &bytes[written..]),
+                None => self.stream.write(&bytes[written..]),
+            };
+            match taken {
                 Ok(count) => written += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        self.full = written < bytes.len();
+        let is_sent = self.tls.as_mut().map_or(Ok(true), |tls| tls.send(&mut self.stream))?;
+        self.full = written < bytes.len() || !is_sent;
         Ok(written)
     }
 
     /// Reads once what has arrived.
     pub(super) fn fill(&mut self) -> Result<()> {
         self.make_room()?;
-        match self.stream.read(&mut self.inbox[self.filled.end..]) {
+        let end = &mut self.filled.end;
+        let read = match &mut self.tls {
+            Some(tls) => tls.read(&mut self.stream, &mut self.inbox, end),
+            None => self.stream.read(&mut self.inbox[*end..]).inspect(|count| *end += count),
+        };
+        match read {
             Ok(0) => bail!("the server closed a connection"),
-            Ok(count) => self.filled.end += count,
+            Ok(_) => {}
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(error) => return Err(error.into()),
         }

@@ -36,6 +36,7 @@ use recovery::Victim;
 
 /// Rows of the reach.
 const RECORDS: &str = "records per broker CPU-second, produce and consume, acks=1 and all, each codec";
+const OVER_TLS: &str = "records of 1 KiB per broker CPU-second with TLS 1.3, produce and consume";
 const LATENCY: &str = "end-to-end p99 at 20k and 100k records/s";
 const MEMORY: &str = "memory idle and under load";
 const START: &str = "start to first acknowledged write";
@@ -86,6 +87,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
         workloads.extend((!quick).then(|| many(*nodes)).into_iter().flatten());
     }
     workloads.extend((!quick).then(flushed).into_iter().flatten());
+    workloads.extend((!quick).then(over_tls).into_iter().flatten());
     workloads.extend(alone(quick));
     workloads
 }
@@ -259,9 +261,26 @@ fn flushed() -> Vec<Workload> {
         let produce = base(LARGE, Codec::None, acks);
         let name = name("produce-flush.messages=1", &produce, nodes);
         Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| produce.run(cluster, plan))
-            .variant(Variant { flush_each: true })
+            .variant(Variant { flush_each: true, ..Variant::default() })
     });
     all.into()
+}
+
+/// Clients speak TLS, to both.
+fn over_tls() -> Vec<Workload> {
+    let produce = base(LARGE, Codec::None, LEADER);
+    let (behind, at_tail) = (Consume { produce, readers: READERS }, Consume { produce, readers: 1 });
+    let named = |kind: &str| name(&format!("tls-{kind}"), &produce, SINGLE);
+    // The first has both ways of the peer compiled.
+    let all = [
+        Workload::new(named("tail"), Kind::Kafka, SINGLE, move |cluster, plan| at_tail.tail(cluster, plan)),
+        Workload::new(named("produce"), Kind::Kafka, SINGLE, move |cluster, plan| produce.run(cluster, plan)),
+        Workload::new(named("catch-up"), Kind::Kafka, SINGLE, move |cluster, plan| {
+            behind.catch_up(cluster, plan)
+        }),
+    ];
+    let variant = Variant { tls: true, ..Variant::default() };
+    all.map(|workload| workload.variant(variant).goal(OVER_TLS, PER_CPU_SECOND, TWICE)).into()
 }
 
 /// What wants a cluster of its own for every turn.

@@ -89,10 +89,10 @@ impl Produce {
         };
         let mut producers = Vec::new();
         for _ in 0..self.producers {
-            for (node, address) in cluster.kafka().iter().enumerate() {
+            for node in 0..cluster.kafka().len() {
                 let led: Vec<i32> = topic.led_by(node).collect();
                 if !led.is_empty() {
-                    producers.push(Producer::new(*address, topic, &led, template, manner)?);
+                    producers.push(Producer::new(cluster, node, topic, &led, template, manner)?);
                 }
             }
         }

@@ -7,12 +7,12 @@ use super::cursor::Cursor;
 use super::link::Link;
 use super::payload::Template;
 use super::topic::Topic;
+use crate::peers::server::Cluster;
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use kafka_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_wire::{ApiKey, Bytes, Decoder, ErrorCode, Message, RequestHeader};
 use std::collections::VecDeque;
-use std::net::SocketAddr;
 
 /// The first version whose topics have ids instead of names; the answers of older ones look different.
 const PRODUCE_WITH_IDS: i16 = 13;
@@ -87,15 +87,16 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    /// A producer for some partitions of a topic, which the node at `address` leads.
+    /// A producer for some partitions of a topic, which this node leads.
     pub(super) fn new(
-        address: SocketAddr,
+        cluster: &Cluster,
+        node: usize,
         topic: &Topic,
         partitions: &[i32],
         template: &Template,
         manner: Manner,
     ) -> Result<Producer> {
-        let mut client = Client::open(address)?;
+        let mut client = Client::open(cluster.kafka()[node])?;
         let version = client.version::<ProduceRequest>(ApiKey::Produce)?;
         ensure!(version >= PRODUCE_WITH_IDS, "the server has no Produce {PRODUCE_WITH_IDS}");
         let mut batch = template.batch.to_bytes();
@@ -110,7 +111,7 @@ impl Producer {
             .enumerate()
             .map(|(number, group)| Request::new(version, number, topic, group, &batch, manner.acks));
         Ok(Producer {
-            link: Link::open(address)?,
+            link: Link::open(cluster, node)?,
             manner,
             records_per_batch: template.records,
             requests: requests.collect::<Result<_>>()?,
@@ -160,7 +161,8 @@ impl Producer {
 
     /// Writes what waits, as far as the socket takes it.
     pub(super) fn flush(&mut self) -> Result<()> {
-        self.link.full = false;
+        // What TLS has taken and not sent goes first.
+        self.link.write(&[])?;
         while let Some(number) = self.queue.front() {
             let frame = &self.requests[*number].frame;
             self.written += self.link.write(&frame[self.written..])?;
