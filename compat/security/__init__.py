@@ -1,0 +1,1 @@
+"""TLS, logins and rights, seen by clients and tools that are not ours."""
