@@ -22,6 +22,7 @@ pub(crate) const KAFKA_JVM: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGC
      -Dcom.sun.management.jmxremote.authenticate=false -Dcom.sun.management.jmxremote.ssl=false";
 /// The base64 of 16 bytes, as Kafka wants it.
 const CLUSTER_ID: &str = "em9vbG9nLWJlbmNoLTAwMQ";
+const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT";
 const REPLICAS_MAX: usize = 3;
 /// What a turn wrote leaves the disk soon after it, so that none pays for the one before.
 const DELETE_DELAY_MS: &str = "500";
@@ -201,6 +202,8 @@ impl Launch {
             ("log.segment.delete.delay.ms", DELETE_DELAY_MS.to_owned()),
         ];
         if let Some(certificate) = &self.certificate {
+            // Beside a listener with TLS Kafka doesn't guess that of its controller.
+            settings.push(("listener.security.protocol.map", PROTOCOLS.to_owned()));
             settings.push(("ssl.keystore.type", "PEM".to_owned()));
             settings.push(("ssl.keystore.location", path(&certificate.file)));
         }
