@@ -13,7 +13,9 @@ use crate::requests::{
     FetchedPartition, Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition,
     ProduceRequest, ProducedPartition, TopicKey,
 };
+use crate::share::{STATE_TOPIC, Shares, Store};
 use crate::source::Source;
+use crate::telemetry::Telemetry;
 use crate::traffic::PartitionNumbers;
 use crate::transactions::api::Producer;
 use crate::transactions::{TRANSACTIONS_TOPIC, Transactions, refused_admission};
@@ -80,6 +82,8 @@ pub struct Broker {
     transactions: Arc<Transactions>,
     producer_ids: Arc<ProducerIds>,
     fetchers: Option<Fetchers>,
+    shares: Arc<Shares>,
+    telemetry: Telemetry,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while partitions change and those who build on them hear of it.
     following: tokio::sync::Mutex<()>,
@@ -120,7 +124,8 @@ impl Broker {
         let fetchers = peers.map(|peers| Fetchers::new(neighbours.clone(), peers));
         let partitions = Partitions::new(world.clone(), neighbours, log_dirs, tail, znodes.clone())?;
         let partitions = Arc::new(partitions);
-        let groups = Groups::new(world.clone(), partitions.clone(), internal_topics.clone());
+        let store = Store::new(world.clone(), partitions.clone(), internal_topics.clone(), brokers.clone());
+        let groups = Groups::new(world.clone(), partitions.clone(), internal_topics.clone(), store.clone());
         let producer_ids = Arc::new(ProducerIds::new(producer_ids));
         let transactions = Transactions::new(
             world.clone(),
@@ -132,6 +137,8 @@ impl Broker {
         );
         let slots = usize::try_from(view.broker_config.network.fetch_session_slots_max).unwrap_or(0);
         let broker = Arc::new(Broker {
+            telemetry: Telemetry::new(world.clone()),
+            shares: Shares::new(store),
             world,
             partitions,
             sessions: FetchSessions::new(slots),
@@ -148,6 +155,7 @@ impl Broker {
         let mut tasks = vec![
             tokio::spawn(broker.clone().follow_views(views)),
             tokio::spawn(broker.partitions.clone().keep_up()),
+            tokio::spawn(broker.shares.store.clone().keep_short()),
             tokio::spawn(broker.clone().move_replicas()),
             tokio::spawn(broker.groups.clone().expire_offsets()),
             tokio::spawn(broker.transactions.clone().keep_order()),
@@ -248,6 +256,12 @@ impl Broker {
                         fetchers.place(&partition);
                     }
                 }
+                Change::Leads(partition) if &**partition.topic() == STATE_TOPIC => {
+                    self.shares.store.lead(partition)
+                }
+                Change::Resigned { topic, index } if &*topic == STATE_TOPIC => {
+                    self.shares.store.resign(index)
+                }
                 Change::Leads(_) | Change::Resigned { .. } | Change::TopicGone(_) => {}
             }
         }
@@ -273,6 +287,7 @@ impl Broker {
         }
         self.transactions.close();
         self.groups.close();
+        self.shares.close();
         let partitions = self.partitions.clone();
         match self.world.workers.blocking(move || partitions.close()).await {
             Ok(clean) => clean,
@@ -286,6 +301,16 @@ impl Broker {
     /// The view that the partitions follow, and every later one once they follow it.
     pub fn applied(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.partitions.applied()
+    }
+
+    /// The records of share groups.
+    pub fn shares(&self) -> &Arc<Shares> {
+        &self.shares
+    }
+
+    /// The metrics of clients.
+    pub fn telemetry(&self) -> &Telemetry {
+        &self.telemetry
     }
 
     /// The group coordinator.

@@ -15,6 +15,7 @@ mod replication;
 mod requests;
 mod source;
 mod suppliers;
+pub mod telemetry;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -22,7 +23,7 @@ mod waiters;
 pub mod znodes;
 
 pub use broker::{Broker, BrokerOptions, StartError};
-pub use coordinators::{groups, transactions};
+pub use coordinators::{groups, share, transactions};
 pub use internal_topics::{Created, InternalTopics, NewTopic};
 pub use kafka_wire::{ErrorCode, Records};
 pub use log::{Marker, ProducerEntry};

@@ -307,6 +307,7 @@ impl Connection {
                 }
                 Then::Through(subject) => {
                     self.peer.become_known(subject.clone());
+                    self.peer.software.adopt(&mut login.software);
                     self.login = Some(login);
                     return Ok(Some(turn));
                 }

@@ -9,13 +9,15 @@ use crate::listeners::{Listeners, Takes};
 use crate::meters::Meter;
 use crate::quorum;
 use crate::quotas::Client;
+use crate::software::Software;
+use broker::share::ShareConnection;
 use bytes::Bytes;
 use ensemble::{Identities, identities_of};
 use kafka_wire::{EncodeError, Piece};
 use security::Subject;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Who is at the other end.
@@ -35,6 +37,10 @@ pub(crate) struct Peer {
     pub(crate) identities: Identities,
     /// Whether records may go to it as ranges of files.
     pub(crate) takes_files: bool,
+    /// What software it says it is.
+    pub(crate) software: Software,
+    /// Its share sessions, which end with it.
+    pub(crate) share_connection: OnceLock<Box<ShareConnection>>,
 }
 
 impl Peer {
@@ -53,7 +59,18 @@ impl Peer {
         let host = Arc::from(format!("/{}", remote.ip()));
         let (takes, identities) = (listeners.takes(&listener), identities_of(remote.ip(), &subject));
         let can_be_node = !listeners.knows_everybody(&listener);
-        Peer { remote, host, listener, takes, can_be_node, subject, identities, takes_files: false }
+        Peer {
+            remote,
+            host,
+            listener,
+            takes,
+            can_be_node,
+            subject,
+            identities,
+            takes_files: false,
+            software: Software::default(),
+            share_connection: OnceLock::new(),
+        }
     }
 
     /// Notes who it has proven to be. Nodes are super users, by the files alone: they vote before there is a tree.

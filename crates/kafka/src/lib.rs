@@ -33,6 +33,7 @@ mod outgoing;
 mod ports;
 mod quorum;
 mod quotas;
+mod software;
 mod stranger;
 mod tls;
 mod tokens;

@@ -11,6 +11,7 @@ use crate::entrance::Entrance;
 use crate::errors::text;
 use crate::logins::{ListenerLogins, Method};
 use crate::oauth::OAuth;
+use crate::software::Software;
 use bytes::Bytes;
 use controller::access::AccessView;
 use kafka_wire::messages::{
@@ -70,6 +71,8 @@ pub(crate) struct Login {
     state: State,
     /// Who it is, once that is proven.
     known: Option<Known>,
+    /// What software the client has said it is before the login.
+    pub(crate) software: Software,
 }
 
 #[derive(Debug)]
@@ -146,7 +149,7 @@ pub(crate) enum Admission {
 impl Login {
     /// The login of somebody who has just connected.
     pub(crate) fn new(at: Arc<ListenerLogins>) -> Login {
-        Login { at, state: State::Greeting, known: None }
+        Login { at, state: State::Greeting, known: None, software: Software::default() }
     }
 
     /// Whether the next frame can only be judged by what the tree says.
@@ -210,6 +213,7 @@ impl Login {
         let greets = matches!(self.state, State::Greeting);
         let (response, then) = match request {
             Request::ApiVersions(request) if greets => {
+                self.software.note(&request);
                 let features = registry.entrance.door().map(|door| door.node.controller.view().features);
                 (api::versions(version, &request, features).into(), Then::Continue)
             }

@@ -2,6 +2,7 @@
 //!
 //! Invariants: boards add up what the nodes say, so that each thing is said by one node: a partition by its leader, a group by its coordinator, the
 //! cluster by its controller; counters of topics have no total beside them.
+mod clients;
 mod cluster;
 mod exposition;
 mod groups;
@@ -30,6 +31,7 @@ pub(crate) async fn text(shown: &Shown) -> String {
         let numbers = broker.numbers();
         cluster::put(&mut out, &view, own);
         partitions::put(&mut out, &view, &numbers, &broker, own);
+        clients::put(&mut out, &broker.telemetry().numbers());
         groups::put(&mut out, &broker, &numbers).await;
     }
     requests::put(&mut out, &shown.sources.kafka);

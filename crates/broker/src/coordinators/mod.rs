@@ -8,7 +8,7 @@
 //! | `shard` | one led partition: loads it, appends and applies under one lock, answers once committed, runs timers |
 //! | `shards` | all of them that this node leads, and the way from a key to its coordinator |
 //! | `brokers` | calls to other nodes |
-//! | `groups`, `transactions` | the coordinators themselves |
+//! | `groups`, `share`, `transactions` | the coordinators themselves |
 //! | `scan` | a partition's records and markers from end to end |
 mod brokers;
 mod effects;
@@ -18,6 +18,7 @@ mod machine;
 mod scan;
 mod shard;
 mod shards;
+pub mod share;
 pub mod transactions;
 
 pub(crate) use brokers::Brokers;

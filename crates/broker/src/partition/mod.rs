@@ -238,7 +238,7 @@ impl Partition {
     }
 
     /// Checks that this node leads and that the client believes so, too; gives the leader epoch.
-    fn check_leader(&self, current_leader_epoch: i32) -> Result<i32, ErrorCode> {
+    pub(crate) fn check_leader(&self, current_leader_epoch: i32) -> Result<i32, ErrorCode> {
         let leadership = self.leadership.read();
         self.check_role(&leadership, current_leader_epoch, true)?;
         Ok(leadership.role.leader_epoch)

@@ -10,6 +10,7 @@ use kafka_wire::{ApiKey, ErrorCode, Str};
 const LEVEL_ZERO_SINCE: i16 = 4;
 
 pub(super) async fn handle(call: &Call<'_>, request: ApiVersionsRequest) -> ApiVersionsResponse {
+    call.peer.software.note(&request);
     answer(call.version, &request, Some(call.door.node.controller.view().features))
 }
 

@@ -1,4 +1,4 @@
-//! FindCoordinator: which broker coordinates a group or a transactional id.
+//! FindCoordinator: which broker coordinates a group, a transactional id, or the state of a share partition.
 use super::nodes::{self, NodeAddress};
 use super::{Call, keep_first};
 use crate::errors::Failure;
@@ -13,6 +13,7 @@ const BATCHED_SINCE: i16 = 4;
 /// Kinds of coordinators.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: FindCoordinatorRequest) -> FindCoordinatorResponse {
     if call.version < BATCHED_SINCE {
@@ -45,6 +46,8 @@ async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, F
             broker.transactions().find(key).await?
         }
         TRANSACTION => return Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
+        SHARE if rights.on_cluster(AclOperation::ClusterAction) => broker.shares().find(key).await?,
+        SHARE => return Err(Failure::from(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
         other => {
             return Err(Failure::new(
                 ErrorCode::INVALID_REQUEST,

@@ -11,6 +11,7 @@ mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
+mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
 mod broker_loggers;
@@ -25,6 +26,7 @@ mod create_topics;
 mod delete_acls;
 mod delete_groups;
 mod delete_records;
+mod delete_share_group_offsets;
 mod delete_topics;
 mod describe_acls;
 mod describe_client_quotas;
@@ -34,6 +36,7 @@ mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
+mod describe_share_group_offsets;
 mod describe_topic_partitions;
 mod describe_transactions;
 mod describe_user_scram_credentials;
@@ -42,6 +45,7 @@ mod end_txn;
 mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
+mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -60,9 +64,16 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod operations;
 mod produce;
+mod push_telemetry;
 mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod share;
+mod share_acknowledge;
+mod share_fetch;
+mod share_group_describe;
+mod share_group_heartbeat;
+mod share_group_state;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod sync_group;
@@ -200,6 +211,8 @@ fn batch(request: &Request) -> usize {
         Request::DescribeProducers(request) => {
             request.topics.iter().map(|topic| topic.partition_indexes.len()).sum()
         }
+        Request::ShareGroupDescribe(request) => request.group_ids.len(),
+        Request::DescribeShareGroupOffsets(request) => request.groups.len(),
         Request::DescribeConfigs(request) => request.resources.len(),
         Request::AlterClientQuotas(request) => request.entries.len(),
         Request::CreateAcls(request) => request.creations.len(),
@@ -240,7 +253,7 @@ fn keep_first<T, K: Hash + Eq>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
 
 /// Whether a handler does nothing but wait for others, so that it can be stopped halfway because the client has gone.
 pub(crate) fn can_be_abandoned(api: ApiKey) -> bool {
-    matches!(api, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+    matches!(api, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
 /// Lists the APIs that are served: `Name: Right => module` for handlers that always respond, `Name: Right => module, answers` for those that
@@ -343,8 +356,22 @@ served! {
     ListTransactions: Items => list_transactions;
     ConsumerGroupHeartbeat: Items => consumer_group_heartbeat;
     ConsumerGroupDescribe: Items => consumer_group_describe;
+    GetTelemetrySubscriptions: Everybody => get_telemetry_subscriptions;
+    PushTelemetry: Everybody => push_telemetry;
     ListConfigResources: DescribeConfigs => list_config_resources;
     DescribeTopicPartitions: Items => describe_topic_partitions;
+    ShareGroupHeartbeat: Items => share_group_heartbeat;
+    ShareGroupDescribe: Items => share_group_describe;
+    ShareFetch: Items => share_fetch;
+    ShareAcknowledge: Items => share_acknowledge;
+    InitializeShareGroupState: ClusterAction => share_group_state;
+    ReadShareGroupState: ClusterAction => share_group_state;
+    WriteShareGroupState: ClusterAction => share_group_state;
+    DeleteShareGroupState: ClusterAction => share_group_state;
+    ReadShareGroupStateSummary: ClusterAction => share_group_state;
     StreamsGroupHeartbeat: Items => streams_group_heartbeat;
     StreamsGroupDescribe: Items => streams_group_describe;
+    DescribeShareGroupOffsets: Items => describe_share_group_offsets;
+    AlterShareGroupOffsets: Items => alter_share_group_offsets;
+    DeleteShareGroupOffsets: Items => delete_share_group_offsets;
 }

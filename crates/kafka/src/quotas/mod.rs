@@ -185,6 +185,11 @@ impl Quotas {
         fetched.unwrap_or(Fetched::Given(0))
     }
 
+    /// Counts records that a member of a share group has acquired; for how many milliseconds it has to wait.
+    pub(crate) fn acquired(&self, client: Client<'_>, bytes: impl FnOnce() -> usize) -> i32 {
+        to_wire(self.spend(ClientQuotaType::Consumer, client, || bytes() as f64))
+    }
+
     /// The changes of topics that a request makes; `is_strict` if the client knows THROTTLING_QUOTA_EXCEEDED.
     pub(crate) fn mutations<'a>(&'a self, client: Client<'a>, is_strict: bool) -> Mutations<'a> {
         Mutations::new(self, client, is_strict)
@@ -258,6 +263,11 @@ fn bit(quota: ClientQuotaType) -> u8 {
 /// Whether a broker sends this to another one.
 fn is_of_node(request: &Request) -> bool {
     match request {
+        Request::InitializeShareGroupState(_)
+        | Request::ReadShareGroupState(_)
+        | Request::WriteShareGroupState(_)
+        | Request::DeleteShareGroupState(_)
+        | Request::ReadShareGroupStateSummary(_) => true,
         Request::Fetch(fetch) => fetch.replica_id.max(fetch.replica_state.replica_id) >= 0,
         Request::ControlledShutdown(_) => true,
         _ => false,

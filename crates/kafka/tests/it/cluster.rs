@@ -60,7 +60,7 @@ impl Cluster {
         cluster
     }
 
-    fn node(&self, id: i32) -> &Node {
+    pub(crate) fn node(&self, id: i32) -> &Node {
         self.nodes.iter().find(|node| node.id == id).expect("a node of this id")
     }
 
@@ -68,7 +68,7 @@ impl Cluster {
         self.node(id).client().await
     }
 
-    async fn all_see(&self, holds: impl Fn(&Node) -> bool) {
+    pub(crate) async fn all_see(&self, holds: impl Fn(&Node) -> bool) {
         wait_until(|| self.nodes.iter().all(&holds)).await;
     }
 

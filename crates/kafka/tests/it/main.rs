@@ -24,6 +24,8 @@ mod quotas;
 mod requests;
 mod revoking;
 mod rights;
+mod share;
+mod share_requests;
 mod throttling;
 mod tls;
 mod tokens;

@@ -186,7 +186,8 @@ fn about_topic(api: ApiKey, version: i16, topic: &str, topic_id: Uuid) -> Reques
             let dirs = vec![AlterReplicaLogDir { path: "/nowhere".into(), topics }];
             AlterReplicaLogDirsRequest { dirs }.into()
         }
-        other => about_others(other, version),
+        other => crate::share_requests::about(other, topic, topic_id)
+            .unwrap_or_else(|| about_others(other, version)),
     }
 }
 
@@ -440,6 +441,6 @@ pub(crate) fn errors(version: i16, response: Response) -> Vec<ErrorCode> {
         Response::UnregisterBroker(it) => vec![it.error_code],
         Response::ListConfigResources(it) => vec![it.error_code],
         Response::DescribeTopicPartitions(it) => each!(it.topics),
-        other => panic!("nobody knows the errors in {other:?}"),
+        other => crate::share_requests::errors(other),
     }
 }

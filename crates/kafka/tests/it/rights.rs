@@ -91,6 +91,19 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::StreamsGroupDescribe, &[(Describe, Group)], NO_GROUP),
     (ApiKey::ListConfigResources, &[(DescribeConfigs, Cluster)], NO_CLUSTER),
     (ApiKey::DescribeTopicPartitions, &[(Describe, Topic)], NO_TOPIC),
+    (ApiKey::ShareGroupHeartbeat, &[(Read, Group), (Describe, Topic)], NO_GROUP),
+    (ApiKey::ShareGroupDescribe, &[(Describe, Group)], NO_GROUP),
+    (ApiKey::ShareFetch, &[(Read, Group), (Read, Topic)], NO_GROUP),
+    // Without a session it does not come to the topics: share.rs has those.
+    (ApiKey::ShareAcknowledge, &[(Read, Group)], NO_GROUP),
+    (ApiKey::InitializeShareGroupState, &[(ClusterAction, Cluster)], NO_CLUSTER),
+    (ApiKey::ReadShareGroupState, &[(ClusterAction, Cluster)], NO_CLUSTER),
+    (ApiKey::WriteShareGroupState, &[(ClusterAction, Cluster)], NO_CLUSTER),
+    (ApiKey::DeleteShareGroupState, &[(ClusterAction, Cluster)], NO_CLUSTER),
+    (ApiKey::ReadShareGroupStateSummary, &[(ClusterAction, Cluster)], NO_CLUSTER),
+    (ApiKey::DescribeShareGroupOffsets, &[(Describe, Group), (Describe, Topic)], NO_GROUP),
+    (ApiKey::AlterShareGroupOffsets, &[(Read, Group), (Read, Topic)], NO_GROUP),
+    (ApiKey::DeleteShareGroupOffsets, &[(Delete, Group), (Read, Topic)], NO_GROUP),
 ];
 
 /// The versions that a row is about: AddPartitionsToTxn has some for clients and some for brokers.
@@ -103,8 +116,13 @@ fn versions(api: ApiKey, needs: &[Right]) -> std::ops::RangeInclusive<i16> {
 }
 
 /// APIs that everybody may ask; a list leaves out what somebody may not describe.
-const OPEN: &[ApiKey] =
-    &[ApiKey::ListGroups, ApiKey::ListTransactions, ApiKey::ApiVersions, ApiKey::DescribeCluster];
+const OPEN: &[ApiKey] = &[
+    ApiKey::ListGroups,
+    ApiKey::ListTransactions,
+    ApiKey::ApiVersions,
+    ApiKey::DescribeCluster,
+    ApiKey::GetTelemetrySubscriptions,
+];
 
 /// What needs a login and no right.
 const OF_LOGINS: &[ApiKey] = &[
@@ -221,7 +239,9 @@ async fn furnished() -> (Node, Person) {
 
 #[test]
 fn every_api_has_its_rights_here() {
-    for api in kafka::served_apis().filter(|api| !OPEN.contains(api) && !OF_LOGINS.contains(api)) {
+    // A push is open too, but needs the answer to GetTelemetrySubscriptions.
+    let is_open = |api: &ApiKey| OPEN.contains(api) || *api == ApiKey::PushTelemetry;
+    for api in kafka::served_apis().filter(|api| !is_open(api) && !OF_LOGINS.contains(api)) {
         assert!(NEEDS.iter().any(|(known, ..)| *known == api), "{api} is in no row");
     }
 }

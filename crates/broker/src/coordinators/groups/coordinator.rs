@@ -14,6 +14,7 @@ use crate::coordinators::effects::Effects;
 use crate::coordinators::machine::Context;
 use crate::coordinators::shard::{Errands, Shard, Sweep};
 use crate::coordinators::shards::Shards;
+use crate::coordinators::share::Store;
 use crate::internal_topics::InternalTopics;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
@@ -31,6 +32,7 @@ pub struct Groups {
     pub(super) world: World,
     pub(super) partitions: Arc<Partitions>,
     pub(super) shards: Shards<Entry>,
+    pub(super) share_store: Arc<Store>,
 }
 
 impl Groups {
@@ -38,10 +40,13 @@ impl Groups {
         world: World,
         partitions: Arc<Partitions>,
         topics: Arc<dyn InternalTopics>,
+        share_store: Arc<Store>,
     ) -> Arc<Groups> {
-        let errands: Errands<Entry> = Arc::new(|_, _, errand| match errand {});
+        let store = share_store.clone();
+        let errands: Errands<Entry> =
+            Arc::new(move |shard, id, chores| Box::pin(super::share::tend(shard, store.clone(), id, chores)));
         let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
-        Arc::new(Groups { world, partitions, shards })
+        Arc::new(Groups { world, partitions, shards, share_store })
     }
 
     /// This node leads a partition of `__consumer_offsets`: its groups are loaded in the background.
@@ -270,7 +275,10 @@ impl Groups {
     /// DeleteGroups: a result for each group, in order.
     pub async fn delete(&self, group_ids: &[Arc<str>]) -> Vec<ErrorCode> {
         let delete = |group_id| self.shards.step(group_id, |entry, _, effects| entry.delete(effects));
-        let started: Vec<_> = group_ids.iter().map(delete).collect();
+        let mut started = Vec::with_capacity(group_ids.len());
+        for group_id in group_ids {
+            started.push(self.delete_share_states(group_id).await.and_then(|()| delete(group_id)));
+        }
         let mut errors = Vec::with_capacity(started.len());
         for answer in started {
             let deleted = async { answer?.committed().await? };

@@ -7,13 +7,13 @@ use super::coordinator::OFFSETS_TOPIC;
 use super::kind::Kind;
 use super::offsets::{Offsets, tombstone};
 use super::records::{GroupRecord, OffsetValue};
+use super::share;
 use crate::ErrorCode;
 use crate::coordinators::effects::Effects;
 use crate::coordinators::machine::{Context, Event, Machine, Now, Origin, StateTopic};
 use crate::internal_topics::NewTopic;
 use controller::config::BrokerConfig;
 use log::{Codec, Compression};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Machine for Entry {
 
     type Record = GroupRecord;
     type Then = Then;
-    type Errand = Infallible;
+    type Errand = share::Chores;
 
     fn topic(config: &BrokerConfig) -> StateTopic {
         let settings = &config.offsets;
@@ -89,6 +89,7 @@ impl Machine for Entry {
                     self.end(origin.now);
                 }
             }
+            GroupRecord::Share(_, record) => share::apply(self, record, origin.now),
             GroupRecord::Offset { topic, partition, value, .. } => {
                 self.is_founded |= value.is_some();
                 self.offsets.apply(topic, partition, value, origin);

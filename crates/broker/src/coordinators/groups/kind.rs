@@ -7,6 +7,7 @@ use super::heartbeats::record_consumers;
 use super::modern::{Draft, Recorded};
 use super::offsets::ExpiryBasis;
 use super::records::GroupRecord;
+use super::share::ShareGroup;
 use super::streams::{StreamsGroup, StreamsRecord};
 use crate::ErrorCode;
 use crate::coordinators::effects::Effects;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 #[expect(clippy::large_enum_variant, reason = "every entry begins as a classic group")]
 pub(crate) enum Kind {
     Classic(Classic),
+    Share(Box<ShareGroup>),
     Consumer(Box<ConsumerGroup>),
     Streams(Box<StreamsGroup>),
 }
@@ -36,6 +38,7 @@ impl Kind {
         effects: &mut Effects<Entry>,
     ) {
         match (self, event) {
+            (Kind::Share(group), event) => group.handle(&event, context, effects),
             (Kind::Classic(classic), event) => classic.handle(event, context, effects),
             (Kind::Consumer(group), Event::Loaded | Event::Due) => {
                 let mut draft = Draft::of(&mut **group);
@@ -79,6 +82,7 @@ impl Kind {
     /// The tombstones of the members' records.
     pub(super) fn tombstones(&self, id: &Arc<str>) -> Vec<GroupRecord> {
         match self {
+            Kind::Share(group) => group.tombstones(),
             Kind::Classic(_) => vec![GroupRecord::Group { group_id: id.clone(), value: None }],
             Kind::Consumer(group) => {
                 group.tombstones().into_iter().map(|it| GroupRecord::Consumer(id.clone(), it)).collect()
@@ -92,6 +96,7 @@ impl Kind {
     /// When a session or a rebalance next runs out.
     pub(super) fn deadline(&self) -> Option<u64> {
         match self {
+            Kind::Share(group) => group.deadline(),
             Kind::Classic(classic) => classic.group.next_deadline(),
             Kind::Consumer(group) => group.deadline(),
             Kind::Streams(group) => group.deadline(),
@@ -107,6 +112,7 @@ impl Kind {
         let member = (&*request.member_id, request.generation);
         let partitions = request.offsets.iter().map(|one| (&*one.topic, one.partition));
         match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Kind::Consumer(group) => group.check_commit(member, partitions, context.view),
             Kind::Streams(group) => group.check_commit(member, partitions),
             Kind::Classic(Classic { group, .. }) => {
@@ -135,6 +141,7 @@ impl Kind {
     /// Whether somebody who names himself as a member with this epoch may fetch offsets.
     pub(super) fn admit_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
         match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Kind::Consumer(group) => group.check_fetch(member_id, epoch),
             Kind::Streams(group) => group.check_fetch(member_id, epoch),
             _ => Ok(()),
@@ -144,6 +151,7 @@ impl Kind {
     /// Whether OffsetDelete may pass; topics that are subscribed to are judged one by one.
     pub(super) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Kind::Classic(classic) => classic.group.validate_offset_delete(),
             Kind::Consumer(_) | Kind::Streams(_) => Ok(()),
         }
@@ -152,6 +160,7 @@ impl Kind {
     /// Whether DeleteGroups may pass.
     pub(super) fn validate_delete(&self) -> Result<(), ErrorCode> {
         match self {
+            Kind::Share(group) => group.validate_delete(),
             Kind::Classic(classic) => classic.group.validate_delete(),
             Kind::Consumer(_) | Kind::Streams(_) => {
                 self.is_deserted().then_some(()).ok_or(ErrorCode::NON_EMPTY_GROUP)
@@ -162,6 +171,7 @@ impl Kind {
     /// Whether a member reads the topic, or may.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
+            Kind::Share(_) => false,
             Kind::Classic(classic) => classic.group.is_subscribed_to(topic),
             Kind::Consumer(group) => group.is_subscribed_to(topic),
             Kind::Streams(group) => group.is_subscribed_to(topic),
@@ -171,6 +181,8 @@ impl Kind {
     /// Whether it has no members and expects none.
     pub(super) fn is_deserted(&self) -> bool {
         match self {
+            // It never expires, and never makes way: its states say which records are still to be worked on.
+            Kind::Share(_) => false,
             Kind::Classic(Classic { group, .. }) => {
                 group.state == State::Empty && group.pending_joins.is_empty()
             }
@@ -182,6 +194,7 @@ impl Kind {
     /// From when on the retention of its offsets counts; none while its state forbids expiry.
     pub(super) fn expiry_basis(&self) -> Option<ExpiryBasis> {
         match self {
+            Kind::Share(_) => None,
             Kind::Classic(Classic { group, .. }) => match group.state {
                 // Nobody ever joined: the offsets are those of a client that assigns its partitions itself.
                 _ if group.protocol_type.is_none() => Some(ExpiryBasis::Commit),
@@ -198,6 +211,7 @@ impl Kind {
     /// The group as DescribeGroups shows it.
     pub(super) fn describe(&self) -> Result<DescribedGroup, ErrorCode> {
         match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Kind::Classic(classic) => Ok(classic.group.describe()),
             Kind::Consumer(_) | Kind::Streams(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
         }
@@ -212,6 +226,7 @@ impl Kind {
             group_type,
         };
         match self {
+            Kind::Share(group) => group.list(),
             Kind::Classic(classic) => classic.group.list(),
             Kind::Consumer(group) => listed(CONSUMER_PROTOCOL_TYPE, "consumer", group.state()),
             Kind::Streams(group) => listed("streams", "streams", group.state()),

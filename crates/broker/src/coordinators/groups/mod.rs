@@ -2,6 +2,7 @@
 //!
 //! `coordinator` takes the requests. `entry` is the machine of one group id: its `offsets`, and its members, whose `kind` has a folder each.
 //! `members` brings the requests of the classic protocol to them, `heartbeats` those of consumer and streams groups, which share `modern`.
+//! `share` has share groups.
 pub mod api;
 mod classic;
 mod consumer;
@@ -13,6 +14,7 @@ mod members;
 mod modern;
 mod offsets;
 mod records;
+pub mod share;
 mod staging;
 mod streams;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Written as Kafka 4.3 writes them: group metadata with key version 2 and value version 3, offset commits with key
 //! version 1 and value version 3 (1 where the client set a retention of its own). All older versions can be read.
 use super::consumer::ConsumerRecord;
+use super::share::ShareRecord;
 use super::streams::StreamsRecord;
 use crate::coordinators::machine::{Encoded, Record};
 use bytes::Bytes;
@@ -64,6 +65,8 @@ pub(crate) struct OffsetValue {
 pub(crate) enum GroupRecord {
     /// A group's state, or its end.
     Group { group_id: Arc<str>, value: Option<GroupValue> },
+    /// A part of a share group.
+    Share(Arc<str>, ShareRecord),
     /// A committed offset, or its removal.
     Offset { group_id: Arc<str>, topic: Arc<str>, partition: i32, value: Option<OffsetValue> },
     /// A part of a consumer group.
@@ -75,6 +78,7 @@ pub(crate) enum GroupRecord {
 impl Record for GroupRecord {
     fn entity(&self) -> Arc<str> {
         match self {
+            GroupRecord::Share(group_id, _) => group_id.clone(),
             GroupRecord::Group { group_id, .. } | GroupRecord::Offset { group_id, .. } => group_id.clone(),
             GroupRecord::Consumer(group_id, _) | GroupRecord::Streams(group_id, _) => group_id.clone(),
         }
@@ -82,6 +86,7 @@ impl Record for GroupRecord {
 
     fn encode(&self) -> Result<Encoded, EncodeError> {
         match self {
+            GroupRecord::Share(group_id, record) => record.encode(group_id),
             GroupRecord::Consumer(group_id, record) => record.encode(group_id),
             GroupRecord::Streams(group_id, record) => record.encode(group_id),
             GroupRecord::Group { group_id, value } => {
@@ -132,7 +137,10 @@ impl Record for GroupRecord {
                     value: value.map(GroupValue::decode).transpose()?,
                 }))
             }
-            _ => Ok(None),
+            _ => {
+                Ok(ShareRecord::decode(version, key, value)?
+                    .map(|(id, record)| GroupRecord::Share(id, record)))
+            }
         }
     }
 }

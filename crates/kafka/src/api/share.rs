@@ -1,0 +1,117 @@
+//! What the requests of share groups have in common.
+use super::{Call, nodes};
+use crate::errors::Failure;
+use broker::TopicKey;
+use broker::share::{PartitionId, SharedRecords};
+use controller::ClusterView;
+use kafka_wire::{ErrorCode, Str, Uuid};
+use security::authorizer::AclOperation;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// How long a member's id may be: a UUID as text.
+const MEMBER_ID_BYTES_MAX: usize = 36;
+
+/// The group of a request, if share groups are offered and the client may do this with it.
+pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Result<Arc<str>, Failure> {
+    if !call.rights().on_group(operation, id) {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
+    }
+    if call.view().features.share_version < 1 {
+        let reason = "Share groups are switched off; kafka-features.sh upgrade --feature share.version=1 switches them on.";
+        return Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason));
+    }
+    if id.is_empty() {
+        return Err(Failure::new(ErrorCode::INVALID_REQUEST, "GroupId can't be empty."));
+    }
+    Ok(Arc::from(id))
+}
+
+/// The member of a request.
+pub(super) fn member(id: &str) -> Result<Arc<str>, Failure> {
+    if !(1..=MEMBER_ID_BYTES_MAX).contains(&id.len()) {
+        let reason = format!("MemberId must have 1 to {MEMBER_ID_BYTES_MAX} bytes.");
+        return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
+    }
+    Ok(Arc::from(id))
+}
+
+/// An error of the coordinator about a group.
+pub(super) fn failure(error: ErrorCode, group: &str) -> Failure {
+    match error {
+        ErrorCode::GROUP_ID_NOT_FOUND => Failure::new(
+            error,
+            format!("Group {group} is not a share group: there is none of this id, or one of another kind."),
+        ),
+        _ => error.into(),
+    }
+}
+
+/// The text that goes with a code.
+pub(super) fn message(error: ErrorCode) -> Option<Str> {
+    error.is_error().then(|| Str::from_static(error.message()))
+}
+
+/// Whether the client may read a topic at the moment, or it is an id that no topic has: the broker says so.
+pub(super) fn may_read(call: &Call<'_>, topic: Uuid) -> bool {
+    let rights = call.rights();
+    !rights.are_limited()
+        || call.view().topic_by_id(topic).is_none_or(|topic| rights.on_topic(AclOperation::Read, &topic.name))
+}
+
+/// The leaders that a response sends its client to (KIP-951).
+pub(super) struct Leaders<'a> {
+    view: &'a ClusterView,
+    named: BTreeSet<i32>,
+}
+
+impl<'a> Leaders<'a> {
+    pub(super) fn new(view: &'a ClusterView) -> Leaders<'a> {
+        Leaders { view, named: BTreeSet::new() }
+    }
+
+    /// Who leads a partition, and in which epoch, if the client came to the wrong node; else -1 for both.
+    pub(super) fn of(&mut self, (topic, index): PartitionId, answered: &SharedRecords) -> (i32, i32) {
+        let leader = |error| nodes::leader(self.view, error, None, &TopicKey::Id(topic), index);
+        let found = leader(answered.error).or_else(|| leader(answered.acknowledge_error));
+        self.named.extend(found.map(|(leader, _)| leader));
+        found.unwrap_or((-1, -1))
+    }
+
+    /// Where those are that were named.
+    pub(super) fn addresses(&self, listener: &str) -> impl Iterator<Item = nodes::NodeAddress> {
+        self.named.iter().filter_map(move |id| nodes::one(self.view, listener, *id))
+    }
+}
+
+/// Items by the ids of their topics.
+pub(super) fn by_topic<T>(items: impl Iterator<Item = (Uuid, T)>) -> impl Iterator<Item = (Uuid, Vec<T>)> {
+    let mut topics: BTreeMap<Uuid, Vec<T>> = BTreeMap::new();
+    items.for_each(|(topic, item)| topics.entry(topic).or_default().push(item));
+    topics.into_iter()
+}
+
+/// What a ShareFetch or a ShareAcknowledge says in the terms of the broker; the two have the same fields under the same names.
+macro_rules! share_request {
+    ($call:ident, $request:ident) => {{
+        let group = $request.group_id.as_deref().unwrap_or_default();
+        let group = share::group($call, security::authorizer::AclOperation::Read, group)?;
+        let member = share::member($request.member_id.as_deref().unwrap_or_default())?;
+        let mut partitions = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for topic in $request.topics {
+            for partition in topic.partitions {
+                let said = partition.acknowledgement_batches.into_iter().map(|batch| {
+                    broker::share::Acknowledgement {
+                        first: batch.first_offset,
+                        last: batch.last_offset,
+                        types: batch.acknowledge_types,
+                    }
+                });
+                partitions.entry((topic.topic_id, partition.partition_index)).or_default().extend(said);
+            }
+        }
+        let (epoch, is_renewal) = ($request.share_session_epoch, $request.is_renew_ack);
+        broker::share::ShareRequest { group, member, epoch, is_renewal, partitions }
+    }};
+}
+pub(super) use share_request;

@@ -1,0 +1,428 @@
+//! Share groups over sockets: who gets which record, sessions, waiting, restarts and leader changes, and what administrators do.
+use crate::cluster::Cluster;
+use crate::connections::wait_until;
+use crate::node::Node;
+use crate::wire::{Client, PATIENCE, ask, batch};
+use controller::admin::{ConfigChanges, ConfigResource};
+use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use kafka_wire::messages::*;
+use kafka_wire::{ErrorCode, Str, Uuid};
+use std::time::Duration;
+
+const SETTINGS: &[(&str, &str)] = &[
+    ("share.coordinator.state.topic.num.partitions", "3"),
+    ("share.coordinator.snapshot.update.records.per.snapshot", "2"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.max.record.lock.duration.ms", "3600000"),
+    // No lock runs out unless a test says so.
+    ("group.share.record.lock.duration.ms", "3600000"),
+];
+
+const GROUP: &str = "workers";
+const STATE: &str = "__share_group_state";
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
+/// Acquired records: first offset, last offset, count of deliveries.
+type Acquired = Vec<(i64, i64, i16)>;
+
+/// A member's session with a node, about partition 0 of one topic.
+struct Session {
+    client: Client,
+    member: &'static str,
+    topic_id: Uuid,
+    epoch: i32,
+}
+
+impl Session {
+    async fn new(node: &Node, member: &'static str, topic_id: Uuid) -> Session {
+        Session { client: node.client().await, member, topic_id, epoch: 0 }
+    }
+
+    /// The session's next request, which says this of records and fetches nothing.
+    fn request(&mut self, said: &[(i64, i64, &[i8])]) -> ShareFetchRequest {
+        let batch = |&(first_offset, last_offset, types): &(i64, i64, &[i8])| AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: types.to_vec(),
+        };
+        let partitions = vec![FetchPartition {
+            partition_index: 0,
+            acknowledgement_batches: said.iter().map(batch).collect(),
+        }];
+        self.epoch += 1;
+        ShareFetchRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some(self.member.into()),
+            share_session_epoch: self.epoch - 1,
+            max_bytes: 0,
+            is_renew_ack: said.iter().any(|(.., types)| types.contains(&RENEW)),
+            topics: vec![FetchTopic { topic_id: self.topic_id, partitions }],
+            ..Default::default()
+        }
+    }
+
+    /// A fetch of exactly so many records that waits for longer than any test.
+    fn fetch(&mut self, max_records: i32) -> ShareFetchRequest {
+        ShareFetchRequest {
+            max_wait_ms: 600_000,
+            max_bytes: 1 << 20,
+            max_records,
+            share_acquire_mode: 1,
+            ..self.request(&[])
+        }
+    }
+
+    async fn take(&mut self, max_records: i32) -> Acquired {
+        let request = self.fetch(max_records);
+        acquired(&ask!(self.client, ShareFetch 2, request))
+    }
+
+    async fn say(&mut self, said: &[(i64, i64, &[i8])]) -> ErrorCode {
+        let request = self.request(said);
+        let response = ask!(self.client, ShareFetch 2, request);
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        response.responses[0].partitions[0].acknowledge_error_code
+    }
+}
+
+fn acquired(response: &ShareFetchResponse) -> Acquired {
+    assert_eq!(response.error_code, ErrorCode::NONE);
+    let partition = &response.responses[0].partitions[0];
+    assert_eq!(partition.error_code, ErrorCode::NONE);
+    let batches: Vec<_> = log::Batch::iter(partition.records.to_bytes()).map(Result::unwrap).collect();
+    let ranges =
+        partition.acquired_records.iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count));
+    let is_sent = |offset| {
+        batches.iter().any(|it| (it.header().base_offset..=it.header().last_offset()).contains(&offset))
+    };
+    assert!(ranges.clone().all(|(first, last, _)| (first..=last).all(is_sent)), "{partition:?}");
+    ranges.collect()
+}
+
+async fn configure(node: &Node, pairs: &[(&str, Option<&str>)]) {
+    let group = ConfigResource::Group(GROUP.to_owned());
+    node.controller.alter_configs(&group, ConfigChanges::Replacement(pairs), false, 10_000).await.unwrap();
+    wait_until(|| node.broker.applied().borrow().group_overrides(GROUP).len() == pairs.len()).await;
+}
+
+async fn beat(node: &Node, member_epoch: i32) -> ShareGroupHeartbeatResponse {
+    let request = ShareGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "a".into(),
+        member_epoch,
+        rack_id: None,
+        subscribed_topic_names: Some(vec!["t".into()]),
+    };
+    ask!(node.client().await, ShareGroupHeartbeat 1, request)
+}
+
+/// The node that coordinates the group.
+async fn coordinator(nodes: &[Node]) -> &Node {
+    let id = nodes[0].broker.groups().find(GROUP).await.unwrap();
+    nodes.iter().find(|node| node.id == id).unwrap()
+}
+
+/// Joins, and waits until the group has its state in `t`.
+async fn join(node: &Node) {
+    let assigned = async {
+        while beat(node, 0).await.assignment.is_none_or(|assignment| assignment.topic_partitions.is_empty()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, assigned).await.expect("a partition is assigned");
+}
+
+/// A node with ten records in two batches, and a group that reads them from the start.
+async fn furnished(settings: &[(&str, &str)]) -> (Node, Uuid) {
+    let node = Node::with(&[SETTINGS, settings].concat()).await;
+    let mut client = node.client().await;
+    let topic_id = client.create_topic("t", 1).await;
+    for _ in 0..2 {
+        assert_eq!(client.produce("t", 0, batch(&["x"; 5])).await.error_code, ErrorCode::NONE);
+    }
+    configure(&node, &[("share.auto.offset.reset", Some("earliest"))]).await;
+    join(coordinator(std::slice::from_ref(&node)).await).await;
+    (node, topic_id)
+}
+
+/// Where the group starts in the partitions that it has a state in, with its lag.
+async fn offsets(node: &Node) -> Result<Vec<(i64, i64)>, ErrorCode> {
+    let group = describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup {
+        group_id: GROUP.into(),
+        topics: None,
+    };
+    let response = ask!(node.client().await, DescribeShareGroupOffsets 1, DescribeShareGroupOffsetsRequest { groups: vec![group] });
+    let group = &response.groups[0];
+    let offsets = group.topics.iter().flat_map(|topic| &topic.partitions).map(|it| (it.start_offset, it.lag));
+    if group.error_code.is_error() { Err(group.error_code) } else { Ok(offsets.collect()) }
+}
+
+#[tokio::test]
+async fn kafka_2_41_members_share_a_partition_and_what_they_have_said_outlives_the_node() {
+    let (node, topic_id) = furnished(&[]).await;
+    let (mut a, mut b) = (Session::new(&node, "a", topic_id).await, Session::new(&node, "b", topic_id).await);
+    assert_eq!(a.take(4).await, [(0, 3, 1)]);
+    assert_eq!(b.take(3).await, [(4, 6, 1)]);
+    assert_eq!(a.say(&[(4, 4, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
+    for bad in [
+        &[(1, 0, &[ACCEPT][..])][..],
+        &[(0, 3, &[ACCEPT; 2])],
+        &[(0, 0, &[5])],
+        &[(0, 1, &[ACCEPT]), (1, 2, &[ACCEPT])],
+    ] {
+        assert_eq!(a.say(bad).await, ErrorCode::INVALID_REQUEST, "{bad:?}");
+    }
+    assert_eq!(a.say(&[(0, 3, &[ACCEPT, RELEASE, REJECT, RENEW])]).await, ErrorCode::NONE);
+    assert_eq!(b.say(&[(5, 6, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(offsets(&node).await, Ok(vec![(1, 6)]));
+    let node = node.restart(SETTINGS).await;
+    let mut c = Session::new(&node, "c", topic_id).await;
+    let mut again = c.take(100).await;
+    // Those that were locked have come back with the end of their sessions, if there was time to write that.
+    again.iter_mut().skip(1).for_each(|(.., count)| *count = 1);
+    let offsets: Vec<i64> = again.iter().flat_map(|(first, last, _)| *first..=*last).collect();
+    assert_eq!((again[0], offsets), ((1, 1, 2), vec![1, 3, 4, 7, 8, 9]));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_fetch_waits_for_new_records_for_closed_connections_and_for_locks() {
+    let (node, topic_id) = furnished(&[]).await;
+    let (mut a, mut b) = (Session::new(&node, "a", topic_id).await, Session::new(&node, "b", topic_id).await);
+    assert_eq!(a.take(100).await, [(0, 9, 1)]);
+    let mut producer = node.client().await;
+    let (taken, _) = tokio::join!(b.take(100), producer.produce("t", 0, batch(&["y"])));
+    assert_eq!(taken, [(10, 10, 1)]);
+    configure(
+        &node,
+        &[("share.record.lock.duration.ms", Some("1000")), ("share.renew.acknowledge.enable", Some("false"))],
+    )
+    .await;
+    assert_eq!(b.say(&[(10, 10, &[RENEW])]).await, ErrorCode::INVALID_RECORD_STATE);
+    let (taken, ()) = tokio::join!(b.take(100), async move { drop(a) });
+    assert_eq!(taken, [(0, 9, 2)]);
+    assert_eq!(b.take(100).await, [(0, 9, 3)], "the lock has run out");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_fetch_waits_for_its_bytes_and_keeps_to_its_limits() {
+    let (node, topic_id) = furnished(&[]).await;
+    let mut a = Session::new(&node, "a", topic_id).await;
+    let one_batch = ShareFetchRequest { max_bytes: 1, ..a.fetch(100) };
+    assert_eq!(acquired(&ask!(a.client, ShareFetch 2, one_batch)), [(0, 4, 1)]);
+    let much = ShareFetchRequest { min_bytes: 1000, share_acquire_mode: 0, ..a.fetch(6) };
+    a.client.send(1, &much.into()).await;
+    assert_eq!(offsets(&node).await, Ok(vec![(0, 10)]));
+    node.client().await.produce("t", 0, batch(&[&*"y".repeat(500); 2])).await;
+    let (_, kafka_wire::Response::ShareFetch(response)) =
+        a.client.receive(kafka_wire::ApiKey::ShareFetch, 1).await
+    else {
+        panic!()
+    };
+    assert_eq!(acquired(&response), [(5, 11, 1)]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn sessions_count_their_requests_and_are_bounded() {
+    let (node, topic_id) =
+        furnished(&[("group.share.max.share.sessions", "1"), ("group.share.max.size", "1")]).await;
+    let (mut a, mut b) = (Session::new(&node, "a", topic_id).await, Session::new(&node, "b", topic_id).await);
+    let mut refusal = async |epoch, said: &[(i64, i64, &[i8])]| {
+        let request = ShareFetchRequest { share_session_epoch: epoch, ..b.request(said) };
+        ask!(b.client, ShareFetch 2, request).error_code
+    };
+    assert_eq!(refusal(0, &[(0, 0, &[ACCEPT])]).await, ErrorCode::INVALID_REQUEST);
+    assert_eq!(refusal(1, &[]).await, ErrorCode::SHARE_SESSION_NOT_FOUND);
+    assert_eq!(a.take(2).await, [(0, 1, 1)]);
+    assert_eq!(refusal(0, &[]).await, ErrorCode::SHARE_SESSION_LIMIT_REACHED);
+    let acknowledge = |share_session_epoch| {
+        use share_acknowledge::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
+        let accepted =
+            AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![ACCEPT] };
+        let partitions =
+            vec![AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![accepted] }];
+        let (group_id, member_id, topics) =
+            (Some(GROUP.into()), Some("a".into()), vec![AcknowledgeTopic { topic_id, partitions }]);
+        ShareAcknowledgeRequest { group_id, member_id, share_session_epoch, is_renew_ack: false, topics }
+    };
+    for epoch in [0, 2] {
+        assert_eq!(
+            ask!(a.client, ShareAcknowledge 2, acknowledge(epoch)).error_code,
+            ErrorCode::INVALID_SHARE_SESSION_EPOCH
+        );
+    }
+    let closed = ask!(a.client, ShareAcknowledge 1, acknowledge(-1));
+    assert_eq!(closed.responses[0].partitions[0].error_code, ErrorCode::NONE);
+    b.epoch = 0;
+    assert_eq!(b.take(2).await, [(1, 1, 2), (2, 2, 1)]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_empty_group_is_moved_and_deleted_with_its_states() {
+    let (node, topic_id) = furnished(&[]).await;
+    let (mut admin, mut a) = (node.client().await, Session::new(&node, "a", topic_id).await);
+    a.take(100).await;
+    assert_eq!(a.say(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+    let alter = {
+        use alter_share_group_offsets::{
+            AlterShareGroupOffsetsRequestPartition as Partition, AlterShareGroupOffsetsRequestTopic as Topic,
+        };
+        let partitions =
+            [0, 1].map(|partition_index| Partition { partition_index, start_offset: 7 }).to_vec();
+        AlterShareGroupOffsetsRequest {
+            group_id: GROUP.into(),
+            topics: vec![Topic { topic_name: "t".into(), partitions }],
+        }
+    };
+    let delete = DeleteGroupsRequest { groups_names: vec![GROUP.into()] };
+    assert_eq!(ask!(admin, AlterShareGroupOffsets 0, alter.clone()).error_code, ErrorCode::NON_EMPTY_GROUP);
+    assert_eq!(ask!(admin, DeleteGroups 2, delete.clone()).results[0].error_code, ErrorCode::NON_EMPTY_GROUP);
+    beat(&node, -1).await;
+    let altered = ask!(admin, AlterShareGroupOffsets 0, alter);
+    let errors: Vec<_> =
+        altered.responses[0].partitions.iter().map(|partition| partition.error_code).collect();
+    assert_eq!(errors, [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
+    assert_eq!(
+        Session::new(&node, "b", topic_id).await.take(100).await,
+        [(7, 9, 1)],
+        "the leader goes by the new start"
+    );
+
+    let topics =
+        vec![delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() }];
+    let forget = DeleteShareGroupOffsetsRequest { group_id: GROUP.into(), topics };
+    for error in [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION] {
+        assert_eq!(ask!(admin, DeleteShareGroupOffsets 0, forget.clone()).responses[0].error_code, error);
+    }
+    assert_eq!(offsets(&node).await, Ok(Vec::new()));
+    for _ in 0..2 {
+        join(&node).await;
+        let mut c = Session::new(&node, "c", topic_id).await;
+        assert_eq!(c.take(100).await, [(0, 9, 1)]);
+        assert_eq!(c.say(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+        beat(&node, -1).await;
+        assert_eq!(ask!(admin, DeleteGroups 2, delete.clone()).results[0].error_code, ErrorCode::NONE);
+        assert_eq!(offsets(&node).await, Err(ErrorCode::GROUP_ID_NOT_FOUND));
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_share_group_has_no_offsets_of_consumers_and_no_classic_members() {
+    let (node, _) = furnished(&[]).await;
+    let mut client = node.client().await;
+    let listed = ask!(client, ListGroups 5, ListGroupsRequest { types_filter: vec!["Share".into()], ..Default::default() });
+    assert_eq!(
+        listed.groups.iter().map(|it| (&*it.group_id, &*it.group_state)).collect::<Vec<_>>(),
+        [(GROUP, "Stable")]
+    );
+    let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
+    let topics =
+        vec![offset_commit::OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
+    let committed = ask!(client, OffsetCommit 9, OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() });
+    assert_eq!(committed.topics[0].partitions[0].error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+    let join = JoinGroupRequest { group_id: GROUP.into(), session_timeout_ms: 10_000, ..Default::default() };
+    assert_eq!(ask!(client, JoinGroup 9, join).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+    let group_ids = [GROUP, "missing"].map(Str::from).to_vec();
+    let described =
+        ask!(client, ShareGroupDescribe 1, ShareGroupDescribeRequest { group_ids, ..Default::default() });
+    assert_eq!(described.groups[0].members[0].assignment.topic_partitions[0].partitions, [0]);
+    assert_eq!(described.groups[1].error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn who_may_not_read_a_topic_any_more_cannot_acknowledge_its_records() {
+    let open = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let (node, topic_id) = furnished(&open).await;
+    let mut a = Session::new(&node, "a", topic_id).await;
+    a.take(1).await;
+    // The first ACL of the topic closes it to all others.
+    let creation = create_acls::AclCreation {
+        resource_type: 2,
+        resource_name: "t".into(),
+        principal: "User:another".into(),
+        host: "*".into(),
+        operation: 3,
+        permission_type: 3,
+        ..Default::default()
+    };
+    let created = ask!(a.client, CreateAcls 3, CreateAclsRequest { creations: vec![creation] });
+    assert_eq!(created.results[0].error_code, ErrorCode::NONE);
+    assert_eq!(a.say(&[(0, 0, &[ACCEPT])]).await, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    let request = ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() };
+    assert_eq!(
+        ask!(a.client, ShareGroupDescribe 1, request).groups[0].error_code,
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+    );
+    assert_eq!(offsets(&node).await, Ok(Vec::new()));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_log_of_the_states_begins_at_their_last_snapshots() {
+    let (node, topic_id) = furnished(&[("share.coordinator.state.topic.prune.interval.ms", "20")]).await;
+    let mut a = Session::new(&node, "a", topic_id).await;
+    a.take(100).await;
+    for offset in 1..9 {
+        assert_eq!(a.say(&[(offset, offset, &[ACCEPT])]).await, ErrorCode::NONE);
+    }
+    let kept = |index| {
+        node.broker.offsets(&broker::TopicKey::Name(STATE.into()), index).map(|(end, start)| end - start)
+    };
+    wait_until(|| (0..3).map(|index| kept(index).unwrap()).sum::<i64>() <= 3).await;
+    let node = node.restart(SETTINGS).await;
+    let again = Session::new(&node, "b", topic_id).await.take(100).await;
+    assert_eq!(again.iter().map(|(first, last, _)| (*first, *last)).collect::<Vec<_>>(), [(0, 0), (9, 9)]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_leader_goes_on_where_the_last_one_has_ended() {
+    // With one partition of the state, the leader of the records can be another node than its coordinator.
+    let mut cluster =
+        Cluster::with(&[SETTINGS, &[("share.coordinator.state.topic.num.partitions", "1")]].concat()).await;
+    let keeper = cluster.nodes[0].broker.shares().find("g:AAAAAAAAAAAAAAAAAAAAAQ:0").await.unwrap();
+    let (first, second) = (keeper % 3 + 1, (keeper + 1) % 3 + 1);
+    let topic_id = cluster.create("t", &[first, second]).await;
+    join(coordinator(&cluster.nodes).await).await;
+    let mut a = Session::new(cluster.node(first), "a", topic_id).await;
+    let opening = a.request(&[]);
+    ask!(a.client, ShareFetch 2, opening);
+    // The group begins at the end of the log, and has noted where that was before there is any record.
+    while offsets(coordinator(&cluster.nodes).await).await != Ok(vec![(0, 0)]) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    a.client.produce("t", 0, batch(&["x"; 6])).await;
+    assert_eq!(a.take(4).await, [(0, 3, 1)]);
+    assert_eq!(a.say(&[(0, 0, &[RELEASE]), (1, 3, &[ACCEPT])]).await, ErrorCode::NONE);
+    let mut b = Session::new(cluster.node(second), "b", topic_id).await;
+    let request = b.fetch(100);
+    let refused = ask!(b.client, ShareFetch 2, request);
+    let partition = &refused.responses[0].partitions[0];
+    assert_eq!(
+        (partition.error_code, partition.current_leader.leader_id),
+        (ErrorCode::NOT_LEADER_OR_FOLLOWER, first)
+    );
+    assert_eq!(refused.node_endpoints[0].node_id, first);
+
+    let position = cluster.nodes.iter().position(|node| node.id == first).unwrap();
+    cluster.nodes.remove(position).stop().await;
+    cluster
+        .all_see(|node| {
+            node.broker.applied().borrow().partition("t", 0).is_some_and(|it| it.leader == second)
+        })
+        .await;
+    assert_eq!(b.take(100).await, [(0, 0, 2), (4, 5, 1)]);
+    assert_eq!(b.say(&[(0, 0, &[ACCEPT]), (4, 5, &[ACCEPT])]).await, ErrorCode::NONE);
+    cluster.stop().await;
+}
