@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::{process, release, toolbox};
+use crate::{process, programs, release, toolbox};
 
 /// The folders that face a cluster of three nodes too, where every topic has three copies.
 const CLUSTERED: [&str; 3] = ["kafka-python", "kazoo", "librdkafka"];
@@ -182,6 +182,7 @@ pub(crate) fn run(root: &Path, folder: &str, arguments: &[String]) -> Result<()>
         bail!("compat/ has no suite `{folder}`; it has: {}", folders(root)?.join(", "));
     }
     build_faced(root)?;
+    programs::for_suite(root, folder)?;
     process::run(pytest(root)?.arg(folder).args(arguments))
 }
 

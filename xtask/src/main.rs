@@ -11,6 +11,7 @@ mod model;
 mod package;
 mod plan;
 mod process;
+mod programs;
 mod release;
 mod scripts;
 mod sim;

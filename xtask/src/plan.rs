@@ -193,6 +193,12 @@ fn side_by_side(root: &Path, suites: Vec<Suite>, extent: Extent) -> Result<Vec<E
     // Installs once what all of them need.
     toolbox::python(root)?;
     toolbox::jars(root)?;
+    for suite in &suites {
+        // The suite fails and says what it lacks; the others run all the same.
+        if let Err(error) = crate::programs::for_suite(root, &suite.folder) {
+            println!("{error:#}");
+        }
+    }
     let logs = toolbox::target(root).join("suites");
     fs::create_dir_all(&logs).context("cannot create the folder for what the suites print")?;
     let log = |suite: &Suite| logs.join(format!("{}.txt", suite.name()));

@@ -10,7 +10,7 @@ pub(crate) fn missing(shown: &Shown) -> Vec<String> {
     if shown.sources.zookeeper.as_ref().is_some_and(|door| !door.is_serving()) {
         reasons.push("ZooKeeper clients are not served yet".to_owned());
     }
-    if shown.sources.is_broker && shown.kafka.lock().is_none() {
+    if shown.sources.reception.is_some() && shown.kafka.lock().is_none() {
         reasons.push("Kafka clients are not served yet".to_owned());
     }
     reasons

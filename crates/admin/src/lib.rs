@@ -1,12 +1,19 @@
-//! HTTP: metrics, health, and the commands of ZooKeeper's AdminServer, on one port.
+//! HTTP: metrics, health, the commands of ZooKeeper's AdminServer, and the console, on one port.
 //!
-//! [`bind`] takes the port and [`open`] answers there, from before the node serves until after it has stopped serving: `pages` says what stands
-//! where, `server` who is let in, `metrics` what Prometheus reads.
+//! [`bind`] takes the port and [`open`] answers there, from before the node serves until after it has stopped serving: `server` says who is let in,
+//! `wire` carries his bytes, `pages` says what stands where. `metrics` is what Prometheus reads, `console` what a browser asks; the browser's own
+//! files lie in `web/`. `visitor` says who somebody is to the two doors.
 //!
-//! Invariants: nothing here changes data, settings or sessions; whoever asks, and however slowly, takes a bounded number of connections, bytes and seconds.
+//! Invariants: whatever the console shows or changes of topics, groups and znodes, it asks of the doors as their guest; whoever asks, and however
+//! slowly, takes a bounded number of connections, bytes and seconds.
+mod console;
 mod health;
 mod metrics;
+mod offsets;
 mod pages;
 mod server;
+mod snapshot;
+mod visitor;
+mod wire;
 
-pub use server::{AdminConfig, RunningAdmin, Sources, bind, open};
+pub use server::{AdminConfig, Https, Port, RunningAdmin, Sources, bind, open};

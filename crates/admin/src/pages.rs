@@ -1,39 +1,63 @@
 //! What stands where.
 use crate::server::Shown;
-use crate::{health, metrics};
+use crate::visitor::{Visitor, Way};
+use crate::{console, health, metrics, snapshot};
 use http_body_util::Full;
-use hyper::body::Bytes;
-use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{
+    ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, WWW_AUTHENTICATE,
+    X_CONTENT_TYPE_OPTIONS,
+};
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use serde_json::Value;
 
+/// How many pages of metrics and commands are made at a time; further ones wait. Health checks never do.
+pub(crate) const WORKERS: usize = 2;
 /// Prometheus 3 refuses any other.
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
-const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json; charset=utf-8";
-const HTML: &str = "text/html; charset=utf-8";
+pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+pub(crate) const JSON: &str = "application/json; charset=utf-8";
+pub(crate) const HTML: &str = "text/html; charset=utf-8";
 
-type Page = Response<Full<Bytes>>;
+pub(crate) type Page = Response<Full<Bytes>>;
 
-/// Answers a request. Nothing of it but its method and path is looked at.
-pub(crate) async fn answer<B>(shown: &Shown, request: &Request<B>) -> Page {
-    if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut refused =
-            page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET is answered here\n".to_owned());
-        refused.headers_mut().insert(ALLOW, hyper::header::HeaderValue::from_static("GET, HEAD"));
-        return refused;
+/// Answers a request.
+pub(crate) async fn answer(shown: &Shown, way: Way, request: Request<Incoming>) -> Page {
+    let (head, body) = request.into_parts();
+    let (path, visitor) = (head.uri.path(), Visitor::new(way, &head.headers));
+    let of_console = path.strip_prefix("/console/").filter(|_| shown.config.has_console);
+    if let Some(call) = of_console.and_then(|rest| rest.strip_prefix("api/")) {
+        return console::answer(shown, visitor, call, &head, body).await;
     }
-    let path = request.uri().path();
+    if let Some(name) = below(&shown.config.commands_path, path)
+        && let Some(page) = snapshot::answer(shown, visitor, name, &head).await
+    {
+        return page;
+    }
+    if !matches!(head.method, Method::GET | Method::HEAD) {
+        let refused = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET is answered here\n");
+        return with(refused, ALLOW, "GET, HEAD");
+    }
+    if let Some(name) = of_console {
+        return console::file(name).unwrap_or_else(nothing);
+    }
     match path {
-        "/metrics" => page(StatusCode::OK, METRICS, metrics::text(shown).await),
-        "/livez" => page(StatusCode::OK, TEXT, "ok\n".to_owned()),
+        "/metrics" => {
+            let with_names = shown.config.is_for_metrics || visitor.may_monitor(shown, &head.headers).await;
+            let _turn = shown.workers.acquire().await;
+            page(StatusCode::OK, METRICS, metrics::text(shown, with_names).await)
+        }
+        "/livez" => page(StatusCode::OK, TEXT, "ok\n"),
         "/readyz" => match health::missing(shown).as_slice() {
-            [] => page(StatusCode::OK, TEXT, "ok\n".to_owned()),
+            [] => page(StatusCode::OK, TEXT, "ok\n"),
             reasons => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons.join("\n") + "\n"),
         },
-        _ => match below(&shown.commands_path, path) {
-            Some("") => page(StatusCode::OK, HTML, links(&shown.commands_path)),
-            Some(name) => command(shown, name).await,
+        _ => match below(&shown.config.commands_path, path) {
+            Some("") => page(StatusCode::OK, HTML, links(&shown.config.commands_path)),
+            None if shown.config.has_console && matches!(path, "/" | "/console") => {
+                with(page(StatusCode::FOUND, TEXT, ""), LOCATION, "console/")
+            }
+            Some(name) => command(shown, visitor, name, &head.headers).await,
             None => nothing(),
         },
     }
@@ -45,40 +69,50 @@ fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
     (rest.is_empty() || rest.starts_with('/')).then(|| rest.trim_matches('/'))
 }
 
-/// A command of the AdminServer. Its errors stand in the answer, whose status is always 200.
-async fn command(shown: &Shown, name: &str) -> Page {
+/// A command of the AdminServer. Its errors stand in the answer, whose status is 200.
+async fn command(shown: &Shown, visitor: Visitor, name: &str, headers: &HeaderMap) -> Page {
     let Some(commands) = &shown.sources.zookeeper else { return nothing() };
+    if zookeeper::Commands::is_private(name) && !visitor.may_monitor(shown, headers).await {
+        let refusal = "clients log in at this node, so that this command needs a name and a password, too\n";
+        return with(
+            page(StatusCode::UNAUTHORIZED, TEXT, refusal),
+            WWW_AUTHENTICATE,
+            "Basic realm=\"zoolog\"",
+        );
+    }
+    let _turn = shown.workers.acquire().await;
     match commands.answer(name).await {
         Some(answer) => page(StatusCode::OK, JSON, pretty(&answer)),
         None => nothing(),
     }
 }
 
-fn pretty(answer: &Value) -> String {
+pub(crate) fn pretty(answer: &Value) -> String {
     format!("{answer:#}\n")
 }
 
 /// The names are our own, so that nothing has to be escaped but the path, which an administrator chose.
 fn links(path: &str) -> String {
     let path = path.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
-    let links =
-        zookeeper::Commands::names().map(|name| format!("<a href=\"{path}/{name}\">{name}</a>\n<br/>\n"));
+    let links = zookeeper::Commands::names()
+        .chain(["snapshot"])
+        .map(|name| format!("<a href=\"{path}/{name}\">{name}</a>\n<br/>\n"));
     links.collect()
 }
 
 fn nothing() -> Page {
-    page(StatusCode::NOT_FOUND, TEXT, "there are /metrics, /livez, /readyz and /commands\n".to_owned())
+    page(StatusCode::NOT_FOUND, TEXT, "there are /metrics, /livez, /readyz, /commands and /console/\n")
 }
 
-fn page(status: StatusCode, kind: &'static str, text: String) -> Page {
-    let mut page = Response::new(Full::new(Bytes::from(text)));
+pub(crate) fn page(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Page {
+    let mut page = Response::new(Full::new(body.into()));
     *page.status_mut() = status;
-    let headers = page.headers_mut();
-    for (name, value) in
-        [(CONTENT_TYPE, kind), (CACHE_CONTROL, "no-store"), (X_CONTENT_TYPE_OPTIONS, "nosniff")]
-    {
-        headers.insert(name, hyper::header::HeaderValue::from_static(value));
-    }
+    let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, "no-store"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    headers.into_iter().fold(page, |page, (name, value)| with(page, name, value))
+}
+
+pub(crate) fn with(mut page: Page, name: HeaderName, value: &'static str) -> Page {
+    page.headers_mut().insert(name, HeaderValue::from_static(value));
     page
 }
 

@@ -28,6 +28,7 @@ mod chroot;
 mod client;
 mod config;
 mod coordinator;
+mod copy;
 mod core;
 mod ensemble;
 mod log;

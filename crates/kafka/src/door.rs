@@ -6,6 +6,7 @@ use crate::access::Rights;
 use crate::budget::Budget;
 use crate::entrance::{Entrance, Stage};
 use crate::exchange::Peer;
+use crate::guests::Reception;
 use crate::in_process::InProcess;
 use crate::logins::Logins;
 use crate::meters::{Meters, RequestNumbers};
@@ -20,6 +21,7 @@ use kafka_wire::ApiKey;
 use net::Peers;
 use security::Principal;
 use std::collections::{BTreeMap, HashSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -179,6 +181,11 @@ impl RunningDoor {
     /// Another way through this door, without a socket.
     pub fn in_process(&self) -> InProcess {
         InProcess::new(self.entrance.clone())
+    }
+
+    /// The way in for guests of the listeners that have these names and addresses.
+    pub fn reception(&self, listeners: &[(String, SocketAddr)]) -> Reception {
+        Reception::new(self.entrance.clone(), listeners)
     }
 
     /// The numbers that monitoring shows.

@@ -5,6 +5,7 @@ use crate::api::{self, Answer, Call, Inbound};
 use crate::budget::RequestShare;
 use crate::door::Door;
 use crate::entrance::Entrance;
+use crate::guests;
 use crate::listeners::{Listeners, Takes};
 use crate::meters::Meter;
 use crate::quorum;
@@ -13,7 +14,7 @@ use crate::software::Software;
 use broker::share::ShareConnection;
 use bytes::Bytes;
 use ensemble::{Identities, identities_of};
-use kafka_wire::{EncodeError, Piece};
+use kafka_wire::{EncodeError, Piece, Request};
 use security::Subject;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -132,9 +133,12 @@ pub(crate) async fn with_ensemble(
     is_refused: bool,
     share: Option<RequestShare>,
 ) -> Result<Vec<Bytes>, EncodeError> {
-    let response = match is_refused {
-        true => entrance.ensemble.turn_away(request, header.version),
-        false => quorum::answer(&entrance.ensemble, entrance.peers.as_ref(), &header, request).await,
+    let response = match request {
+        request if is_refused => entrance.ensemble.turn_away(request, header.version),
+        Request::Envelope(envelope) if guests::is_of_guest(&envelope) => {
+            Box::pin(guests::answer(&entrance, envelope)).await.into()
+        }
+        request => quorum::answer(&entrance.ensemble, entrance.peers.as_ref(), &header, request).await,
     };
     drop(share);
     response.to_frame(header.version, header.correlation_id)

@@ -1,11 +1,12 @@
 //! A way through the door without a socket, for a simulator: frames in, frames out, the same code in between.
 use crate::api::{self, Inbound};
+use crate::door::Door;
 use crate::entrance::{Entrance, Stage};
 use crate::exchange::{self, Outcome, Peer};
 use crate::quorum;
 use bytes::Bytes;
 use ensemble::identities_of;
-use kafka_wire::Piece;
+use kafka_wire::{EncodeError, Piece};
 use security::Subject;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ pub struct InProcess {
 /// A connection without a socket. Whoever has it keeps the rules of one: a client sends a request once the one before it is answered and the time is
 /// over that quotas let it wait, and a node hands in its requests in their order and takes the responses in that order.
 pub struct InProcessConnection {
-    entrance: Arc<Entrance>,
-    peer: Peer,
+    pub(crate) entrance: Arc<Entrance>,
+    pub(crate) peer: Peer,
 }
 
 impl InProcess {
@@ -52,6 +53,11 @@ impl InProcessConnection {
             tracing::info!(listener = %self.peer.listener, "nobody can log in without a socket");
             return None;
         }
+        self.pass(frame).await
+    }
+
+    /// The same for somebody who has logged in already, if he had to.
+    pub(crate) async fn pass(&self, frame: Bytes) -> Option<Vec<Bytes>> {
         let inbound = match api::decode(frame) {
             Ok(Ok(inbound)) => inbound,
             Ok(Err(response)) => return Some(response),
@@ -72,7 +78,24 @@ impl InProcessConnection {
         outcome
     }
 
+    /// The same for a request that is not for the ensemble, whatever it looks like.
+    pub(crate) async fn pass_as_client(&self, frame: Bytes) -> Option<Vec<Bytes>> {
+        let inbound = api::decode(frame).ok()?.ok()?;
+        let door = self.entrance.door()?;
+        self.answer_client(&door, inbound).await.ok()?
+    }
+
     /// The pieces of the response, which lie in memory, as for everybody who takes no files.
+    async fn answer_client(&self, door: &Door, inbound: Inbound) -> Result<Option<Vec<Bytes>>, EncodeError> {
+        match exchange::with_client(door, &self.peer, inbound).await?.0 {
+            Outcome::Respond(pieces) => {
+                pieces.into_iter().map(Piece::into_memory).collect::<Result<_, _>>().map(Some)
+            }
+            Outcome::Silence => Ok(Some(Vec::new())),
+            Outcome::End => Ok(None),
+        }
+    }
+
     async fn answer(&self, inbound: Inbound, is_for_ensemble: bool) -> Option<Vec<Bytes>> {
         let api = inbound.header.api;
         let answered = if is_for_ensemble {
@@ -80,13 +103,7 @@ impl InProcessConnection {
             exchange::with_ensemble(self.entrance.clone(), inbound, is_refused, None).await.map(Some)
         } else {
             let door = self.entrance.served().await;
-            exchange::with_client(&door, &self.peer, inbound).await.and_then(|(outcome, _)| match outcome {
-                Outcome::Respond(pieces) => {
-                    pieces.into_iter().map(Piece::into_memory).collect::<Result<_, _>>().map(Some)
-                }
-                Outcome::Silence => Ok(Some(Vec::new())),
-                Outcome::End => Ok(None),
-            })
+            self.answer_client(&door, inbound).await
         };
         answered.unwrap_or_else(|error| {
             tracing::error!(%api, %error, "a response cannot be written; the connection is closed");

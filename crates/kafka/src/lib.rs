@@ -6,6 +6,7 @@
 //! `quotas` says for how long it then doesn't listen.
 //!
 //! `logins` says where clients log in first and by what they are recognized, `login` is the conversation about that. `oauth` judges tokens.
+//! `guests` are clients whom the node itself speaks for.
 //!
 //! A node is opened in two phases: [`open`] answers the other nodes and holds clients, [`RunningDoor::serve`] lets clients in. It is closed in
 //! the reverse order.
@@ -21,6 +22,7 @@ mod door;
 mod entrance;
 mod errors;
 mod exchange;
+mod guests;
 mod in_process;
 mod limits;
 mod listeners;
@@ -40,6 +42,7 @@ mod tokens;
 
 pub use api::served_apis;
 pub use door::{DoorNumbers, DoorStats, Node, PeerGate, RunningDoor, open};
+pub use guests::{Guest, GuestError, Pass, Reception};
 pub use in_process::{InProcess, InProcessConnection};
 pub use logins::{Logins, LoginsError, Sources as LoginSources, node_login};
 pub use meters::{QUANTILES, RequestNumbers};

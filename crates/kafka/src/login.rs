@@ -22,8 +22,10 @@ use kafka_wire::{ApiKey, DecodeError, EncodeError, ErrorCode, Request, RequestHe
 use security::sasl::gssapi::GssapiServer;
 use security::sasl::oauthbearer::OAuthBearerServer;
 use security::sasl::scram::{ScramAccount, ScramUser, TokenOwner};
-use security::sasl::{self, Accounts, Mechanism, RANDOM_BYTES, SaslError, SaslServer, ScramMechanism, Step};
-use security::{NoRuleFits, Principal, Subject};
+use security::sasl::{
+    self, Accounts, Mechanism, RANDOM_BYTES, SaslClient, SaslError, SaslServer, ScramMechanism, Step,
+};
+use security::{NoRuleFits, Principal, Secret, Subject};
 use std::sync::Arc;
 
 /// A client logs in again at most so often, as in Kafka.
@@ -353,6 +355,33 @@ impl Login {
         self.known = Some(Known { mechanism, principal, since_ms, expires_ms });
         Ok(lifetime_ms)
     }
+}
+
+/// Plays both sides of a login for somebody who has told his password, with one mechanism of the listener after the other: who he is, and for how
+/// many milliseconds.
+pub(crate) fn by_password(
+    at: &Arc<ListenerLogins>,
+    name: &str,
+    password: &Secret,
+    registry: &Registry<'_>,
+) -> Option<(Subject, Option<u64>)> {
+    at.mechanisms().find_map(|method| {
+        let Method::Password(mechanism) = method else { return None };
+        let mut login = Login::new(at.clone());
+        let server = login.begin(method, registry.entrance)?;
+        login.state = State::Proving { mechanism: method, server, form: Form::Bare };
+        let mut random = [0; RANDOM_BYTES];
+        registry.entrance.world.random.fill(&mut random);
+        let (mut client, mut token) = SaslClient::new(mechanism, name, password, &random);
+        loop {
+            let proven = login.prove(&token, registry).ok()?;
+            match proven.then {
+                Then::Continue => token = client.step(&proven.token).ok()??,
+                Then::Through(subject) => return Some((subject, proven.lifetime_ms)),
+                Then::Failed(_) => return None,
+            }
+        }
+    })
 }
 
 /// What a token led to.

@@ -34,6 +34,11 @@ fn is_encrypted(config: &BrokerConfig, listener: &str) -> bool {
     config.listener_protocol(listener).is_some_and(SecurityProtocol::is_encrypted)
 }
 
+/// Whether nobody comes through a listener without a certificate.
+pub(crate) fn demands_certificates(config: &BrokerConfig, listener: &str) -> bool {
+    is_encrypted(config, listener) && client_auth(config, listener) == ClientAuth::Required
+}
+
 /// Whether the clients of a listener are asked for certificates.
 pub(crate) fn client_auth(config: &BrokerConfig, listener: &str) -> ClientAuth {
     let own = own_key(listener, "ssl.client.auth");

@@ -188,9 +188,11 @@ impl Node {
             ensemble: ensemble.ensemble().clone(),
             zookeeper: zookeeper.as_ref().map(zookeeper::RunningDoor::commands),
             kafka: kafka.numbers(),
-            is_broker: settings.is_broker,
+            reception: settings.is_broker.then(|| kafka.reception(&listeners)),
+            peers: ways.as_ref().map(|ways| ways.to_brokers.clone()),
+            hosts: settings.hosts(),
         };
-        let admin = ports.admin.into_iter().map(|(config, port)| admin::open(port, &config, sources.clone()));
+        let admin = ports.admin.into_iter().map(|port| admin::open(port, sources.clone()));
         let admin = admin.collect::<io::Result<_>>()?;
         Ok(Node {
             world,

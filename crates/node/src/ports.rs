@@ -1,14 +1,11 @@
 //! The ports of a node, and where others find them.
 use crate::node::StartError;
 use crate::settings::Settings;
-use admin::AdminConfig;
 use controller::config::Listener;
 use kafka::BoundListener;
-use net::Sockets;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use tokio::net::TcpListener;
 use zookeeper::{BoundPort, ZooKeeperConfig};
 
 /// Ports that are this node's and are not served yet.
@@ -16,7 +13,7 @@ use zookeeper::{BoundPort, ZooKeeperConfig};
 pub struct Ports {
     pub(crate) zookeeper: Option<BoundPort>,
     pub(crate) kafka: Vec<BoundListener>,
-    pub(crate) admin: Vec<(AdminConfig, Sockets<TcpListener>)>,
+    pub(crate) admin: Vec<admin::Port>,
 }
 
 impl Ports {
@@ -33,7 +30,7 @@ impl Ports {
         let mut admin = Vec::new();
         for config in &settings.admin {
             match admin::bind(config).await {
-                Ok(port) => admin.push((config.clone(), port)),
+                Ok(port) => admin.push(port),
                 Err(error) if config.is_default && error.kind() == io::ErrorKind::AddrInUse => {
                     let port = config.port;
                     tracing::info!(

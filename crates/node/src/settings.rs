@@ -82,6 +82,13 @@ impl Settings {
         self.cluster_size <= 1 && self.ensemble.cluster.bootstrap.is_empty()
     }
 
+    /// The names by which clients and other nodes know this one.
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        let listeners = self.for_clients.iter().chain(&self.for_peers).chain(&self.broker.listeners);
+        let own = self.own_line.iter().map(|address| address.host.clone());
+        listeners.filter_map(|listener| listener.host.clone()).chain(own).collect()
+    }
+
     /// Whether the configuration names a node of this number.
     pub(crate) fn names(&self, id: i32) -> bool {
         let mut members = self.ensemble.membership.iter().flat_map(|membership| membership.named.iter());

@@ -4,7 +4,8 @@
 //! under the tree's lock.
 use crate::auth::user_of;
 use crate::connection::Connection;
-use ensemble::{Completion, Ensemble, Identities, OpResult, Outcome, Refusal};
+use ensemble::{Completion, Ensemble, Identities, OpResult, Refusal};
+use std::net::IpAddr;
 use std::sync::Arc;
 use tree::{AclList, CreateMode, Op, Request};
 
@@ -92,12 +93,14 @@ pub(crate) struct Asker {
 impl Asker {
     /// The client of a connection.
     pub(crate) fn new(connection: &Connection, identities: &Identities) -> Asker {
+        let session = connection.session().map(|session| format!("0x{:x}", session.id.0));
+        Asker { session, ..Asker::at(connection.remote().ip(), identities) }
+    }
+
+    /// Somebody without a session.
+    pub(crate) fn at(ip: IpAddr, identities: &Identities) -> Asker {
         let users: Vec<&str> = identities.iter().map(user_of).filter(|user| !user.is_empty()).collect();
-        Asker {
-            session: connection.session().map(|session| format!("0x{:x}", session.id.0)),
-            user: users.join(","),
-            ip: connection.remote().ip().to_string(),
-        }
+        Asker { session: None, user: users.join(","), ip: ip.to_string() }
     }
 
     fn event(&self) -> Event<'_> {
@@ -145,13 +148,14 @@ impl Trail {
     /// Tells the outcome, right before it is answered.
     pub(crate) fn follow(self, done: Completion) -> Completion {
         Box::new(move |outcome, view| {
-            self.tell(&outcome);
+            self.tell(&outcome.result);
             done(outcome, view);
         })
     }
 
-    fn tell(&self, outcome: &Outcome) {
-        let (result, results) = match &outcome.result {
+    /// Tells the outcome.
+    pub(crate) fn tell(&self, outcome: &std::result::Result<Vec<OpResult>, Refusal>) {
+        let (result, results) = match outcome {
             Ok(results) => (Result::Success, &results[..]),
             Err(Refusal::Tree(_)) => (Result::Failure, &[][..]),
             Err(Refusal::SessionMoved | Refusal::NotServing) => (Result::Invoked, &[][..]),

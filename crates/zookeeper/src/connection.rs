@@ -154,6 +154,8 @@ pub(crate) struct Connection {
     last_heard_ms: AtomicU64,
     /// Whether it is among those that the door asks to rest after a silence: they don't rest by themselves.
     busy: AtomicBool,
+    /// Whether it has begun with TLS.
+    pub(crate) secure: AtomicBool,
     outbox: Mutex<Outbox>,
 }
 
@@ -167,6 +169,7 @@ impl Connection {
             established_wall_ms: door.world.clock.wall_ms(),
             last_heard_ms: AtomicU64::new(door.now_ms()),
             busy: AtomicBool::new(false),
+            secure: AtomicBool::new(false),
             outbox: Mutex::new(Outbox {
                 work: None,
                 stage: Stage::Opening,

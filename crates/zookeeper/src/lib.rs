@@ -4,7 +4,7 @@
 //! is told to ([`RunningDoor::serve`]). Each client has one outbox (`connection`), into which the ensemble puts
 //! answers and watch events in the order of the tree, and while it is not idle (`resting`) one task (`serving`). What a frame asks for is
 //! judged in `request`, and whether it may ask at all in `gate`; `reads` answers from the tree at one moment, `writes` from what became of a transaction. `words` are
-//! the four-letter words, `door` holds the listener and its limits. `audit` tells who changed what.
+//! the four-letter words, `door` holds the listener and its limits. `audit` tells who changed what. `guests` are clients whom the node itself speaks for.
 //!
 //! Invariant: this crate knows the client protocol and nothing of topics, offsets or the log.
 //!
@@ -17,6 +17,7 @@ mod connection;
 mod door;
 mod frames;
 mod gate;
+mod guests;
 mod opcode;
 mod opening;
 mod porch;
@@ -36,6 +37,7 @@ mod writes;
 pub use commands::Commands;
 pub use config::{DEFAULT_CLIENT_PORT, QuorumView, SecurePort, ZooKeeperConfig};
 pub use door::{InProcess, RunningDoor, VERSION, open, open_without_ports};
+pub use guests::{Client, Guest, Pass, Reception, Sight, WriteError};
 pub use porch::{Porch, listen};
 pub use ports::{BindError, BoundPort, bind};
 pub use request::served_requests;

@@ -52,6 +52,7 @@ pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: 
 /// Notes who a client is by his certificate; `None` if he must not be served, because nobody knows.
 pub(crate) fn identify(connection: &Connection, stream: &Stream) -> Option<Gate> {
     let door = connection.door();
+    connection.secure.store(stream.tls().is_some(), Relaxed);
     let Some(subject) = stream.tls().and_then(TlsStream::subject) else {
         return Some(Gate::new(door, &["ip"]));
     };

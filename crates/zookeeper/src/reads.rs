@@ -11,7 +11,7 @@ use ensemble::{Identities, ReadView, Subscriber, WatchEvent, WatchKind, WatcherI
 use jute::{ErrorCode, MultiOp, OpCode, put_buffer, put_count, put_text};
 use std::cell::Cell;
 use std::sync::Arc;
-use tree::{Acl, EventKind, NodeRef, Options, Perms, SessionId, Zxid};
+use tree::{Acl, AuthId, EventKind, NodeRef, Options, Perms, SessionId, Tree, Zxid};
 
 /// The longest answer; a request for more ends its connection. Clients refuse far shorter ones (`jute.maxbuffer`).
 const REPLY_BYTES_MAX: usize = 256 << 20;
@@ -127,12 +127,7 @@ impl<'a> Reader<'a> {
 
     /// The znode, if there is one and these identities may do one of `perms`.
     fn node(&self, path: &str, perms: Perms) -> Result<NodeRef<'_>, ErrorCode> {
-        let node = self.view.tree().get(path).ok_or(ErrorCode::NoNode)?;
-        if tree::permits(node.acl(), &self.identities, perms, self.options) {
-            Ok(node)
-        } else {
-            Err(ErrorCode::NoAuth)
-        }
+        permitted(self.view.tree(), path, &self.identities, perms, self.options)
     }
 
     fn watch_if(&self, watch: bool, path: &str, kind: WatchKind) {
@@ -284,6 +279,19 @@ impl<'a> Reader<'a> {
             self.connection.event(&WatchEvent { kind, path: Arc::from(path), zxid: None });
         }
     }
+}
+
+/// The znode, if there is one and these identities may do one of `perms`.
+#[inline]
+pub(crate) fn permitted<'a>(
+    tree: &'a Tree,
+    path: &str,
+    identities: &[AuthId],
+    perms: Perms,
+    options: &Options,
+) -> Result<NodeRef<'a>, ErrorCode> {
+    let node = tree.get(path).ok_or(ErrorCode::NoNode)?;
+    if tree::permits(node.acl(), identities, perms, options) { Ok(node) } else { Err(ErrorCode::NoAuth) }
 }
 
 fn is_too_long(out: &BytesMut, start: usize) -> bool {

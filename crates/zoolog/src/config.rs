@@ -5,6 +5,7 @@
 mod cluster;
 mod doors;
 mod given;
+mod http;
 mod logins;
 mod number;
 mod providers;
@@ -360,6 +361,7 @@ impl Loading {
         let Some(broker) = broker.filter(|_| self.errors.is_empty()) else { return Err(self.errors) };
         let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
+        self.https(&admin);
         self.logins(disk, &zoo, &broker, &mut zookeeper);
         let jaas = self.kafka_logins(disk, &zoo, &broker);
         let chroot = self.chroot(&zoo, &broker, zookeeper.client_port);

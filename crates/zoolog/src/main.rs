@@ -19,6 +19,7 @@ mod kerberos;
 mod machine;
 mod recover;
 mod signals;
+mod systemd;
 mod wiring;
 
 use base::World;
@@ -163,6 +164,7 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     if let Err(error) = machine::raise_open_files() {
         tracing::warn!(%error, "the limit of open files cannot be raised; many connections or partitions may reach it");
     }
+    systemd::starting();
     let begun_ms = world.clock.monotonic_ms();
     let node = tokio::select! {
         node = Node::start(world.clone(), Network::Sockets, wiring::settings(config)) => node,
@@ -186,12 +188,14 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
 async fn serve_until_stopped(node: Node, signals: &mut Signals) -> ExitCode {
     let request = tokio::select! {
         request = signals.next() => request,
+        never = systemd::attend(node.ensemble()) => match never {},
         reason = node.failed() => {
             tracing::error!(reason, "the node cannot go on");
             return fail(&format!("the node had to stop: {reason}"));
         }
     };
     tracing::info!("{}: the node stops; a second signal ends it at once", request.name);
+    systemd::stopping();
     // A task of its own, so that the limit and the second signal hold even if a thread of the stop hangs.
     let stopping = tokio::spawn(node.stop());
     tokio::select! {

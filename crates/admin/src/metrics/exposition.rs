@@ -25,12 +25,24 @@ impl Kind {
 #[derive(Debug, Default)]
 pub(crate) struct Exposition {
     text: String,
+    hides_names: bool,
 }
 
 /// A label's name and value.
 pub(crate) type Label<'a> = (&'a str, &'a str);
 
 impl Exposition {
+    /// A text that leaves out what tells of single topics, groups and znodes, and says so.
+    pub(crate) fn without_names() -> Exposition {
+        let text = "# Clients log in at this node. Give a name and a password (basic_auth) to see topics and groups, too.\n";
+        Exposition { text: text.to_owned(), hides_names: true }
+    }
+
+    /// Whether names that users chose are left out.
+    pub(crate) fn hides_names(&self) -> bool {
+        self.hides_names
+    }
+
     /// A metric with one sample.
     pub(crate) fn one(&mut self, kind: Kind, name: &str, value: impl Display) {
         self.family(kind, name, [(&[] as &[Label<'_>], value)]);
@@ -46,6 +58,9 @@ impl Exposition {
         let mut is_first = true;
         for (labels, value) in samples {
             if std::mem::take(&mut is_first) {
+                if self.hides_names && labels.as_ref().iter().any(|(label, _)| *label == "topic") {
+                    return;
+                }
                 self.begin(kind, name);
             }
             self.sample(name, labels.as_ref(), value);
@@ -73,13 +88,11 @@ impl Exposition {
             self.text.push(if index == 0 { '{' } else { ',' });
             self.text.push_str(label);
             self.text.push_str("=\"");
-            for character in text.chars() {
-                match character {
-                    '\\' => self.text.push_str("\\\\"),
-                    '"' => self.text.push_str("\\\""),
-                    '\n' => self.text.push_str("\\n"),
-                    other => self.text.push(other),
+            match text.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
+                true => {
+                    self.text.push_str(&text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
                 }
+                false => self.text.push_str(text),
             }
             self.text.push('"');
         }

@@ -1,9 +1,18 @@
 //! Consumer groups, each told by the node that coordinates it: how many there are, and how far they are behind.
 use super::exposition::{Exposition, Kind};
+use crate::offsets;
 use broker::groups::api::{FetchedOffset, OffsetFetchRequest};
 use broker::{Broker, ErrorCode, PartitionNumbers};
-use std::collections::HashMap;
+use controller::ClusterView;
+use futures_util::future::join_all;
+use kafka_wire::Response;
+use net::{Lane, Peers};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a scrape waits for the leaders of partitions that this node has no copy of.
+const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The states of groups, as the names of the metrics have them.
 const STATES: [(&str, &str); 5] = [
@@ -19,7 +28,7 @@ struct Committed {
     group: Arc<str>,
     partition: String,
     offset: FetchedOffset,
-    /// How many records are committed behind it, if this node has the partition.
+    /// How many records are committed behind it, if this node has the partition or its leader tells.
     lag: Option<i64>,
 }
 
@@ -29,7 +38,13 @@ impl Committed {
     }
 }
 
-pub(super) async fn put(out: &mut Exposition, broker: &Broker, numbers: &[PartitionNumbers]) {
+pub(super) async fn put(
+    out: &mut Exposition,
+    broker: &Broker,
+    numbers: &[PartitionNumbers],
+    view: &ClusterView,
+    peers: Option<&Peers>,
+) {
     // While some are being loaded nobody can say how many there are.
     let Ok(groups) = broker.groups().list(&[], &[]) else { return };
     let prefix = "kafka_coordinator_group_groupmetadatamanager_numgroups";
@@ -57,8 +72,40 @@ pub(super) async fn put(out: &mut Exposition, broker: &Broker, numbers: &[Partit
             },
         ));
     }
+    if let Some(peers) = peers.filter(|_| !out.hides_names()) {
+        ask_leaders(&mut committed, broker, view, peers).await;
+    }
     let offsets = committed.iter().map(|one| (one.labels(), one.offset.offset));
     out.family(Kind::Gauge, "kafka_consumergroup_current_offset", offsets);
     let lags = committed.iter().filter_map(|one| Some((one.labels(), one.lag?)));
     out.family(Kind::Gauge, "kafka_consumergroup_lag", lags);
+}
+
+/// Fills in the lags that are missing, with one request to each leader.
+async fn ask_leaders(committed: &mut [Committed], broker: &Broker, view: &ClusterView, peers: &Peers) {
+    let mut by_leader: BTreeMap<i32, BTreeSet<(&str, i32)>> = BTreeMap::new();
+    for FetchedOffset { topic, partition, .. } in
+        committed.iter().filter(|one| one.lag.is_none()).map(|one| &one.offset)
+    {
+        if let Some(state) = view.partition(topic, *partition) {
+            by_leader.entry(state.leader).or_default().insert((topic, *partition));
+        }
+    }
+    let calls = by_leader.into_iter().filter_map(|(leader, partitions)| {
+        let request = offsets::request(partitions, offsets::LATEST).into();
+        Some(peers.call(broker.places_of(leader).first()?, Lane::Broker, offsets::VERSION, request, PATIENCE))
+    });
+    let calls: Vec<_> = calls.collect();
+    let mut ends = offsets::Offsets::default();
+    for answer in join_all(calls).await {
+        match answer {
+            Ok(Response::ListOffsets(answer)) => ends.take(answer),
+            Ok(_) => {}
+            Err(error) => tracing::debug!(%error, "the lag of some groups is left out"),
+        }
+    }
+    for one in committed.iter_mut().filter(|one| one.lag.is_none()) {
+        one.lag =
+            ends.get(&one.offset.topic, one.offset.partition).map(|end| (end - one.offset.offset).max(0));
+    }
 }

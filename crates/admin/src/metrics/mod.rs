@@ -14,15 +14,15 @@ mod zookeeper;
 use crate::server::Shown;
 use exposition::Exposition;
 
-/// The whole page.
-pub(crate) async fn text(shown: &Shown) -> String {
-    let mut out = Exposition::default();
+/// The whole page; without names of topics and groups for somebody who may not know them.
+pub(crate) async fn text(shown: &Shown, with_names: bool) -> String {
+    let mut out = if with_names { Exposition::default() } else { Exposition::without_names() };
     if let Some(door) = &shown.sources.zookeeper {
         zookeeper::put(&mut out, &door.monitor().await);
     }
     zookeeper::put_measures(&mut out, &shown.sources.ensemble);
     let kafka = shown.kafka.lock().clone();
-    if shown.sources.is_broker {
+    if shown.sources.reception.is_some() {
         cluster::put_state(&mut out, kafka.is_some());
     }
     if let Some((controller, broker)) = kafka {
@@ -31,8 +31,10 @@ pub(crate) async fn text(shown: &Shown) -> String {
         let numbers = broker.numbers();
         cluster::put(&mut out, &view, own);
         partitions::put(&mut out, &view, &numbers, &broker, own);
-        clients::put(&mut out, &broker.telemetry().numbers());
-        groups::put(&mut out, &broker, &numbers).await;
+        if with_names {
+            clients::put(&mut out, &broker.telemetry().numbers());
+        }
+        groups::put(&mut out, &broker, &numbers, &view, shown.sources.peers.as_ref()).await;
     }
     requests::put(&mut out, &shown.sources.kafka);
     process::put(&mut out, &shown.sources.world, shown.begun_ms);

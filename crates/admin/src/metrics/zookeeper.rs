@@ -37,7 +37,9 @@ pub(super) fn put(out: &mut Exposition, text: &str) {
     let lines = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
     let numbers: BTreeMap<&str, &str> = lines.filter(|(_, value)| value.parse::<f64>().is_ok()).collect();
     let is_of_summary = |key: &str| key.split_once('_').is_some_and(|(_, rest)| is_summary(rest));
-    for (key, value) in numbers.iter().filter(|(key, _)| !is_of_summary(key)) {
+    let hides_names = out.hides_names();
+    let is_hidden = |key: &str| hides_names && key.ends_with("_per_namespace");
+    for (key, value) in numbers.iter().filter(|(key, _)| !is_of_summary(key) && !is_hidden(key)) {
         let kind =
             if COUNTERS.contains(key) || key.starts_with("op_count_") { Kind::Counter } else { Kind::Gauge };
         out.one(kind, &name(key), value);

@@ -262,6 +262,11 @@ impl Watches {
         })
     }
 
+    /// The paths at which a watcher waits for anything, in no order.
+    pub fn paths_of(&self, id: WatcherId) -> impl Iterator<Item = &str> {
+        self.by_watcher.get(&id).into_iter().flat_map(Watcher::paths).map(|path| &**path)
+    }
+
     fn bits(&self, path: &str, id: WatcherId) -> u8 {
         let mut entries = self.by_path.get(path).into_iter().flatten();
         entries.find(|(other, _)| *other == id).map_or(0, |(_, bits)| *bits)

@@ -26,6 +26,8 @@ mod snapshots;
 mod timer;
 mod writer;
 
+pub(crate) use snapshots::write_snapshot;
+
 pub(crate) use lease::lease_ms;
 
 use crate::core::Core;

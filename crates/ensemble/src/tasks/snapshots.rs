@@ -67,12 +67,13 @@ pub(super) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Writes one snapshot as of now.
-fn write_snapshot(core: &Core) -> Result<(), String> {
+/// Writes one snapshot as of now, unless the newest is of this very moment.
+pub(crate) fn write_snapshot(core: &Core) -> Result<(), String> {
     let Some(mut begun) = core.state.begin_snapshot() else {
         return Err("a snapshot is under way already".to_owned());
     };
-    let written = stream_snapshot(core, &mut begun);
+    let is_there = core.log.newest_snapshot_file().is_some_and(|newest| newest.end.offset == begun.end);
+    let written = if is_there { Ok(()) } else { stream_snapshot(core, &mut begun) };
     core.state.end_snapshot(begun.snapshot);
     written.map_err(|error| error.to_string())
 }

@@ -1,12 +1,13 @@
 //! What a node answers over HTTP: health checks, Prometheus, and scripts that know ZooKeeper's AdminServer.
-use crate::some::{open_ensemble, settings, start, within};
+use crate::some::{open_ensemble, settings, start, until, within};
 use admin::AdminConfig;
 use base::World;
 use controller::admin::NewTopic;
 use node::{Network, Node, Settings, StartError};
 use std::net::{SocketAddr, TcpListener};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 
 /// Families that boards for both worlds ask for on a fresh broker that leads a topic.
 const FAMILIES: [&str; 56] = [
@@ -68,19 +69,23 @@ const FAMILIES: [&str; 56] = [
     "kafka_server_kafkaserver_linux_disk_write_bytes",
 ];
 
-fn with_http(settings: &mut Settings) {
+pub(crate) fn with_http(settings: &mut Settings) {
     settings.admin = vec![on_port(0, false)];
 }
 
 fn on_port(port: u16, is_default: bool) -> AdminConfig {
-    let (host, commands_path) = (Some("127.0.0.1".to_owned()), "/commands".to_owned());
-    AdminConfig { host, port, commands_path, is_default }
+    AdminConfig { host: Some("127.0.0.1".to_owned()), port, is_default, ..AdminConfig::default() }
 }
 
 /// Status and body of an answer, and its head.
 async fn ask(address: SocketAddr, line: &str) -> (u16, String, String) {
+    exchange(address, &format!("{line} HTTP/1.1\r\nHost: here\r\n"), "").await
+}
+
+/// The same for a request with these first lines and a body.
+pub(crate) async fn exchange(address: SocketAddr, head: &str, body: &str) -> (u16, String, String) {
     let mut stream = TcpStream::connect(address).await.expect("the port is open");
-    let request = format!("{line} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n");
+    let request = format!("{head}Connection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).await.expect("sent");
     let mut answer = String::new();
     within(stream.read_to_string(&mut answer)).await.expect("an answer in text");
@@ -167,7 +172,7 @@ async fn commands_answer_as_the_admin_servers() {
     }
     let (_, _, links) = ask(http, "GET /commands").await;
     assert!(links.contains("<a href=\"/commands/monitor\">monitor</a>"));
-    assert_eq!((ask(http, "GET /commands/nope").await.0, ask(http, "GET /").await.0), (404, 404));
+    assert_eq!((ask(http, "GET /commands/nope").await.0, ask(http, "GET /").await.0), (404, 302));
     assert_eq!(ask(http, "POST /commands/srst").await.0, 405);
     drop(client);
     running.stop().await;
@@ -183,4 +188,58 @@ async fn a_default_port_may_be_taken() {
     let asked_for = Settings { admin: vec![on_port(port, false)], ..settings(&folder, 0) };
     let refused = Node::start(World::system(), Network::Sockets, asked_for).await.err();
     assert!(matches!(refused, Some(StartError::AdminPort { .. })), "{refused:?}");
+}
+
+/// What is answered to these bytes until the node ends the connection.
+async fn until_closed(mut stream: TcpStream, sent: &[u8]) -> String {
+    let mut answer = Vec::new();
+    // The node may close before it has read all.
+    let _sent = within(stream.write_all(sent)).await;
+    let _ended = within(stream.read_to_end(&mut answer)).await;
+    String::from_utf8_lossy(&answer).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_that_are_slow_or_large_end_their_connections() {
+    let patience = Duration::from_millis(200);
+    let running =
+        start(|settings| settings.admin = vec![AdminConfig { patience, ..on_port(0, false) }]).await;
+    let http = running.node.places().admin[0];
+    let call = "POST /console/api/me HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n";
+    let large = 5 << 20;
+    for sent in [
+        String::new(),
+        "GET /livez HTTP/1.1\r\n".to_owned(),
+        format!("GET /livez HTTP/1.1\r\nHost: {}\r\n\r\n", "x".repeat(20_000)),
+        format!("{call}Content-Length: 2\r\n\r\n{{"),
+        format!("{call}Content-Length: {}\r\n\r\n{}{{}}", large + 2, " ".repeat(large)),
+    ] {
+        let answer = until_closed(TcpStream::connect(http).await.expect("connected"), sent.as_bytes()).await;
+        assert!(!answer.starts_with("HTTP/1.1 200"), "{answer}");
+    }
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_address_cannot_take_all_connections() {
+    let patience = Duration::from_secs(600);
+    let running =
+        start(|settings| settings.admin = vec![AdminConfig { patience, ..on_port(0, false) }]).await;
+    let http = running.node.places().admin[0];
+    let connect = async || {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 0, 2], 0).into()).expect("another address of this machine");
+        socket.connect(http).await.expect("connected")
+    };
+    let mut silent = Vec::new();
+    for _ in 0..32 {
+        silent.push(connect().await);
+    }
+    let check = b"GET /livez HTTP/1.0\r\n\r\n";
+    assert_eq!(until_closed(connect().await, check).await, "");
+    assert_eq!(ask(http, "GET /livez").await.0, 200);
+    silent.pop();
+    until(|| async { until_closed(connect().await, check).await.ends_with("ok\n") }).await;
+    running.stop().await;
+    assert_eq!(until_closed(silent.remove(0), b"").await, "");
 }

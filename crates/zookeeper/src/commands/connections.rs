@@ -1,12 +1,19 @@
 //! `connections`: each client with its numbers.
+use super::{Fields, of};
 use crate::connection::{Connection, Snapshot};
 use crate::door::Door;
 use crate::words;
 use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-/// Every connection; `brief` without what belongs to its session.
-pub(super) fn all(door: &Door, brief: bool) -> Value {
-    door.connections().iter().map(|connection| one(door, connection, brief)).collect()
+/// Every connection, those with TLS apart; `brief` without what belongs to its session.
+pub(super) fn all(door: &Door, brief: bool) -> Fields {
+    let (secure, plain): (Vec<_>, Vec<_>) =
+        door.connections().into_iter().partition(|connection| connection.secure.load(Relaxed));
+    let list =
+        |connections: Vec<Arc<Connection>>| connections.iter().map(|it| one(door, it, brief)).collect();
+    of([("connections", list(plain)), ("secure_connections", list(secure))])
 }
 
 fn one(door: &Door, connection: &Connection, brief: bool) -> Value {

@@ -7,6 +7,7 @@ mod server;
 mod watches;
 
 use crate::door::Door;
+use crate::guests::Reception;
 use crate::words::{self, Word};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -66,6 +67,16 @@ commands! {
     ZabState = "zabstate" [] false;
 }
 
+impl Command {
+    fn called(name: &str) -> Option<Command> {
+        let is_meant = |command: &&Command| {
+            let named = command.named();
+            named.name == name || named.short.contains(&name)
+        };
+        Command::ALL.iter().find(is_meant).copied()
+    }
+}
+
 /// The commands of a door.
 #[derive(Clone)]
 pub struct Commands {
@@ -82,6 +93,18 @@ impl Commands {
         Command::ALL.iter().map(|command| command.named().name)
     }
 
+    /// The way in for guests.
+    pub fn reception(&self) -> Reception {
+        Reception::new(self.door.clone())
+    }
+
+    /// Whether a command, by any of its names, tells paths of znodes or addresses of clients, or changes something.
+    pub fn is_private(name: &str) -> bool {
+        use Command::{ConnectionStatReset, Connections, Dump, StatReset, Stats, Watches, WatchesByPath};
+        let private = [ConnectionStatReset, Connections, Dump, StatReset, Stats, Watches, WatchesByPath];
+        Command::called(name).is_some_and(|command| private.contains(&command))
+    }
+
     /// Whether clients are served.
     pub fn is_serving(&self) -> bool {
         self.door.is_serving()
@@ -94,11 +117,7 @@ impl Commands {
 
     /// The answer of a command by any of its names; `None` if there is none.
     pub async fn answer(&self, name: &str) -> Option<Value> {
-        let is_meant = |command: &&Command| {
-            let named = command.named();
-            named.name == name || named.short.contains(&name)
-        };
-        let command = *Command::ALL.iter().find(is_meant)?;
+        let command = Command::called(name)?;
         let Named { name, always, .. } = command.named();
         let is_served = always || self.door.is_serving() || self.door.read_only.is_on();
         let (mut fields, error) = match is_served {
@@ -120,8 +139,7 @@ impl Commands {
             Command::ServerStats => server::stats(door).await,
             Command::Stats => {
                 let mut fields = server::stats(door).await;
-                fields.insert("connections".to_owned(), connections::all(door, true));
-                fields.insert("secure_connections".to_owned(), json!([]));
+                fields.extend(connections::all(door, true));
                 fields
             }
             Command::Configuration => server::configuration(door),
@@ -141,9 +159,7 @@ impl Commands {
                 words::reset(door, Word::Crst);
                 Fields::new()
             }
-            Command::Connections => {
-                of([("connections", connections::all(door, false)), ("secure_connections", json!([]))])
-            }
+            Command::Connections => connections::all(door, false),
             Command::Dump => watches::sessions(door),
             Command::WatchSummary => watches::summary(door),
             Command::Watches => of([("session_id_to_watched_paths", watches::by_session(door))]),

@@ -147,7 +147,7 @@ fn unknown_keys_are_warned_about_once_each() {
     let files = Files::new();
     let zoo = files.write(
         "zoo.cfg",
-        "clientPort=1\ntickTime=5\nnot.a.key=1\nadmin.forceHttps=true\nadmin.enableServer=false\n",
+        "clientPort=1\ntickTime=5\nnot.a.key=1\njvm.pause.monitor=true\nadmin.enableServer=false\n",
     );
     let kafka =
         files.write("server.properties", "num.partitions=1\nalso.no.key=2\nzookeeper.session.timeout.ms=5\n");
@@ -158,7 +158,7 @@ fn unknown_keys_are_warned_about_once_each() {
         (1, 1)
     );
     assert_eq!(
-        (about("--override: nor.this is no"), about("zoo.cfg:4: admin.forceHttps has no effect")),
+        (about("--override: nor.this is no"), about("zoo.cfg:4: jvm.pause.monitor has no effect")),
         (1, 1)
     );
     assert_eq!(about("admin.enableServer"), 0);

@@ -1,8 +1,8 @@
 //! What zoo.cfg and the system properties of a ZooKeeper server say, in the shape in which the parts of a node take it. The keys themselves
 //! are rows of the crate `settings`.
-use super::is_unspecified;
 use super::quorum::QuorumSecurity;
 use super::tls::Tls;
+use super::{http, is_unspecified};
 use admin::AdminConfig;
 use ensemble::Member;
 use settings::{ConfigError, ConfigWarning, ServerSettings, ZooCfg, zookeeper_config};
@@ -165,7 +165,7 @@ impl Reading {
         let wants_sasl = has_provider(".SASLAuthenticationProvider");
         let super_users = self.super_users.into_values().filter(|user| !user.is_empty()).collect();
         ZooSettings {
-            admin: admin(&said, self.cfg.is_set("admin.serverPort")),
+            admin: http::ports(&said, self.cfg.is_set("admin.serverPort")),
             client_port: self.cfg.is_set("clientPort").then(|| port(said.client_port)),
             data_dir: said.data_dir.as_ref().map(PathBuf::from),
             data_log_dir: said.data_log_dir.as_ref().map(PathBuf::from),
@@ -205,19 +205,6 @@ impl Reading {
             door: door(&said),
         }
     }
-}
-
-/// Where HTTP is answered.
-fn admin(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
-    let at = |host: &str, number: i32, is_default| AdminConfig {
-        host: Some(host.trim().to_owned()).filter(|host| !host.is_empty() && !is_unspecified(host)),
-        port: u16::try_from(number).unwrap_or_default(),
-        commands_path: said.admin_commands.clone(),
-        is_default,
-    };
-    let own = said.admin_enabled.then(|| at(&said.admin_address, said.admin_port, !has_port));
-    let is_wanted = said.metrics_provider.ends_with("PrometheusMetricsProvider");
-    own.into_iter().chain(is_wanted.then(|| at(&said.metrics_address, said.metrics_port, false))).collect()
 }
 
 /// The door's own settings; the ports may still follow from the line of this server.
@@ -430,7 +417,7 @@ mod tests {
 
     #[test]
     fn what_has_no_effect_is_said() {
-        assert!(told("admin.forceHttps", "true").starts_with("admin.forceHttps has no effect: "));
+        assert!(told("jvm.pause.monitor", "true").starts_with("jvm.pause.monitor has no effect: "));
         assert!(told("preAllocSize", "64").contains("__znodes"));
         let provider =
             |name: &str| told("authProvider.1", &format!("org.apache.zookeeper.server.auth.{name}"));

@@ -3,17 +3,24 @@
 //! Names, types, defaults and ranges are those of ZooKeeper 3.9; the sentences are our own.
 use super::zookeeper_rows;
 
-zookeeper_rows! { ADMIN, Nothing(NO_ADMIN);
+zookeeper_rows! { ADMIN, Acts;
     "admin.commandURL", ZooKeeperProperty, String, Some("/commands"), Any,
         "The path below which the AdminServer answers.",
         Acts;
+    "admin.console.enabled", ZooCfg, Boolean, Some("true"), Any,
+        "Whether the AdminServer's port shows the console.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.hosts", ZooCfg, List, None, LIST,
+        "Names by which browsers may ask for the console, besides addresses, localhost and the hosts of this node's listeners.",
+        Differs("Apache ZooKeeper has no such key.");
     "admin.enableServer", ZooKeeperProperty, Boolean, Some("true"), Any,
         "Whether the AdminServer runs.",
-        Differs("The same port answers /metrics, /livez and /readyz.");
+        Differs("The same port answers /metrics, /livez and /readyz, and shows the console.");
     "admin.forceHttps", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the AdminServer answers over TLS only.";
+        "Whether the AdminServer answers over TLS only, with the keys of ssl.quorum.keyStore.location.";
     "admin.httpVersion", ZooKeeperProperty, Int, Some("11"), Any,
-        "The version of HTTP that the AdminServer speaks.";
+        "The version of HTTP that the AdminServer speaks.",
+        Only(&["11"], "HTTP/1.1 is spoken");
     "admin.idleTimeout", ZooKeeperProperty, Int, Some("30000"), Any,
         "How long a connection to the AdminServer may be silent, in milliseconds.";
     "admin.needClientAuth", ZooKeeperProperty, Boolean, Some("false"), Any,
@@ -21,9 +28,10 @@ zookeeper_rows! { ADMIN, Nothing(NO_ADMIN);
     "admin.portUnification", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the AdminServer's port takes HTTP and HTTPS.";
     "admin.rateLimiterIntervalInMS", ZooKeeperProperty, Long, Some("300000"), Any,
-        "The shortest time between two snapshots or restores over the AdminServer, in milliseconds.";
+        "The shortest time between two snapshots over the AdminServer, in milliseconds.";
     "admin.restore.enabled", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether the AdminServer restores snapshots.";
+        "Whether the AdminServer restores snapshots.",
+        Only(&["false"], NO_ADMIN);
     "admin.serverAddress", ZooKeeperProperty, String, Some("0.0.0.0"), Any,
         "The address on which the AdminServer listens.",
         Acts;

@@ -15,7 +15,7 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         Acts;
     "IPAuthenticationProvider.usexforwardedfor", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the AdminServer takes a client's address from the header X-Forwarded-For.",
-        Only(&["false"], NO_ADMIN);
+        Only(&["false"], "a client is known by the address that he connects from");
     "SASLAuthenticationProvider.superPassword", ZooKeeperProperty, Password, None, Any,
         "The password of the SASL user `super`.",
         Nothing("the SASL user super is one like any other; name it in superUser and give it a password in the JAAS file");

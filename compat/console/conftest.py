@@ -1,0 +1,90 @@
+"""One browser and one cluster for all tests, and a page for each."""
+
+import shutil
+
+import pytest
+from playwright.sync_api import expect, sync_playwright
+
+from console.shop import Shop
+from harness.cluster import Cluster
+from harness.node import from_environment
+
+HTTP = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}
+# The browser is to talk to nobody but the node.
+QUIET = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
+PATIENCE_MS = 60_000
+
+expect.set_options(timeout=PATIENCE_MS)
+
+
+@pytest.fixture(scope="session")
+def browser():
+    """Headless Chromium."""
+    if from_environment():
+        pytest.skip("needs nodes of its own")
+    program = next(filter(None, map(shutil.which, ["chromium", "chromium-browser", "google-chrome"])), None)
+    assert program, "Chromium is missing: run the suite by `cargo xtask compat console`"
+    with sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=program, args=QUIET)
+
+
+@pytest.fixture(scope="session")
+def cluster(browser):
+    """Three nodes that answer HTTP."""
+    with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "3"}) as nodes:
+        yield nodes
+
+
+@pytest.fixture(scope="session")
+def shop(cluster):
+    """Clients at work; those of ZooKeeper at the node whose console is looked at."""
+    opened = Shop(cluster.nodes[1].zk, cluster.kafka)
+    opened.open()
+    yield opened
+    opened.close()
+
+
+@pytest.fixture(scope="session")
+def tab(browser):
+    """The one tab, which saves each test the start of another process."""
+    page = browser.new_page(viewport={"width": 1280, "height": 760})
+    page.set_default_timeout(PATIENCE_MS)
+    return page
+
+
+@pytest.fixture
+def visit(tab):
+    """Opens a page of a node's console; the test fails if that goes wrong in the background."""
+    troubles, addresses = [], []
+    listeners = {
+        "pageerror": lambda error: troubles.append(str(error)),
+        # The browser also tells of every call that is refused, which tests do on purpose.
+        "console": lambda said: said.type == "error" and "/api/" not in said.location["url"] and troubles.append(said.text),
+        "request": lambda request: any(address in request.url for address in addresses) or troubles.append(request.url),
+    }
+    for event, listener in listeners.items():
+        tab.on(event, listener)
+
+    def go(node, where=""):
+        addresses.append(f"http://{node.http}/")
+        tab.goto(f"http://{node.http}/console/#/{where}" if where else addresses[-1])
+        return tab
+
+    yield go
+    tab.evaluate("sessionStorage.clear(); localStorage.clear()")
+    tab.goto("about:blank")
+    for event, listener in listeners.items():
+        tab.remove_listener(event, listener)
+    assert not troubles
+
+
+@pytest.fixture
+def console(visit, cluster, shop):
+    """Opens a page of the first node's console."""
+    return lambda where="": visit(cluster.nodes[1], where)
+
+
+@pytest.fixture
+def new_console_node(new_node):
+    """Starts a node of the test's own that answers HTTP."""
+    return lambda settings: new_node({**HTTP, **settings}).start()

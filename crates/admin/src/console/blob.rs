@@ -1,0 +1,64 @@
+//! Bytes of users in JSON: as text where they are that, else as hexadecimal digits.
+use super::problem::Problem;
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// How much of a value is shown by itself.
+pub(super) const WHOLE_BYTES_MAX: usize = 1 << 20;
+
+/// Bytes as a call gives them.
+#[derive(Deserialize)]
+pub(super) struct Blob {
+    text: Option<String>,
+    hex: Option<String>,
+}
+
+impl Blob {
+    pub(super) fn into_bytes(self) -> Result<Bytes, Problem> {
+        let Some(hex) = self.hex else { return Ok(self.text.unwrap_or_default().into()) };
+        let digits: Option<Vec<u32>> =
+            hex.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect();
+        let digits = digits.filter(|digits| digits.len() % 2 == 0);
+        let digits = digits
+            .ok_or_else(|| Problem::bad("Bytes are written as pairs of the digits 0 to 9 and a to f."))?;
+        Ok(digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect())
+    }
+}
+
+/// The first `most` bytes, with the size of all; null stays null.
+pub(super) fn show(bytes: Option<&[u8]>, most: usize) -> Value {
+    let Some(bytes) = bytes else { return Value::Null };
+    let (size, cut) = (bytes.len(), bytes.len() > most);
+    let shown = &bytes[..size.min(most)];
+    let text = match std::str::from_utf8(shown) {
+        // The cut went through a letter.
+        Err(error) if cut && error.error_len().is_none() => {
+            std::str::from_utf8(&shown[..error.valid_up_to()]).ok()
+        }
+        whole => whole.ok(),
+    };
+    match text.filter(|text| !text.chars().any(|sign| sign.is_control() && !sign.is_ascii_whitespace())) {
+        Some(text) => json!({ "size": size, "cut": cut, "text": text }),
+        None => json!({ "size": size, "cut": cut, "hex": hex(shown) }),
+    }
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_cut_between_letters_and_other_bytes_are_digits() {
+        assert_eq!(show(Some("aä".as_bytes()), 2), json!({ "size": 3, "cut": true, "text": "a" }));
+        assert_eq!(show(Some(b"a\xc3"), 2), json!({ "size": 2, "cut": false, "hex": "61c3" }));
+        assert_eq!(show(Some(b"\0\n"), 9)["hex"], "000a");
+        let read = |hex: &str| Blob { text: None, hex: Some(hex.to_owned()) }.into_bytes().ok();
+        assert_eq!((read("61 C3").as_deref(), read("6"), read("+1")), (Some(&b"a\xc3"[..]), None, None));
+    }
+}

@@ -1,0 +1,76 @@
+//! Which calls there are, and which of them change something.
+use super::problem::{Answer, Problem};
+use super::{Asker, groups, locks, logins, nodes, records, sessions, settings, topics, znodes};
+use hyper::StatusCode;
+use serde::de::DeserializeOwned;
+
+macro_rules! calls {
+    ($( $kind:ident $name:literal => $handler:path; )+) => {
+        /// Has a call answered by its handler.
+        pub(super) async fn carry_out(asker: &Asker<'_>, name: &str, body: &[u8]) -> Answer {
+            match name {
+                $( $name => {
+                    let _turn = $kind(asker).await?;
+                    Box::pin($handler(asker, parse(body)?)).await
+                } )+
+                _ => Err(Problem::new(StatusCode::NOT_FOUND, "There is no such call.")),
+            }
+        }
+    };
+}
+
+calls! {
+    at_once "me" => logins::me;
+    at_once "login" => logins::log_in;
+    at_once "logout" => logins::log_out;
+    read "overview" => nodes::overview;
+    read "nodes" => nodes::list;
+    read "topics" => topics::list;
+    read "topic" => topics::show;
+    change "topic/create" => topics::create;
+    change "topic/delete" => topics::delete;
+    read "records" => records::list;
+    read "record" => records::show;
+    change "record/create" => records::create;
+    read "groups" => groups::list;
+    read "group" => groups::show;
+    change "group/seek" => groups::seek;
+    change "group/delete" => groups::delete;
+    read "settings" => settings::list;
+    change "setting/set" => settings::set;
+    read "children" => znodes::children;
+    read "znode" => znodes::show;
+    read "znode/export" => znodes::export;
+    change "znode/create" => znodes::create;
+    change "znode/set" => znodes::set;
+    change "znode/acl" => znodes::set_acl;
+    change "znode/delete" => znodes::delete;
+    change "znode/import" => znodes::import;
+    read "sessions" => sessions::list;
+    read "session" => sessions::show;
+    read "locks" => locks::list;
+}
+
+/// A place among those who work.
+type Turn<'a> = Result<Option<tokio::sync::SemaphorePermit<'a>>, Problem>;
+
+async fn at_once<'a>(_: &Asker<'a>) -> Turn<'a> {
+    Ok(None)
+}
+
+async fn read<'a>(asker: &Asker<'a>) -> Turn<'a> {
+    Ok(asker.shown.console.workers.acquire().await.ok())
+}
+
+async fn change<'a>(asker: &Asker<'a>) -> Turn<'a> {
+    if !asker.may_write() {
+        return Err(Problem::forbidden(
+            "Only somebody at the node's own machine, or who has logged in, may change something.",
+        ));
+    }
+    read(asker).await
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(body).map_err(|error| Problem::bad(format!("The call makes no sense: {error}.")))
+}

@@ -1,0 +1,32 @@
+//! The files of `web/`, which are part of the program.
+use crate::pages::{self, Page};
+use hyper::StatusCode;
+use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY};
+
+/// A page loads and calls nothing but its own node, runs no script that stands in it, can't make markup of text, and is in nobody's frame.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+                      form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+
+macro_rules! files {
+    ($( $name:literal )+) => { &[$( ($name, include_str!(concat!("../../web/", $name))) ),+] };
+}
+
+const FILES: &[(&str, &str)] = files! {
+    "index.html" "console.css" "logo.svg"
+    "api.js" "app.js" "changes.js" "dialogs.js" "dom.js" "format.js" "groups.js" "icons.js" "locks.js" "nodes.js" "overview.js" "records.js"
+    "sessions.js" "settings.js" "topics.js" "tree.js" "widgets.js" "znodes.js"
+};
+
+/// The file of a name; the page itself has none.
+pub(crate) fn file(name: &str) -> Option<Page> {
+    let name = if name.is_empty() { "index.html" } else { name };
+    let (_, content) = FILES.iter().find(|(known, _)| *known == name)?;
+    let kind = match name.rsplit('.').next() {
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("svg") => "image/svg+xml",
+        _ => pages::HTML,
+    };
+    let page = pages::with(pages::page(StatusCode::OK, kind, *content), CONTENT_SECURITY_POLICY, POLICY);
+    Some(pages::with(page, REFERRER_POLICY, "same-origin"))
+}

@@ -1,0 +1,43 @@
+//! Keeps other sites from making calls through the browser of somebody who reaches the node.
+//!
+//! A page of another site can't send JSON here without the browser asking first, which is never allowed; the browser names the page in `Origin`;
+//! and a site that points its own name at this node's address is known by `Host`.
+use super::problem::Problem;
+use hyper::header::{CONTENT_TYPE, HOST, HeaderName, ORIGIN};
+use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
+use hyper::{Method, StatusCode};
+use std::net::IpAddr;
+
+/// Lets a call pass that came from the console's own page, or from no page, and by an address or one of these names.
+pub(super) fn check<'a>(head: &Parts, mut names: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
+    let text = |name: HeaderName| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    if head.method != Method::POST {
+        return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "A call is a POST."));
+    }
+    let asked = text(HOST).unwrap_or_default();
+    let authority = asked.parse::<Authority>().map_err(|_| Problem::bad("The header Host names no host."))?;
+    let host = authority.host().trim_matches(['[', ']']);
+    let is_own = host.parse::<IpAddr>().is_ok()
+        || host.eq_ignore_ascii_case(net::LOCAL_HOST)
+        || names.any(|name| name.eq_ignore_ascii_case(host));
+    if !is_own {
+        return Err(Problem::forbidden(format!(
+            "This node doesn't know itself by the name {host}. Use its address, or add the name to admin.console.hosts."
+        )));
+    }
+    let is_same =
+        |origin: &str| origin.split_once("://").is_some_and(|(_, from)| from.eq_ignore_ascii_case(asked));
+    if !text(ORIGIN).is_none_or(is_same) {
+        return Err(Problem::forbidden(
+            "The call comes from a page of another site. A proxy must pass the header Host on.",
+        ));
+    }
+    match text(CONTENT_TYPE).and_then(|kind| kind.split(';').next()) {
+        Some("application/json") => Ok(()),
+        _ => Err(Problem::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "A call has the Content-Type application/json.",
+        )),
+    }
+}

@@ -1,0 +1,97 @@
+//! Who holds what: the znodes that have ephemeral children, read as the recipes of ZooKeeper's clients mean them.
+//!
+//! Children with a sequence number are a queue, in which the first holds the lock or leads, and readers hold it together up to the first writer.
+//! Children without one are each held by their session.
+use super::Asker;
+use super::blob;
+use super::paging::Paging;
+use super::problem::Answer;
+use super::sessions::{self, EPHEMERALS_MAX, id_text};
+use super::znodes::{child_of, smallest};
+use serde_json::{Value, json};
+use std::collections::{BTreeSet, HashMap};
+use tree::{Owner, SessionId};
+use zookeeper::{Client, Sight};
+
+/// How many children of one znode are shown.
+const SHOWN_MAX: usize = 20;
+/// How much of their data, which often says who they are.
+const DATA_BYTES_MAX: usize = 200;
+/// The digits of a sequence number.
+const DIGITS: usize = 10;
+/// What kazoo and Curator have in the names of readers.
+const READERS: [&str; 2] = ["__rlock__", "__READ__"];
+
+fn sequence(name: &str) -> Option<u64> {
+    let digits = name.get(name.len().checked_sub(DIGITS)?..)?;
+    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
+}
+
+/// How many at the head of a queue hold it.
+fn holders<'a>(queue: impl Iterator<Item = &'a str>) -> usize {
+    queue.take_while(|name| READERS.iter().any(|mark| name.contains(mark))).count().max(1)
+}
+
+pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
+    let guest = asker.tree()?;
+    let owners: Vec<_> = guest.read(|sight| sight.sessions().filter(|(_, _, count)| *count > 0).collect());
+    let (mut parents, mut left, mut is_cut) = (BTreeSet::new(), EPHEMERALS_MAX, false);
+    for (session, _, count) in owners {
+        is_cut |= count > left;
+        let Some(rest) = left.checked_sub(count) else { continue };
+        left = rest;
+        for path in guest.read(|sight| sight.ephemerals(session)).iter().filter(|path| paging.finds(path)) {
+            parents.insert(path[..path.rfind('/').unwrap_or(0).max(1)].to_owned());
+        }
+    }
+    let parents: Vec<String> = parents.into_iter().collect();
+    let clients = sessions::clients(asker, guest).unwrap_or_default();
+    let rows =
+        paging.of(&parents).iter().filter_map(|parent| guest.read(|sight| show(sight, parent, &clients)));
+    Ok(json!({ "total": parents.len(), "rows": rows.collect::<Vec<_>>(), "is_cut": is_cut }))
+}
+
+fn show(sight: Sight<'_>, parent: &str, clients: &HashMap<SessionId, Client>) -> Option<Value> {
+    let children = sight.node(parent).ok()?.children().take(EPHEMERALS_MAX + 1);
+    let is_whole = children.len() <= EPHEMERALS_MAX;
+    // One that can't be read has its place in the queue all the same.
+    let takes_part = |name: &&str| match sight.node(&child_of(parent, name)) {
+        Ok(child) => child.owner().is_ephemeral(),
+        Err(_) => sequence(name).is_some(),
+    };
+    let all: Vec<&str> = children.filter(takes_part).collect();
+    let is_queue = is_whole && all.iter().all(|name| sequence(name).is_some());
+    let first = smallest(all.iter().map(|name| (sequence(name).filter(|_| is_queue), *name)), SHOWN_MAX);
+    let holding = if is_queue { holders(first.iter().map(|(_, name)| *name)) } else { first.len() };
+    let entries = first.iter().enumerate().map(|(place, (_, name))| {
+        let child = sight.node(&child_of(parent, name)).ok();
+        let session =
+            child.and_then(|child| if let Owner::Session(id) = child.owner() { Some(id) } else { None });
+        json!({
+            "name": name,
+            "holds": place < holding,
+            "session": session.map(|id| id_text(id.0)),
+            "address": session.and_then(|id| clients.get(&id)).map(|client| client.remote.to_string()),
+            "since": child.map(|child| child.stat().ctime_ms),
+            "data": blob::show(child.and_then(|child| child.data()), DATA_BYTES_MAX),
+        })
+    });
+    Some(
+        json!({ "path": parent, "is_queue": is_queue, "total": all.len(), "entries": entries.collect::<Vec<_>>() }),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_holds_and_readers_hold_together() {
+        assert_eq!(holders(["a__lock__", "b__rlock__"].into_iter()), 1);
+        assert_eq!(holders(["a__READ__", "b__READ__", "c__WRIT__", "d__READ__"].into_iter()), 2);
+        assert_eq!(
+            ["x-0000000012", "12", "ä000000012", "+000000012"].map(sequence),
+            [Some(12), None, None, None]
+        );
+    }
+}

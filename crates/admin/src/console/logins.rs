@@ -1,0 +1,110 @@
+//! Who has logged in: the browser keeps a token and sends it with each call, the node keeps what was proven and never a password.
+//!
+//! Invariant: there are few logins, and those that anybody can make up never push out those that a door knows.
+use super::Asker;
+use super::blob::hex;
+use super::paging::Nothing;
+use super::problem::{Answer, Problem};
+use crate::visitor::{self, Login};
+use base::{Mutex, World};
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// How many logins are remembered.
+const LOGINS_MAX: usize = 256;
+/// How long one lasts, unless `connections.max.reauth.ms` is shorter.
+const LIFETIME_MS: u64 = 8 * 3_600_000;
+/// How long a name and a password may be together.
+const CREDENTIALS_BYTES_MAX: usize = 4096;
+
+/// The logins by their tokens, each with the monotonic time of its end.
+#[derive(Default)]
+pub(super) struct Logins(Mutex<HashMap<String, (Arc<Login>, u64)>>);
+
+impl Logins {
+    pub(super) fn find(&self, token: &str, world: &World) -> Result<Arc<Login>, Problem> {
+        let logins = self.0.lock();
+        let found = logins.get(token).filter(|(_, ends_ms)| world.clock.monotonic_ms() < *ends_ms);
+        let ended = || Problem::new(StatusCode::UNAUTHORIZED, "Your login has ended. Log in again.");
+        found.map(|(login, _)| login.clone()).ok_or_else(ended)
+    }
+
+    fn add(&self, login: Login, world: &World) -> Result<String, Problem> {
+        let (mut logins, now_ms) = (self.0.lock(), world.clock.monotonic_ms());
+        logins.retain(|_, (_, ends_ms)| now_ms < *ends_ms);
+        if logins.len() >= LOGINS_MAX {
+            let lesser = logins.iter().filter(|(_, (other, _))| login.is_known() || !other.is_known());
+            let least = lesser.min_by_key(|(_, (other, ends_ms))| (other.is_known(), *ends_ms));
+            let token =
+                least.ok_or_else(|| Problem::unavailable("Too many people are logged in."))?.0.clone();
+            logins.remove(&token);
+        }
+        let lifetime_ms = login.kafka.as_ref().and_then(|pass| pass.lifetime_ms).unwrap_or(LIFETIME_MS);
+        let token = hex(&world.random.bytes16());
+        logins.insert(token.clone(), (Arc::new(login), now_ms + lifetime_ms.min(LIFETIME_MS)));
+        Ok(token)
+    }
+}
+
+/// Who the caller is, and what there is for him.
+pub(super) async fn me(asker: &Asker<'_>, _: Nothing) -> Answer {
+    let sources = &asker.shown.sources;
+    Ok(json!({
+        "node": sources.ensemble.config().node_id,
+        "version": env!("CARGO_PKG_VERSION"),
+        "name": asker.login.as_ref().map(|login| &login.name),
+        "may_write": asker.may_write(),
+        "demands_login": visitor::demands_proof(sources),
+        "has_kafka": sources.reception.is_some(),
+        "has_zookeeper": sources.zookeeper.is_some(),
+        "sees_kafka": asker.guests.kafka.is_some(),
+        "sees_zookeeper": asker.guests.zookeeper.is_some(),
+    }))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Credentials {
+    name: String,
+    password: String,
+    /// Whether it is enough that they make a digest, as with `addauth`.
+    #[serde(default)]
+    digest: bool,
+}
+
+pub(super) async fn log_in(asker: &Asker<'_>, Credentials { name, password, digest }: Credentials) -> Answer {
+    let Asker { shown, visitor, .. } = asker;
+    if name.len() + password.len() > CREDENTIALS_BYTES_MAX {
+        return Err(Problem::bad(format!("A name and a password may have {CREDENTIALS_BYTES_MAX} bytes.")));
+    }
+    let login = visitor.log_in(shown, name, password.as_str().into()).await;
+    let Some(login) = login.filter(|login| digest || login.is_known()) else {
+        tracing::info!(remote = %visitor.address(), "a login at the console has failed");
+        return Err(Problem::forbidden("The name or the password is wrong."));
+    };
+    Ok(json!({ "token": shown.console.logins.add(login, &shown.sources.world)? }))
+}
+
+pub(super) async fn log_out(asker: &Asker<'_>, _: Nothing) -> Answer {
+    if let Some(token) = asker.token {
+        asker.shown.console.logins.0.lock().remove(token);
+    }
+    Ok(json!({}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_that_anybody_can_make_up_take_bounded_room() {
+        let (logins, world) = (Logins::default(), World::system());
+        let made_up = || Login { name: "ann".to_owned(), kafka: None, zookeeper: zookeeper::Pass::default() };
+        let tokens: Vec<String> =
+            (0..2 * LOGINS_MAX).map(|_| logins.add(made_up(), &world).expect("room")).collect();
+        assert_eq!(tokens.iter().filter(|token| logins.find(token, &world).is_ok()).count(), LOGINS_MAX);
+        assert!(logins.find("", &world).is_err());
+    }
+}

@@ -1,0 +1,140 @@
+//! The console: the files that a browser loads, and the calls that they make, each a `POST /console/api/NAME` with JSON both ways.
+//!
+//! `calls` lists them. `guard` keeps other sites out, `logins` remembers who has logged in, and each other file answers for one noun.
+//!
+//! Invariants: a call gets at data only through the guests of its [`Asker`]; a change needs somebody at this machine or a password that a door knows;
+//! every list is a page; what users wrote goes out as JSON strings and nothing else.
+mod blob;
+mod brokers;
+mod calls;
+mod files;
+mod groups;
+mod guard;
+mod locks;
+mod logins;
+mod members;
+mod nodes;
+mod paging;
+mod problem;
+mod records;
+mod scan;
+mod sessions;
+mod settings;
+mod topics;
+mod znodes;
+
+pub(crate) use files::file;
+
+use crate::pages::{self, Page};
+use crate::server::Shown;
+use crate::visitor::{self, Guests, Login, Visitor};
+use brokers::Brokers;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::StatusCode;
+use hyper::body::{Bytes, Incoming};
+use hyper::http::request::Parts;
+use problem::{Answer, Problem};
+use serde_json::json;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// How long the body of a call may be: the largest znode or record, written as JSON.
+const BODY_BYTES_MAX: usize = 4 << 20;
+/// How many calls are worked on at a time; further ones wait.
+const CALLS_AT_A_TIME: usize = 4;
+
+/// What the console remembers between calls.
+pub(crate) struct Console {
+    logins: logins::Logins,
+    /// Apart from those for metrics, which must not wait for a call that waits for another node.
+    workers: Semaphore,
+}
+
+impl Default for Console {
+    fn default() -> Console {
+        Console { logins: logins::Logins::default(), workers: Semaphore::new(CALLS_AT_A_TIME) }
+    }
+}
+
+/// Who calls.
+struct Asker<'a> {
+    shown: &'a Shown,
+    visitor: Visitor,
+    token: Option<&'a str>,
+    login: Option<Arc<Login>>,
+    guests: Guests,
+}
+
+/// Answers a call.
+pub(crate) async fn answer(
+    shown: &Shown,
+    visitor: Visitor,
+    name: &str,
+    head: &Parts,
+    body: Incoming,
+) -> Page {
+    let (status, answer) = match carry_out(shown, visitor, name, head, body).await {
+        Ok(answer) => (StatusCode::OK, answer),
+        Err(Problem { status, text }) => (status, json!({ "error": text })),
+    };
+    pages::page(status, pages::JSON, answer.to_string())
+}
+
+async fn carry_out(shown: &Shown, visitor: Visitor, name: &str, head: &Parts, body: Incoming) -> Answer {
+    let hosts = shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host);
+    guard::check(head, hosts)?;
+    let body = read(shown, body).await?;
+    let token = visitor::credentials(&head.headers, "bearer");
+    let login = token.map(|token| shown.console.logins.find(token, &shown.sources.world)).transpose()?;
+    let guests = visitor.admit(&shown.sources, login.as_deref());
+    calls::carry_out(&Asker { shown, visitor, token, login, guests }, name, &body).await
+}
+
+async fn read(shown: &Shown, body: Incoming) -> Result<Bytes, Problem> {
+    let reading = tokio::time::timeout(shown.config.patience, Limited::new(body, BODY_BYTES_MAX).collect());
+    match reading.await {
+        Ok(Ok(whole)) => Ok(whole.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("A call may have {BODY_BYTES_MAX} bytes."),
+        )),
+        Ok(Err(error)) => Err(Problem::bad(format!("The call cannot be read: {error}."))),
+        Err(_) => Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "The call took too long to arrive.")),
+    }
+}
+
+impl Asker<'_> {
+    fn may_write(&self) -> bool {
+        self.visitor.is_local || self.login.as_deref().is_some_and(Login::is_known)
+    }
+
+    /// The brokers, if the door for Kafka clients has let him in.
+    fn brokers(&self) -> Result<Brokers<'_>, Problem> {
+        let sources = &self.shown.sources;
+        let guest =
+            self.guests.kafka.as_ref().ok_or_else(|| self.kept_out("Kafka", sources.reception.is_some()))?;
+        Ok(Brokers { guest, own: sources.ensemble.config().node_id })
+    }
+
+    /// The tree, if the door for ZooKeeper clients has let him in.
+    fn tree(&self) -> Result<&zookeeper::Guest, Problem> {
+        let has_door = self.shown.sources.zookeeper.is_some();
+        let guest = self.guests.zookeeper.as_ref().ok_or_else(|| self.kept_out("ZooKeeper", has_door))?;
+        match guest.is_served() {
+            true => Ok(guest),
+            false => Err(Problem::unavailable("This node serves no ZooKeeper clients at the moment.")),
+        }
+    }
+
+    fn kept_out(&self, door: &str, has_door: bool) -> Problem {
+        if !has_door {
+            Problem::new(StatusCode::NOT_FOUND, format!("This node has no port for {door} clients."))
+        } else if self.login.is_none() && visitor::demands_proof(&self.shown.sources) {
+            Problem::new(StatusCode::UNAUTHORIZED, "Clients log in at this node. Log in to see this.")
+        } else {
+            Problem::forbidden(format!(
+                "No port for {door} clients lets you in, from where you are and as who you are."
+            ))
+        }
+    }
+}

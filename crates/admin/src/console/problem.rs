@@ -1,0 +1,72 @@
+//! Why a call has no answer, in a sentence for the person who made it.
+use hyper::StatusCode;
+use kafka_wire::{ErrorCode, Str};
+use serde_json::Value;
+use tree::TreeError;
+
+pub(super) type Answer = Result<Value, Problem>;
+
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) status: StatusCode,
+    pub(super) text: String,
+}
+
+impl Problem {
+    pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Problem {
+        Problem { status, text: text.into() }
+    }
+
+    pub(super) fn bad(text: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    pub(super) fn forbidden(text: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::FORBIDDEN, text)
+    }
+
+    pub(super) fn unavailable(text: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    }
+
+    /// What the tree says about a path.
+    pub(super) fn of_znode(path: &str, error: TreeError) -> Problem {
+        let status = match error {
+            TreeError::NoNode => StatusCode::NOT_FOUND,
+            TreeError::NoAuth => StatusCode::FORBIDDEN,
+            TreeError::BadVersion | TreeError::NodeExists | TreeError::NotEmpty => StatusCode::CONFLICT,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        match error {
+            TreeError::BadVersion => {
+                Problem::new(status, format!("{path}: somebody has changed it meanwhile."))
+            }
+            error => Problem::new(status, format!("{path}: {error}.")),
+        }
+    }
+}
+
+/// Turns what a broker says `about` something into a problem, if it is one.
+pub(super) fn check(about: &str, code: ErrorCode, message: Option<&Str>) -> Result<(), Problem> {
+    let status = match code {
+        ErrorCode::NONE => return Ok(()),
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+        | ErrorCode::GROUP_AUTHORIZATION_FAILED
+        | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => StatusCode::FORBIDDEN,
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::GROUP_ID_NOT_FOUND => StatusCode::NOT_FOUND,
+        ErrorCode::TOPIC_ALREADY_EXISTS | ErrorCode::NON_EMPTY_GROUP => StatusCode::CONFLICT,
+        code if code.is_retriable() => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::BAD_REQUEST,
+    };
+    let reason = message.map(Str::as_str).filter(|text| !text.is_empty()).unwrap_or(code.message());
+    Err(Problem::new(status, format!("{about}: {reason}")))
+}
+
+impl From<kafka::GuestError> for Problem {
+    fn from(error: kafka::GuestError) -> Problem {
+        match error {
+            kafka::GuestError::Unreadable(..) => Problem::bad(format!("No answer: {error}.")),
+            _ => Problem::unavailable(format!("No answer: {error}.")),
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The records of a topic: a page of those that somebody looks for, across partitions.
+//!
+//! A page says which offsets are left of each partition. Given back, they lead to the next page; its `ends` lead to what is written later.
+use super::Asker;
+use super::blob::{Blob, WHOLE_BYTES_MAX};
+use super::brokers::{Brokers, Place, TIMEOUT_MS, ask};
+use super::paging::ROWS;
+use super::problem::{self, Answer, Problem};
+use super::scan::{Filter, Found, Scan};
+use crate::offsets::{EARLIEST, LATEST};
+use hyper::StatusCode;
+use kafka_wire::messages::ProduceRequest;
+use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
+use log::BatchBuilder;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// How many partitions are read side by side; of a topic with more, the first so many.
+const PARTITIONS_MAX: usize = 100;
+/// How many bytes one call looks through, of all partitions together.
+const BUDGET_BYTES: usize = 16 << 20;
+/// How much of keys and values a page shows.
+const SHOWN_BYTES: usize = 1024;
+/// How long a text may be that is looked for: a search takes its length times that of the records at worst.
+const TEXT_BYTES_MAX: usize = 256;
+
+/// Where somebody begins to read.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Start {
+    /// Backwards from the end.
+    #[default]
+    Newest,
+    Oldest,
+    Offset(i64),
+    /// In milliseconds since 1970.
+    Time(i64),
+}
+
+#[derive(Deserialize)]
+pub(super) struct Query {
+    topic: String,
+    partition: Option<i32>,
+    #[serde(default)]
+    start: Start,
+    #[serde(default)]
+    filter: Filter,
+    /// What the page before has left.
+    left: Option<BTreeMap<i32, Range<i64>>>,
+    /// The ends that a page before has told; only what came since is wanted.
+    #[serde(default)]
+    since: BTreeMap<i32, i64>,
+}
+
+pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
+    let Query { topic: name, partition, start, filter, left, since } = query;
+    if filter.text.len() > TEXT_BYTES_MAX {
+        return Err(Problem::bad(format!("A text to look for may have {TEXT_BYTES_MAX} bytes.")));
+    }
+    let brokers = asker.brokers()?;
+    let topic = brokers.topic(&name).await?;
+    let mut places = brokers.places(&topic);
+    places.retain(|place| partition.is_none_or(|wanted| wanted == place.partition));
+    let unread = places.len().saturating_sub(PARTITIONS_MAX);
+    places.truncate(PARTITIONS_MAX);
+    let ranges = ranges(brokers, &places, start).await;
+    let silent: Vec<i32> =
+        places.iter().map(|it| it.partition).filter(|it| !ranges.contains_key(it)).collect();
+    let ends: BTreeMap<i32, i64> = ranges.iter().map(|(partition, range)| (*partition, range.end)).collect();
+    let narrowed = |place: &Place<'_>| {
+        let whole = ranges.get(&place.partition)?;
+        let left = left.as_ref().map_or(Some(whole), |left| left.get(&place.partition))?;
+        let since = since.get(&place.partition).copied().unwrap_or(0);
+        Some(whole.start.max(left.start).max(since)..whole.end.min(left.end))
+            .filter(|range| !range.is_empty())
+    };
+    let wanted: Vec<_> = places.iter().filter_map(|place| Some((*place, narrowed(place)?))).collect();
+    let scan = Scan {
+        filter: Arc::new(filter),
+        is_backwards: matches!(start, Start::Newest),
+        enough: ROWS,
+        budget: BUDGET_BYTES / wanted.len().max(1),
+        shown_bytes: SHOWN_BYTES,
+    };
+    let mut scanned = Vec::new();
+    for (place, range) in wanted {
+        let (found, left) = scan.run(brokers, place, range).await?;
+        scanned.push(Scanned { partition: place.partition, found: found.into(), left });
+    }
+    let rows = merge(&mut scanned, scan.is_backwards);
+    let mut still: BTreeMap<i32, Range<i64>> =
+        scanned.iter().map(|it| (it.partition, it.rest(scan.is_backwards))).collect();
+    // A partition without a leader keeps its place for the next page.
+    still.extend(left.into_iter().flatten().filter(|(partition, _)| silent.contains(partition)));
+    still.retain(|_, range| !range.is_empty());
+    Ok(json!({ "rows": rows, "left": still, "ends": ends, "silent": silent, "unread": unread }))
+}
+
+/// The offsets from a start to the end, of those partitions whose leaders tell them.
+async fn ranges(brokers: Brokers<'_>, places: &[Place<'_>], start: Start) -> BTreeMap<i32, Range<i64>> {
+    let time = if let Start::Time(time) = start { time.max(0) } else { EARLIEST };
+    let (firsts, ends) = tokio::join!(brokers.offsets(places, time), brokers.offsets(places, LATEST));
+    let range = |&Place { topic, partition, .. }: &Place<'_>| {
+        let (first, end) = (firsts.get(topic, partition)?, ends.get(topic, partition)?);
+        let first = match start {
+            _ if first < 0 => end,
+            Start::Offset(offset) => offset.max(first),
+            _ => first,
+        };
+        Some((partition, first..end))
+    };
+    places.iter().filter_map(range).collect()
+}
+
+/// What a scan has found in a partition and no page has taken yet.
+struct Scanned {
+    partition: i32,
+    found: VecDeque<Found>,
+    left: Range<i64>,
+}
+
+impl Scanned {
+    /// The offsets that the next page begins with.
+    fn rest(&self, is_backwards: bool) -> Range<i64> {
+        match self.found.front() {
+            None => self.left.clone(),
+            Some(next) if is_backwards => self.left.start..next.offset + 1,
+            Some(next) => next.offset..self.left.end,
+        }
+    }
+}
+
+/// Takes a page by the records' times; each partition keeps its order.
+fn merge(scanned: &mut [Scanned], is_backwards: bool) -> Vec<Value> {
+    let rank = |found: &Found| if is_backwards { found.timestamp.saturating_neg() } else { found.timestamp };
+    let next = || {
+        let waiting = scanned.iter_mut().filter(|one| !one.found.is_empty());
+        waiting.min_by_key(|one| one.found.front().map(rank))?.found.pop_front()
+    };
+    std::iter::from_fn(next).take(ROWS).map(|found| found.shown).collect()
+}
+
+#[derive(Deserialize)]
+pub(super) struct Position {
+    topic: String,
+    partition: i32,
+    offset: i64,
+}
+
+/// One record with all of its value that a browser can take.
+pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, offset }: Position) -> Answer {
+    let brokers = asker.brokers()?;
+    let topic = brokers.topic(&name).await?;
+    let place = place_of(&brokers.places(&topic), partition)?;
+    let scan = Scan {
+        filter: Arc::default(),
+        is_backwards: false,
+        enough: 1,
+        budget: 0,
+        shown_bytes: WHOLE_BYTES_MAX,
+    };
+    let (mut found, _) = scan.run(brokers, place, offset..offset.saturating_add(1)).await?;
+    let gone =
+        || Problem::new(StatusCode::NOT_FOUND, format!("{name} has no record at offset {offset} any more."));
+    found.pop().map(|found| found.shown).ok_or_else(gone)
+}
+
+fn place_of<'a>(places: &[Place<'a>], partition: i32) -> Result<Place<'a>, Problem> {
+    match places.iter().find(|place| place.partition == partition) {
+        Some(place) if place.node >= 0 => Ok(*place),
+        Some(_) => Err(Problem::unavailable(format!("Partition {partition} has no leader at the moment."))),
+        None => Err(Problem::new(StatusCode::NOT_FOUND, format!("There is no partition {partition}."))),
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct NewRecord {
+    topic: String,
+    partition: i32,
+    key: Option<Blob>,
+    value: Option<Blob>,
+}
+
+pub(super) async fn create(
+    asker: &Asker<'_>,
+    NewRecord { topic: name, partition, key, value }: NewRecord,
+) -> Answer {
+    let brokers = asker.brokers()?;
+    let topic = brokers.topic(&name).await?;
+    let node = place_of(&brokers.places(&topic), partition)?.node;
+    let (key, value) = (key.map(Blob::into_bytes).transpose()?, value.map(Blob::into_bytes).transpose()?);
+    let mut builder = BatchBuilder::new(0);
+    let appended =
+        builder.append(asker.shown.sources.world.clock.wall_ms(), key.as_deref(), value.as_deref(), &[]);
+    let batch = appended.and_then(|()| builder.build()).map_err(|error| Problem::bad(error.to_string()))?;
+    let partition_data = vec![PartitionProduceData { index: partition, records: Some(batch.to_bytes()) }];
+    let topic_data =
+        vec![TopicProduceData { name: name.as_str().into(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data };
+    let answer = ask!(brokers, node, Produce 9, request)?;
+    let written =
+        answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next().unwrap_or_default();
+    problem::check(&name, written.error_code, written.error_message.as_ref())?;
+    Ok(json!({ "offset": written.base_offset }))
+}

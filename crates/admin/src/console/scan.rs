@@ -1,0 +1,275 @@
+//! Looks through one partition for records, forwards or backwards.
+//!
+//! Invariants: a scan ends when it has enough or has used up its bytes, and has then moved on by one offset at least; it says where the next one
+//! begins, so that no record is found twice or left out; control batches are no records.
+use super::blob;
+use super::brokers::{Brokers, Place, ask};
+use super::paging::contains;
+use super::problem::{self, Problem};
+use bytes::Bytes;
+use kafka_wire::messages::FetchRequest;
+use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
+use log::{Batch, RecordView, Scratch};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// How much one fetch asks for.
+const FETCH_BYTES: i32 = 256 << 10;
+/// What a fetch counts for at least, so that few of them are made however little they bring.
+const FETCH_COST_MIN: usize = 32 << 10;
+/// By how much the span that is looked at may grow from one fetch to the next.
+const GROWTH: i64 = 4;
+/// How many headers of a record are shown.
+const HEADERS_MAX: usize = 32;
+/// How much of a header's name and value is shown.
+const HEADER_BYTES_MAX: usize = 512;
+
+/// Which records somebody wants: those of which all that he says holds.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Filter {
+    /// What stands in the key, the value or a header.
+    pub(super) text: String,
+    /// The whole key.
+    key: Option<String>,
+    /// How the key begins.
+    prefix: String,
+    /// A field of the value, which is JSON, such as `order.items.0.id`, and what it is.
+    field: Option<(String, String)>,
+}
+
+impl Filter {
+    fn takes(&self, record: &RecordView<'_>) -> bool {
+        let key = record.key.unwrap_or_default();
+        let has_text = |bytes: Option<&[u8]>| contains(bytes.unwrap_or_default(), self.text.as_bytes());
+        self.key.as_ref().is_none_or(|wanted| key == wanted.as_bytes())
+            && key.starts_with(self.prefix.as_bytes())
+            && (has_text(record.key)
+                || has_text(record.value)
+                || record.headers().any(|it| has_text(it.value)))
+            && self.field.as_ref().is_none_or(|(path, wanted)| has_field(record.value, path, wanted))
+    }
+}
+
+fn has_field(value: Option<&[u8]>, path: &str, wanted: &str) -> bool {
+    // What is parsed takes many times the memory of its text.
+    let value = value.filter(|value| value.len() <= blob::WHOLE_BYTES_MAX).unwrap_or_default();
+    let Ok(whole) = serde_json::from_slice::<Value>(value) else { return false };
+    let found = path.split('.').try_fold(&whole, |value, name| match value {
+        Value::Array(items) => items.get(name.parse::<usize>().ok()?),
+        other => other.get(name),
+    });
+    found.is_some_and(|found| {
+        found.as_str() == Some(wanted) || serde_json::from_str::<Value>(wanted).is_ok_and(|it| it == *found)
+    })
+}
+
+/// A record that is wanted.
+pub(super) struct Found {
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    pub(super) shown: Value,
+}
+
+/// What is looked for, and how.
+#[derive(Clone)]
+pub(super) struct Scan {
+    pub(super) filter: Arc<Filter>,
+    /// Whether the newest come first.
+    pub(super) is_backwards: bool,
+    /// How many records are enough.
+    pub(super) enough: usize,
+    /// How many bytes may be looked at.
+    pub(super) budget: usize,
+    /// How much of keys and values is shown.
+    pub(super) shown_bytes: usize,
+}
+
+/// What one fetch has brought.
+struct Piece {
+    /// Oldest first; where there are too many, those that the scan comes to first.
+    found: VecDeque<Found>,
+    /// The offset behind its last batch; none if nothing was there.
+    next: Option<i64>,
+    cost: usize,
+}
+
+impl Scan {
+    /// The records in the order of the scan, and the offsets of `range` that are still to be looked at.
+    pub(super) async fn run(
+        &self,
+        brokers: Brokers<'_>,
+        place: Place<'_>,
+        mut range: Range<i64>,
+    ) -> Result<(Vec<Found>, Range<i64>), Problem> {
+        let (mut found, mut spent, mut has_moved) = (Vec::new(), 0, false);
+        let mut span = i64::try_from(self.enough).unwrap_or(1);
+        while !range.is_empty() && found.len() < self.enough && (spent < self.budget || !has_moved) {
+            let from =
+                if self.is_backwards { range.end.saturating_sub(span).max(range.start) } else { range.start };
+            let piece = self.look(brokers, place, from..range.end).await?;
+            spent += piece.cost;
+            let Some(next) = piece.next.filter(|next| *next > from) else {
+                // The partition has nothing there at the moment, or a quota holds it back: the next call asks again.
+                break;
+            };
+            if !self.is_backwards {
+                range.start = next.min(range.end);
+                found.extend(piece.found);
+            } else if next < range.end {
+                // One fetch doesn't hold the span. What it held tells how long the next one may be.
+                span = ((next - from) * 3 / 4).clamp(1, range.end - from - 1);
+                continue;
+            } else {
+                let is_sparse =
+                    piece.cost < FETCH_BYTES as usize / 2 || next - from > span.saturating_mul(GROWTH);
+                span = if is_sparse { span.saturating_mul(GROWTH) } else { (next - from) * 7 / 8 + 1 };
+                range.end = from;
+                found.extend(piece.found.into_iter().rev());
+            }
+            has_moved = true;
+        }
+        if found.len() >= self.enough {
+            found.truncate(self.enough);
+            range = found.last().map_or(range.clone(), |last| self.behind(last.offset, &range));
+        }
+        Ok((found, range))
+    }
+
+    async fn look(
+        &self,
+        brokers: Brokers<'_>,
+        place: Place<'_>,
+        range: Range<i64>,
+    ) -> Result<Piece, Problem> {
+        let (scan, batches) = (self.clone(), fetch(brokers, place, range.start, FETCH_BYTES).await?);
+        let partition = place.partition;
+        // Unpacking and searching can take long, which the doors' threads must not.
+        let sifted = tokio::task::spawn_blocking(move || scan.sift(batches, partition, &range)).await;
+        let sifted = sifted.unwrap_or_else(|error| Err(error.to_string()));
+        sifted.map_err(|reason| {
+            Problem::unavailable(format!("Partition {} cannot be read: {reason}.", place.partition))
+        })
+    }
+
+    fn sift(&self, batches: Bytes, partition: i32, range: &Range<i64>) -> Result<Piece, String> {
+        let (mut scratch, mut unpacked) = (Scratch::new(), 0);
+        let mut piece = Piece { found: VecDeque::new(), next: None, cost: batches.len().max(FETCH_COST_MIN) };
+        // The last batch of a fetch may be cut off.
+        for batch in Batch::iter(batches).map_while(Result::ok) {
+            if unpacked > self.budget {
+                break;
+            }
+            let header = batch.header();
+            piece.next = Some(header.next_offset());
+            if header.is_control() || header.base_offset >= range.end {
+                continue;
+            }
+            let mut wanted = VecDeque::new();
+            for record in batch.records(&mut scratch).map_err(|fault| fault.to_string())? {
+                let record = record.map_err(|fault| fault.to_string())?;
+                unpacked += 1 + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+                if range.contains(&record.offset) && self.filter.takes(&record) {
+                    self.keep(&mut wanted, record);
+                }
+            }
+            wanted.iter().for_each(|record| self.keep(&mut piece.found, self.show(record, partition)));
+        }
+        piece.cost = piece.cost.max(unpacked);
+        Ok(piece)
+    }
+
+    /// Keeps no more than enough: the last ones backwards, else the first.
+    fn keep<T>(&self, kept: &mut VecDeque<T>, next: T) {
+        kept.push_back(next);
+        if kept.len() > self.enough {
+            if self.is_backwards {
+                kept.pop_front()
+            } else {
+                kept.pop_back()
+            };
+        }
+    }
+
+    fn show(&self, record: &RecordView<'_>, partition: i32) -> Found {
+        let headers = record.headers().take(HEADERS_MAX).map(|header| {
+            json!([
+                blob::show(Some(header.key), HEADER_BYTES_MAX),
+                blob::show(header.value, HEADER_BYTES_MAX)
+            ])
+        });
+        let shown = json!({
+            "partition": partition,
+            "offset": record.offset,
+            "time": record.timestamp,
+            "key": blob::show(record.key, self.shown_bytes),
+            "value": blob::show(record.value, self.shown_bytes),
+            "headers": headers.collect::<Vec<_>>(),
+        });
+        Found { offset: record.offset, timestamp: record.timestamp, shown }
+    }
+
+    /// What of a range lies behind an offset, in the order of the scan.
+    pub(super) fn behind(&self, offset: i64, range: &Range<i64>) -> Range<i64> {
+        if self.is_backwards { range.start..offset } else { offset + 1..range.end }
+    }
+}
+
+/// The batches from an offset on: about so many bytes, and the first batch in any case.
+pub(super) async fn fetch(
+    brokers: Brokers<'_>,
+    place: Place<'_>,
+    offset: i64,
+    bytes: i32,
+) -> Result<Bytes, Problem> {
+    let Place { topic, partition, node } = place;
+    let wanted =
+        FetchPartition { partition, fetch_offset: offset, partition_max_bytes: bytes, ..Default::default() };
+    let topics = vec![FetchTopic { topic: topic.into(), partitions: vec![wanted], ..Default::default() }];
+    // The last version in which a leader doesn't send its clients to a follower.
+    let answer =
+        ask!(brokers, node, Fetch 10, FetchRequest { max_bytes: bytes, topics, ..Default::default() })?;
+    problem::check(topic, answer.error_code, None)?;
+    let data = answer.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+    problem::check(topic, data.error_code, None)?;
+    Ok(data.records.unwrap_or_default().to_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use log::BatchBuilder;
+
+    #[test]
+    fn control_batches_are_passed_and_not_shown() {
+        let batch = |mut builder: BatchBuilder| {
+            builder.append(7, Some(b"k"), Some(b"v"), &[]).expect("a record");
+            builder.build().expect("a batch").to_bytes()
+        };
+        let batches = [batch(BatchBuilder::new(0)), batch(BatchBuilder::new(1).control())].concat();
+        let scan =
+            Scan { filter: Arc::default(), is_backwards: false, enough: 9, budget: 99, shown_bytes: 9 };
+        let piece = scan.sift(batches.into(), 0, &(0..9)).expect("they can be read");
+        assert_eq!(
+            (piece.found.iter().map(|it| it.offset).collect::<Vec<_>>(), piece.next),
+            (vec![0], Some(2))
+        );
+    }
+
+    #[test]
+    fn a_field_is_found_by_its_path_and_compared_as_text_or_json() {
+        let value = br#"{"order":{"items":[{"id":7,"name":"tea"}]},"paid":true}"#;
+        for (path, wanted, is_there) in [
+            ("order.items.0.id", "7", true),
+            ("order.items.0.name", "tea", true),
+            ("paid", "true", true),
+            ("order.items.0.id", "70", false),
+            ("order.items.1.id", "7", false),
+        ] {
+            assert_eq!(has_field(Some(value), path, wanted), is_there, "{path}");
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! ZooKeeper's sessions: whose they are, what goes with them, and what they watch.
+//!
+//! Every node knows all sessions, as every reader of `__znodes` does; where a client is and what it watches only the node knows that it is connected
+//! to. That is told to those who could ask the node for it in other ways, and paths only as far as ACLs let them be known.
+use super::Asker;
+use super::paging::{Paging, ROWS};
+use super::problem::{Answer, Problem};
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, HashMap};
+use tree::SessionId;
+use zookeeper::{Client, Guest};
+
+/// How many ephemeral znodes, and how many watches, are shown of a session.
+const PATHS_MAX: usize = 4 * ROWS;
+/// How many ephemeral znodes one call looks at.
+pub(super) const EPHEMERALS_MAX: usize = 50_000;
+
+/// A session's id as ZooKeeper writes it; as a number JavaScript would round it.
+pub(super) fn id_text(id: i64) -> String {
+    format!("0x{id:x}")
+}
+
+/// The clients that are connected here, if the asker may know them.
+pub(super) fn clients(asker: &Asker<'_>, guest: &Guest) -> Option<HashMap<SessionId, Client>> {
+    let may_know = asker.visitor.is_local || guest.is_super() || guest.are_clients_public();
+    may_know.then(|| guest.clients().into_iter().map(|client| (client.session, client)).collect())
+}
+
+/// Timeout and number of ephemeral znodes of every session, those that only this node knows included.
+fn all(guest: &Guest, clients: Option<&HashMap<SessionId, Client>>) -> BTreeMap<SessionId, (i32, usize)> {
+    let known: Vec<_> = guest.read(|sight| sight.sessions().collect());
+    let connected =
+        clients.into_iter().flat_map(HashMap::values).map(|client| (client.session, (client.timeout_ms, 0)));
+    connected.chain(known.into_iter().map(|(id, timeout_ms, count)| (id, (timeout_ms, count)))).collect()
+}
+
+fn summary(asker: &Asker<'_>, id: SessionId, timeout_ms: i32, client: Option<&Client>) -> Value {
+    let watches = |client: &Client| {
+        asker.shown.sources.ensemble.with_watches(|all| all.paths_of(client.watcher).count())
+    };
+    json!({
+        "id": id_text(id.0),
+        "timeout": timeout_ms,
+        "of_node": ensemble::is_of_a_node(id),
+        "address": client.map(|client| client.remote.to_string()),
+        "since": client.map(|client| client.since_ms),
+        "requests": client.map(|client| client.requests),
+        "watches": client.map(watches),
+    })
+}
+
+pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
+    let guest = asker.tree()?;
+    let clients = clients(asker, guest);
+    let client = |id: &SessionId| clients.as_ref().and_then(|clients| clients.get(id));
+    let is_wanted = |id: &SessionId| {
+        paging.finds(&id_text(id.0)) || client(id).is_some_and(|it| paging.finds(&it.remote.to_string()))
+    };
+    let mut sessions: Vec<_> =
+        all(guest, clients.as_ref()).into_iter().filter(|(id, _)| is_wanted(id)).collect();
+    sessions.sort_by_key(|(id, _)| (ensemble::is_of_a_node(*id), client(id).is_none()));
+    let rows = paging.of(&sessions).iter().map(|(id, (timeout_ms, count))| {
+        let mut row = summary(asker, *id, *timeout_ms, client(id));
+        let known = (*count <= EPHEMERALS_MAX / ROWS || guest.is_super()).then(|| match guest.is_super() {
+            true => *count,
+            false => guest.read(|sight| sight.ephemerals(*id).len()),
+        });
+        row["ephemerals"] = known.into();
+        row
+    });
+    Ok(
+        json!({ "total": sessions.len(), "rows": rows.collect::<Vec<_>>(), "sees_clients": clients.is_some() }),
+    )
+}
+
+#[derive(Deserialize)]
+pub(super) struct Named {
+    id: String,
+}
+
+pub(super) async fn show(asker: &Asker<'_>, Named { id: text }: Named) -> Answer {
+    let guest = asker.tree()?;
+    let clients = clients(asker, guest);
+    let id =
+        u64::from_str_radix(text.trim_start_matches("0x"), 16).ok().map(|id| SessionId(id.cast_signed()));
+    let session = id.and_then(|id| Some((id, *all(guest, clients.as_ref()).get(&id)?)));
+    let ended =
+        || Problem::new(StatusCode::NOT_FOUND, format!("There is no session {text}, or it has ended."));
+    let (id, (timeout_ms, count)) = session.ok_or_else(ended)?;
+    let client = clients.as_ref().and_then(|clients| clients.get(&id));
+    let ephemerals = (count <= EPHEMERALS_MAX).then(|| guest.read(|sight| sight.ephemerals(id)));
+    let watched = client.map(|client| {
+        let mut paths: Vec<String> = asker.shown.sources.ensemble.with_watches(|all| {
+            let first = super::znodes::smallest(all.paths_of(client.watcher), PATHS_MAX);
+            first.into_iter().map(str::to_owned).collect()
+        });
+        guest.read(|sight| paths.retain(|path| sight.may_know(path)));
+        paths
+    });
+    let mut shown = summary(asker, id, timeout_ms, client);
+    shown["ephemerals"] = ephemerals.as_ref().map(Vec::len).into();
+    shown["owned"] = ephemerals
+        .map(|paths| paths.iter().take(PATHS_MAX).map(|path| path.to_string()).collect::<Vec<_>>())
+        .into();
+    shown["watched"] = watched.into();
+    Ok(shown)
+}

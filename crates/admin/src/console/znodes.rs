@@ -1,0 +1,297 @@
+//! The tree: children a page at a time, one znode, and changes.
+//!
+//! Invariant: the tree is held for one pass over one znode's children at most, which is what `getChildren` takes.
+use super::Asker;
+use super::blob::{self, Blob, WHOLE_BYTES_MAX};
+use super::paging::contains;
+use super::problem::{Answer, Problem};
+use super::sessions::id_text;
+use ensemble::{OpResult, Refusal};
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+use tree::{ANY_VERSION, Acl, AclList, Create, CreateMode, NodeRef, Op, Owner, Perms};
+use zookeeper::{Guest, Sight, WriteError};
+
+/// How many children a page has.
+const CHILDREN: usize = 200;
+/// How many znodes are deleted, exported or imported at once.
+const SUBTREE_MAX: usize = 5_000;
+/// How many bytes of data and paths an export has.
+const EXPORT_BYTES_MAX: usize = 1 << 20;
+/// How long a part of a name may be that is looked for.
+const SEARCH_BYTES_MAX: usize = 256;
+
+pub(super) fn child_of(parent: &str, name: &str) -> String {
+    format!("{}/{name}", parent.trim_end_matches('/'))
+}
+
+/// The first so many by their order, in one pass.
+pub(super) fn smallest<T: Ord>(items: impl Iterator<Item = T>, count: usize) -> Vec<T> {
+    let mut kept = BinaryHeap::with_capacity(count + 1);
+    for item in items {
+        if kept.len() < count {
+            kept.push(item);
+        } else if let Some(mut largest) = kept.peek_mut().filter(|largest| item < **largest) {
+            *largest = item;
+        }
+    }
+    kept.into_sorted_vec()
+}
+
+fn found<'a>(sight: Sight<'a>, path: &str) -> Result<NodeRef<'a>, Problem> {
+    sight.node(path).map_err(|error| Problem::of_znode(path, error))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Listing {
+    path: String,
+    /// The last name of the page before.
+    #[serde(default)]
+    after: String,
+    #[serde(default)]
+    search: String,
+    /// The `pzxid` and the names of a page that the caller has. While no child has come or gone, these are looked up and no others.
+    known: Option<(i64, Vec<String>)>,
+}
+
+pub(super) async fn children(asker: &Asker<'_>, Listing { path, after, search, known }: Listing) -> Answer {
+    if search.len() > SEARCH_BYTES_MAX {
+        return Err(Problem::bad(format!("A text to look for may have {SEARCH_BYTES_MAX} bytes.")));
+    }
+    asker.tree()?.read(|sight| {
+        let node = found(sight, &path)?;
+        let pzxid = node.stat().pzxid.0;
+        let names: Vec<&str> = match &known {
+            Some((then, names)) if *then == pzxid => names.iter().take(CHILDREN).map(String::as_str).collect(),
+            _ => {
+                let is_wanted = |name: &&str| **name > *after && contains(name.as_bytes(), search.as_bytes());
+                smallest(node.children().filter(is_wanted), CHILDREN)
+            }
+        };
+        let row = |name: &&str| match sight.node(&child_of(&path, name)) {
+            Ok(child) => {
+                let (kind, zxid) = (kind(child.owner()), child.stat().mzxid.0);
+                json!({ "name": name, "children": child.child_count(), "kind": kind, "mzxid": zxid })
+            }
+            Err(_) => json!({ "name": name, "kind": "closed" }),
+        };
+        let rows: Vec<Value> = names.iter().map(row).collect();
+        Ok(json!({ "total": node.child_count(), "pzxid": pzxid, "is_full": rows.len() == CHILDREN, "rows": rows }))
+    })
+}
+
+fn kind(owner: Owner) -> &'static str {
+    match owner {
+        Owner::Persistent => "persistent",
+        Owner::Session(_) => "ephemeral",
+        Owner::Container => "container",
+        Owner::Ttl(_) => "ttl",
+    }
+}
+
+fn acl_text(acl: &AclList) -> Vec<String> {
+    acl.entries().iter().map(|entry| format!("{}:{}", entry.id, entry.perms)).collect()
+}
+
+/// Reads entries as zkCli does: `scheme:id:perms`. None are `world:anyone:cdrwa`.
+fn acl_of(entries: Option<&[String]>) -> Result<AclList, Problem> {
+    let Some(entries) = entries else { return Ok(AclList::open()) };
+    let entry = |text: &String| {
+        let parts = text.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
+        let read =
+            parts.and_then(|(scheme, (id, perms))| Some(Acl::new(perms.parse::<Perms>().ok()?, scheme, id)));
+        read.ok_or_else(|| {
+            Problem::bad(format!("{text} is no entry of an ACL; write it as in world:anyone:cdrwa."))
+        })
+    };
+    let list = AclList::from(entries.iter().map(entry).collect::<Result<Vec<_>, _>>()?);
+    Ok(if list.is_open() { AclList::open() } else { list })
+}
+
+#[derive(Deserialize)]
+pub(super) struct At {
+    path: String,
+}
+
+pub(super) async fn show(asker: &Asker<'_>, At { path }: At) -> Answer {
+    let (data, mut shown) = asker.tree()?.read(|sight| {
+        let node = found(sight, &path)?;
+        let stat = node.stat();
+        let shown = json!({
+            "kind": kind(node.owner()),
+            "owner": (stat.ephemeral_owner != 0).then(|| id_text(stat.ephemeral_owner)),
+            "acl": acl_text(&sight.acl(node)),
+            "children": stat.num_children,
+            "czxid": stat.czxid.0,
+            "mzxid": stat.mzxid.0,
+            "pzxid": stat.pzxid.0,
+            "ctime": stat.ctime_ms,
+            "mtime": stat.mtime_ms,
+            "version": stat.version,
+            "cversion": stat.cversion,
+            "aversion": stat.aversion,
+        });
+        Ok::<_, Problem>((node.data().map(<[u8]>::to_vec), shown))
+    })?;
+    shown["data"] = blob::show(data.as_deref(), WHOLE_BYTES_MAX);
+    Ok(shown)
+}
+
+/// Makes changes to these paths, one for each, as one transaction.
+async fn write(guest: &Guest, changes: Vec<(Arc<str>, Op)>) -> Result<Vec<OpResult>, Problem> {
+    let (paths, ops): (Vec<Arc<str>>, Vec<Op>) = changes.into_iter().unzip();
+    guest.write(ops).await.map_err(|error| match error {
+        WriteError::Refused(Refusal::Tree(refused)) => {
+            Problem::of_znode(paths.get(refused.index).map_or("", |path| path), refused.error)
+        }
+        WriteError::TooLarge { .. } => {
+            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, format!("Nothing was changed: {error}."))
+        }
+        WriteError::Refused(_) => Problem::unavailable(format!("Look whether the change was made: {error}.")),
+    })
+}
+
+#[derive(Deserialize)]
+pub(super) struct NewZnode {
+    path: String,
+    data: Option<Blob>,
+    acl: Option<Vec<String>>,
+    #[serde(default)]
+    sequential: bool,
+}
+
+impl NewZnode {
+    fn into_change(self) -> Result<(Arc<str>, Op), Problem> {
+        let (path, acl) = (Arc::<str>::from(self.path), acl_of(self.acl.as_deref())?);
+        let mode = if self.sequential { CreateMode::PersistentSequential } else { CreateMode::Persistent };
+        let data = self.data.map(Blob::into_bytes).transpose()?;
+        Ok((path.clone(), Op::Create(Create { path, data, acl, mode, ttl_ms: None })))
+    }
+}
+
+pub(super) async fn create(asker: &Asker<'_>, znode: NewZnode) -> Answer {
+    let path = match write(asker.tree()?, vec![znode.into_change()?]).await?.pop() {
+        Some(OpResult::Created(path, _)) => Some(path),
+        _ => None,
+    };
+    Ok(json!({ "path": path.as_deref() }))
+}
+
+/// A change names the version that its author has seen.
+#[derive(Deserialize)]
+pub(super) struct NewData {
+    path: String,
+    data: Option<Blob>,
+    version: i32,
+}
+
+pub(super) async fn set(asker: &Asker<'_>, NewData { path, data, version }: NewData) -> Answer {
+    let (path, data) = (Arc::<str>::from(path), data.map(Blob::into_bytes).transpose()?);
+    write(asker.tree()?, vec![(path.clone(), Op::SetData { path, data, version })]).await?;
+    Ok(json!({}))
+}
+
+#[derive(Deserialize)]
+pub(super) struct NewAcl {
+    path: String,
+    acl: Vec<String>,
+    version: i32,
+}
+
+pub(super) async fn set_acl(asker: &Asker<'_>, NewAcl { path, acl, version }: NewAcl) -> Answer {
+    let (path, acl) = (Arc::<str>::from(path), acl_of(Some(&acl))?);
+    write(asker.tree()?, vec![(path.clone(), Op::SetAcl { path, acl, version })]).await?;
+    Ok(json!({}))
+}
+
+/// A znode and all below it, parents first.
+fn subtree<'a>(sight: Sight<'a>, top: &str) -> Result<Vec<(String, NodeRef<'a>)>, Problem> {
+    let mut all = vec![(top.to_owned(), found(sight, top)?)];
+    let (mut next, mut path_bytes) = (0, 0);
+    while let Some((parent, node)) = all.get(next).cloned() {
+        for name in node.children() {
+            let path = child_of(&parent, name);
+            path_bytes += path.len();
+            if all.len() >= SUBTREE_MAX || path_bytes > EXPORT_BYTES_MAX {
+                return Err(Problem::new(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    format!(
+                        "{top} has more than {SUBTREE_MAX} znodes or {EXPORT_BYTES_MAX} bytes of paths. Take a part at a time."
+                    ),
+                ));
+            }
+            let child = found(sight, &path)?;
+            all.push((path, child));
+        }
+        next += 1;
+    }
+    Ok(all)
+}
+
+#[derive(Deserialize)]
+pub(super) struct Deletion {
+    path: String,
+    #[serde(default)]
+    recursive: bool,
+}
+
+pub(super) async fn delete(asker: &Asker<'_>, Deletion { path, recursive }: Deletion) -> Answer {
+    let guest = asker.tree()?;
+    let paths: Vec<String> = match recursive {
+        true => guest.read(|sight| {
+            subtree(sight, &path).map(|all| all.into_iter().rev().map(|(path, _)| path).collect())
+        })?,
+        false => vec![path],
+    };
+    let changes = paths
+        .into_iter()
+        .map(Arc::<str>::from)
+        .map(|path| (path.clone(), Op::Delete { path, version: ANY_VERSION }));
+    Ok(json!({ "deleted": write(guest, changes.collect()).await?.len() }))
+}
+
+/// The znodes that last, from a path down, each with its path below the parent of that.
+pub(super) async fn export(asker: &Asker<'_>, At { path: top }: At) -> Answer {
+    let parent_bytes = top.rfind('/').unwrap_or(0);
+    let znodes = asker.tree()?.read(|sight| {
+        let mut all = subtree(sight, &top)?;
+        all.retain(|(path, node)| !node.owner().is_ephemeral() && path != "/");
+        if all.iter().map(|(path, node)| path.len() + node.data().map_or(0, <[u8]>::len)).sum::<usize>()
+            > EXPORT_BYTES_MAX
+        {
+            let text = format!("{top} has more than {EXPORT_BYTES_MAX} bytes. Take a part at a time.");
+            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        Ok(all
+            .into_iter()
+            .map(|(path, node)| (path, node.data().map(<[u8]>::to_vec), sight.acl(node)))
+            .collect::<Vec<_>>())
+    })?;
+    let znodes = znodes.iter().map(|(path, data, acl)| {
+        json!({ "path": path.get(parent_bytes..), "data": blob::show(data.as_deref(), EXPORT_BYTES_MAX), "acl": acl_text(acl) })
+    });
+    Ok(json!({ "znodes": znodes.collect::<Vec<_>>() }))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Import {
+    path: String,
+    znodes: Vec<NewZnode>,
+}
+
+/// Creates what was exported below a path: all of it or nothing.
+pub(super) async fn import(asker: &Asker<'_>, Import { path, znodes }: Import) -> Answer {
+    if !(1..=SUBTREE_MAX).contains(&znodes.len()) || znodes.len() * path.len() > EXPORT_BYTES_MAX {
+        return Err(Problem::bad(format!(
+            "An import has 1 to {SUBTREE_MAX} znodes, and {EXPORT_BYTES_MAX} bytes of paths."
+        )));
+    }
+    let below = |znode: NewZnode| {
+        NewZnode { path: child_of(&path, znode.path.trim_start_matches('/')), ..znode }.into_change()
+    };
+    let changes = znodes.into_iter().map(below).collect::<Result<_, _>>()?;
+    Ok(json!({ "created": write(asker.tree()?, changes).await?.len() }))
+}

@@ -1,0 +1,46 @@
+//! Offsets of many partitions, as ListOffsets asks for them and tells them.
+use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use std::collections::HashMap;
+
+/// The version in which they are asked for.
+pub(crate) const VERSION: i16 = 7;
+/// The time that stands for the offset behind the last record.
+pub(crate) const LATEST: i64 = -1;
+/// The time that stands for the offset of the first one.
+pub(crate) const EARLIEST: i64 = -2;
+
+/// The request for the offsets at a time. Partitions of one topic follow each other.
+pub(crate) fn request<'a>(
+    partitions: impl IntoIterator<Item = (&'a str, i32)>,
+    timestamp: i64,
+) -> ListOffsetsRequest {
+    let mut topics: Vec<ListOffsetsTopic> = Vec::new();
+    for (topic, partition_index) in partitions {
+        let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+        match topics.last_mut().filter(|last| last.name == topic) {
+            Some(last) => last.partitions.push(partition),
+            None => topics.push(ListOffsetsTopic { name: topic.into(), partitions: vec![partition] }),
+        }
+    }
+    ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
+}
+
+/// What leaders have told. -1 says that no record is as young as the time that was asked for.
+#[derive(Debug, Default)]
+pub(crate) struct Offsets(HashMap<String, HashMap<i32, i64>>);
+
+impl Offsets {
+    /// Notes those of an answer that came without an error.
+    pub(crate) fn take(&mut self, answer: ListOffsetsResponse) {
+        for topic in answer.topics {
+            let told = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
+            let known = self.0.entry(topic.name.into()).or_default();
+            known.extend(told.map(|partition| (partition.partition_index, partition.offset)));
+        }
+    }
+
+    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<i64> {
+        self.0.get(topic)?.get(&partition).copied()
+    }
+}

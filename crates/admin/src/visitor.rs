@@ -1,0 +1,170 @@
+//! Who somebody is to the two doors, and whether they would let him in.
+//!
+//! Invariants: nobody gets through a door here whose address he couldn't reach himself; where one door demands proof, somebody from another machine
+//! gets through neither without any; who comes through a proxy is from another machine.
+use crate::server::{Shown, Sources};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::HeaderMap;
+use hyper::header::{AUTHORIZATION, FORWARDED};
+use security::Secret;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+/// How long somebody waits to hear that his password is wrong.
+const REFUSAL_DELAY: Duration = Duration::from_millis(250);
+
+/// The two ends of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Way {
+    pub(crate) remote: SocketAddr,
+    pub(crate) local: IpAddr,
+}
+
+/// Somebody who asks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Visitor {
+    way: Way,
+    /// Whether he is at this machine.
+    pub(crate) is_local: bool,
+}
+
+/// What somebody has proven with a name and a password.
+#[derive(Clone, Debug)]
+pub(crate) struct Login {
+    pub(crate) name: String,
+    pub(crate) kafka: Option<kafka::Pass>,
+    pub(crate) zookeeper: zookeeper::Pass,
+}
+
+impl Login {
+    /// Whether a door knew the password.
+    pub(crate) fn is_known(&self) -> bool {
+        self.kafka.is_some() || self.zookeeper.is_known()
+    }
+}
+
+/// Somebody as the doors have let him in.
+pub(crate) struct Guests {
+    pub(crate) kafka: Option<kafka::Guest>,
+    pub(crate) zookeeper: Option<zookeeper::Guest>,
+}
+
+/// Whether clients must prove who they are at one of the doors.
+pub(crate) fn demands_proof(sources: &Sources) -> bool {
+    sources.reception.as_ref().is_some_and(kafka::Reception::demands_proof)
+        || sources.zookeeper.as_ref().is_some_and(|door| door.reception().demands_proof())
+}
+
+impl Visitor {
+    pub(crate) fn new(way: Way, headers: &HeaderMap) -> Visitor {
+        let of_proxies = [FORWARDED.as_str(), "x-forwarded-for", "x-real-ip"];
+        let is_passed_on = of_proxies.into_iter().any(|name| headers.contains_key(name));
+        Visitor { way, is_local: way.remote.ip().is_loopback() && !is_passed_on }
+    }
+
+    /// His address, as ACLs see it. That of a proxy on this machine must not lend him what ACLs give to this machine.
+    pub(crate) fn address(&self) -> SocketAddr {
+        match self.way.remote.ip().is_loopback() && !self.is_local {
+            true => SocketAddr::from(([0, 0, 0, 0], 0)),
+            false => self.way.remote,
+        }
+    }
+
+    /// Whether he could connect to a port of this node that has this address.
+    fn reaches(&self, address: IpAddr) -> bool {
+        let address = address.to_canonical();
+        self.is_local || address.is_unspecified() || (address == self.way.local && !address.is_loopback())
+    }
+
+    /// Shows a name and a password to both doors. Where neither knows them he has proven a digest at most, and waits for the answer.
+    pub(crate) async fn log_in(self, shown: &Shown, name: String, password: Secret) -> Option<Login> {
+        let turn = shown.passwords.acquire().await.ok()?;
+        let kafka = shown.sources.reception.clone();
+        let zookeeper = shown.sources.zookeeper.as_ref().map(zookeeper::Commands::reception);
+        let proving = tokio::task::spawn_blocking(move || {
+            let kafka = kafka.and_then(|door| door.log_in(&name, &password, |address| self.reaches(address)));
+            let zookeeper = zookeeper.map(|door| door.log_in(&name, &password, self.address().ip()));
+            let mut zookeeper = zookeeper.unwrap_or_default();
+            kafka.iter().for_each(|pass| zookeeper.add(pass.subject()));
+            Login { name, kafka, zookeeper }
+        });
+        let login = proving.await.ok()?;
+        drop(turn);
+        if !login.is_known() {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
+        Some(login)
+    }
+
+    /// Whether he is told names of topics, paths of znodes and addresses of clients by what is there for monitoring. Where the doors demand proof,
+    /// somebody from another machine gives it as HTTP's `Basic` has it.
+    pub(crate) async fn may_monitor(self, shown: &Shown, headers: &HeaderMap) -> bool {
+        if self.is_local || !demands_proof(&shown.sources) {
+            return true;
+        }
+        let Some((name, password)) = basic(headers) else { return false };
+        self.log_in(shown, name, password).await.is_some_and(|login| login.is_known())
+    }
+
+    /// Lets him through the doors that he may pass.
+    pub(crate) fn admit(&self, sources: &Sources, login: Option<&Login>) -> Guests {
+        let reaches = |address| self.reaches(address);
+        let (kafka, zookeeper) =
+            (sources.reception.as_ref(), sources.zookeeper.as_ref().map(|it| it.reception()));
+        let kafka_demands = kafka.is_some_and(kafka::Reception::demands_proof);
+        let zookeeper_demands = zookeeper.as_ref().is_some_and(zookeeper::Reception::demands_proof);
+        let is_trusted = self.is_local || login.is_some_and(Login::is_known);
+        let pass = login.map(|login| login.zookeeper.clone()).unwrap_or_default();
+        let zookeeper = zookeeper
+            .filter(|_| is_trusted || !kafka_demands)
+            .and_then(|door| door.admit(&pass, self.address().ip(), reaches));
+        // An open listener beside one with logins is for the nodes or their administrator, who often may do everything there.
+        let may_be_nobody = self.is_local || (!kafka_demands && (is_trusted || !zookeeper_demands));
+        let kafka = kafka.and_then(|door| {
+            let own = login.and_then(|login| login.kafka.clone());
+            let pass = own.or_else(|| door.without_login(reaches).filter(|_| may_be_nobody))?;
+            Some(door.admit(&pass, self.address()))
+        });
+        Guests { kafka, zookeeper }
+    }
+}
+
+/// What stands in the header `Authorization` behind a scheme.
+pub(crate) fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then(|| rest.trim())
+}
+
+fn basic(headers: &HeaderMap) -> Option<(String, Secret)> {
+    let text = String::from_utf8(STANDARD.decode(credentials(headers, "basic")?).ok()?).ok()?;
+    let (name, password) = text.split_once(':')?;
+    Some((name.to_owned(), password.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn visitor(remote: &str, local: &str, header: Option<&'static str>) -> Visitor {
+        let mut headers = HeaderMap::new();
+        if let Some(name) = header {
+            headers.insert(name, "10.0.0.9".parse().expect("a value"));
+        }
+        let remote = SocketAddr::new(remote.parse().expect("an address"), 5);
+        Visitor::new(Way { remote, local: local.parse().expect("an address") }, &headers)
+    }
+
+    #[test]
+    fn nobody_reaches_a_port_here_that_he_could_not_connect_to() {
+        let ports = ["0.0.0.0", "::", "10.0.0.1", "192.168.0.1", "127.0.0.1"];
+        let reached = |visitor: Visitor| ports.map(|port| visitor.reaches(port.parse().expect("an address")));
+        assert_eq!(reached(visitor("127.0.0.1", "127.0.0.1", None)), [true; 5]);
+        assert_eq!(reached(visitor("10.0.0.9", "10.0.0.1", None)), [true, true, true, false, false]);
+        for header in ["forwarded", "x-forwarded-for", "x-real-ip"] {
+            let passed_on = visitor("127.0.0.1", "127.0.0.1", Some(header));
+            assert_eq!(reached(passed_on), [true, true, false, false, false]);
+            assert!(!passed_on.address().ip().is_loopback());
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Carries the bytes of a connection, with or without TLS, to HTTP and back.
+//!
+//! Invariant: a client that doesn't take what it has asked for loses its connection, and holds no more than one answer until then.
+use net::Stream;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
+
+/// How much lies between the socket and HTTP in each direction. A client must take so much within its patience.
+pub(crate) const PIECE_BYTES: usize = 32 << 10;
+
+/// Carries until HTTP has let go of its end and all that it wrote is sent.
+pub(crate) async fn carry(stream: Stream, http: DuplexStream, patience: Duration) -> io::Result<()> {
+    let (answers, requests) = tokio::io::split(http);
+    let receiving = async {
+        // What was answered is still sent, however this ends.
+        let _ended = receive(&stream, requests).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        sent = send(&stream, answers, patience) => sent,
+        never = receiving => never,
+    }
+}
+
+async fn receive(stream: &Stream, mut requests: WriteHalf<DuplexStream>) -> io::Result<()> {
+    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    while stream.readable().await.is_ok() {
+        piece.clear();
+        match stream.try_read_buf(&mut piece) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Ok(0) | Err(_) => break,
+            Ok(_) => requests.write_all(&piece).await?,
+        }
+    }
+    requests.shutdown().await
+}
+
+async fn send(stream: &Stream, mut answers: ReadHalf<DuplexStream>, patience: Duration) -> io::Result<()> {
+    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    while answers.read_buf(&mut piece).await? > 0 {
+        tokio::time::timeout(patience, write_all(stream, &piece)).await??;
+        piece.clear();
+    }
+    tokio::time::timeout(patience, stream.finish()).await?
+}
+
+async fn write_all(stream: &Stream, mut rest: &[u8]) -> io::Result<()> {
+    loop {
+        // With TLS this also waits until the last bytes have left.
+        stream.writable().await?;
+        if rest.is_empty() {
+            return Ok(());
+        }
+        match stream.try_write(rest) {
+            Ok(written) => rest = rest.get(written..).unwrap_or_default(),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::{TcpListener, TcpStream};
+
+    #[tokio::test]
+    async fn who_takes_no_answer_loses_his_connection() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let _client =
+            TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connected");
+        let (socket, _) = listener.accept().await.expect("accepted");
+        let (mut http, ours) = tokio::io::duplex(PIECE_BYTES);
+        let answering = async { while http.write_all(&[0; PIECE_BYTES]).await.is_ok() {} };
+        let (carried, ()) = tokio::join!(carry(socket.into(), ours, Duration::from_millis(50)), answering);
+        assert_eq!(carried.expect_err("it is given up").kind(), io::ErrorKind::TimedOut);
+    }
+}

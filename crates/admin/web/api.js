@@ -1,0 +1,52 @@
+// Calls to the node, and asking again while a page is looked at.
+
+const TOKEN = "zoolog-token";
+
+/** Who we are to the node, as it has last said. */
+export const me = {};
+
+/** Makes a call; an error has the node's sentence and the status. */
+export async function call(name, body = {}) {
+  const token = sessionStorage.getItem(TOKEN);
+  const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
+  const response = await fetch(`api/${name}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(() => {
+    throw new Error("The node doesn't answer.");
+  });
+  const answer = await response.json().catch(() => ({ error: `The answer makes no sense (status ${response.status}).` }));
+  if (response.ok && !answer.error) return answer;
+  if (response.status === 401 && token) setToken(null);
+  throw Object.assign(new Error(answer.error), { status: response.status });
+}
+
+/** Becomes somebody else, or nobody. The token lives as long as the tab. */
+export function setToken(token) {
+  if (token) sessionStorage.setItem(TOKEN, token);
+  else sessionStorage.removeItem(TOKEN);
+  dispatchEvent(new Event("login"));
+}
+
+/**
+ * Calls `load` and gives its answer to `draw`, again and again until `signal` ends it: never while the tab is hidden, and the more seldom the longer
+ * the node takes. Returns a function that does it at once; an answer that was under way then is dropped.
+ */
+export function poll(signal, pauseMs, load, draw, fail) {
+  let timer;
+  let turn = 0;
+  const again = async () => {
+    clearTimeout(timer);
+    const own = ++turn;
+    const isCurrent = () => own === turn && !signal.aborted;
+    const begun = performance.now();
+    if (signal.aborted) return;
+    try {
+      const answer = await load();
+      if (isCurrent()) draw(answer);
+    } catch (error) {
+      if (isCurrent()) fail(error);
+    }
+    if (isCurrent()) timer = setTimeout(whenSeen, Math.max(pauseMs, 4 * (performance.now() - begun)));
+  };
+  const whenSeen = () => (document.hidden ? (timer = setTimeout(whenSeen, 500)) : again());
+  again();
+  return again;
+}

@@ -1,0 +1,128 @@
+// The frame around the pages: which one is shown, who is logged in, the keys, and light or dark.
+import { call, me, setToken } from "./api.js";
+import { changesPage } from "./changes.js";
+import { details, dialog, field, form } from "./dialogs.js";
+import { h, link, show } from "./dom.js";
+import { groupsPage } from "./groups.js";
+import { icon } from "./icons.js";
+import { locksPage } from "./locks.js";
+import { nodesPage } from "./nodes.js";
+import { overviewPage } from "./overview.js";
+import { sessionsPage } from "./sessions.js";
+import { settingsPage } from "./settings.js";
+import { topicsPage } from "./topics.js";
+import { button, card, facts, notice, problem } from "./widgets.js";
+import { znodesPage } from "./znodes.js";
+
+/** Each page with its key behind `g`, its heading in the menu, and the door that it needs. */
+const PAGES = [
+  ["overview", "Overview", "o", null, null, overviewPage],
+  ["topics", "Topics", "t", "Kafka", "kafka", topicsPage],
+  ["groups", "Groups", "g", "Kafka", "kafka", groupsPage],
+  ["znodes", "Znodes", "z", "ZooKeeper", "zookeeper", znodesPage],
+  ["changes", "Changes", "c", "ZooKeeper", "kafka", changesPage],
+  ["locks", "Locks", "l", "ZooKeeper", "zookeeper", locksPage],
+  ["sessions", "Sessions", "s", "ZooKeeper", "zookeeper", sessionsPage],
+  ["nodes", "Nodes", "n", "Cluster", null, nodesPage],
+  ["settings", "Settings", ",", "Cluster", "kafka", settingsPage],
+].map(([name, title, key, section, door, make]) => ({ name, title, key, section, door, make }));
+const THEME = "zoolog-theme";
+
+const [side, main] = ["side", "main"].map((id) => document.getElementById(id));
+const offered = () => PAGES.filter(({ door }) => !door || me[`has_${door}`]);
+let shown = new AbortController();
+
+function route() {
+  shown.abort();
+  shown = new AbortController();
+  const [, name, query] = location.hash.match(/^#\/(\w+)\??(.*)/s) ?? [];
+  const page = offered().find((page) => page.name === name) ?? PAGES[0];
+  const asked = Object.fromEntries(new URLSearchParams(query));
+  const isLetIn = page.door ? me[`sees_${page.door}`] : me.sees_kafka || me.sees_zookeeper;
+  document.title = [asked.name, page.title, "Zoolog"].filter(Boolean).join(" · ");
+  document.querySelector("dialog")?.close();
+  show(side, menu(page));
+  main.replaceChildren(h("div.stack", isLetIn || me.name || !me.demands_login ? page.make(shown.signal, asked) : gate()));
+  main.focus({ preventScroll: true });
+  scrollTo(0, 0);
+}
+
+function menu(current) {
+  const entries = offered().map((page, at, all) => [
+    page.section && page.section !== all[at - 1].section && h("h2", page.section),
+    h("a", { href: link(page.name), "aria-current": page === current && "page" }, icon(page.name), page.title),
+  ]);
+  return [
+    h("a.brand", { href: link("overview") }, h("img", { src: "logo.svg", alt: "" }), h("span", "Zoolog", h("small", `node ${me.node} · ${me.version}`))),
+    h("nav", { "aria-label": "Pages" }, entries),
+    h("footer",
+      !me.may_write && h("p.note", "You may read, not change."),
+      me.name ? button([icon("user"), `Log out ${me.name}`], logOut, "plain") : button([icon("user"), "Log in"], () => dialog("Log in", "", login()), "plain"),
+      button([icon("theme"), "Light or dark"], switchTheme, "plain"),
+      button([h("kbd", "?"), "Keys"], help, "plain")),
+  ];
+}
+
+const gate = () => h("div.gate", card("Log in", h("p.note", "Clients log in at this node, and so do you."), login()));
+
+function login() {
+  return form([
+    field("Name", "name", { required: true, autocomplete: "username", autofocus: true }),
+    field("Password", "password", { type: "password", autocomplete: "current-password" }),
+    me.has_zookeeper && field("Only as a digest for znodes, like addauth", "digest", { type: "checkbox" }),
+    !isSecureContext && notice("This page came without TLS, so the password travels in the clear."),
+  ], h("button.primary", "Log in"), async ({ name, password, digest }) => {
+    setToken((await call("login", { name, password, digest: Boolean(digest) })).token);
+  });
+}
+
+const logOut = () => call("logout").catch(() => null).then(() => setToken(null));
+
+function switchTheme() {
+  const isDark = (localStorage.getItem(THEME) ?? (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light")) === "dark";
+  localStorage.setItem(THEME, (document.documentElement.dataset.theme = isDark ? "light" : "dark"));
+}
+
+function help() {
+  const keys = (...names) => names.map((name) => h("kbd", name));
+  details("Keys", facts([
+    ...offered().map((page) => [page.title, keys("g", page.key)]),
+    ["Search", keys("/")], ["Next and previous row", keys("j", "k")], ["Open", keys("Enter")], ["Walk the tree", keys("←", "↑", "↓", "→")], ["Close", keys("Esc")],
+  ]));
+}
+
+function moveFocus(step) {
+  const rows = [...main.querySelectorAll("tr.opens")];
+  rows[Math.max(0, Math.min(rows.length - 1, rows.indexOf(document.activeElement) + step))]?.focus();
+}
+
+let isGoing = false;
+addEventListener("keydown", (event) => {
+  const wasGoing = isGoing;
+  isGoing = false;
+  if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog")) return;
+  if (event.target.matches("input, textarea, select")) return void (event.key === "Escape" && main.focus());
+  const page = wasGoing && offered().find(({ key }) => key === event.key);
+  if (page) location.hash = link(page.name);
+  else if (event.key === "g") isGoing = true;
+  else if (event.key === "/") main.querySelector("input[type=search]")?.focus();
+  else if (event.key === "?") help();
+  else if (event.key === "j" || event.key === "k") moveFocus(event.key === "j" ? 1 : -1);
+  else return;
+  event.preventDefault();
+});
+
+async function begin() {
+  try {
+    Object.assign(me, await call("me"));
+    route();
+  } catch (error) {
+    // A login that has ended begins anew by itself.
+    if (error.status !== 401) main.replaceChildren(problem(error));
+  }
+}
+
+document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "";
+addEventListener("hashchange", route);
+addEventListener("login", begin);
+begin();

@@ -1,0 +1,50 @@
+// The topic __znodes, read as what it is: every change of the tree.
+import { h, link } from "./dom.js";
+import { inline, number, time } from "./format.js";
+import { feed, pause } from "./records.js";
+import { badge, header, search } from "./widgets.js";
+
+const TOPIC = "__znodes";
+const TONES = { create: "good", open: "good", set: "info", setacl: "warn", hidden: "warn", delete: "bad", close: "bad" };
+
+const headerOf = (row, name) => row.headers.find(([key]) => key.text === name)?.[1]?.text;
+const path = ({ key }) => (key?.text?.startsWith("/") ? h("a.path", { href: link("znodes", key.text) }, key.text) : inline(key));
+
+function operation(row) {
+  const name = headerOf(row, "op");
+  return badge(name === "node" ? "snapshot" : name, TONES[name]);
+}
+
+function session(row) {
+  const id = headerOf(row, "session");
+  return id && h("a.path.quiet", { href: link("sessions", id) }, id);
+}
+
+const columns = (withPath) => [
+  ["Time", (row) => time(row.time), "tight.note"],
+  ["Zxid", (row) => number(row.offset - Number(headerOf(row, "index") ?? 0)), "number.tight"],
+  ["Change", operation, "tight"],
+  ...(withPath ? [["Znode", path, "clip.half"]] : []),
+  ["Data", (row) => inline(row.value, ""), "clip"],
+  ["Session", session, "tight"],
+];
+
+/** The changes that a filter lets through, newest first and live. */
+export function changes(signal, filter, options) {
+  const records = feed(signal, columns(!filter.key), { nothing: "No changes.", ...options });
+  records.read({ topic: TOPIC, filter });
+  return records;
+}
+
+/** What became of one path, back to where it was created. */
+export const history = (signal, key) => changes(signal, { key }, { isLast: (row) => ["create", "node"].includes(headerOf(row, "op")) });
+
+export function changesPage(signal) {
+  const records = changes(signal, {});
+  const find = (text) => records.read({ topic: TOPIC, filter: text.startsWith("/") ? { prefix: text } : { text } });
+  return [
+    header("Changes", ["Every change of the tree, out of the topic ", h("a.path", { href: link("topics", TOPIC) }, TOPIC), "."]),
+    h("div.tools", search("Search text, or /the/beginning of paths", find), pause(records)),
+    records,
+  ];
+}

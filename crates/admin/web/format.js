@@ -1,0 +1,85 @@
+// Numbers, times and bytes for people.
+import { h } from "./dom.js";
+
+const UNKNOWN = "–";
+/** A value beyond this is shown without colours. */
+const COLOURED_MAX = 50_000;
+
+export const number = (value) => (value == null ? UNKNOWN : value.toLocaleString("en-US"));
+export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
+export const rate = (value) => (value == null ? UNKNOWN : value < 10 && value > 0 ? value.toFixed(1) : number(Math.round(value)));
+
+export function bytes(value) {
+  if (value == null) return UNKNOWN;
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(value, 1)) / 10));
+  return `${(value / 1024 ** power).toFixed(power ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+export function span(ms) {
+  const [size, unit] = [[86_400_000, "d"], [3_600_000, "h"], [60_000, "min"]].find(([size]) => ms >= 2 * size) ?? [1000, "s"];
+  return `${Math.max(0, Math.floor(ms / size))} ${unit}`;
+}
+
+/** A time in the browser's zone: with its day unless that is today. */
+export function time(ms) {
+  const date = new Date(ms);
+  if (ms == null || ms < 0 || Number.isNaN(date.getTime())) return UNKNOWN;
+  const day = date.toDateString() === new Date().toDateString() ? "" : `${date.toLocaleDateString("sv")} `;
+  const clock = `${date.toLocaleTimeString("sv")}.${String(date.getMilliseconds()).padStart(3, "0")}`;
+  return h("time", { title: date.toISOString() }, day + clock);
+}
+
+export const ago = (ms) => (ms == null ? UNKNOWN : `${span(Date.now() - ms)} ago`);
+
+const pairs = (hex) => hex.replace(/..(?!$)/g, "$& ");
+
+/** The beginning of a key or value, on one line. */
+export function inline(blob, absent = "null") {
+  if (!blob) return h("span.faint", absent);
+  if (blob.size === 0) return h("span.faint", "empty");
+  return blob.hex ? h("code.faint", pairs(blob.hex.slice(0, 200))) : h("code", /^\s*(\{\s*"|\[\s*["{[\d])/.test(blob.text) ? coloured(blob.text.slice(0, 300)) : blob.text);
+}
+
+/** All that is known of a value: JSON with its lines and colours, other bytes as digits. */
+export function whole(blob) {
+  if (!blob?.size) return h("pre.value", inline(blob));
+  const rest = blob.cut && h("span.faint", `\n… ${bytes(blob.size)} in all`);
+  if (blob.hex) return h("pre.value", pairs(blob.hex).replace(/(.{47}) /g, "$1\n"), rest);
+  return h("pre.value", blob.size < COLOURED_MAX && isJson(blob.text) ? coloured(indented(blob.text)) : blob.text, rest);
+}
+
+/** What somebody edits of a value. */
+export const editable = (blob) => (blob?.hex ? pairs(blob.hex) : (blob?.text ?? ""));
+
+function isJson(text) {
+  try {
+    return /^\s*[[{]/.test(text) && Boolean(JSON.parse(text));
+  } catch {
+    return false;
+  }
+}
+
+const TOKEN = /"(?:[^"\\]|\\.)*"?|[{}[\],:]|[^\s"{}[\],:]+|\s+/g;
+/** Deeper values stand at this depth. */
+const DEPTH_MAX = 20;
+
+/** Lays JSON out by its tokens: parsing it would round large numbers. */
+function indented(text) {
+  const tokens = text.match(TOKEN).filter((token) => token.trim());
+  let depth = 0;
+  const line = () => `\n${"  ".repeat(Math.min(depth, DEPTH_MAX))}`;
+  const opens = (token) => token === "{" || token === "[";
+  const closes = (token) => token === "}" || token === "]";
+  return tokens.map((token, at) => {
+    if (opens(token)) return closes(tokens[at + 1]) ? token : (depth++, token + line());
+    if (closes(token)) return opens(tokens[at - 1]) ? token : (depth--, line() + token);
+    return token === "," ? token + line() : token === ":" ? ": " : token;
+  }).join("");
+}
+
+function coloured(text) {
+  return text.match(TOKEN).map((token, at, all) => {
+    if (token[0] === '"') return h(all[at + 1] === ":" ? "span.json-name" : "span.json-text", token);
+    return /^[-\dtfn]/.test(token) ? h("span.json-number", token) : token;
+  });
+}

@@ -1,0 +1,33 @@
+// Who holds which lock, leads which election, and is a member of what: ephemeral znodes by their parents.
+import { h, link } from "./dom.js";
+import { ago, count, inline, number } from "./format.js";
+import { childOf } from "./tree.js";
+import { badge, card, empty, header, notice, paged, table } from "./widgets.js";
+
+export function locksPage(signal) {
+  const draw = ({ rows, is_cut }, search) => [
+    is_cut && notice("There are more ephemeral znodes than are looked at; some are missing here."),
+    rows.length ? rows.sort((one, other) => other.is_queue - one.is_queue).map(lock) : empty(search ? "No ephemeral znode has that in its path." : "Nobody holds anything."),
+  ];
+  return [
+    header("Locks", "Locks, elections and memberships: znodes that go when their session ends."),
+    paged(signal, { name: "locks", label: "Search paths", pauseMs: 1000 }, draw),
+  ];
+}
+
+function lock({ path, is_queue, total, entries }) {
+  const waiting = total - entries.filter((entry) => entry.holds).length;
+  const state = (entry) => (!is_queue ? badge("present") : entry.holds ? badge("holds", "good.dot") : badge("waits", "warn"));
+  const title = [h("a.path", { href: link("znodes", path) }, path), h("span.more.note", is_queue ? `${number(waiting)} waiting` : count(total, "znode"))];
+  const element = card(title, table([
+    ["State", state, "state"],
+    ["Data", (entry) => inline(entry.data, entry.session ? "null" : "closed to you"), "clip"],
+    ["Znode", (entry) => h("a.path.quiet", { href: link("znodes", childOf(path, entry.name)), title: entry.name }, entry.name.replace(/^(.{8}).{12,}(.{18})$/, "$1…$2")), "clip"],
+    ["Session", (entry) => entry.session && h("a.path", { href: link("sessions", entry.session) }, entry.session), "id"],
+    ["Client", (entry) => entry.address, "id.note"],
+    ["Since", (entry) => ago(entry.since), "number.state.note"],
+  ], entries, (entry) => ({ "data-key": entry.name })), total > entries.length && empty(`and ${number(total - entries.length)} more`));
+  element.dataset.key = path;
+  element.classList.add("lock");
+  return element;
+}

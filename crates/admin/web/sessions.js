@@ -1,0 +1,42 @@
+// ZooKeeper's sessions, with what goes when they end and what they watch.
+import { call, me } from "./api.js";
+import { h, link } from "./dom.js";
+import { ago, number } from "./format.js";
+import { badge, card, crumb, empty, facts, header, live, notice, opening, paged, table } from "./widgets.js";
+
+export const sessionsPage = (signal, { name }) => (name ? one(signal, name) : all(signal));
+
+const client = (row) => row.address ?? (row.of_node ? badge("a node's own") : h("span.faint", "not known here"));
+const timeout = (row) => `${number(row.timeout / 1000)} s`;
+
+function all(signal) {
+  const draw = ({ rows, sees_clients }) => [
+    !sees_clients && notice("Addresses and watches are shown at the node's own machine, to super users, and where cons and wchc are whitelisted."),
+    rows.length ? table([
+      ["Session", (row) => h("a.path", { href: link("sessions", row.id), tabindex: -1 }, row.id)],
+      ["Client", client],
+      ["Connected", (row) => ago(row.since), "number.note"],
+      ["Timeout", timeout, "number"],
+      ["Requests", (row) => number(row.requests), "number"],
+      ["Ephemerals", (row) => number(row.ephemerals), "number"],
+      ["Watches", (row) => number(row.watches), "number"],
+    ], rows, (row) => opening(row.id, () => (location.hash = link("sessions", row.id)))) : empty("No sessions."),
+  ];
+  return [
+    header("Sessions", `All sessions of the ensemble. Node ${me.node} knows the addresses and watches of its own clients.`),
+    paged(signal, { name: "sessions", label: "Search ids and addresses" }, draw),
+  ];
+}
+
+function one(signal, id) {
+  const paths = (title, list, total, unknown) => card(title, list?.length
+    ? [h("ul.paths", list.map((path) => h("li", h("a.path", { href: link("znodes", path) }, path)))), total > list.length && empty(`and ${number(total - list.length)} more`)]
+    : empty(list ? "None." : unknown));
+  const draw = (session) => [
+    facts([["Client", client(session)], ["Connected", ago(session.since)], ["Timeout", timeout(session)], ["Requests", number(session.requests)]]),
+    h("div.halves",
+      paths("Ephemeral znodes", session.owned, session.ephemerals, "Too many to show."),
+      paths("Watches", session.watched, session.watches, "Only the node that it is connected to knows them.")),
+  ];
+  return [header(crumb("Sessions", link("sessions"), id)), live(signal, 1000, () => call("session", { id }), draw)];
+}

@@ -1,0 +1,97 @@
+// What pages are made of.
+import { call, me, poll } from "./api.js";
+import { h, show, svg } from "./dom.js";
+import { number } from "./format.js";
+import { icon } from "./icons.js";
+
+/** The rows of a page, as the node makes them. */
+const ROWS = 50;
+const TYPING_MS = 180;
+
+export function header(title, note, ...actions) {
+  return h("header.page", h("div", h("h1", title), note && h("p.note", note)), h("div.actions", actions));
+}
+
+export const crumb = (label, href, name) => [h("a.quiet", { href }, label), h("span.faint", " / "), name];
+export const badge = (text, tone = "") => h(`span.badge.${tone}`, text);
+export const empty = (text) => h("p.empty", text);
+export const problem = (error) => h("p.problem", { role: "alert" }, error.message);
+export const notice = (text) => h("p.notice", text);
+export const button = (label, onclick, kind = "") => h(`button.${kind}`, { type: "button", onclick }, label);
+/** A button that changes something, for those who may. */
+export const action = (label, onclick, kind) => me.may_write && button(label, onclick, kind);
+export const creation = (label, onclick) => action([icon("plus"), label], onclick, "primary");
+export const card = (title, ...content) => h("section.card", title && h("h2", title), content);
+
+export function facts(pairs) {
+  return h("dl.facts", pairs.filter(Boolean).map(([name, value]) => h("div", h("dt", name), h("dd", value))));
+}
+
+export function tabs(current, entries) {
+  return h("nav.tabs", entries.map(([name, label, href]) => h("a", { href, "aria-current": name === current && "page" }, label)));
+}
+
+/** A table. A column is `[title, cell, classes]`; `attributes` gives those of a row. */
+export function table(columns, rows, attributes = () => ({})) {
+  const head = columns.map(([title, , kind = ""]) => h(`th.${kind}`, { scope: "col" }, title));
+  const line = (row) => h("tr", attributes(row), columns.map(([, cell, kind = ""]) => h(`td.${kind}`, cell(row))));
+  return h("div.scroll", h("table", h("thead", h("tr", head)), h("tbody", rows.map(line))));
+}
+
+/** The attributes of a row that opens something, by mouse or keyboard. */
+export function opening(key, open, kind = "") {
+  const onclick = (event) => event.target.closest("a, button") || getSelection().toString() || open();
+  const onkeydown = (event) => event.key === "Enter" && event.target.matches("tr") && (event.preventDefault(), open());
+  return { "data-key": key, class: `opens ${kind}`, tabindex: 0, onclick, onkeydown };
+}
+
+export function search(label, changed, value = "") {
+  let timer;
+  const input = h("input", { type: "search", placeholder: label, "aria-label": label, value, spellcheck: "false", maxlength: 80 });
+  input.oninput = () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => changed(input.value.trim()), TYPING_MS);
+  };
+  return h("label.search", icon("search"), input, h("kbd", "/"));
+}
+
+export function select(label, options, changed) {
+  const element = h("select", { "aria-label": label }, options.map(([value, text]) => h("option", { value }, text)));
+  element.onchange = () => changed(element.value);
+  return element;
+}
+
+/** A bar for a part of the largest. */
+export function meter(value, most) {
+  const width = value > 0 ? Math.max(3, (100 * value) / most) : 0;
+  const bar = svg("svg", { class: "meter", viewBox: "0 0 100 6", preserveAspectRatio: "none", "aria-hidden": "true" },
+    svg("rect", { width: 100, height: 6 }), svg("rect", { class: "full", width, height: 6 }));
+  return h("span.metered", bar, h("span", number(value)));
+}
+
+/** An element that shows what `load` gives, and goes on doing so. */
+export function live(signal, pauseMs, load, draw) {
+  const element = h("div.stack", h("p.empty", "Loading…"));
+  element.refresh = poll(signal, pauseMs, load, (answer) => show(element, draw(answer)), (error) => show(element, problem(error)));
+  return element;
+}
+
+/** A list that the node tells a page at a time, with a field to search it if `label` says for what. */
+export function paged(signal, { name, body = {}, label, pauseMs = 2000 }, draw) {
+  const wanted = { search: "", skip: 0 };
+  const turn = (change) => (Object.assign(wanted, change), list.refresh());
+  const load = async () => {
+    const page = await call(name, { ...body, ...wanted });
+    if (page.rows.length || wanted.skip === 0) return page;
+    wanted.skip = 0;
+    return load();
+  };
+  const step = (text, skip, total) => h("button", { disabled: skip < 0 || skip >= total, onclick: () => turn({ skip }) }, text);
+  const pager = ({ total, rows }) => total > ROWS && h("footer.pager",
+    h("span.note", `${number(wanted.skip + 1)}–${number(wanted.skip + rows.length)} of ${number(total)}`),
+    step("Previous", wanted.skip - ROWS, total), step("Next", wanted.skip + ROWS, total));
+  const list = live(signal, pauseMs, load, (page) => [draw(page, wanted.search), pager(page)]);
+  const element = h("div.stack", label && h("div.tools", search(label, (text) => turn({ search: text, skip: 0 }))), list);
+  element.refresh = list.refresh;
+  return element;
+}

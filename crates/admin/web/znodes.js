@@ -1,0 +1,114 @@
+// The tree beside one znode: its data, stat, ACL and history, and changing it.
+import { call, me } from "./api.js";
+import { history as changesOf } from "./changes.js";
+import { ask, confirm, field, toast } from "./dialogs.js";
+import { h, link } from "./dom.js";
+import { bytes, count, editable, number, time, whole } from "./format.js";
+import { ancestry, childOf, parentOf, tree } from "./tree.js";
+import { action, badge, button, card, creation, facts, header, live, search } from "./widgets.js";
+
+const OPEN = "world:anyone:cdrwa";
+/** How long the choice must rest before the log is searched for its history. */
+const RESTING_MS = 250;
+
+export function znodesPage(signal, { name = "/" }) {
+  const beside = h("div.stack");
+  let current;
+  let shown = new AbortController();
+  signal.addEventListener("abort", () => shown.abort());
+  const choose = (path) => {
+    shown.abort();
+    shown = new AbortController();
+    current = path;
+    history.replaceState(null, "", link("znodes", path));
+    beside.replaceChildren(...znode(shown.signal, path, go));
+  };
+  const znodes = tree(signal, choose);
+  const go = (path) => (znodes.select(path, true), znodes.refresh(), choose(path));
+  const find = (text) => (text.startsWith("/") ? go(text.replace(/(.)\/+$/, "$1")) : znodes.search(current, text));
+  go(name.startsWith("/") ? name : "/");
+  return [header("Znodes"), h("div.split", h("section.card.browser", search("Go to /a/path, or filter children", find), znodes), beside)];
+}
+
+function znode(signal, path, go) {
+  const step = (ancestor, at) => [at > 1 && "/", h("a.quiet", { href: link("znodes", ancestor) }, ancestor.split("/").at(-1) || "/")];
+  const draw = (node) => h("section.card",
+    h("header.znode",
+      h("h2.path", ancestry(path).map(step), node.kind !== "persistent" && badge(node.kind, "warn")),
+      h("div.actions",
+        button("Export", () => save(path), "plain"), node.kind !== "ephemeral" && action("Import", () => restore(path, go), "plain"),
+        path !== "/" && action("Delete", () => remove(path, node, go), "risky"), action("ACL", () => protect(path, node, view.refresh)),
+        !node.data?.cut && action("Edit", () => edit(path, node, view.refresh)), node.kind !== "ephemeral" && creation("Child", () => create(path, go)))),
+    whole(node.data),
+    facts([
+      ["Size", bytes(node.data?.size ?? 0)], ["Version", number(node.version)], ["Children", number(node.children)],
+      ["Changed", [time(node.mtime), h("small", `mzxid ${number(node.mzxid)}`)]], ["Created", [time(node.ctime), h("small", `czxid ${number(node.czxid)}`)]],
+      node.owner && ["Session", h("a.path", { href: link("sessions", node.owner) }, node.owner)],
+      ["ACL", node.acl.length ? node.acl.map((entry) => h("code.line", entry)) : "none"],
+    ]));
+  const view = live(signal, 1000, () => call("znode", { path }), draw);
+  const past = card("History");
+  setTimeout(() => past.append(changesOf(signal, path)), RESTING_MS);
+  return me.sees_kafka ? [view, past] : [view];
+}
+
+const lines = (text) => text.split("\n").map((line) => line.trim()).filter(Boolean);
+const aclField = (entries) => field("ACL", "acl", { lines: 3, value: entries.join("\n"), required: true, hint: "One scheme:id:perms a line." });
+
+function create(parent, go) {
+  ask(`New znode in ${parent}`, "Create", [
+    field("Name", "name", { required: true }), field("Data", "text", { lines: 6 }), aclField([OPEN]),
+    field("Put a sequence number behind the name", "sequential", { type: "checkbox" }),
+  ], async ({ name, text, acl, sequential }) => {
+    const { path } = await call("znode/create", { path: childOf(parent, name), data: { text }, acl: lines(acl), sequential: Boolean(sequential) });
+    go(path);
+    return `Created ${path}.`;
+  });
+}
+
+function edit(path, { data, version }, refresh) {
+  // A field for text would turn the ends of lines into others.
+  const asDigits = Boolean(data?.hex) || Boolean(data?.text.includes("\r"));
+  const digits = () => [...new TextEncoder().encode(data.text)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  const value = editable(asDigits && !data.hex ? { hex: digits() } : data);
+  ask(path, "Save", field(asDigits ? "Data, as hexadecimal digits" : "Data", "text", { lines: 14, value }), async ({ text }) => {
+    await call("znode/set", { path, version, data: asDigits ? { hex: text } : { text } });
+    refresh();
+    return `Saved ${path}.`;
+  });
+}
+
+function protect(path, { acl, aversion }, refresh) {
+  ask(`ACL of ${path}`, "Save", aclField(acl), async (values) => {
+    await call("znode/acl", { path, version: aversion, acl: lines(values.acl) });
+    refresh();
+    return `Saved the ACL of ${path}.`;
+  });
+}
+
+function remove(path, { children }, go) {
+  confirm(`Delete ${path}`, "Clients that watch it hear of it at once.", async ({ recursive }) => {
+    const { deleted } = await call("znode/delete", { path, recursive: Boolean(recursive) });
+    go(parentOf(path));
+    return `Deleted ${count(deleted, "znode")}.`;
+  }, children > 0 && field("Also everything below it", "recursive", { type: "checkbox", required: true }));
+}
+
+async function save(path) {
+  try {
+    const href = URL.createObjectURL(new Blob([JSON.stringify(await call("znode/export", { path }), null, 1)], { type: "application/json" }));
+    h("a", { href, download: `${path.split("/").at(-1) || "root"}.json` }).click();
+    URL.revokeObjectURL(href);
+  } catch (error) {
+    toast(error.message, "bad");
+  }
+}
+
+function restore(path, go) {
+  const file = field("File", "file", { type: "file", required: true, hint: "What Export has saved. All its znodes are created, or none." });
+  ask(`Import into ${path}`, "Import", file, async ({ file }) => {
+    const { created } = await call("znode/import", { path, znodes: JSON.parse(await file.text()).znodes });
+    go(path);
+    return `Created ${count(created, "znode")}.`;
+  });
+}

@@ -1,0 +1,52 @@
+//! The whole tree at one moment, when somebody asks for it: handed out piece by piece, or written down as a snapshot.
+//!
+//! Invariant: writes go on meanwhile; the tree is held for a few thousand znodes at a time.
+use crate::ensemble::Ensemble;
+use crate::tasks;
+use std::convert::Infallible;
+use tree::{Snapshot, View, Zxid};
+
+/// How many znodes are looked at while the tree is held once.
+const PIECES: usize = 4_096;
+
+impl Ensemble {
+    /// Gives every znode and session to `take`, and tells the last transaction that they show. It blocks, also for a snapshot that is under way.
+    ///
+    /// # Errors
+    /// The node stops, or takes over another node's tree.
+    pub fn copy_tree(&self, take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
+        self.core.write_alone(|| {
+            let mut snapshot =
+                self.core.state.begin_snapshot().ok_or("a snapshot is under way already")?.snapshot;
+            let copied = self.hand_out(&mut snapshot, take);
+            self.core.state.end_snapshot(snapshot);
+            copied
+        })
+    }
+
+    fn hand_out(&self, snapshot: &mut Snapshot, mut take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
+        while !snapshot.collect(&self.core.state.read().tree, PIECES) {}
+        snapshot.sort();
+        while !self.core.gives_up_snapshots() {
+            let mut left = 0..PIECES;
+            let Ok(is_done) = snapshot.hand_out(&self.core.state.read().tree, |view| {
+                Ok::<_, Infallible>(left.next().map(|_| take(view)).is_some())
+            });
+            if is_done {
+                return Ok(snapshot.at());
+            }
+        }
+        Err("the node stops, or takes over another node's snapshot".to_owned())
+    }
+
+    /// Writes a snapshot into the node's folder unless the newest one shows the tree as it is; tells its last transaction and its bytes. It blocks.
+    ///
+    /// # Errors
+    /// Why it could not be written.
+    pub fn write_snapshot(&self) -> Result<(Zxid, u64), String> {
+        let core = &self.core;
+        core.write_alone(|| core.timed(&core.measures().snapshot_ms, || tasks::write_snapshot(core)))?;
+        let newest = core.log.newest_snapshot_file().ok_or("the snapshot is gone")?;
+        Ok((newest.last_zxid, newest.size))
+    }
+}

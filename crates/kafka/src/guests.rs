@@ -1,0 +1,260 @@
+//! Clients whom the node itself speaks for, such as people at the console: they log in and are answered as at a listener, by this node or another.
+//!
+//! Invariants: a guest is the client of a listener that he could reach himself, and has no right that he wouldn't have there; he is never a node.
+//! Another node is asked in an Envelope that names him (KIP-590). It takes that from nodes alone, and judges the request by its own ACLs.
+use crate::entrance::Entrance;
+use crate::exchange::Peer;
+use crate::in_process::InProcessConnection;
+use crate::login::{self, Registry};
+use crate::tls;
+use bytes::Bytes;
+use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
+use kafka_wire::{ApiKey, ErrorCode, Request, RequestHeader, Response, Str};
+use net::{CallError, Lane};
+use security::authorizer::AclOperation;
+use security::{Principal, Proof, Secret, Subject};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The name that guests have as clients, in quotas for instance.
+const CLIENT_ID: &str = "zoolog-console";
+/// How long another node may take to answer.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The size in front of a frame.
+const SIZE_BYTES: usize = 4;
+/// What a guest asks of another node: what only the leader of a partition, the coordinator of a group or a broker itself can answer.
+const CARRIED: [ApiKey; 12] = [
+    ApiKey::Produce,
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+    ApiKey::OffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::DescribeGroups,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::ListGroups,
+    ApiKey::DeleteGroups,
+    ApiKey::DescribeConfigs,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::DescribeLogDirs,
+];
+
+/// Where guests come in.
+#[derive(Clone)]
+pub struct Reception {
+    entrance: Arc<Entrance>,
+    /// The listeners for clients, with the addresses that they have.
+    listeners: Arc<[(String, SocketAddr)]>,
+}
+
+/// Who has logged in, and where.
+#[derive(Clone, Debug)]
+pub struct Pass {
+    subject: Arc<Subject>,
+    listener: Arc<str>,
+    /// How long the login lasts, in milliseconds, if it doesn't for ever.
+    pub lifetime_ms: Option<u64>,
+}
+
+/// Somebody who was let in.
+pub struct Guest {
+    entrance: Arc<Entrance>,
+    connection: InProcessConnection,
+}
+
+/// Why a guest has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum GuestError {
+    /// This node doesn't answer.
+    #[error("this node serves no Kafka clients at the moment")]
+    NotServed,
+    /// Another one doesn't.
+    #[error("node {node} cannot be asked: {reason}")]
+    Unreachable {
+        /// Which one.
+        node: i32,
+        /// Why not.
+        reason: String,
+    },
+    /// The request or its answer makes no sense.
+    #[error("a request of {0} cannot be carried: {1}")]
+    Unreadable(ApiKey, String),
+}
+
+impl Reception {
+    pub(crate) fn new(entrance: Arc<Entrance>, bound: &[(String, SocketAddr)]) -> Reception {
+        let config = entrance.config();
+        let for_clients = bound.iter().filter(|(name, _)| !config.controller_listener_names.contains(name));
+        Reception { listeners: for_clients.cloned().collect(), entrance }
+    }
+
+    /// Whether there is a listener where clients must prove who they are.
+    pub fn demands_proof(&self) -> bool {
+        self.listeners.iter().any(|(name, _)| !self.is_open(name))
+    }
+
+    fn is_open(&self, listener: &str) -> bool {
+        self.entrance.logins.at(listener).is_none() && !self.demands_certificates(listener)
+    }
+
+    fn demands_certificates(&self, listener: &str) -> bool {
+        tls::demands_certificates(&self.entrance.config(), listener)
+    }
+
+    /// The listeners at addresses that somebody `reaches`.
+    fn within(&self, reaches: impl Fn(IpAddr) -> bool) -> impl Iterator<Item = &str> {
+        self.listeners.iter().filter(move |(_, address)| reaches(address.ip())).map(|(name, _)| name.as_str())
+    }
+
+    /// The pass of somebody who proves nothing, if he `reaches` the address of a listener that asks for nothing.
+    pub fn without_login(&self, reaches: impl Fn(IpAddr) -> bool) -> Option<Pass> {
+        let listener = self.within(reaches).find(|name| self.is_open(name))?;
+        Some(Pass { subject: self.entrance.listeners.nobody(), listener: listener.into(), lifetime_ms: None })
+    }
+
+    /// Logs in at the first listener that somebody `reaches` and that knows the password. SCRAM keeps the processor busy for milliseconds.
+    pub fn log_in(&self, name: &str, password: &Secret, reaches: impl Fn(IpAddr) -> bool) -> Option<Pass> {
+        let access = self.entrance.door()?.node.controller.view().access.clone();
+        let registry = Registry { entrance: &self.entrance, access: &access };
+        self.within(reaches).filter(|listener| !self.demands_certificates(listener)).find_map(|listener| {
+            let at = self.entrance.logins.at(listener)?;
+            let (subject, lifetime_ms) = login::by_password(at, name, password, &registry)?;
+            Some(Pass { subject: Arc::new(subject), listener: listener.into(), lifetime_ms })
+        })
+    }
+
+    /// Lets in the holder of a pass, who is at `remote`.
+    pub fn admit(&self, pass: &Pass, remote: SocketAddr) -> Guest {
+        let (listener, subject) = (pass.listener.clone(), pass.subject.clone());
+        Guest {
+            entrance: self.entrance.clone(),
+            connection: connect(&self.entrance, remote, listener, subject),
+        }
+    }
+}
+
+impl Pass {
+    /// Who it is.
+    pub fn subject(&self) -> &Subject {
+        &self.subject
+    }
+}
+
+fn connect(
+    entrance: &Arc<Entrance>,
+    remote: SocketAddr,
+    listener: Arc<str>,
+    subject: Arc<Subject>,
+) -> InProcessConnection {
+    let peer = Peer { can_be_node: false, ..Peer::proven(remote, listener, &entrance.listeners, subject) };
+    InProcessConnection { entrance: entrance.clone(), peer }
+}
+
+impl Guest {
+    /// Whether he may see what is about the cluster as a whole. Nobody is told of a refusal.
+    pub fn may_describe_cluster(&self) -> bool {
+        self.entrance.door().is_some_and(|door| {
+            let rights = door.rights(&self.connection.peer, ApiKey::DescribeCluster);
+            rights.quietly().on_cluster(AclOperation::Describe)
+        })
+    }
+
+    /// Has a node answer a request.
+    ///
+    /// # Errors
+    /// Why there is no answer; what the node refuses stands in the answer.
+    pub async fn ask(&self, node: i32, version: i16, request: Request) -> Result<Response, GuestError> {
+        let api = request.api();
+        let unreadable = |error: &dyn std::error::Error| GuestError::Unreadable(api, error.to_string());
+        let client_id = Some(Str::from_static(CLIENT_ID));
+        let header = RequestHeader { api, version, correlation_id: 0, client_id };
+        let frame = without_size(&request.to_frame(&header).map_err(|error| unreadable(&error))?);
+        let door = self.entrance.door().ok_or(GuestError::NotServed)?;
+        let answer = if node == self.entrance.ensemble.config().node_id {
+            without_size(&self.connection.pass(frame).await.ok_or(GuestError::NotServed)?)
+        } else {
+            let mut places: Vec<_> = self.entrance.ensemble.address_of(node).into_iter().collect();
+            places.extend(door.node.broker.places_of(node));
+            places.dedup();
+            let carried = self.carry(&places, frame).await;
+            carried.map_err(|reason| GuestError::Unreachable { node, reason })?
+        };
+        let (_, response) =
+            kafka_wire::decode_response(api, version, answer).map_err(|error| unreadable(&error))?;
+        Ok(response)
+    }
+
+    /// Asks at one place after the other, as long as it is sure that the request was not carried out.
+    async fn carry(&self, places: &[net::Address], frame: Bytes) -> Result<Bytes, String> {
+        let peers = self.entrance.peers.as_ref().ok_or("this node knows no others")?;
+        let Peer { subject, remote, .. } = &self.connection.peer;
+        let envelope = EnvelopeRequest {
+            request_data: frame,
+            request_principal: Some(subject.principal().to_string().into()),
+            client_host_address: match remote.ip() {
+                IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+                IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+            },
+        };
+        let mut reason = "it is not registered".to_owned();
+        for place in places {
+            match peers.call(place, Lane::Broker, 0, envelope.clone().into(), PATIENCE).await {
+                Ok(Response::Envelope(answer)) if answer.error_code.is_error() => {
+                    reason = format!("{place} answers {}", answer.error_code);
+                }
+                Ok(Response::Envelope(answer)) => return Ok(answer.response_data.unwrap_or_default()),
+                Ok(_) => return Err(format!("{place} answers something else")),
+                Err(error @ CallError::Refused(_)) => reason = error.to_string(),
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Err(reason)
+    }
+}
+
+fn without_size(pieces: &[Bytes]) -> Bytes {
+    let whole = Bytes::from(pieces.concat());
+    whole.slice(SIZE_BYTES.min(whole.len())..)
+}
+
+/// Whether an envelope holds a guest's request; those for the ensemble name nobody.
+pub(crate) fn is_of_guest(envelope: &EnvelopeRequest) -> bool {
+    envelope.request_principal.as_ref().is_some_and(|principal| !principal.is_empty())
+}
+
+/// Answers what another node asks for its guest.
+pub(crate) async fn answer(entrance: &Arc<Entrance>, envelope: EnvelopeRequest) -> EnvelopeResponse {
+    let refused = |error_code| EnvelopeResponse { error_code, ..Default::default() };
+    let api = kafka_wire::read_request(envelope.request_data.clone()).map(|(header, _)| header.api);
+    let Some(mut connection) =
+        sender(entrance, &envelope).filter(|_| api.is_ok_and(|it| CARRIED.contains(&it)))
+    else {
+        return refused(ErrorCode::INVALID_REQUEST);
+    };
+    // Every node has `__znodes` itself, so that no envelope needs a right to znodes.
+    connection.peer.identities = Arc::default();
+    if entrance.door().is_none() {
+        return refused(ErrorCode::BROKER_NOT_AVAILABLE);
+    }
+    match connection.pass_as_client(envelope.request_data).await {
+        Some(pieces) => {
+            EnvelopeResponse { response_data: Some(without_size(&pieces)), error_code: ErrorCode::NONE }
+        }
+        None => refused(ErrorCode::INVALID_REQUEST),
+    }
+}
+
+/// The guest that an envelope names, as this node's settings see him.
+fn sender(entrance: &Arc<Entrance>, envelope: &EnvelopeRequest) -> Option<InProcessConnection> {
+    let owner: Principal = std::str::from_utf8(envelope.request_principal.as_ref()?).ok()?.parse().ok()?;
+    let subject = match owner == Principal::anonymous() {
+        true => entrance.listeners.nobody(),
+        false => Arc::new(entrance.subjects.subject(&Proof::Token { owner }).ok()?),
+    };
+    let address = &envelope.client_host_address[..];
+    let address = <[u8; 4]>::try_from(address)
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+    let listener = entrance.config().inter_broker_listener_name.as_str().into();
+    Some(connect(entrance, SocketAddr::new(address.ok()?, 0), listener, subject))
+}

@@ -1,0 +1,278 @@
+//! Clients whom the node itself speaks for, such as people at the console: they have no session, and pass the same gate and ACLs as all others.
+//!
+//! Invariants: a guest has proven no more than a connection could with the same name and password; he learns of a znode only what a read would
+//! tell him; what he changes stands in the audit log.
+use crate::audit::{Asker, Trail};
+use crate::auth;
+use crate::door::Door;
+use crate::gate::{Gate, SASL};
+use crate::reads::permitted;
+use crate::words::Word;
+use crate::words::text::java_ip;
+use bytes::Bytes;
+use ensemble::{Identities, OpResult, Refusal, WatcherId};
+use jute::{AuthPacket, ErrorCode};
+use security::{Proof, Secret, Subject};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use tree::{AclList, AuthId, NodeRef, Op, Options, Perms, Request, SessionId, Tree, TreeError};
+
+/// Where guests come in.
+#[derive(Clone)]
+pub struct Reception {
+    door: Arc<Door>,
+}
+
+/// What somebody has proven besides his address.
+#[derive(Clone, Debug, Default)]
+pub struct Pass {
+    identities: Vec<AuthId>,
+    schemes: Vec<&'static str>,
+    is_known: bool,
+}
+
+/// Somebody who was let in.
+pub struct Guest {
+    door: Arc<Door>,
+    ip: IpAddr,
+    identities: Identities,
+}
+
+/// The tree at one moment, as a guest may see it.
+#[derive(Clone, Copy)]
+pub struct Sight<'a> {
+    tree: &'a Tree,
+    identities: &'a [AuthId],
+    options: &'a Options,
+}
+
+/// A client that is connected to this node.
+#[derive(Clone, Copy, Debug)]
+pub struct Client {
+    /// Its session.
+    pub session: SessionId,
+    /// That session's timeout.
+    pub timeout_ms: i32,
+    /// Where it is.
+    pub remote: SocketAddr,
+    /// Since when it is connected, in milliseconds since 1970.
+    pub since_ms: i64,
+    /// How many requests it has sent.
+    pub requests: u64,
+    /// Its name in the table of watches.
+    pub watcher: WatcherId,
+}
+
+/// Why a guest's change was not made.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// No client could send it.
+    #[error("the change has {bytes} bytes, and jute.maxbuffer allows {most}")]
+    TooLarge {
+        /// Its paths and data.
+        bytes: usize,
+        /// The limit.
+        most: u32,
+    },
+    /// The ensemble refused it.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+impl Pass {
+    /// Whether the server knew the password. Anybody can make up a `digest`: it opens the znodes that name it, and says nothing about him.
+    pub fn is_known(&self) -> bool {
+        self.is_known
+    }
+
+    /// Adds who he has proven to be at the other door.
+    pub fn add(&mut self, subject: &Subject) {
+        self.identities.extend(ensemble::proven_identities(subject));
+    }
+}
+
+impl Reception {
+    pub(crate) fn new(door: Arc<Door>) -> Reception {
+        Reception { door }
+    }
+
+    /// Whether clients from other machines must prove who they are.
+    pub fn demands_proof(&self) -> bool {
+        let by_certificate = self.door.addresses().secure.is_some() && self.demands_certificates();
+        !Gate::new(&self.door, &["ip"]).is_settled()
+            || (by_certificate && self.ports().all(|ip| ip.is_loopback()))
+    }
+
+    fn demands_certificates(&self) -> bool {
+        self.door.config.tls.as_ref().is_some_and(|tls| tls.client_auth == net::ClientAuth::Required)
+    }
+
+    /// The addresses where one comes in without a certificate.
+    fn ports(&self) -> impl Iterator<Item = IpAddr> {
+        let addresses = self.door.addresses();
+        let secure = addresses.secure.filter(|_| !self.demands_certificates());
+        addresses.client.into_iter().chain(secure).map(|address| address.ip())
+    }
+
+    /// What a name and a password prove: a login by SASL if the JAAS file has them, and a `digest` in any case.
+    pub fn log_in(&self, name: &str, password: &Secret, remote: IpAddr) -> Pass {
+        let config = &self.door.config;
+        let mut pass = self.digest(format!("{name}:{}", password.expose()).into(), remote);
+        let fits = config.logins.as_ref().is_some_and(|known| known.fit(name, password.expose()));
+        let subject = fits.then(|| config.subjects.subject(&Proof::Sasl { name: name.to_owned() }).ok());
+        if let Some(subject) = subject.flatten() {
+            pass.add(&subject);
+            pass.schemes.push(SASL);
+            pass.is_known = true;
+        }
+        pass
+    }
+
+    /// What `addauth digest` proves.
+    pub fn digest(&self, credentials: Bytes, remote: IpAddr) -> Pass {
+        let packet = AuthPacket { auth_type: 0, scheme: "digest".into(), auth: Some(credentials) };
+        let Some(identities) = auth::prove(&packet, remote, &self.door.config) else {
+            return Pass::default();
+        };
+        Pass { is_known: tree::is_super(&identities), identities, schemes: vec!["digest"] }
+    }
+
+    /// Lets in somebody at `remote`, if he `reaches` the address of a port and has proven what the gate demands.
+    pub fn admit(&self, pass: &Pass, remote: IpAddr, reaches: impl Fn(IpAddr) -> bool) -> Option<Guest> {
+        let schemes = [&["ip"], &pass.schemes[..]].concat();
+        let may_enter = self.ports().any(reaches) && Gate::new(&self.door, &schemes).is_settled();
+        may_enter.then(|| self.guest(pass, remote))
+    }
+
+    /// The same for those whom not the gate judges but an ACL alone, as the AdminServer's snapshots.
+    pub fn guest(&self, pass: &Pass, remote: IpAddr) -> Guest {
+        let address = AuthId::new("ip", &java_ip(remote));
+        let identities = std::iter::once(address).chain(pass.identities.iter().cloned()).collect();
+        Guest { door: self.door.clone(), ip: remote, identities: Arc::new(identities) }
+    }
+}
+
+impl Guest {
+    /// Whether reads are answered at the moment.
+    pub fn is_served(&self) -> bool {
+        self.door.is_serving() || self.door.read_only.is_on()
+    }
+
+    /// Whether no ACL binds him.
+    pub fn is_super(&self) -> bool {
+        tree::is_super(&self.identities)
+    }
+
+    /// Whether the words are open to everybody that tell where clients are and what they watch.
+    pub fn are_clients_public(&self) -> bool {
+        [Word::Cons, Word::Wchc].into_iter().all(|word| self.door.config.four_letter_words.contains(word))
+    }
+
+    /// Looks at the tree. Writes wait meanwhile, so that it must be short.
+    pub fn read<R>(&self, read: impl FnOnce(Sight<'_>) -> R) -> R {
+        let options = &self.door.ensemble.config().tree;
+        self.door
+            .ensemble
+            .read(|view| read(Sight { tree: view.tree(), identities: &self.identities, options }))
+    }
+
+    /// Makes changes as one transaction.
+    ///
+    /// # Errors
+    /// Why none of them was made, or nobody knows.
+    pub async fn write(&self, ops: Vec<Op>) -> Result<Vec<OpResult>, WriteError> {
+        let (bytes, most) = (ops.iter().map(size).sum(), self.door.config.jute_max_buffer);
+        if bytes > most as usize {
+            return Err(WriteError::TooLarge { bytes, most });
+        }
+        if !self.door.is_serving() {
+            return Err(Refusal::NotServing.into());
+        }
+        // A multi can't carry the change of an ACL.
+        let request = match <[Op; 1]>::try_from(ops) {
+            Ok([op]) => Request::Op(op),
+            Err(ops) => Request::Multi(ops),
+        };
+        let trail =
+            self.door.config.audits.then(|| Trail::new(Asker::at(self.ip, &self.identities), &request));
+        let result =
+            self.door.ensemble.write(None, &self.identities, request).await.map(|(_, results)| results);
+        if let Some(trail) = trail {
+            trail.tell(&result);
+        }
+        Ok(result?)
+    }
+
+    /// The clients with a session that are connected to this node.
+    pub fn clients(&self) -> Vec<Client> {
+        let clients = self.door.connections().into_iter().filter_map(|connection| {
+            let snapshot = connection.snapshot();
+            let session = snapshot.session?;
+            Some(Client {
+                session: session.id,
+                timeout_ms: session.timeout_ms,
+                remote: connection.remote(),
+                since_ms: connection.established_wall_ms(),
+                requests: snapshot.stats.received,
+                watcher: session.watcher,
+            })
+        });
+        clients.collect()
+    }
+}
+
+/// What an operation takes in a frame at least.
+fn size(op: &Op) -> usize {
+    let of_acl = |acl: &AclList| acl.entries().iter().map(|entry| entry.id.size()).sum::<usize>();
+    let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
+    match op {
+        Op::Create(create) => create.path.len() + of_data(&create.data) + of_acl(&create.acl),
+        Op::SetData { path, data, .. } | Op::Put { path, data } => path.len() + of_data(data),
+        Op::SetAcl { path, acl, .. } => path.len() + of_acl(acl),
+        Op::Delete { path, .. }
+        | Op::DeleteContainer { path }
+        | Op::Check { path, .. }
+        | Op::Remove { path } => path.len(),
+    }
+}
+
+impl<'a> Sight<'a> {
+    /// A znode whose data and children he may read.
+    ///
+    /// # Errors
+    /// There is none, or he may not.
+    pub fn node(&self, path: &str) -> Result<NodeRef<'a>, TreeError> {
+        permitted(self.tree, path, self.identities, Perms::READ, self.options).map_err(|error| match error {
+            ErrorCode::NoAuth => TreeError::NoAuth,
+            _ => TreeError::NoNode,
+        })
+    }
+
+    /// The ACL of a znode that he may read, as `getACL` shows it.
+    pub fn acl(&self, node: NodeRef<'_>) -> AclList {
+        tree::masked_for(node.acl(), self.identities, self.options)
+    }
+
+    /// Whether he may do each of these with a znode.
+    pub fn may(&self, node: NodeRef<'_>, perms: &[Perms]) -> bool {
+        perms.iter().all(|perm| tree::permits(node.acl(), self.identities, *perm, self.options))
+    }
+
+    /// Whether he may know of a path: he can read his way down to it from the root, and may read what is there, if anything is.
+    pub fn may_know(&self, path: &str) -> bool {
+        let ancestors = path.match_indices('/').map(|(at, _)| &path[..at]);
+        ancestors.chain([path]).all(|path| !matches!(self.node(path), Err(TreeError::NoAuth)))
+    }
+
+    /// All sessions with their timeouts and how many ephemeral znodes they have, in the order of their ids.
+    pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32, usize)> + use<'a> {
+        self.tree.sessions().map(|(id, session)| (id, session.timeout_ms, session.ephemeral_count()))
+    }
+
+    /// The ephemeral znodes of a session that he may know of.
+    pub fn ephemerals(&self, session: SessionId) -> Vec<Arc<str>> {
+        let mut paths = self.tree.ephemerals(session, "");
+        paths.retain(|path| self.may_know(path));
+        paths
+    }
+}

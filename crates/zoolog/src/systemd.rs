@@ -1,0 +1,74 @@
+//! Tells systemd how the node does, as `sd_notify(3)` has it: that it is ready, what it is, that it still works, and that it stops.
+//!
+//! Invariants: without `NOTIFY_SOCKET` nothing happens; nothing ever waits for systemd; the watchdog hears of the node only while its tasks run and
+//! its tree can be read.
+use ensemble::{Ensemble, Mode};
+use std::ffi::OsStr;
+use std::io;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+/// How often the status is looked at, unless the watchdog wants to hear more often.
+const LOOK: Duration = Duration::from_secs(2);
+
+/// Says that the node is on its way.
+pub(crate) fn starting() {
+    tell("STATUS=starting: reading the data and looking for the other nodes");
+}
+
+/// Says that the node has begun to stop.
+pub(crate) fn stopping() {
+    tell("STOPPING=1\nSTATUS=stopping");
+}
+
+/// Says that the node is ready, and goes on telling how it does. Never ends.
+pub(crate) async fn attend(ensemble: &Ensemble) -> std::convert::Infallible {
+    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+        return std::future::pending().await;
+    }
+    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
+    let is_ours = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
+    let watchdog = number("WATCHDOG_USEC").filter(|us| is_ours && *us > 0).map(Duration::from_micros);
+    let mut told = status(ensemble);
+    tell(&format!("READY=1\nSTATUS={told}"));
+    loop {
+        tokio::time::sleep(watchdog.map_or(LOOK, |most| LOOK.min(most / 2))).await;
+        let now = status(ensemble);
+        if watchdog.is_some() {
+            ensemble.read(|_| ());
+            tell("WATCHDOG=1");
+        }
+        if now != told {
+            tell(&format!("STATUS={now}"));
+            told = now;
+        }
+    }
+}
+
+fn status(ensemble: &Ensemble) -> String {
+    match (ensemble.standing().0, ensemble.leader()) {
+        (_, None) => "no leader: this node hears of no majority of the voters".to_owned(),
+        (Mode::Standalone | Mode::Leader, _) => "serving, leader".to_owned(),
+        (Mode::Follower, Some(leader)) => format!("serving, follower of node {leader}"),
+        (Mode::Observer, Some(leader)) => format!("serving, observer of node {leader}"),
+    }
+}
+
+fn tell(message: &str) {
+    let Some(place) = std::env::var_os("NOTIFY_SOCKET") else { return };
+    if let Err(error) = send(&place, message) {
+        tracing::warn!(%error, socket = %place.display(), "systemd cannot be told how the node does (NOTIFY_SOCKET)");
+    }
+}
+
+fn send(place: &OsStr, message: &str) -> io::Result<()> {
+    let address = match place.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(place)?,
+    };
+    let socket = UnixDatagram::unbound()?;
+    socket.set_nonblocking(true)?;
+    socket.send_to_addr(message.as_bytes(), &address).map(|_| ())
+}
