@@ -19,7 +19,7 @@ BUILDS = (["cargo", "build", "--release"], ["cargo", "xtask", "test"], ["pip", "
 # The ways in which the pages call the program.
 PROGRAMS = ("zoolog", "target/release/zoolog")
 # What may follow its name in a call that starts nodes, unless help is asked for.
-SERVES = ([], ["serve"], ["dev"])
+SERVES: tuple[list[str], ...] = ([], ["serve"], ["dev"])
 
 
 @dataclass(frozen=True)

@@ -151,7 +151,7 @@ class Terminal:
         """Ctrl-C for everything that runs; all must end cleanly."""
         self.wait_ready()
         print("^C", flush=True)
-        codes = {}
+        codes: dict[str, int] = {}
         for group in (self.followers, self.servers):
             for one in group:
                 one.interrupt()

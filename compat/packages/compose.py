@@ -8,8 +8,9 @@ import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from harness.waiting import wait_until
 from packages.tools import run
+
+from harness.waiting import wait_until
 
 SECONDS = 150.0
 

@@ -1,7 +1,6 @@
 """The image, built once."""
 
 import pytest
-
 from packages import compose
 from packages.tools import needs, package
 

@@ -3,10 +3,10 @@
 from pathlib import Path
 
 import pytest
+from packages.tools import run
 
 from harness.node import Node
 from harness.paths import ROOT
-from packages.tools import run
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 

@@ -4,7 +4,6 @@ import re
 import textwrap
 
 import pytest
-
 from packages.compose import Compose
 from packages.tools import needs, package, run
 

@@ -1,7 +1,6 @@
 """The services of compose files for apache/kafka, confluentinc/cp-kafka and zookeeper, with our image in their place."""
 
 import pytest
-
 from packages.compose import Compose
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

@@ -5,9 +5,9 @@ import shutil
 import subprocess
 
 import pytest
+from packages.tools import needs, package, run
 
 from harness.node import Node
-from packages.tools import needs, package, run
 
 CONFIGURATION = "etc/zoolog/zoolog.properties"
 

@@ -39,8 +39,6 @@ pub const PORT_DEFAULT: u16 = 9092;
 /// The first and the longest pause before another try.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How long a broker is given to show a change that the cluster has made.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(3);
 
 /// A client of one cluster. Its clones share the connections.
 #[derive(Clone, Debug)]
@@ -126,14 +124,14 @@ impl Kafka {
         }
     }
 
-    /// Waits a little until a change that was made is shown, or can't be asked for.
+    /// Waits until a change that was made is shown, or can't be asked for, or the time is over.
     async fn await_change<F: Future<Output = Result<bool, Error>>>(&self, mut is_shown: impl FnMut() -> F) {
         let waiting = async {
             while is_shown().await == Ok(false) {
                 tokio::time::sleep(PAUSE_MIN).await;
             }
         };
-        let _shown_or_not = tokio::time::timeout(CHANGE_PATIENCE, waiting).await;
+        let _shown_or_not = tokio::time::timeout(self.access.timeout, waiting).await;
     }
 
     fn is_worth_waiting_for(&self, error: &Error) -> bool {
