@@ -5,7 +5,19 @@ import threading
 import time
 from typing import Any
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    AdminClient,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionLoss
 
@@ -30,6 +42,34 @@ def dump(client: KazooClient, path: str) -> dict[str, Any]:
     for child in client.get_children(path):
         found |= dump(client, f"{path.rstrip('/')}/{child}")
     return found
+
+
+def results(futures: dict[Any, Any]) -> list[Any]:
+    """What an administrator's calls give."""
+    return [future.result(PATIENCE) for future in futures.values()]
+
+
+def create(servers: str, topic: str, replicas: int = 1) -> None:
+    """Creates a topic of three partitions with a setting of its own, once there are enough brokers."""
+    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
+
+    def has_brokers() -> bool:
+        try:
+            return len(admin.list_topics(timeout=2).brokers) >= replicas
+        except KafkaException:
+            return False
+
+    wait_until(has_brokers, PATIENCE, "the brokers", every=0.3)
+    results(admin.create_topics([NewTopic(topic, 3, replicas, config={"retention.ms": "123456789"})]))
+
+
+def protect(servers: str, user: str) -> None:
+    """Gives a user a password and an ACL."""
+    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
+    rule = (ResourceType.TOPIC, "or", ResourcePatternType.PREFIXED, f"User:{user}", "*", AclOperation.READ)
+    results(admin.create_acls([AclBinding(*rule, AclPermissionType.DENY)]))
+    password = UserScramCredentialUpsertion(user, ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"secret")
+    results(admin.alter_user_scram_credentials([password]))
 
 
 class Worker:

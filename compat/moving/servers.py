@@ -1,7 +1,9 @@
 """One server's place: a configuration file and folders, on which Apache's server and Zoolog take turns."""
 
+import struct
 import subprocess
 import uuid
+import zlib
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -11,6 +13,7 @@ from harness.paths import server_binary
 from harness.peers import SINGLE_NODE, Peer
 
 START_SECONDS = 90.0
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
 ZOOKEEPER_MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 
 
@@ -33,6 +36,17 @@ def node_on(folder: Path, *files: Path, settings: Mapping[str, object] | None = 
     said = {line.partition("=")[0] for line in text.splitlines()}
     unsaid = {"log.dirs": None} | dict.fromkeys(said & {"clientPort", "listeners"})
     return Node(unsaid | dict(settings or {}), folder=folder, files=files)
+
+
+def snapshot_of(znodes: Mapping[str, str | None]) -> bytes:
+    """The smallest snapshot of ZooKeeper with these paths and data."""
+
+    def text(value: str | None) -> bytes:
+        return struct.pack(">i", -1) if value is None else struct.pack(">i", len(value.encode())) + value.encode()
+
+    nodes = b"".join(text(path) + text(data) + struct.pack(">q", -1) + bytes(60) for path, data in znodes.items())
+    content = b"ZKSN" + struct.pack(">iqii", 2, -1, 0, 0) + nodes + text("/")
+    return content + struct.pack(">q", zlib.adler32(content)) + text("/")
 
 
 class Place(Peer):

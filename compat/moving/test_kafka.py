@@ -3,56 +3,24 @@
 import shutil
 
 import pytest
-from confluent_kafka import KafkaException
+from confluent_kafka import Producer
 from confluent_kafka.admin import (
-    AclBinding,
     AclBindingFilter,
     AclOperation,
     AclPermissionType,
     AdminClient,
     ConfigResource,
-    NewTopic,
     ResourcePatternType,
     ResourceType,
-    ScramCredentialInfo,
-    ScramMechanism,
-    UserScramCredentialUpsertion,
 )
 
 from harness import ports
 from harness.waiting import wait_until
-from moving.clients import PATIENCE, QUICK, Member, Sender, dump, records_of
-from moving.servers import START_SECONDS, KafkaPlace, ZooKeeperPlace, kraft_places, succeeded, zoolog
+from moving.clients import PATIENCE, QUICK, Member, Sender, create, dump, protect, records_of, results
+from moving.servers import AUTHORIZER, START_SECONDS, KafkaPlace, ZooKeeperPlace, kraft_places, succeeded, zoolog
 
 pytestmark = pytest.mark.timeout(900)
 long = pytest.mark.long
-
-AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
-
-
-def results(futures):
-    return [future.result(PATIENCE) for future in futures.values()]
-
-
-def create(servers, topic, replicas=1):
-    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
-
-    def has_brokers():
-        try:
-            return len(admin.list_topics(timeout=2).brokers) >= replicas
-        except KafkaException:
-            return False
-
-    wait_until(has_brokers, PATIENCE, "the brokers", every=0.3)
-    results(admin.create_topics([NewTopic(topic, 3, replicas, config={"retention.ms": "123456789"})]))
-
-
-def protect(servers, user):
-    admin = AdminClient({"bootstrap.servers": servers, **QUICK})
-    rule = (ResourceType.TOPIC, "or", ResourcePatternType.PREFIXED, f"User:{user}", "*", AclOperation.READ)
-    results(admin.create_acls([AclBinding(*rule, AclPermissionType.DENY)]))
-    password = UserScramCredentialUpsertion(user, ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096), b"secret")
-    results(admin.alter_user_scram_credentials([password]))
 
 
 def assert_metadata(servers, topics, users):
@@ -116,6 +84,40 @@ def test_there_and_back_again(owned, how):
     newcomer.progress(10)
     newcomer.end()
     assert records_of(place.address, "orders") == sorted(load.sender.acknowledged + newcomer.acknowledged)
+
+
+@long
+@pytest.mark.parametrize("end", ["commit", "abort"])
+def test_a_transaction_stays_open_through_the_change(owned, end):
+    (place,) = map(owned, kraft_places(ports.block(2), 1))
+    place.start_apache()
+    create(place.address, "paid")
+    payer = Producer({"bootstrap.servers": place.address, "transactional.id": "p", "transaction.timeout.ms": 600_000, **QUICK})
+    payer.init_transactions(PATIENCE)
+
+    def pay(value):
+        payer.produce("paid", value, partition=0)
+        assert payer.flush(PATIENCE) == 0
+
+    for value, ending in [("kept", payer.commit_transaction), ("dropped", payer.abort_transaction)]:
+        payer.begin_transaction()
+        pay(value)
+        ending(PATIENCE)
+    payer.begin_transaction()
+    pay("before")
+    place.end_apache()
+    node = place.zoolog().wait_ready(START_SECONDS)
+    assert [value for *_, value in records_of(place.address, "paid")] == [b"kept"]
+    pay("after")
+    getattr(payer, f"{end}_transaction")(PATIENCE)
+    payer.begin_transaction()
+    pay("back")
+    assert node.stop() == 0
+    place.export()
+    place.start_apache()
+    payer.commit_transaction(PATIENCE)
+    due = [b"kept", *([b"before", b"after"] if end == "commit" else []), b"back"]
+    wait_until(lambda: [value for *_, value in records_of(place.address, "paid")] == due, PATIENCE, "the commit", every=0.5)
 
 
 @long

@@ -1,9 +1,7 @@
 """Folders that Apache's servers have left, of versions and in states that no test here can make anew."""
 
 import json
-import struct
 import subprocess
-import zlib
 
 import pytest
 from confluent_kafka.admin import AdminClient
@@ -11,7 +9,7 @@ from confluent_kafka.admin import AdminClient
 from harness import ports
 from harness.paths import ROOT
 from moving.clients import PATIENCE, dump, records_of
-from moving.servers import START_SECONDS, node_on, succeeded, zoolog
+from moving.servers import START_SECONDS, node_on, snapshot_of, succeeded, zoolog
 
 SAMPLES = ROOT.parent / "shared" / "moving-in" / "samples"
 
@@ -68,17 +66,6 @@ def test_kraft_is_served(owned, kazoo, tmp_path):
     assert_records(node, 6001)
     found = dump(kazoo(node.zk), "/config/ips")
     assert json.loads(found["/config/ips/10.1.1.1"][0])["config"] == {"connection_creation_rate": "5"}
-
-
-def snapshot_of(znodes):
-    """The smallest snapshot of ZooKeeper with these paths and data."""
-
-    def text(value):
-        return struct.pack(">i", -1) if value is None else struct.pack(">i", len(value.encode())) + value.encode()
-
-    nodes = b"".join(text(path) + text(data) + struct.pack(">q", -1) + bytes(60) for path, data in znodes.items())
-    content = b"ZKSN" + struct.pack(">iqii", 2, -1, 0, 0) + nodes + text("/")
-    return content + struct.pack(">q", zlib.adler32(content)) + text("/")
 
 
 def zookeeper_of(folder, chroot):

@@ -18,7 +18,7 @@ mod waiting;
 
 pub use ensemble::Remains;
 pub use folders::{FolderError, number_in};
-pub use moving::Export;
+pub use moving::{Export, folders_of};
 pub use node::{Node, StartError};
 pub use ports::{Places, Ports};
 pub use recovery::Recovery;

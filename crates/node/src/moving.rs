@@ -12,15 +12,20 @@ use std::path::Path;
 use takeover::{Folders, Report};
 use tree::Tree;
 
-/// Takes over what Apache's servers have left in the node's folders, unless the node has znodes of its own.
-pub(crate) async fn move_in(world: &World, network: &Network, settings: &Settings) -> Result<(), StartError> {
-    let folders = Folders {
+/// The folders of a node, as a takeover or an import needs them.
+pub fn folders_of(settings: &Settings) -> Folders {
+    Folders {
         znodes: settings.ensemble.dir.clone(),
         data_dir: settings.data_dir.clone(),
         log_dirs: settings.log_dirs.clone(),
         chroot: settings.chroot.clone(),
         is_alone: settings.is_alone(),
-    };
+    }
+}
+
+/// Takes over what Apache's servers have left in the node's folders, unless the node has znodes of its own.
+pub(crate) async fn move_in(world: &World, network: &Network, settings: &Settings) -> Result<(), StartError> {
+    let folders = folders_of(settings);
     if !folders.is_takeover_due(&*world.disk)? {
         return Ok(folders.require_one_history(&*world.disk)?);
     }

@@ -29,6 +29,16 @@ pub enum TakeoverError {
     /// A data folder is in use, or one of its small files makes no sense.
     #[error(transparent)]
     Folder(#[from] log::LogDirError),
+    /// A running cluster doesn't answer, or refuses.
+    #[error(transparent)]
+    Source(#[from] client::Error),
+}
+
+impl TakeoverError {
+    /// Whether the same may succeed later.
+    pub fn may_pass(&self) -> bool {
+        matches!(self, TakeoverError::Source(error) if error.may_pass())
+    }
 }
 
 impl From<log::LogError> for TakeoverError {

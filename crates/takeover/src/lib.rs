@@ -5,8 +5,8 @@
 //! | `source.rs` | what a node's folders hold of Apache's, and the takeover itself |
 //! | `note.rs` | what was taken over, so that a later start notices if the old server ran again |
 //! | `znodes.rs` | a tree on its way in or out |
-//! | `zookeeper/` | snapshots and transaction logs |
-//! | `kafka/` | KRaft's metadata, and a look at the partitions, which are used as they lie |
+//! | `zookeeper/` | snapshots and transaction logs, and the tree of a running ensemble |
+//! | `kafka/` | KRaft's metadata, a look at the partitions, which are used as they lie, and the copy of a running cluster |
 //!
 //! Invariants: no file of Apache's is changed. A takeover makes one folder, `__znodes-0`, which appears whole or not at all. Servers with the
 //! same history make the same one, and a later history makes one that wins the election. The rest of a node never learns where data came from.
@@ -21,11 +21,13 @@ mod zookeeper;
 
 pub use error::TakeoverError;
 pub use kafka::export::export_kafka;
+pub use kafka::mirror::{Mirror, Progress};
 pub use report::Report;
 pub use source::{Folders, foreign_folders, rehearse};
 pub use znodes::{Incomplete, Znodes};
 pub use zookeeper::FormatError;
 pub use zookeeper::export::export_zookeeper;
+pub use zookeeper::observer::observe;
 pub use zookeeper::snapshot::{ApacheSnapshot, read_snapshot, write_snapshot};
 
 /// The znode that says where in the tree this cluster's Kafka has its metadata.

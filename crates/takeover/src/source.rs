@@ -16,7 +16,7 @@ use log::LogDir;
 use std::path::{Path, PathBuf};
 
 /// The folder of a node's own log of znodes.
-const ZNODES_FOLDER: &str = "__znodes-0";
+pub(crate) const ZNODES_FOLDER: &str = "__znodes-0";
 
 /// Where a history ends, in our terms and in Apache's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,6 +193,15 @@ impl Folders {
             }
         }
         Ok(())
+    }
+
+    /// Refuses folders that hold a tree already, ours or Apache's.
+    pub(crate) fn require_new(&self, disk: &dyn Disk, advice: &str) -> Result<()> {
+        let own = Some(self.znodes.join(ZNODES_FOLDER)).filter(|own| disk.exists(own));
+        match own.or(Source::find(disk, &self.all())?.map(|source| source.path().to_owned())) {
+            Some(used) => Err(refused(&used, "it holds data", advice)),
+            None => Ok(()),
+        }
     }
 
     fn all(&self) -> Vec<PathBuf> {

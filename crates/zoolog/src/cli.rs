@@ -109,7 +109,7 @@ enum Command {
     /// Makes a new quorum of one stopped node's data, when the others have lost theirs
     #[command(long_about = RECOVER_HELP)]
     Recover(Recover),
-    /// Rehearses moving in from Apache ZooKeeper or Apache Kafka
+    /// Copies a running Kafka or ZooKeeper for a new node, or rehearses a start on the folders of Apache's servers
     Import(crate::import::Import),
     /// Writes one stopped node's data so that Apache ZooKeeper or Apache Kafka starts on it
     Export(crate::export::Export),

@@ -574,10 +574,10 @@ impl Loading {
         let (servers, path) = connect.split_at(connect.find('/').unwrap_or(connect.len()));
         let is_inside =
             |server: &str| names_own_door(server, client_port) || names_member(server, zoo, client_port);
-        if !servers.split(',').map(str::trim).all(is_inside) {
+        if !servers.is_empty() && !servers.split(',').map(str::trim).all(is_inside) {
             self.refuse(format!(
                 "zookeeper.connect is {connect}, but using a ZooKeeper outside of this cluster is not available yet; \
-                 remove it to keep the metadata in this cluster's own tree"
+                 remove it, or keep only its path, to have the metadata in this cluster's own tree"
             ));
         }
         Chroot::parse(path).unwrap_or_else(|| {

@@ -1,44 +1,214 @@
-//! `zoolog import`: the rehearsal of a takeover.
+//! `zoolog import`: the rehearsal of a takeover, and the copy of a running cluster into a new node's folders.
 //!
-//! Invariant: `--check` writes nothing and locks nothing, and ends with 1 exactly if a start would refuse the data.
-use crate::fail;
+//! Invariants: `--check` writes nothing and locks nothing, and ends with 1 if a start would refuse the data. Nothing is ever written to a source.
+use crate::cli::parse_override;
+use crate::signals::Signals;
+use crate::{configured, fail, wiring};
 use base::World;
-use clap::Args;
+use base::properties::{FILE_BYTES_MAX, Properties};
+use clap::{ArgGroup, Args};
+use client::kafka::{Kafka, PORT_DEFAULT};
+use client::{Access, parse_servers};
+use std::error::Error;
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use takeover::Report;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use takeover::{Mirror, Progress, Report};
 
 const HELP: &str = "\
-Rehearses moving in from Apache ZooKeeper or Apache Kafka.
+Copies a running Kafka or ZooKeeper for a new node, or rehearses a start on the folders of Apache's servers.
 
-Nothing has to be imported: stop the old server, and start `zoolog serve` with its configuration file. --check says beforehand what that would
-take over, what not, and how long it would take. It writes nothing, so the old server may run.
+Where you have the old servers' folders, nothing has to be imported: stop them, and start `zoolog serve` with their configuration files. --check says
+beforehand what that would take over, what not, and how long it would take. It writes nothing, so the old server may run.
 
-Example:
-  zoolog import --check /var/lib/zookeeper /var/lib/kafka";
+--from-kafka and --from-zookeeper fill the folders of a node that has never run, and take the files and overrides that it will be started with. They go
+on following, and say when both ends are equal.
+
+Examples:
+  zoolog import --check /var/lib/zookeeper /var/lib/kafka
+  zoolog import server.properties --from-kafka old1:9092            follows until Ctrl-C
+  zoolog import server.properties --from-kafka old1:9092 --finish   once the old cluster's clients are stopped
+  zoolog import zoo.cfg --from-zookeeper zk1:2888,zk2:2888,zk3:2888";
+
+/// The first port of a line `server.N`, as most files have it.
+const QUORUM_PORT_DEFAULT: u16 = 2888;
+/// How often the progress is told.
+const TELL_MS: u64 = 2_000;
+/// The pause after the source has failed.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// The arguments of `import`.
 #[derive(Args, Clone, Debug)]
-#[command(long_about = HELP)]
+#[command(long_about = HELP, group = ArgGroup::new("what").required(true))]
 pub(crate) struct Import {
     /// The folders of one server: dataDir and dataLogDir, or metadata.log.dir and all of log.dirs
-    #[arg(long, value_name = "DIR", num_args = 1.., value_delimiter = ',', required = true)]
+    #[arg(long, value_name = "DIR", num_args = 1.., value_delimiter = ',', group = "what", conflicts_with_all = ["files", "overrides"])]
     check: Vec<PathBuf>,
+
+    /// Brokers of a running Kafka, or of anything that speaks its protocol
+    #[arg(long, value_name = "HOST:PORT,...", group = "what")]
+    from_kafka: Option<String>,
+
+    /// Catches up, copies settings, ACLs, quotas and groups, compares both sides, and leaves folders that the node starts on
+    #[arg(long, conflicts_with_all = ["check", "from_zookeeper"])]
+    finish: bool,
+
+    /// The properties of a Kafka client, for TLS and a login at the source
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["check", "from_zookeeper"])]
+    command_config: Option<PathBuf>,
+
+    /// The servers of a running Apache ZooKeeper, with the first ports of their lines server.N
+    #[arg(long, value_name = "HOST:PORT,...", group = "what")]
+    from_zookeeper: Option<String>,
+
+    /// The configuration files that the new node will be started with
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+
+    /// Sets one key, whatever the files say
+    #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
+    overrides: Vec<(String, String)>,
 }
 
-/// Runs the command.
-pub(crate) fn run(import: &Import) -> ExitCode {
+type Outcome = Result<ExitCode, Box<dyn Error>>;
+
+/// Runs the command. An error means that signals can't be received.
+pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
     let world = World::system();
+    let settings = || configured(&world, &import.files, &import.overrides, &[]).map(wiring::settings);
+    let outcome = match (&import.from_kafka, &import.from_zookeeper) {
+        (None, None) => rehearse(&world, &import.check),
+        (Some(servers), _) => match settings() {
+            Ok(settings) => from_kafka(&world, servers, settings, import, &mut Signals::listen()?).await,
+            Err(code) => Ok(code),
+        },
+        (_, Some(servers)) => match settings() {
+            Ok(settings) => from_zookeeper(&world, servers, &settings, &mut Signals::listen()?).await,
+            Err(code) => Ok(code),
+        },
+    };
+    Ok(outcome.unwrap_or_else(|error| fail(&error.to_string())))
+}
+
+fn rehearse(world: &World, dirs: &[PathBuf]) -> Outcome {
     let begun_ms = world.clock.monotonic_ms();
-    match takeover::rehearse(&*world.disk, &import.check) {
-        Ok(report) => {
-            print(&report, "would take over", "would not take");
-            // A takeover reads as this did, and writes and loads the result.
-            let seconds = (2 * (world.clock.monotonic_ms() - begun_ms)).div_ceil(1_000).max(1);
-            println!("that would take about {seconds} s");
-            ExitCode::SUCCESS
+    print(&takeover::rehearse(&*world.disk, dirs)?, "would take over", "would not take");
+    // A takeover reads as this did, and writes and loads the result.
+    let seconds = (2 * (world.clock.monotonic_ms() - begun_ms)).div_ceil(1_000).max(1);
+    println!("that would take about {seconds} s");
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn from_kafka(
+    world: &World,
+    servers: &str,
+    settings: node::Settings,
+    import: &Import,
+    signals: &mut Signals,
+) -> Outcome {
+    let mut properties = Properties::new();
+    if let Some(file) = &import.command_config {
+        let content = world
+            .disk
+            .read_file(file, FILE_BYTES_MAX)
+            .map_err(|error| format!("{}: {error}", file.display()))?;
+        properties = Properties::parse(&content).map_err(|error| format!("{} {error}", file.display()))?;
+    }
+    if let Err(error) = crate::machine::raise_open_files() {
+        tracing::warn!(%error, "the limit of open files cannot be raised; many partitions may reach it");
+    }
+    let kafka = Kafka::new(parse_servers(servers, PORT_DEFAULT)?, Access::for_kafka(&properties)?);
+    let mut mirror =
+        Mirror::open(world.clone(), kafka, &node::folders_of(&settings), settings.broker).await?;
+    let request = tokio::select! {
+        report = follow(world, &mut mirror, import.finish) => {
+            print(&report?, "imported", "left out");
+            return Ok(ExitCode::SUCCESS);
         }
-        Err(error) => fail(&error.to_string()),
+        request = signals.next() => request,
+    };
+    mirror.save()?;
+    println!("stopped; the same command goes on from here, and with --finish it ends the import");
+    Ok(if import.finish { ExitCode::from(request.exit_code) } else { ExitCode::SUCCESS })
+}
+
+/// Copies for ever, or until both ends are equal and the import is finished.
+async fn follow(
+    world: &World,
+    mirror: &mut Mirror,
+    finishes: bool,
+) -> Result<Report, takeover::TakeoverError> {
+    let (mut told_ms, mut told) = (world.clock.monotonic_ms(), None);
+    loop {
+        let progress = match mirror.copy().await {
+            Ok(progress) => progress,
+            Err(error) if error.may_pass() => {
+                tracing::warn!("{error}; it is tried again");
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        let span_ms = world.clock.monotonic_ms() - told_ms;
+        if told != Some(progress) && (span_ms >= TELL_MS || told.is_none()) {
+            println!("{}", line(&told.unwrap_or_default(), &progress, span_ms));
+            (told_ms, told) = (told_ms + span_ms, Some(progress));
+        }
+        if finishes && progress.is_equal() {
+            return mirror.finish().await;
+        }
+        // Without leaders, or without partitions, no fetch has waited.
+        if progress.behind == 0 && (progress.unknown > 0 || progress.partitions == 0) {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+/// How far the copy is, and how quick it was since the line before.
+fn line(before: &Progress, now: &Progress, span_ms: u64) -> String {
+    const MIB: f64 = (1 << 20) as f64;
+    let seconds = span_ms.max(1) as f64 / 1_000.0;
+    let rate = (now.bytes - before.bytes) as f64 / MIB / seconds;
+    let copied =
+        format!("{} partitions, {:.1} MiB copied, {rate:.1} MiB/s", now.partitions, now.bytes as f64 / MIB);
+    match now.offsets - before.offsets {
+        _ if now.is_equal() => format!("{copied}; both ends are equal"),
+        _ if now.unknown > 0 => format!("{copied}; waiting for the leaders of {}", now.unknown),
+        ..=0 => format!("{copied}; {} offsets behind", now.behind),
+        done => format!(
+            "{copied}; {} offsets behind, about {:.0} s left",
+            now.behind,
+            (now.behind as f64 * seconds / done as f64).ceil()
+        ),
+    }
+}
+
+async fn from_zookeeper(
+    world: &World,
+    servers: &str,
+    settings: &node::Settings,
+    signals: &mut Signals,
+) -> Outcome {
+    let (servers, folders) = (parse_servers(servers, QUORUM_PORT_DEFAULT)?, node::folders_of(settings));
+    let is_ending = Arc::new(AtomicBool::new(false));
+    let (world, ending) = (world.clone(), is_ending.clone());
+    let mut observing = tokio::task::spawn_blocking(move || {
+        takeover::observe(&world, &servers, &folders, &ending, &|line| println!("{line}"))
+    });
+    loop {
+        tokio::select! {
+            report = &mut observing => {
+                print(&report??, "imported", "left out");
+                return Ok(ExitCode::SUCCESS);
+            }
+            // The first signal asks for the tree, the second one gives up.
+            request = signals.next() => if is_ending.swap(true, Ordering::Relaxed) {
+                return Ok(ExitCode::from(request.exit_code));
+            },
+        }
     }
 }
 
@@ -48,5 +218,25 @@ pub(crate) fn print(report: &Report, taken: &str, left: &str) {
         if !lines.is_empty() {
             println!("{heading}\n  {}", lines.join("\n  "));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_tells_the_rate_and_the_time_left() {
+        let before = Progress { partitions: 3, offsets: 100, bytes: 1 << 20, ..Progress::default() };
+        let now = Progress { behind: 1_000, offsets: 300, bytes: 5 << 20, ..before };
+        assert_eq!(
+            line(&before, &now, 2_000),
+            "3 partitions, 5.0 MiB copied, 2.0 MiB/s; 1000 offsets behind, about 10 s left"
+        );
+        assert!(line(&before, &before, 2_000).ends_with("0.0 MiB/s; both ends are equal"));
+        assert!(
+            line(&before, &Progress { unknown: 1, ..before }, 2_000)
+                .ends_with("waiting for the leaders of 1")
+        );
     }
 }

@@ -92,7 +92,7 @@ async fn carry_out(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> 
         Task::Dev(dev) => dev::run(&dev, log_level, &mut Signals::listen()?).await,
         // It leaves signals alone, so that Ctrl-C ends it while it asks.
         Task::Recover(recover) => recover::run(&recover),
-        Task::Import(import) => import::run(&import),
+        Task::Import(import) => import::run(&import).await?,
         Task::Export(export) => export::run(&export),
     })
 }

@@ -1,14 +1,24 @@
 //! The metadata of a Kafka cluster as values: what KRaft's records and the znodes of Kafka's layout both say.
+use super::fields::Decoded;
 use crate::report::counted;
 use controller::config::ConfigMap;
+use controller::quotas::QuotaEntity;
 use controller::tokens::DelegationToken;
-use security::authorizer::AclBinding;
+use security::authorizer::{
+    AccessControlEntry, AclBinding, AclOperation, AclPermissionType, PatternType, ResourcePattern,
+    ResourceType, UnknownCode,
+};
+use security::quota::Entity;
 use std::collections::BTreeMap;
 use std::fmt;
 use uuid::Uuid;
 
 /// The names of SCRAM's mechanisms in a user's settings, with their numbers in records.
 pub(super) const SCRAM_MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
+/// What quotas are for.
+pub(super) const USER: &str = "user";
+pub(super) const CLIENT_ID: &str = "client-id";
+pub(super) const IP: &str = "ip";
 
 /// A cluster.
 #[derive(Debug, Default)]
@@ -67,6 +77,38 @@ impl Cluster {
                 .is_some_and(|on| on.trim().eq_ignore_ascii_case("true"))
         })
     }
+}
+
+/// Whom a quota is for, by its kinds and names; no name is the default.
+pub(super) fn quota_entity(mut parts: Vec<(String, Option<String>)>) -> Decoded<QuotaEntity> {
+    parts.sort();
+    let entity = |name: &Option<String>| name.clone().map_or(Entity::Default, Entity::Named);
+    Ok(match &parts[..] {
+        [(kind, user)] if kind == USER => QuotaEntity::User(entity(user)),
+        [(kind, client)] if kind == CLIENT_ID => QuotaEntity::Client(entity(client)),
+        [(kind, ip)] if kind == IP => QuotaEntity::Ip(entity(ip)),
+        [(first, client), (second, user)] if first == CLIENT_ID && second == USER => {
+            QuotaEntity::UserClient(entity(user), entity(client))
+        }
+        _ => return Err(format!("it holds a quota for {parts:?}, which is unknown here")),
+    })
+}
+
+/// An ACL, by the numbers of its type of resource, its type of pattern, its operation and its permission.
+pub(super) fn acl_binding(name: &str, principal: &str, host: &str, codes: [i8; 4]) -> Decoded<AclBinding> {
+    let text = |unknown: UnknownCode| unknown.to_string();
+    let pattern = ResourcePattern {
+        resource_type: ResourceType::from_code(codes[0]).map_err(text)?,
+        pattern_type: PatternType::from_code(codes[1]).map_err(text)?,
+        name: name.to_owned(),
+    };
+    let entry = AccessControlEntry {
+        principal: principal.parse().map_err(|error| format!("{error}"))?,
+        host: host.to_owned(),
+        operation: AclOperation::from_code(codes[2]).map_err(text)?,
+        permission_type: AclPermissionType::from_code(codes[3]).map_err(text)?,
+    };
+    Ok(AclBinding { pattern, entry })
 }
 
 /// How much there is of everything.

@@ -49,6 +49,7 @@ pub fn export_kafka(
     let records = encode(&cluster).map_err(senseless)?;
     let paths: Vec<PathBuf> = log_dirs.iter().map(|dir| dir.path().to_owned()).collect();
     let partitions = Partitions::read(disk, &paths)?;
+    partitions.require_whole(&cluster, paths.first().map_or(target, PathBuf::as_path))?;
     let copy = LogDir::open(world.clone(), target)?;
     let mut copied = Offsets::new();
     for (partition, found, topic_id) in partitions.assigned(&cluster) {

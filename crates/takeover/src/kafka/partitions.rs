@@ -145,7 +145,7 @@ impl Partitions {
     }
 
     /// Refuses partitions of which records are elsewhere.
-    fn require_whole(&self, cluster: &Cluster, dir: &Path) -> Result<()> {
+    pub(super) fn require_whole(&self, cluster: &Cluster, dir: &Path) -> Result<()> {
         if cluster.tiered_topics().next().is_some() {
             let what = format!(
                 "older records of {} lie in remote storage, which is not read here",

@@ -7,6 +7,7 @@ use super::input::FormatError;
 use super::replay::Replay;
 use super::snappy::SnappyStream;
 use super::snapshot::{ApacheSnapshot, SEAL_END, read_snapshot};
+use super::txn::count_of;
 use super::txn_log::TxnLog;
 use crate::error::{Result, TakeoverError, absolute, failed, refused};
 use crate::files::{self, name_of};
@@ -22,7 +23,7 @@ use tree::Zxid;
 /// The folder within `dataDir` and `dataLogDir`.
 pub(crate) const FOLDER: &str = "version-2";
 /// The last epoch in which a member of an ensemble had all that its leader had.
-const CURRENT_EPOCH: &str = "currentEpoch";
+pub(super) const CURRENT_EPOCH: &str = "currentEpoch";
 /// Where zkServer.sh notes the server's process, in `dataDir`.
 const PID_FILE: &str = "zookeeper_server.pid";
 /// The most bytes of these two files.
@@ -244,8 +245,7 @@ impl History {
             if txn.zxid <= self.last {
                 continue;
             }
-            let begins_epoch = txn.zxid.0 >> 32 > self.last.0 >> 32 && count_of(txn.zxid) == 1;
-            if txn.zxid.0 - 1 != self.last.0 && !begins_epoch {
+            if !txn.follows(self.last) {
                 let what = format!("the transactions between {} and {} are missing", self.last, txn.zxid);
                 return Err(refused(path, what, INCOMPLETE));
             }
@@ -287,11 +287,6 @@ impl History {
         };
         Ok((znodes, format!("read from {}; {verdict}", read.join(", "))))
     }
-}
-
-/// The number of a transaction within its epoch.
-fn count_of(zxid: Zxid) -> i64 {
-    zxid.0 & 0xffff_ffff
 }
 
 fn open_snapshot(disk: &dyn Disk, path: &Path) -> std::result::Result<ApacheSnapshot, FormatError> {

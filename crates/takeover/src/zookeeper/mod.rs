@@ -1,11 +1,12 @@
 //! Apache ZooKeeper's folder `version-2`: snapshots and transaction logs, from 3.3 on.
 //!
 //! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `folder` decides which
-//! files count and whether they are complete. `export` is the way back.
+//! files count and whether they are complete. `observer` gets the tree from a running ensemble, and `export` is the way back.
 mod digest;
 pub(crate) mod export;
 pub(crate) mod folder;
 mod input;
+pub(crate) mod observer;
 mod replay;
 mod snappy;
 pub(crate) mod snapshot;

@@ -70,7 +70,8 @@ pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
     }
 }
 
-fn read_znodes(input: &mut Input<impl Read>) -> Parsed<Znodes> {
+/// Sessions, ACLs and znodes: what a file has in common with the tree that a leader sends.
+pub(super) fn read_znodes(input: &mut Input<impl Read>) -> Parsed<Znodes> {
     let mut znodes = Znodes::default();
     for _ in 0..input.count()? {
         znodes.sessions.insert(input.long()?, input.int()?);

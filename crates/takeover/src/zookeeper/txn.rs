@@ -71,7 +71,18 @@ pub(super) struct Create {
     pub(super) parent_cversion: Option<i32>,
 }
 
+/// The number of a transaction within its epoch.
+pub(super) fn count_of(zxid: Zxid) -> i64 {
+    zxid.0 & 0xffff_ffff
+}
+
 impl Txn {
+    /// Whether it is the next one in the epoch of another, or the first in a later epoch.
+    pub(super) fn follows(&self, last: Zxid) -> bool {
+        self.zxid.0.wrapping_sub(1) == last.0
+            || (self.zxid.0 >> 32 > last.0 >> 32 && count_of(self.zxid) == 1)
+    }
+
     /// Decodes an entry whose checksum holds.
     pub(super) fn decode(bytes: &[u8]) -> Parsed<Txn> {
         Txn::read(&mut Input(bytes)).map_err(|error| match error {

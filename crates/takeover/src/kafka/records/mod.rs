@@ -37,8 +37,3 @@ const OF_TOPIC: i8 = 2;
 const OF_BROKER: i8 = 4;
 const OF_CLIENT_METRICS: i8 = 16;
 const OF_GROUP: i8 = 32;
-
-/// What quotas are for.
-const USER: &str = "user";
-const CLIENT_ID: &str = "client-id";
-const IP: &str = "ip";

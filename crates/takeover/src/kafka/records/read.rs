@@ -3,7 +3,7 @@
 //! Invariants: a type or a version that is unknown here is an error, unless the type is about who runs, which nodes say anew. Records between a
 //! begin and its end count together or not at all.
 use super::*;
-use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS, Topic};
+use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS, Topic, acl_binding, quota_entity};
 use crate::kafka::fields::{Decoded, Reader};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,10 +12,7 @@ use controller::quotas::QuotaEntity;
 use controller::tokens::DelegationToken;
 use log::id::format_id;
 use security::Principal;
-use security::authorizer::{
-    AccessControlEntry, AclBinding, AclOperation, AclPermissionType, PatternType, ResourcePattern,
-    ResourceType,
-};
+use security::authorizer::AclBinding;
 use security::quota::Entity;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
@@ -231,20 +228,10 @@ impl Replay {
     }
 
     fn quota(&mut self, fields: &mut Reader<'_>) -> Decoded<()> {
-        let mut parts = fields.list(|part| {
+        let entity = quota_entity(fields.list(|part| {
             let (kind, name) = (part.text()?, part.text_or_null()?);
-            part.tagged().map(|_| (kind, name.map_or(Entity::Default, Entity::Named)))
-        })?;
-        parts.sort();
-        let entity = match &parts[..] {
-            [(kind, user)] if kind == USER => QuotaEntity::User(user.clone()),
-            [(kind, client)] if kind == CLIENT_ID => QuotaEntity::Client(client.clone()),
-            [(kind, ip)] if kind == IP => QuotaEntity::Ip(ip.clone()),
-            [(first, client), (second, user)] if first == CLIENT_ID && second == USER => {
-                QuotaEntity::UserClient(user.clone(), client.clone())
-            }
-            _ => return Err(format!("it holds a quota for {parts:?}, which is unknown here")),
-        };
+            part.tagged().map(|_| (kind, name))
+        })?)?;
         let (key, value, is_removed) =
             (fields.text()?, f64::from_be_bytes(fields.array()?), fields.byte()? != 0);
         self.cluster.set(entity.path(), key, (!is_removed).then(|| value.to_string()));
@@ -261,19 +248,13 @@ fn principal(fields: &mut Reader<'_>) -> Decoded<Principal> {
 }
 
 fn acl(fields: &mut Reader<'_>) -> Decoded<AclBinding> {
-    let text = |unknown: security::authorizer::UnknownCode| unknown.to_string();
-    let pattern = ResourcePattern {
-        resource_type: ResourceType::from_code(fields.byte()?).map_err(text)?,
-        name: fields.text()?,
-        pattern_type: PatternType::from_code(fields.byte()?).map_err(text)?,
-    };
-    let entry = AccessControlEntry {
-        principal: principal(fields)?,
-        host: fields.text()?,
-        operation: AclOperation::from_code(fields.byte()?).map_err(text)?,
-        permission_type: AclPermissionType::from_code(fields.byte()?).map_err(text)?,
-    };
-    Ok(AclBinding { pattern, entry })
+    let (resource_type, name, pattern_type) = (fields.byte()?, fields.text()?, fields.byte()?);
+    acl_binding(
+        &name,
+        &fields.text()?,
+        &fields.text()?,
+        [resource_type, pattern_type, fields.byte()?, fields.byte()?],
+    )
 }
 
 fn token(fields: &mut Reader<'_>) -> Decoded<DelegationToken> {

@@ -2,7 +2,7 @@
 //!
 //! Invariants: no partition has a leader, and each has a leader epoch that no client has seen. Every record is of version 0, which each Kafka reads.
 use super::*;
-use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS};
+use crate::kafka::cluster::{CLIENT_ID, Cluster, IP, Partition, SCRAM_MECHANISMS, USER};
 use crate::kafka::fields::{Decoded, Writer};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,0 +1,137 @@
+"""Copies of clusters that run."""
+
+import signal
+import subprocess
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
+
+from harness import ports
+from harness.node import Node
+from harness.paths import server_binary
+from harness.peers import SINGLE_NODE
+from harness.waiting import wait_until
+from moving.clients import PATIENCE, QUICK, Creator, Sender, create, dump, protect, records_of, results
+from moving.servers import AUTHORIZER, START_SECONDS, ZooKeeperPlace, kraft_places, node_on, succeeded, zoolog
+
+pytestmark = pytest.mark.timeout(900)
+
+
+class Import:
+    """`zoolog import`, while it follows."""
+
+    def __init__(self, folder, *arguments):
+        self.output = folder / "import.txt"
+        with open(self.output, "wb") as output:
+            line = [server_binary(), "import", *map(str, arguments)]
+            self.process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+
+    def says(self, text):
+        wait_until(lambda: text in self.output.read_text() or self.process.poll() is not None, PATIENCE, text)
+        assert text in self.output.read_text(), self.output.read_text()
+
+    def interrupt(self):
+        self.process.send_signal(signal.SIGINT)
+        assert self.process.wait(PATIENCE) == 0, self.output.read_text()
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+
+
+def committed(servers, group, offset=None):
+    consumer = Consumer({"bootstrap.servers": servers, "group.id": group, **QUICK})
+    try:
+        if offset is not None:
+            consumer.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
+        return consumer.committed([TopicPartition("orders", 0)], PATIENCE)[0].offset
+    finally:
+        consumer.close()
+
+
+@pytest.mark.parametrize("source", ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
+def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
+    if source == "zoolog":
+        old = owned(Node(SINGLE_NODE | AUTHORIZER | {"transaction.state.log.num.partitions": 3})).start().kafka
+    else:
+        (place,) = map(owned, kraft_places(ports.block(2), 1))
+        place.configure(AUTHORIZER)
+        place.start_apache()
+        old = place.address
+    create(old, "orders")
+    protect(old, "ann")
+    sender = Sender(old, "orders")
+    sender.progress(60)
+    admin = AdminClient({"bootstrap.servers": old, **QUICK})
+    results(admin.delete_records([TopicPartition("orders", 1, 3)]))
+    file = tmp_path / "new.properties"
+    file.write_text(f"log.dirs={tmp_path}/new\noffsets.topic.num.partitions=7\n")
+    first = owned(Import(tmp_path, file, "--from-kafka", old))
+    first.says("3 partitions")
+    first.close()
+    assert "holds partitions" in zoolog("serve", file, "--override", "clientPort=0").stderr, "no node starts on half a copy"
+
+    second = owned(Import(tmp_path, file, "--from-kafka", old))
+    create(old, "paid")
+    payer = Producer({"bootstrap.servers": old, "transactional.id": "payer", **QUICK})
+    payer.init_transactions(PATIENCE)
+    for value, end in [("yes", payer.commit_transaction), ("no", payer.abort_transaction), ("open", None)]:
+        payer.begin_transaction()
+        payer.produce("paid", value, partition=0)
+        assert payer.flush(PATIENCE) == 0
+        if end:
+            end(PATIENCE)
+    sender.end()
+    second.says("6 partitions")
+    second.says("both ends are equal")
+    second.interrupt()
+    assert "transactions are open in paid-0" in zoolog("import", file, "--from-kafka", old, "--finish").stderr
+    payer.commit_transaction(PATIENCE)
+    wait_until(lambda: len(records_of(old, "paid")) == 2, PATIENCE, "the commit")
+    groups = {group: committed(old, group, offset) for offset, group in enumerate(["g", "gruppe-ä", "polygenelubricants"], 2)}
+    limit = ConfigEntry("max.message.bytes", "77777", incremental_operation=AlterConfigOpType.SET)
+    results(admin.incremental_alter_configs([ConfigResource(ResourceType.TOPIC, "paid", incremental_configs=[limit])]))
+    said = succeeded("import", file, "--from-kafka", old, "--finish")
+    assert "1 ACL" in said and "the offsets of 3 groups" in said and "set them anew for User:ann" in said, said
+    assert "it holds data" in zoolog("import", file, "--from-kafka", old).stderr
+
+    new = owned(node_on(tmp_path, file)).start().kafka
+    for topic in ("orders", "paid"):
+        for isolation in ("read_committed", "read_uncommitted"):
+            assert records_of(new, topic, isolation) == records_of(old, topic, isolation)
+    assert {group: committed(new, group) for group in groups} == groups
+    admin = AdminClient({"bootstrap.servers": new, **QUICK})
+    (config,) = results(admin.describe_configs([ConfigResource(ResourceType.TOPIC, "paid")]))
+    assert (config["max.message.bytes"].value, config["retention.ms"].value) == ("77777", "123456789")
+    before, newcomer = records_of(new, "orders"), Sender(new, "orders")
+    newcomer.progress(10)
+    newcomer.end()
+    assert records_of(new, "orders") == sorted(before + newcomer.acknowledged)
+
+
+@pytest.mark.long
+def test_a_running_zookeeper_is_followed_until_it_stops(owned, kazoo, tmp_path):
+    first = ports.block(4)
+    old = owned(ZooKeeperPlace(first, 1, {1: first + 2}))
+    old.configure({"standaloneEnabled": "false"})
+    new = owned(ZooKeeperPlace(first + 1))
+    assert "no leader lets an observer in" in zoolog("import", new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}").stderr
+    old.start_apache()
+    client = kazoo(f"{old.address},{new.address}")
+    client.create("/app/alive", b"yes", ephemeral=True, makepath=True)
+    session, before, creator = client.client_id, dump(client, "/app"), Creator(client)
+    creator.progress(50)
+    following = owned(Import(tmp_path, new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}"))
+    following.says("both ends are equal")
+    creator.progress(50)
+    creator.end()
+    old.end_apache()
+    following.says("the leader is gone")
+    following.interrupt()
+    following.says("digest equals the leader's")
+
+    new.zoolog().wait_ready(START_SECONDS)
+    wait_until(lambda: client.connected, PATIENCE, "a connection")
+    assert (client.client_id, dump(client, "/app")) == (session, before)
+    creator.assert_nothing_is_lost(client)

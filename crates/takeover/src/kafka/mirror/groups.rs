@@ -1,0 +1,100 @@
+//! How far the source's groups have read, as records of a new `__consumer_offsets`. Offsets are the same on both sides, so nothing is translated.
+use super::copy::{Copy, open_log};
+use crate::error::Result;
+use crate::kafka::cluster::Cluster;
+use crate::report::examples;
+use base::World;
+use client::kafka::{Committed, Kafka};
+use controller::config::BrokerConfig;
+use log::{BatchBuilder, Log, LogDir, TopicPartition};
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+const TOPIC: &str = "__consumer_offsets";
+
+/// The offsets of each group.
+pub(super) type Groups = BTreeMap<String, Vec<(TopicPartition, Committed)>>;
+
+/// Asks for the offsets of all groups in the partitions that are copied.
+pub(super) async fn ask(
+    kafka: &Kafka,
+    copies: &BTreeMap<TopicPartition, Copy>,
+    left: &mut Vec<String>,
+) -> Result<Groups> {
+    let (mut groups, mut active, mut shared) = (Groups::new(), Vec::new(), Vec::new());
+    for group in kafka.groups().await? {
+        if group.kind == "share" {
+            shared.push(group.name);
+            continue;
+        }
+        if !["", "Empty", "Dead"].contains(&&*group.state) {
+            active.push(group.name.clone());
+        }
+        for ((topic, index), committed) in kafka.committed(&group.name).await? {
+            let partition = TopicPartition::new(topic, index);
+            let Some(copy) = copies.get(&partition) else { continue };
+            let offset = committed.offset.min(copy.log.log_end_offset());
+            groups
+                .entry(group.name.clone())
+                .or_default()
+                .push((partition, Committed { offset, ..committed }));
+        }
+    }
+    left.extend((!active.is_empty()).then(|| {
+        format!("what these groups commit from now on; they still have members: {}", examples(&active))
+    }));
+    left.extend((!shared.is_empty()).then(|| format!("share groups: {}", examples(&shared))));
+    Ok(groups)
+}
+
+/// Makes the topic's logs anew, and gives it its settings; none if there are no groups.
+pub(super) fn write(
+    world: &World,
+    dir: &LogDir,
+    broker: &BrokerConfig,
+    id: Uuid,
+    groups: &Groups,
+    cluster: &mut Cluster,
+) -> Result<Vec<Log>> {
+    for earlier in dir.logs()?.iter().filter(|found| found.partition.topic == TOPIC) {
+        dir.remove_folder(&earlier.dir)?;
+    }
+    if groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let segment_bytes = broker.offsets.topic_segment_bytes.to_string();
+    for (key, value) in
+        [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", &segment_bytes)]
+    {
+        cluster.set(format!("topics/{TOPIC}"), key.to_owned(), Some(value.to_owned()));
+    }
+    let open = |index| open_log(world, dir, &TopicPartition::new(TOPIC, index), id, &Default::default());
+    let logs = (0..broker.offsets.topic_partitions.max(1)).map(open).collect::<Result<Vec<Log>>>()?;
+    let now_ms = world.clock.wall_ms();
+    for (group, offsets) in groups {
+        let log = &logs[place_of(group) % logs.len()];
+        for (TopicPartition { topic, partition }, Committed { offset, metadata }) in offsets {
+            // Versions 1 and 3, which every Kafka reads; the leader's epoch is not known.
+            let key = [&[0, 1][..], &text(group), &text(topic), &partition.to_be_bytes()].concat();
+            let value =
+                [&[0, 3][..], &offset.to_be_bytes(), &[0xff; 4], &text(metadata), &now_ms.to_be_bytes()]
+                    .concat();
+            let mut builder = BatchBuilder::new(log.log_end_offset()).leader_epoch(0);
+            let batch = builder.append(now_ms, Some(&key), Some(&value), &[]).and_then(|()| builder.build());
+            log.append_with_offsets(&[batch.expect("three short texts fit a batch")])?;
+        }
+    }
+    Ok(logs)
+}
+
+/// Java's hash of a name without its sign, by which a group has its partition.
+fn place_of(group: &str) -> usize {
+    let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    hash.checked_abs().unwrap_or(0) as usize
+}
+
+/// A text behind its length. The source keeps it in the same form, so it is no longer than that can say.
+fn text(text: &str) -> Vec<u8> {
+    let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
+    [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat()
+}

@@ -1,0 +1,109 @@
+//! Asks the source for the settings of its topics, its ACLs and its quotas.
+//!
+//! Invariant: what the source doesn't tell, or what has no place here, is named; and no topic keeps its records for a shorter time than it did.
+use super::check;
+use crate::error::{Result, TakeoverError};
+use crate::kafka::cluster::{Cluster, acl_binding, quota_entity};
+use crate::report::examples;
+use client::Error;
+use client::kafka::{Kafka, Resource, Setting, Source};
+use controller::config::{BrokerConfig, ConfigMap, validate_topic_config};
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::{DescribeAclsRequest, DescribeClientQuotasRequest};
+use std::collections::BTreeSet;
+
+/// These are copied even where they are the source's defaults, which may be others than ours.
+const KEEPING: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+/// These speak of the source's brokers, and of more replicas than one.
+const OF_REPLICAS: [&str; 3] = [
+    "min.insync.replicas",
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
+/// What matches everything in a filter of ACLs.
+const ANY: i8 = 1;
+
+/// Adds all that to a cluster that has its topics.
+pub(super) async fn ask(
+    kafka: &Kafka,
+    broker: &BrokerConfig,
+    cluster: &mut Cluster,
+    left: &mut Vec<String>,
+) -> Result<()> {
+    let mut unfit = BTreeSet::new();
+    for topic in cluster.topics.keys().cloned().collect::<Vec<_>>() {
+        for Setting { key, value, source, .. } in kafka.settings(Resource::Topic(&topic)).await? {
+            let Some(value) = value.filter(|_| source != Source::Default || KEEPING.contains(&&*key)) else {
+                continue;
+            };
+            let alone = ConfigMap::from([(key.clone(), value.clone())]);
+            if !OF_REPLICAS.contains(&&*key) && validate_topic_config(broker, &alone).is_ok() {
+                cluster.set(format!("topics/{topic}"), key, Some(value));
+            } else if KEEPING.contains(&&*key) {
+                return Err(TakeoverError::from(Error::Settings(format!(
+                    "{key}={value} of the topic {topic} has no meaning here; change it"
+                ))));
+            } else if (&*key, &*value) != ("min.insync.replicas", "1") {
+                unfit.insert(key);
+            }
+        }
+    }
+    left.extend(
+        (!unfit.is_empty())
+            .then(|| format!("these settings of topics: {}", Vec::from_iter(unfit).join(", "))),
+    );
+    for (what, asked) in [("ACLs", acls(kafka, cluster).await), ("quotas", quotas(kafka, cluster).await)] {
+        match asked {
+            Err(error) if error.may_pass() => return Err(error.into()),
+            Err(error) => left.push(format!("{what}: {error}")),
+            Ok(()) => {}
+        }
+    }
+    let users: BTreeSet<String> = cluster.acls.iter().map(|acl| acl.entry.principal.to_string()).collect();
+    left.extend(
+        (!users.is_empty())
+            .then(|| format!("passwords, which no client can read; set them anew for {}", examples(&users))),
+    );
+    Ok(())
+}
+
+/// All or none: one that is left out may be one that denies.
+async fn acls(kafka: &Kafka, cluster: &mut Cluster) -> std::result::Result<(), Error> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let answer = kafka.call_any(&request).await?;
+    if answer.error_code != ErrorCode::SECURITY_DISABLED {
+        check(answer.error_code, "the source")?;
+    }
+    let bindings = answer.resources.iter().flat_map(|of| {
+        of.acls.iter().map(move |acl| {
+            let codes = [of.resource_type, of.pattern_type, acl.operation, acl.permission_type];
+            acl_binding(&of.resource_name, &acl.principal, &acl.host, codes).map_err(Error::Settings)
+        })
+    });
+    cluster.acls = bindings.collect::<std::result::Result<_, _>>()?;
+    Ok(())
+}
+
+async fn quotas(kafka: &Kafka, cluster: &mut Cluster) -> std::result::Result<(), Error> {
+    let answer = kafka.call_any(&DescribeClientQuotasRequest::default()).await?;
+    check(answer.error_code, "the source")?;
+    for entry in answer.entries.unwrap_or_default() {
+        let parts = entry
+            .entity
+            .into_iter()
+            .map(|part| (part.entity_type.into(), part.entity_name.map(String::from)));
+        let entity = quota_entity(parts.collect()).map_err(Error::Settings)?.path();
+        for quota in entry.values {
+            cluster.set(entity.clone(), quota.key.into(), Some(quota.value.to_string()));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,378 @@
+//! A copy of a running Kafka in the folders of a new node, made through the protocol of clients alone.
+//!
+//! `copy` is one partition, `metadata` asks for everything else, `groups` writes committed offsets. Invariants: batches keep their offsets and their
+//! bytes. Only folders that an import has begun are written to. The log of znodes appears last, once both ends are equal and the source is quiet;
+//! until then no node starts on the folders, and an import goes on where they end.
+mod copy;
+mod groups;
+mod metadata;
+
+use super::cluster::{Cluster, Partition, Topic};
+use super::partitions::Partitions;
+use crate::error::{Result, absolute, failed, refused};
+use crate::files;
+use crate::report::{Report, counted, examples};
+use crate::source::{Folders, ZNODES_FOLDER};
+use base::World;
+use client::kafka::Kafka;
+use controller::config::BrokerConfig;
+use copy::Copy;
+use ensemble::ZNODES_TOPIC;
+use futures_util::future::join_all;
+use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
+use kafka_wire::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, MetadataResponse};
+use kafka_wire::{ApiKey, ErrorCode};
+use log::id::random_id;
+use log::{Checkpoint, Log, LogDir, MetaProperties, TopicPartition};
+use net::Address;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use uuid::Uuid;
+
+/// The file that says that an import has begun in a log dir, and of which cluster.
+const MARK: &str = ".zoolog_import";
+const MARK_BYTES_MAX: u64 = 256;
+/// How long a leader may wait for new records, and how long the source must have been quiet at the end.
+const WAIT_MS: i32 = 500;
+const QUIET_MS: i32 = 2_000;
+const FETCH_BYTES_MAX: i32 = 32 << 20;
+/// From this version on, a fetch tells of records that the source has dropped again.
+const FETCH_WITH_EPOCHS: i16 = 12;
+/// How often the source is asked for its topics, and the copies are flushed.
+const LOOK_MS: u64 = 5_000;
+/// How far new producer ids are above those in the records: the source has given out some that wrote nothing.
+const PRODUCER_IDS_AHEAD: i64 = 1 << 30;
+
+/// How far a copy is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// How many partitions the source has.
+    pub partitions: usize,
+    /// Of how many the end is not known at the moment.
+    pub unknown: usize,
+    /// How many offsets the others lack.
+    pub behind: i64,
+    /// How many offsets this run has copied.
+    pub offsets: i64,
+    /// How many bytes those were.
+    pub bytes: u64,
+}
+
+impl Progress {
+    /// Whether both ends were equal at the last look.
+    pub fn is_equal(&self) -> bool {
+        self.behind == 0 && self.unknown == 0
+    }
+}
+
+/// An import under way.
+pub struct Mirror {
+    world: World,
+    kafka: Kafka,
+    broker: BrokerConfig,
+    dir: LogDir,
+    /// The folder that is to hold `__znodes-0`.
+    znodes: PathBuf,
+    cluster_id: String,
+    has_epochs: bool,
+    copies: BTreeMap<TopicPartition, Copy>,
+    /// Topics that the source names and can't describe at the moment.
+    unclear: usize,
+    /// When the source was asked for its topics; none if that is due.
+    looked_ms: Option<u64>,
+    rounds: usize,
+    copied: Progress,
+}
+
+impl Mirror {
+    /// Begins an import into the first of a node's log dirs, or goes on with one.
+    ///
+    /// # Errors
+    /// Folders that hold other data, or a source that doesn't answer.
+    pub async fn open(world: World, kafka: Kafka, folders: &Folders, broker: BrokerConfig) -> Result<Mirror> {
+        let disk = &*world.disk;
+        let advice = "An import needs the new folders of a node that has never run.";
+        let path = folders
+            .log_dirs
+            .first()
+            .ok_or_else(|| refused(&folders.znodes, "this node is no broker", advice))?;
+        folders.require_new(disk, advice)?;
+        let versions = kafka.call_any(&ApiVersionsRequest::default()).await?.api_keys;
+        let has_epochs = versions
+            .iter()
+            .any(|api| api.api_key == ApiKey::Fetch.key() && api.max_version >= FETCH_WITH_EPOCHS);
+        let id = kafka.cluster_with(&[]).await?.id;
+        let cluster_id =
+            id.ok_or_else(|| refused(path, "the source has no id", "Kafka has one from 0.10.1 on."))?;
+        let dir = LogDir::open(world.clone(), path)?;
+        let mark = path.join(MARK);
+        if !disk.exists(&mark) {
+            if !Partitions::read(disk, &folders.log_dirs)?.is_empty() {
+                return Err(refused(path, "log.dirs holds partitions", advice));
+            }
+            disk.write_file_atomic(&mark, cluster_id.as_bytes()).map_err(failed("writing", &mark))?;
+        }
+        if disk.read_file(&mark, MARK_BYTES_MAX).map_err(failed("reading", &mark))? != cluster_id.as_bytes() {
+            return Err(refused(
+                path,
+                format!("it holds an import of another cluster than {cluster_id}"),
+                advice,
+            ));
+        }
+        let (znodes, copies, copied) = (folders.znodes.clone(), BTreeMap::new(), Progress::default());
+        Ok(Mirror {
+            world,
+            kafka,
+            broker,
+            dir,
+            znodes,
+            cluster_id,
+            has_epochs,
+            copies,
+            unclear: 0,
+            looked_ms: None,
+            rounds: 0,
+            copied,
+        })
+    }
+
+    /// Asks each leader once for what is new. It may be dropped halfway.
+    ///
+    /// # Errors
+    /// What the source refuses or the disk fails at. After one that [may pass](crate::TakeoverError::may_pass), call it again.
+    pub async fn copy(&mut self) -> Result<Progress> {
+        self.round(WAIT_MS).await
+    }
+
+    async fn round(&mut self, max_wait_ms: i32) -> Result<Progress> {
+        let now_ms = self.world.clock.monotonic_ms();
+        if self.looked_ms.is_none_or(|looked_ms| now_ms - looked_ms >= LOOK_MS) {
+            self.save()?;
+            self.look().await?;
+        }
+        // It counts only if all goes well; else leaders may have changed.
+        let looked_ms = self.looked_ms.take();
+        let mut shares: BTreeMap<Address, Vec<(String, FetchPartition)>> = BTreeMap::new();
+        for (partition, copy) in &mut self.copies {
+            if let Some((leader, asked)) = copy.question(self.has_epochs) {
+                shares.entry(leader).or_default().push((partition.topic.clone(), asked));
+            }
+        }
+        self.rounds += 1;
+        let requests: Vec<_> = shares
+            .into_iter()
+            .map(|(leader, asked)| (leader, request(asked, self.rounds, max_wait_ms)))
+            .collect();
+        for answer in
+            join_all(requests.iter().map(|(leader, request)| self.kafka.call(leader, request))).await
+        {
+            let answer = answer?;
+            check(answer.error_code, "a fetch")?;
+            for topic in answer.responses {
+                for data in topic.partitions {
+                    if let Some(copy) =
+                        self.copies.get_mut(&TopicPartition::new(&*topic.topic, data.partition_index))
+                    {
+                        copy.take(&self.kafka, data, &mut self.copied).await?;
+                    }
+                }
+            }
+        }
+        let lags = || self.copies.values().map(Copy::behind);
+        let unknown = self.unclear + lags().filter(Option::is_none).count();
+        let progress = Progress {
+            partitions: self.copies.len(),
+            unknown,
+            behind: lags().flatten().sum(),
+            ..self.copied
+        };
+        self.looked_ms = looked_ms.filter(|_| unknown == 0);
+        Ok(progress)
+    }
+
+    /// Learns the source's partitions and their leaders. The folders of topics that have gone stay, until a node sets them aside.
+    async fn look(&mut self) -> Result<()> {
+        let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
+        let MetadataResponse { brokers, topics, cluster_id, .. } = self.kafka.call_any(&request).await?;
+        if cluster_id.as_deref() != Some(&*self.cluster_id) {
+            return Err(refused(
+                self.dir.path(),
+                "another cluster answers at the source's address",
+                "Name the brokers of the first one.",
+            ));
+        }
+        let address = |id: i32| {
+            let broker = brokers.iter().find(|broker| broker.node_id == id)?;
+            Some(Address { host: broker.host.to_string(), port: u16::try_from(broker.port).ok()? })
+        };
+        let known = (
+            self.dir.read_checkpoint(Checkpoint::RecoveryPoint)?,
+            self.dir.read_checkpoint(Checkpoint::LogStart)?,
+        );
+        let mut before = std::mem::take(&mut self.copies);
+        self.unclear = 0;
+        for topic in topics
+            .into_iter()
+            .filter(|topic| !topic.is_internal && topic.name.as_deref() != Some(ZNODES_TOPIC))
+        {
+            self.unclear += usize::from(topic.error_code.is_error());
+            let name = topic.name.as_deref().unwrap_or_default();
+            let mut id = Some(topic.topic_id).filter(|id| !id.is_nil());
+            let mut partitions = topic.partitions;
+            partitions.sort_by_key(|state| state.partition_index);
+            for state in partitions {
+                let partition = TopicPartition::new(name, state.partition_index);
+                let mut copy =
+                    match before.remove(&partition).filter(|copy| id.is_none_or(|id| id == copy.topic_id)) {
+                        Some(copy) => copy,
+                        None => Copy::open(&self.world, &self.dir, &partition, id, &known)?,
+                    };
+                // A source without ids: the first partition has drawn one for all.
+                id = Some(copy.topic_id);
+                copy.follow(address(state.leader_id), state.leader_epoch);
+                self.copies.insert(partition, copy);
+            }
+        }
+        self.looked_ms = Some(self.world.clock.monotonic_ms());
+        Ok(())
+    }
+
+    /// Flushes the copies, so that the next run needn't check them.
+    ///
+    /// # Errors
+    /// A disk that fails.
+    pub fn save(&self) -> Result<()> {
+        // Before the first look, the checkpoints of an earlier run hold.
+        if self.copies.is_empty() {
+            return Ok(());
+        }
+        let logs: Vec<&Log> = self.copies.values().map(|copy| &copy.log).collect();
+        self.save_logs(&logs)
+    }
+
+    fn save_logs(&self, logs: &[&Log]) -> Result<()> {
+        for log in logs {
+            log.flush()?;
+        }
+        self.world.disk.sync_dir(self.dir.path()).map_err(failed("flushing", self.dir.path()))?;
+        let write = |checkpoint, offset: fn(&Log) -> i64| {
+            self.dir.write_checkpoint(
+                checkpoint,
+                &logs.iter().map(|log| (log.partition().clone(), offset(log))).collect(),
+            )
+        };
+        write(Checkpoint::RecoveryPoint, Log::flushed_offset)?;
+        write(Checkpoint::HighWatermark, Log::log_end_offset)?;
+        Ok(write(Checkpoint::LogStart, Log::log_start_offset)?)
+    }
+
+    /// Copies settings, ACLs, quotas and the offsets of groups, compares both sides once more, and makes the folders a node's.
+    ///
+    /// # Errors
+    /// Somebody still writes to the source; or as [`Mirror::copy`]. Then the import can go on.
+    pub async fn finish(&mut self) -> Result<Report> {
+        let (mut cluster, mut left) = (Cluster::default(), Vec::new());
+        for copy in self.copies.values() {
+            self.add_partition(&mut cluster, &copy.log, copy.topic_id, copy.leader_epoch());
+        }
+        let before = self.ends();
+        metadata::ask(&self.kafka, &self.broker, &mut cluster, &mut left).await?;
+        let committed = groups::ask(&self.kafka, &self.copies, &mut left).await?;
+        self.looked_ms = None;
+        let after = self.round(QUIET_MS).await?;
+        let (path, advice) = (self.dir.path(), "Stop the source's clients, and run this again.");
+        if !after.is_equal() || before != self.ends() {
+            return Err(refused(path, "the source is still written to", advice));
+        }
+        let open: Vec<_> = self
+            .copies
+            .iter()
+            .filter(|(_, copy)| copy.has_open_transaction())
+            .map(|(partition, _)| partition)
+            .collect();
+        if !open.is_empty() {
+            let advice = "Let their producers end them, or wait for their timeout, and run this again.";
+            return Err(refused(path, format!("transactions are open in {}", examples(open)), advice));
+        }
+        let offsets_id = random_id(&*self.world.random);
+        let offsets =
+            groups::write(&self.world, &self.dir, &self.broker, offsets_id, &committed, &mut cluster)?;
+        offsets.iter().for_each(|log| self.add_partition(&mut cluster, log, offsets_id, 0));
+        let logs: Vec<&Log> = self.copies.values().map(|copy| &copy.log).chain(&offsets).collect();
+        let producers = logs.iter().flat_map(|log| log.producers()).map(|(id, _)| id);
+        cluster.next_producer_id = producers.max().unwrap_or(0).saturating_add(PRODUCER_IDS_AHEAD);
+        self.save_logs(&logs)?;
+        logs.iter().try_for_each(|log| log.close())?;
+        self.begin_node(&cluster)?;
+        let taken = vec![
+            format!("cluster {} in {}: {cluster}", self.cluster_id, absolute(path).display()),
+            format!("the offsets of {}", counted(committed.len(), "group")),
+            "each partition begins and ends where the source's does, and each batch has its checksum"
+                .to_owned(),
+        ];
+        Ok(Report { taken, left })
+    }
+
+    /// Where each copy ends, in which epoch.
+    fn ends(&self) -> Vec<(Uuid, i64, i32)> {
+        self.copies
+            .values()
+            .map(|copy| (copy.topic_id, copy.log.log_end_offset(), copy.leader_epoch()))
+            .collect()
+    }
+
+    /// This node has the only replica.
+    fn add_partition(&self, cluster: &mut Cluster, log: &Log, id: Uuid, leader_epoch: i32) {
+        let (TopicPartition { topic, partition }, own) = (log.partition().clone(), vec![self.broker.node_id]);
+        let state =
+            Partition { replicas: own.clone(), isr: own, leader: -1, leader_epoch, ..Partition::default() };
+        cluster
+            .topics
+            .entry(topic)
+            .or_insert_with(|| Topic { id: Some(id), partitions: BTreeMap::new() })
+            .partitions
+            .insert(partition, state);
+    }
+
+    fn begin_node(&self, cluster: &Cluster) -> Result<()> {
+        let (disk, now_ms) = (&*self.world.disk, self.world.clock.wall_ms());
+        let znodes = cluster.to_znodes(&self.cluster_id, now_ms);
+        let znodes =
+            znodes.map_err(|what| refused(self.dir.path(), what, "Remove that at the source first."))?;
+        let (cluster_id, directory_id) =
+            (Some(self.cluster_id.clone()), Some(random_id(&*self.world.random)));
+        self.dir.write_meta(&MetaProperties {
+            cluster_id,
+            node_id: Some(self.broker.node_id),
+            directory_id,
+            ..MetaProperties::default()
+        })?;
+        // By the time, so that two imports never pass for the same history.
+        let write =
+            |part: &std::path::Path| znodes.write_log(disk, part, now_ms, 1).map_err(failed("writing", part));
+        files::make_folder(disk, &self.znodes.join(ZNODES_FOLDER), write)?;
+        let mark = self.dir.path().join(MARK);
+        disk.remove_file(&mark).map_err(failed("removing", &mark))
+    }
+}
+
+/// Those in front are served first, so each comes to the front in turn.
+fn request(mut asked: Vec<(String, FetchPartition)>, round: usize, max_wait_ms: i32) -> FetchRequest {
+    let first = round % asked.len().max(1);
+    asked.rotate_left(first);
+    let of_topic = |same: &[(String, FetchPartition)]| FetchTopic {
+        topic: (&same[0].0).into(),
+        partitions: same.iter().map(|(_, partition)| partition.clone()).collect(),
+        ..FetchTopic::default()
+    };
+    let topics = asked.chunk_by(|one, next| one.0 == next.0).map(of_topic).collect();
+    FetchRequest { max_wait_ms, min_bytes: 1, max_bytes: FETCH_BYTES_MAX, topics, ..FetchRequest::default() }
+}
+
+/// A code of an answer as a result.
+fn check(code: ErrorCode, subject: impl ToString) -> std::result::Result<(), client::Error> {
+    match code.is_error() {
+        true => Err(client::Error::Kafka { subject: subject.to_string(), code, message: None }),
+        false => Ok(()),
+    }
+}
