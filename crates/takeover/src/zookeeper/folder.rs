@@ -6,7 +6,7 @@ use super::digest;
 use super::input::FormatError;
 use super::replay::Replay;
 use super::snappy::SnappyStream;
-use super::snapshot::{ApacheSnapshot, SEAL_END, read_snapshot};
+use super::snapshot::{ApacheSnapshot, read_snapshot};
 use super::txn::count_of;
 use super::txn_log::TxnLog;
 use crate::error::{Result, TakeoverError, absolute, failed, refused};
@@ -14,9 +14,9 @@ use crate::files::{self, name_of};
 use crate::report::{Report, counted};
 use crate::source::{Converted, Position};
 use crate::znodes::Znodes;
-use base::{Disk, OpenMode};
+use base::Disk;
 use flate2::bufread::MultiGzDecoder;
-use std::io::{self, BufReader, Read};
+use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use tree::Zxid;
 
@@ -294,18 +294,8 @@ fn open_snapshot(disk: &dyn Disk, path: &Path) -> std::result::Result<ApacheSnap
     match path.extension().and_then(|ending| ending.to_str()) {
         Some("gz") => read_snapshot(BufReader::new(MultiGzDecoder::new(stream))),
         Some("snappy") => read_snapshot(SnappyStream::new(stream)?),
-        _ => match read_snapshot(stream) {
-            // What was never completed can end with anything, after a power failure. Apache's server judges by the end too.
-            Err(FormatError::Damaged(_)) if !ends_with_seal(disk, path)? => Err(FormatError::Cut),
-            read => read,
-        },
+        _ => read_snapshot(stream),
     }
-}
-
-fn ends_with_seal(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
-    let (file, mut end) = (disk.open(path, OpenMode::Read)?, [0; SEAL_END.len()]);
-    file.read_exact_at(&mut end, file.length()?.saturating_sub(SEAL_END.len() as u64))?;
-    Ok(end == SEAL_END)
 }
 
 fn unreadable(path: &Path, error: FormatError) -> TakeoverError {

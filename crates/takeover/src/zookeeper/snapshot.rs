@@ -18,7 +18,7 @@ const MAGIC: &[u8; 4] = b"ZKSN";
 const OPEN_ACL: i64 = -1;
 const SEAL_BYTES: usize = 13;
 /// The text "/" with its length.
-pub(super) const SEAL_END: [u8; 5] = *b"\0\0\0\x01/";
+const SEAL_END: [u8; 5] = *b"\0\0\0\x01/";
 /// What follows the first seal, each with its own: a zxid with the version and the value of its digest, and the last zxid.
 const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
 const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
@@ -83,7 +83,9 @@ pub(super) fn read_znodes(input: &mut Input<impl Read>) -> Parsed<Znodes> {
     loop {
         let path = match input.text()? {
             end if &*end == "/" => return Ok(znodes),
-            root if root.is_empty() => ROOT.into(),
+            root if root.is_empty() && znodes.nodes.is_empty() => ROOT.into(),
+            // A server that drops its tree meanwhile seals what it has without an end, and a seal begins with zeros.
+            seal if seal.is_empty() => return Err(FormatError::Cut),
             path => path,
         };
         let (data, acl) = (input.buffer()?, acls.get(&input.long()?).cloned());

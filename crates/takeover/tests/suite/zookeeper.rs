@@ -143,6 +143,18 @@ fn logs_that_are_missing_are_refused() {
 }
 
 #[test]
+fn a_snapshot_that_was_sealed_before_its_end_gives_way_to_the_one_before() {
+    let server = Server::used();
+    let mut files = server.files();
+    let snapshot = files.get_mut(&newest_snapshot(&files)).expect("it is there");
+    // The end mark, the first seal, and the two parts behind it.
+    snapshot.truncate(snapshot.len() - 5 - 13 - 54);
+    let sum = u64::from(adler2::adler32_slice(snapshot));
+    snapshot.extend([&sum.to_be_bytes()[..], b"\0\0\0\x01/"].concat());
+    assert_eq!(Home::with(&files).take_over(), Ok(server.state));
+}
+
+#[test]
 fn what_is_unknown_is_refused_by_name() {
     let mut server = Server::new(true);
     server.serve(&[(3, 0, 1)]);
