@@ -31,7 +31,8 @@ QUICK = {"reconnect.backoff.max.ms": 300, "topic.metadata.refresh.interval.ms": 
 
 def connected(hosts: str) -> KazooClient:
     """A client whose session outlasts the start of a JVM on a busy machine."""
-    client = KazooClient(hosts=hosts, timeout=100, connection_retry={"max_tries": -1, "max_delay": 0.3})
+    # Apache's server never answers who connects while it starts, and kazoo gives each address its share of the timeout.
+    client = KazooClient(hosts=",".join([hosts] * 12), timeout=100, connection_retry={"max_tries": -1, "max_delay": 0.3})
     client.start(timeout=PATIENCE)
     return client
 
