@@ -2,6 +2,7 @@
 //! production; a bug is something that another one does beside it in its process ([`Mutant::haunt`], [`Mutant::haunt_broker`]), or a
 //! change of what passes between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
 //! [`Mutant::twist_response`], [`Tamper`]).
+use super::kafka::{ACCEPT, RELEASE, twist_verdicts};
 use super::network::Parcel;
 use super::zk::{Body, Said};
 use base::Mutex;
@@ -27,6 +28,10 @@ pub enum Mutant {
     StaleReadAfterMove,
     /// A replica joins the in-sync ones before it has caught up.
     IsrBeforeCatchUp,
+    /// A record that a member of a share group releases is done with.
+    ReleasedRecordLost,
+    /// Some accepts of a share group are confirmed and not kept.
+    AcceptForgotten,
     /// A fetch names no aborted transactions.
     AbortedListEmpty,
     /// The last stable offset is the high watermark.
@@ -41,12 +46,14 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 10] = [
+    pub const ALL: [Mutant; 12] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
         Mutant::StaleReadAfterMove,
         Mutant::IsrBeforeCatchUp,
+        Mutant::ReleasedRecordLost,
+        Mutant::AcceptForgotten,
         Mutant::AbortedListEmpty,
         Mutant::StableAtHighWatermark,
         Mutant::CommitAborts,
@@ -62,6 +69,8 @@ impl Mutant {
             Mutant::ErrorBeforeCommitted => "error-before-committed",
             Mutant::StaleReadAfterMove => "stale-read-after-move",
             Mutant::IsrBeforeCatchUp => "isr-before-catch-up",
+            Mutant::ReleasedRecordLost => "released-record-lost",
+            Mutant::AcceptForgotten => "accept-forgotten",
             Mutant::AbortedListEmpty => "aborted-list-empty",
             Mutant::StableAtHighWatermark => "stable-at-high-watermark",
             Mutant::CommitAborts => "commit-aborts",
@@ -103,6 +112,10 @@ impl Mutant {
     /// Changes what a client of Kafka asks.
     pub(super) fn twist_request(self, request: &mut Request) {
         match (self, request) {
+            (Mutant::ReleasedRecordLost, Request::ShareFetch(fetch)) => twist_verdicts(fetch, ACCEPT),
+            (Mutant::AcceptForgotten, Request::ShareFetch(fetch)) if fetch.share_session_epoch % 8 == 1 => {
+                twist_verdicts(fetch, RELEASE);
+            }
             (Mutant::StableAtHighWatermark, Request::Fetch(fetch)) => fetch.isolation_level = 0,
             (Mutant::CommitAborts, Request::EndTxn(end)) => end.committed = false,
             (Mutant::OffsetOfTransactionLost, Request::TxnOffsetCommit(commit)) => {

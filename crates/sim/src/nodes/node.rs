@@ -118,6 +118,15 @@ fn broker_config(node: usize, nodes: usize, durable: bool) -> BrokerConfig {
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "300"),
         ("min.insync.replicas", if nodes > 1 { "2" } else { "1" }),
         ("log.flush.interval.messages", if durable { "1" } else { "1000000" }),
+        ("share.coordinator.state.topic.num.partitions", "2"),
+        ("share.coordinator.state.topic.replication.factor", replicas.as_str()),
+        ("share.coordinator.state.topic.prune.interval.ms", "700"),
+        ("share.coordinator.snapshot.update.records.per.snapshot", "10"),
+        ("share.coordinator.write.timeout.ms", "500"),
+        ("group.share.initialize.retry.interval.ms", "500"),
+        ("group.share.min.record.lock.duration.ms", "1000"),
+        ("group.share.record.lock.duration.ms", "1000"),
+        ("group.share.max.delivery.count.limit", "25"),
         ("unclean.leader.election.enable", "false"),
     ];
     let read = BrokerConfig::from_file(pairs);

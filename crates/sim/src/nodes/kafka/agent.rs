@@ -4,6 +4,7 @@
 use super::committer::Committer;
 use super::consumer::Consumer;
 use super::producer::Producer;
+use super::sharer::Sharer;
 use super::transactor::Transactor;
 use super::{PARTITIONS, TOPIC, Tally};
 use crate::nodes::dice::Dice;
@@ -33,6 +34,7 @@ pub(super) type Ask = (Request, i16);
 /// What an agent is for.
 pub(super) enum Role {
     Producer(Producer),
+    Sharer(Sharer),
     Consumer(Consumer),
     Committer(Committer),
     Transactor(Transactor),
@@ -101,6 +103,11 @@ impl Agent {
         Agent::new(id, network, dice, nodes, false, Role::Committer(Committer::new(id)))
     }
 
+    /// A member of the share group.
+    pub(in crate::nodes) fn sharer(id: usize, network: Arc<Network>, dice: Dice, nodes: usize) -> Agent {
+        Agent::new(id, network, dice, nodes, false, Role::Sharer(Sharer::new(id)))
+    }
+
     fn new(id: usize, network: Arc<Network>, dice: Dice, nodes: usize, durable: bool, role: Role) -> Agent {
         Agent {
             id: FIRST_CLIENT + id,
@@ -121,6 +128,7 @@ impl Agent {
     /// No new records are produced any more.
     pub(in crate::nodes) fn rest(&mut self) {
         match &mut self.role {
+            Role::Sharer(sharer) => sharer.rest(),
             Role::Producer(producer) => producer.rest(),
             Role::Committer(committer) => committer.rest(),
             Role::Transactor(transactor) => transactor.rest(),
@@ -131,6 +139,7 @@ impl Agent {
     /// Whether it has nothing unfinished: no batch without its acknowledgement, no record that is committed and not consumed.
     pub(in crate::nodes) fn is_done(&self, ends: &BTreeMap<i32, i64>) -> bool {
         match &self.role {
+            Role::Sharer(sharer) => sharer.is_at(ends),
             Role::Producer(producer) => producer.is_idle(),
             Role::Consumer(consumer) => consumer.is_at(ends),
             Role::Committer(committer) => committer.is_done(),
@@ -141,6 +150,7 @@ impl Agent {
     /// How many batches were acknowledged, or read.
     pub(in crate::nodes) fn progress(&self) -> u64 {
         match &self.role {
+            Role::Sharer(sharer) => sharer.confirmed(),
             Role::Producer(producer) => producer.acknowledged(),
             Role::Consumer(consumer) => consumer.consumed(),
             Role::Committer(committer) => committer.acknowledged(),
@@ -167,6 +177,7 @@ impl Agent {
             return self.send(any, metadata(), now_ms);
         }
         let asked = match &mut self.role {
+            Role::Sharer(sharer) => sharer.next(&mut self.dice, &self.leaders, tally),
             Role::Producer(producer) => producer.next(&mut self.dice, &self.leaders, now_ms, tally),
             Role::Consumer(consumer) => consumer.next(&self.leaders, &self.epochs),
             Role::Committer(committer) => committer.next(&mut self.dice, now_ms),
@@ -206,6 +217,7 @@ impl Agent {
             // Whether it worked shows in the metadata.
             Response::CreateTopics(_) => false,
             response => match &mut self.role {
+                Role::Sharer(sharer) => sharer.hear(response, tally)?,
                 Role::Producer(producer) => producer.hear(response, tally)?,
                 Role::Consumer(consumer) => consumer.hear(response, run, tally)?,
                 Role::Committer(committer) => committer.hear(response)?,
@@ -278,6 +290,7 @@ impl Agent {
         match &mut self.role {
             Role::Committer(committer) => committer.forget_coordinator(),
             Role::Transactor(transactor) => transactor.forget_coordinators(),
+            Role::Sharer(sharer) => sharer.forget_nodes(),
             Role::Producer(_) | Role::Consumer(_) => {}
         }
         self.wait_until_ms = now_ms + BACKOFF_MS;
@@ -299,6 +312,13 @@ fn shown(response: &Response) -> String {
                 })
                 .collect();
             format!("fetched {:?} {}", fetch.error_code, shown.join(", "))
+        }
+        Response::ShareFetch(fetch) => {
+            let partitions = fetch.responses.iter().flat_map(|topic| &topic.partitions);
+            let shown = partitions.map(|one| {
+                (one.partition_index, one.error_code, one.acknowledge_error_code, &one.acquired_records)
+            });
+            format!("shared {:?} {:?}", fetch.error_code, shown.collect::<Vec<_>>())
         }
         response => format!("{response:?}"),
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 /// Judges the books once every consumer has read everything.
 pub(in crate::nodes) fn judge(tally: &Tally) -> Result<(), String> {
+    tally.shares.judge(tally.shown.keys())?;
     let mut places: BTreeMap<&Bytes, (i32, i64)> = BTreeMap::new();
     for ((partition, offset), data) in &tally.shown {
         if let Some((first, at)) = places.insert(data, (*partition, *offset)) {

@@ -5,15 +5,20 @@ mod committer;
 mod consumer;
 mod judge;
 mod producer;
+mod sharer;
+mod shares;
 mod tally;
 mod transactions;
 mod transactor;
 
 pub(super) use agent::{Agent, FIRST_CLIENT};
 pub(super) use judge::judge;
+pub(super) use sharer::{ACCEPT, RELEASE, twist_verdicts};
 pub(super) use tally::Tally;
 
 /// The topic of the workload.
 pub(super) const TOPIC: &str = "sim";
 /// How many partitions it has.
 pub(super) const PARTITIONS: i32 = 2;
+/// How many members the share group has.
+pub(super) const SHARERS: usize = 2;

@@ -1,6 +1,7 @@
 //! What producers were promised and consumers were shown.
 //!
 //! Invariant: what a consumer was shown at an offset stays there, whoever leads.
+use super::shares::Shares;
 use super::transactions::Transactions;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -10,6 +11,8 @@ use std::collections::BTreeMap;
 pub(in crate::nodes) struct Tally {
     /// Acknowledged batches by partition and base offset: their records. An offset of none is a duplicate whose place is not known.
     pub(super) acknowledged: Vec<(i32, Option<i64>, Vec<Bytes>)>,
+    /// What the members of the share group have said.
+    pub(super) shares: Shares,
     /// What was shown, by partition and offset.
     pub(super) shown: BTreeMap<(i32, i64), Bytes>,
     pub(super) transactions: Transactions,

@@ -8,7 +8,7 @@ mod repair;
 use super::damage;
 use super::dice::Dice;
 use super::disk::Medium;
-use super::kafka::{self, Agent, FIRST_CLIENT, TOPIC, Tally};
+use super::kafka::{self, Agent, FIRST_CLIENT, SHARERS, TOPIC, Tally};
 use super::mutant::Mutant;
 use super::network::{Network, Parcel};
 use super::node::DATA;
@@ -167,6 +167,9 @@ impl Simulation {
             for is_v2 in [false, true] {
                 agents.push(Agent::transactor(agents.len(), network.clone(), dice.fork(), plan.nodes, is_v2));
             }
+        }
+        for _ in 0..if plan.agents.is_some() { SHARERS } else { 0 } {
+            agents.push(Agent::sharer(agents.len(), network.clone(), dice.fork(), plan.nodes));
         }
         let operator = Operator::new(network.clone(), dice.fork(), plan.nodes);
         Simulation {
