@@ -361,7 +361,7 @@ fn what_does_nothing_for_one_reason_is_told_in_one_line() {
     let files = Files::new();
     let kafka = files.write(
         "server.properties",
-        "num.network.threads=3\nnum.partitions=2\nnum.io.threads=8\ntransaction.state.log.min.isr=1\n",
+        "num.network.threads=3\nnum.partitions=2\nnum.io.threads=8\nmetrics.num.samples=3\n",
     );
     let found = warnings(&loaded(std::slice::from_ref(&kafka), &[("background.threads", "4")]));
     let threads = found.iter().find(|warning| warning.contains("num.io.threads")).expect("it is told");
