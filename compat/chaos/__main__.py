@@ -32,6 +32,10 @@ SETTINGS = {
     "tickTime": "2000",
     "zookeeper.session.timeout.ms": "4000",
     "replica.lag.time.max.ms": "4000",
+    "group.consumer.session.timeout.ms": "4000",
+    "group.consumer.min.session.timeout.ms": "4000",
+    "group.consumer.heartbeat.interval.ms": "500",
+    "group.consumer.min.heartbeat.interval.ms": "500",
     # A node that comes back with an empty disk takes its place by itself.
     "controller.quorum.auto.join.enable": "true",
     # Snapshots and segments change under load, too.

@@ -10,6 +10,7 @@ from chaos.consumers import Committer, Follower
 from chaos.coordination import ROOT, Notes, connect
 from chaos.ephemerals import FOLDER, Leaver, Owner
 from chaos.locks import LOCK, RESOURCE, Holder
+from chaos.members import Member, Progress
 from chaos.producers import PARTITIONS, RecordWriter
 from chaos.readers import Reader, Watcher
 from chaos.writers import Writer
@@ -48,6 +49,8 @@ class Load:
         self.watchers = [Watcher(cluster.zk, self.notes, number) for number in range(2)]
         self.follower = Follower(cluster.kafka, TOPICS, "read_uncommitted" if plant == "aborted-is-shown" else "read_committed")
         self.committer = Committer(cluster.kafka, ORDERED)
+        self.progress = Progress()
+        self.members = [Member(cluster.kafka, ORDERED, self.progress, number) for number in range(2)]
         # In the order in which they are stopped: those that change something first.
         self.changing = [
             *self.writers, *(Holder(cluster.zk, number) for number in range(3)),
@@ -55,7 +58,7 @@ class Load:
             self.ordered, self.plain, self.transactor,
         ]
         self.watching = [*(Reader(cluster.zk, self.notes, number) for number in range(2)), *self.watchers, self.committer]
-        self.actors = [*self.changing, *self.watching, self.follower]
+        self.actors = [*self.changing, *self.watching, *self.members, self.follower]
         self.log = oracles.ZnodeLog()
         self.writes, self.reads = [], []
         self.told = set()
@@ -93,6 +96,7 @@ class Load:
             actor.pause()
         problems += [f"{actor.name} is still busy" for actor in self.watching if not actor.wait_idle(IDLE_SECONDS)]
         problems += self.late_records()
+        problems += self.late_members()
         self.follower.pause()
         if not self.follower.wait_idle(IDLE_SECONDS):
             problems.append("the consumer is still busy")
@@ -122,6 +126,18 @@ class Load:
             behind = {at: (self.follower.next[at], end) for at, end in ends.items() if self.follower.next[at] <= end}
             return [f"the consumer does not get on, (next, acknowledged) = {behind}"]
         return []
+
+    def late_members(self):
+        """The group must get every record that the consumer has got; then its members pause."""
+        ends = {partition: self.follower.next[ORDERED, partition] for partition in range(PARTITIONS)}
+        problems = []
+        try:
+            wait_until(lambda: all(self.progress.delivered[at] >= end for at, end in ends.items()), FLUSH_SECONDS)
+        except AssertionError:
+            problems.append(f"the group does not get on: {dict(self.progress.delivered)} of {ends}")
+        for member in self.members:
+            member.pause()
+        return problems + [f"{member.name} is still busy" for member in self.members if not member.wait_idle(IDLE_SECONDS)]
 
     def mark(self):
         """Writes the marker; the zxid of that."""

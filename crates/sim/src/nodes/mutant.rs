@@ -42,11 +42,13 @@ pub enum Mutant {
     OffsetOfTransactionLost,
     /// A transaction that its producer has left is never aborted.
     TransactionNeverTimesOut,
+    /// A member of a group is given partitions that others own.
+    PartitionGivenTwice,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 12] = [
+    pub const ALL: [Mutant; 13] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -59,6 +61,7 @@ impl Mutant {
         Mutant::CommitAborts,
         Mutant::OffsetOfTransactionLost,
         Mutant::TransactionNeverTimesOut,
+        Mutant::PartitionGivenTwice,
     ];
 
     /// Its name on the command line.
@@ -76,6 +79,7 @@ impl Mutant {
             Mutant::CommitAborts => "commit-aborts",
             Mutant::OffsetOfTransactionLost => "offset-of-transaction-lost",
             Mutant::TransactionNeverTimesOut => "transaction-never-times-out",
+            Mutant::PartitionGivenTwice => "partition-given-twice",
         }
     }
 
@@ -131,6 +135,11 @@ impl Mutant {
 
     /// Changes what a client of Kafka is answered.
     pub(super) fn twist_response(self, response: &mut Response) {
+        if let (Mutant::PartitionGivenTwice, Response::ConsumerGroupHeartbeat(beat)) = (self, &mut *response)
+        {
+            let topics = beat.assignment.iter_mut().flat_map(|assignment| &mut assignment.topic_partitions);
+            topics.for_each(|topic| topic.partitions = (0..super::kafka::PARTITIONS).collect());
+        }
         let Response::Fetch(fetched) = response else { return };
         for partition in fetched.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
             match self {

@@ -3,6 +3,7 @@
 //! Invariant: at most one request is under way; an answer on a connection that was given up is never looked at.
 use super::committer::Committer;
 use super::consumer::Consumer;
+use super::member::Member;
 use super::producer::Producer;
 use super::sharer::Sharer;
 use super::transactor::Transactor;
@@ -37,6 +38,7 @@ pub(super) enum Role {
     Sharer(Sharer),
     Consumer(Consumer),
     Committer(Committer),
+    Member(Member),
     Transactor(Transactor),
 }
 
@@ -108,6 +110,11 @@ impl Agent {
         Agent::new(id, network, dice, nodes, false, Role::Sharer(Sharer::new(id)))
     }
 
+    /// A member of a group of KIP-848.
+    pub(in crate::nodes) fn member(id: usize, network: Arc<Network>, dice: Dice, nodes: usize) -> Agent {
+        Agent::new(id, network, dice, nodes, false, Role::Member(Member::new(id)))
+    }
+
     fn new(id: usize, network: Arc<Network>, dice: Dice, nodes: usize, durable: bool, role: Role) -> Agent {
         Agent {
             id: FIRST_CLIENT + id,
@@ -131,6 +138,7 @@ impl Agent {
             Role::Sharer(sharer) => sharer.rest(),
             Role::Producer(producer) => producer.rest(),
             Role::Committer(committer) => committer.rest(),
+            Role::Member(member) => member.rest(),
             Role::Transactor(transactor) => transactor.rest(),
             Role::Consumer(_) => {}
         }
@@ -143,6 +151,7 @@ impl Agent {
             Role::Producer(producer) => producer.is_idle(),
             Role::Consumer(consumer) => consumer.is_at(ends),
             Role::Committer(committer) => committer.is_done(),
+            Role::Member(_) => true,
             Role::Transactor(transactor) => transactor.is_done(),
         }
     }
@@ -154,6 +163,7 @@ impl Agent {
             Role::Producer(producer) => producer.acknowledged(),
             Role::Consumer(consumer) => consumer.consumed(),
             Role::Committer(committer) => committer.acknowledged(),
+            Role::Member(member) => member.acknowledged(),
             Role::Transactor(transactor) => transactor.committed(),
         }
     }
@@ -181,6 +191,7 @@ impl Agent {
             Role::Producer(producer) => producer.next(&mut self.dice, &self.leaders, now_ms, tally),
             Role::Consumer(consumer) => consumer.next(&self.leaders, &self.epochs),
             Role::Committer(committer) => committer.next(&mut self.dice, now_ms),
+            Role::Member(member) => member.next(&mut self.dice, now_ms, &mut tally.owners),
             Role::Transactor(transactor) => transactor.next(&mut self.dice, &self.leaders, now_ms, tally),
         };
         match asked {
@@ -221,6 +232,7 @@ impl Agent {
                 Role::Producer(producer) => producer.hear(response, tally)?,
                 Role::Consumer(consumer) => consumer.hear(response, run, tally)?,
                 Role::Committer(committer) => committer.hear(response)?,
+                Role::Member(member) => member.hear(response, &mut tally.owners)?,
                 Role::Transactor(transactor) => transactor.hear(response, tally)?,
             },
         };
@@ -289,6 +301,7 @@ impl Agent {
         self.leaders.clear();
         match &mut self.role {
             Role::Committer(committer) => committer.forget_coordinator(),
+            Role::Member(member) => member.forget_coordinator(),
             Role::Transactor(transactor) => transactor.forget_coordinators(),
             Role::Sharer(sharer) => sharer.forget_nodes(),
             Role::Producer(_) | Role::Consumer(_) => {}

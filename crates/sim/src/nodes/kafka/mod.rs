@@ -4,6 +4,7 @@ mod agent;
 mod committer;
 mod consumer;
 mod judge;
+mod member;
 mod producer;
 mod sharer;
 mod shares;

@@ -167,6 +167,9 @@ impl Simulation {
             for is_v2 in [false, true] {
                 agents.push(Agent::transactor(agents.len(), network.clone(), dice.fork(), plan.nodes, is_v2));
             }
+            for _ in 0..kafka::PARTITIONS {
+                agents.push(Agent::member(agents.len(), network.clone(), dice.fork(), plan.nodes));
+            }
         }
         for _ in 0..if plan.agents.is_some() { SHARERS } else { 0 } {
             agents.push(Agent::sharer(agents.len(), network.clone(), dice.fork(), plan.nodes));
@@ -263,6 +266,9 @@ impl Simulation {
                 simulation.agents.iter().all(|agent| agent.is_done(&ends))
             },
         )?;
+        self.until(begun, "the members of the group share its partitions", |simulation| {
+            simulation.agents.is_empty() || simulation.tally.is_settled()
+        })?;
         self.until(begun, "all nodes have the same tree", Simulation::is_level)
     }
 

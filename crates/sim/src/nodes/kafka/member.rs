@@ -1,0 +1,241 @@
+//! A member of a consumer group of KIP-848: it takes what it is assigned, commits for it, and now and then leaves or dies.
+//!
+//! Laws: in one epoch a partition has one owner; a member whose partition another one has got since can't commit; in the end the living
+//! members share all partitions.
+use super::agent::Ask;
+use super::{PARTITIONS, TOPIC};
+use crate::nodes::dice::Dice;
+use kafka_wire::messages::consumer_group_heartbeat::TopicPartitions;
+use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FindCoordinatorRequest,
+    OffsetCommitRequest,
+};
+use kafka_wire::{ErrorCode, Response, Str, Uuid};
+use std::collections::{BTreeMap, BTreeSet};
+
+const GROUP: &str = "members";
+const REBALANCE_TIMEOUT_MS: i32 = 2_000;
+/// The epochs with which a member joins and leaves.
+const JOINS: i32 = 0;
+const LEAVES: i32 = -1;
+/// Errors after which the coordinator is looked for, and the member goes on as it is.
+const RETRIED: [ErrorCode; 6] = [
+    ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    ErrorCode::NOT_COORDINATOR,
+    ErrorCode::REQUEST_TIMED_OUT,
+    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    ErrorCode::STALE_MEMBER_EPOCH,
+];
+/// Errors after which it gives up its partitions and joins again.
+const FENCING: [ErrorCode; 3] =
+    [ErrorCode::UNKNOWN_MEMBER_ID, ErrorCode::FENCED_MEMBER_EPOCH, ErrorCode::GROUP_ID_NOT_FOUND];
+
+/// Who was told to own what.
+#[derive(Default)]
+pub(super) struct Owners {
+    /// By partition and epoch.
+    told: BTreeMap<(i32, i32), Str>,
+    /// What each client owns at the moment, as far as it knows.
+    owned: BTreeMap<usize, BTreeSet<i32>>,
+}
+
+impl Owners {
+    /// Whether every member has its share, and every partition one owner.
+    pub(super) fn is_settled(&self) -> bool {
+        let mut all: Vec<i32> = self.owned.values().flatten().copied().collect();
+        all.sort_unstable();
+        all.into_iter().eq(0..PARTITIONS) && self.owned.values().all(|owned| !owned.is_empty())
+    }
+
+    /// Whether somebody else has got a partition in a later epoch.
+    fn is_overtaken(&self, partition: i32, epoch: i32, member: &Str) -> bool {
+        self.told.range((partition, epoch + 1)..(partition + 1, 0)).any(|(_, other)| other != member)
+    }
+}
+
+/// The member.
+pub(super) struct Member {
+    name: usize,
+    lives: u32,
+    epoch: i32,
+    topic_id: Uuid,
+    coordinator: Option<usize>,
+    /// The partition of the commit that is under way, if it must be refused.
+    overtaken: Option<i32>,
+    next_ms: u64,
+    rests: bool,
+    acknowledged: u64,
+}
+
+impl Member {
+    pub(super) fn new(name: usize) -> Member {
+        Member {
+            name,
+            lives: 0,
+            epoch: JOINS,
+            topic_id: Uuid::nil(),
+            coordinator: None,
+            overtaken: None,
+            next_ms: 0,
+            rests: false,
+            acknowledged: 0,
+        }
+    }
+
+    /// It stays in the group from now on.
+    pub(super) fn rest(&mut self) {
+        self.rests = true;
+    }
+
+    pub(super) fn acknowledged(&self) -> u64 {
+        self.acknowledged
+    }
+
+    /// The connection broke: the coordinator may be another one.
+    pub(super) fn forget_coordinator(&mut self) {
+        self.coordinator = None;
+    }
+
+    fn id(&self) -> Str {
+        Str::from(format!("member{}.{}", self.name, self.lives))
+    }
+
+    /// Gives up everything, to join as another one.
+    fn begin_anew(&mut self, owners: &mut Owners) {
+        self.lives += 1;
+        self.epoch = JOINS;
+        owners.owned.insert(self.name, BTreeSet::new());
+    }
+
+    pub(super) fn next(
+        &mut self,
+        dice: &mut Dice,
+        now_ms: u64,
+        owners: &mut Owners,
+    ) -> Option<(Option<usize>, Ask)> {
+        let Some(coordinator) = self.coordinator else {
+            return Some((
+                None,
+                (FindCoordinatorRequest { key: Str::from(GROUP), ..Default::default() }.into(), 2),
+            ));
+        };
+        if now_ms < self.next_ms {
+            return None;
+        }
+        self.next_ms = now_ms + dice.below(120);
+        let owned: Vec<i32> = owners.owned.entry(self.name).or_default().iter().copied().collect();
+        let ask = match dice.below(if self.rests { 1 } else { 200 }) {
+            // It dies, or leaves.
+            1 | 2 if self.epoch != JOINS => {
+                let farewell = dice.chance(700).then(|| self.heartbeat(LEAVES, Vec::new()));
+                self.begin_anew(owners);
+                farewell?
+            }
+            // It stands still for longer than its session lasts, and goes on as if nothing had happened.
+            3 => {
+                self.next_ms += 2_000;
+                return None;
+            }
+            100.. if !owned.is_empty() => {
+                let partition = *dice.pick(&owned);
+                self.overtaken = owners.is_overtaken(partition, self.epoch, &self.id()).then_some(partition);
+                self.commit(partition)
+            }
+            _ => self.heartbeat(self.epoch, owned),
+        };
+        Some((Some(coordinator), ask))
+    }
+
+    fn heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> Ask {
+        let owned =
+            (!partitions.is_empty()).then_some(TopicPartitions { topic_id: self.topic_id, partitions });
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: Str::from(GROUP),
+            member_id: self.id(),
+            member_epoch,
+            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
+            subscribed_topic_names: Some(vec![Str::from(TOPIC)]),
+            topic_partitions: Some(owned.into_iter().collect()),
+            ..Default::default()
+        };
+        (request.into(), 1)
+    }
+
+    fn commit(&self, partition_index: i32) -> Ask {
+        let partitions = vec![OffsetCommitRequestPartition { partition_index, ..Default::default() }];
+        let request = OffsetCommitRequest {
+            group_id: Str::from(GROUP),
+            member_id: self.id(),
+            generation_id_or_member_epoch: self.epoch,
+            topics: vec![OffsetCommitRequestTopic {
+                name: Str::from(TOPIC),
+                partitions,
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        (request.into(), 9)
+    }
+
+    /// Takes an answer; false if it is to go on after a pause.
+    pub(super) fn hear(&mut self, response: Response, owners: &mut Owners) -> Result<bool, String> {
+        let error = match response {
+            Response::FindCoordinator(found) => {
+                self.coordinator = usize::try_from(found.node_id).ok();
+                found.error_code
+            }
+            Response::ConsumerGroupHeartbeat(beat) if beat.error_code.is_error() => beat.error_code,
+            Response::ConsumerGroupHeartbeat(beat) => return self.take(beat, owners).map(|()| true),
+            Response::OffsetCommit(committed) => {
+                let answer = committed.topics.iter().flat_map(|topic| &topic.partitions).next();
+                let error =
+                    answer.ok_or_else(|| format!("{} got an answer about nothing", self.id()))?.error_code;
+                if let Some(partition) = self.overtaken.filter(|_| error == ErrorCode::NONE) {
+                    return Err(format!(
+                        "{} could commit for {partition}, which another member has got",
+                        self.id()
+                    ));
+                }
+                self.acknowledged += u64::from(error == ErrorCode::NONE);
+                error
+            }
+            response => return Err(format!("{} got {response:?}", self.id())),
+        };
+        if FENCING.contains(&error) {
+            self.begin_anew(owners);
+        } else if !RETRIED.contains(&error) {
+            return if error.is_error() {
+                Err(format!("{} is refused with {error:?}", self.id()))
+            } else {
+                Ok(true)
+            };
+        }
+        self.coordinator = None;
+        Ok(false)
+    }
+
+    fn take(&mut self, beat: ConsumerGroupHeartbeatResponse, owners: &mut Owners) -> Result<(), String> {
+        if beat.member_epoch == LEAVES {
+            return Ok(());
+        }
+        self.epoch = beat.member_epoch;
+        let owned = owners.owned.entry(self.name).or_default();
+        if let Some(assignment) = beat.assignment {
+            self.topic_id = assignment.topic_partitions.first().map_or(self.topic_id, |topic| topic.topic_id);
+            *owned = assignment.topic_partitions.into_iter().flat_map(|topic| topic.partitions).collect();
+        }
+        for partition in owned.iter() {
+            let owner = owners.told.entry((*partition, self.epoch)).or_insert_with(|| self.id());
+            if *owner != self.id() {
+                return Err(format!(
+                    "{owner} and {} both own {partition} in epoch {}",
+                    self.id(),
+                    self.epoch
+                ));
+            }
+        }
+        Ok(())
+    }
+}
