@@ -1,4 +1,4 @@
-//! The node of the binary in a simulated world: with its settings, without sockets and without the door for ZooKeeper clients.
+//! The node of the binary in a simulated world: with its settings, and with both doors, which have no sockets.
 use super::mutant::Mutant;
 use super::network::address;
 use super::plan::Settings;
@@ -36,6 +36,8 @@ pub(super) struct Report {
     pub(super) ensemble: Option<Ensemble>,
     /// The way in for frames of Kafka's protocol.
     pub(super) door: Option<InProcess>,
+    /// The way in for bytes of ZooKeeper's.
+    pub(super) zookeeper: Option<zookeeper::InProcess>,
     /// Whether clients are served.
     pub(super) serving: bool,
     /// Why it ended by itself.
@@ -65,6 +67,7 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
         let mut report = report.lock();
         report.ensemble = Some(node.ensemble().clone());
         report.door = Some(node.kafka().in_process());
+        report.zookeeper = node.zookeeper().map(zookeeper::RunningDoor::in_process);
     }
     let living = async {
         node.serve().await.map_err(|error| error.to_string())?;
@@ -87,6 +90,7 @@ fn settings(parts: &Parts) -> node::Settings {
     let told = (parts.nodes > 1).then(|| broker.listeners.first().cloned()).flatten();
     node::Settings {
         ensemble: ensemble_config(parts.node, parts.nodes, &parts.settings),
+        zookeeper: Some(zookeeper::ZooKeeperConfig::default()),
         is_broker: parts.has_broker,
         for_peers: told,
         cluster_size: parts.nodes,

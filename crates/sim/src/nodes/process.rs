@@ -40,7 +40,7 @@ pub(super) struct Process {
     /// Notified to stop the node.
     stop: Arc<Notify>,
     lines: BTreeMap<Line, mpsc::UnboundedSender<(u64, bool, Bytes)>>,
-    connections: BTreeMap<(usize, u64), Arc<Connection>>,
+    connections: BTreeMap<(usize, u64), Connection>,
     tamper: Arc<Tamper>,
     kafka_connections: BTreeMap<(usize, u64), mpsc::UnboundedSender<Bytes>>,
     /// The simulator's time at the start, and the node's own time now.
@@ -207,7 +207,8 @@ impl Process {
             }
             Parcel::Return { call, result } => self.network.finish(call, result),
             Parcel::ToNode { client, connection, sent, .. } => {
-                let Some(ensemble) = self.ensemble().filter(|_| self.serves()) else {
+                let door = self.report.lock().zookeeper.clone();
+                let Some((ensemble, door)) = self.ensemble().zip(door) else {
                     drop(entered);
                     return self.hang_up(client, connection);
                 };
@@ -216,9 +217,10 @@ impl Process {
                     (self.network.clone(), self.alive.clone(), self.tamper.clone());
                 let is_bye = matches!(sent, Sent::Bye);
                 let found = self.connections.entry(key).or_insert_with(|| {
-                    Connection::new(network, alive, tamper, (client, connection), ensemble)
+                    let stream = door.connect(SocketAddr::from(([10, 0, 2, client as u8], 1)));
+                    Connection::new(network, alive, tamper, (client, connection), stream)
                 });
-                found.take(sent);
+                found.take(sent, &ensemble);
                 if is_bye {
                     self.connections.remove(&key);
                 }

@@ -4,6 +4,7 @@ mod connection;
 mod judge;
 mod ledger;
 mod watching;
+mod wire;
 
 pub(super) use client::{Client, Life};
 pub(super) use connection::Connection;
