@@ -18,7 +18,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("group.share.record.lock.duration.ms", "3600000"),
 ];
 
-const GROUP: &str = "workers";
+pub(crate) const GROUP: &str = "workers";
 const STATE: &str = "__share_group_state";
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
@@ -327,6 +327,8 @@ async fn a_share_group_has_no_offsets_of_consumers_and_no_classic_members() {
         vec![offset_commit::OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
     let committed = ask!(client, OffsetCommit 9, OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() });
     assert_eq!(committed.topics[0].partitions[0].error_code, ErrorCode::GROUP_ID_NOT_FOUND);
+    let mut writer = crate::transactions::Writer::new(node.client().await, "tx", true, 60_000).await;
+    assert_eq!(writer.stage_offset(&mut client, 1).await, ErrorCode::GROUP_ID_NOT_FOUND);
     let join = JoinGroupRequest { group_id: GROUP.into(), session_timeout_ms: 10_000, ..Default::default() };
     assert_eq!(ask!(client, JoinGroup 9, join).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     let group_ids = [GROUP, "missing"].map(Str::from).to_vec();

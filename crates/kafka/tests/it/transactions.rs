@@ -1,6 +1,7 @@
 //! Producers' transactions over sockets, in both versions: on one node, through its restart, and with coordinator and partitions on different ones.
 use crate::cluster::Cluster;
 use crate::node::Node;
+use crate::share::GROUP;
 use crate::wire::{Client, PATIENCE, ask, builder, produce_request};
 use kafka_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
@@ -12,7 +13,6 @@ use std::time::Duration;
 
 const SMALL: &[(&str, &str)] =
     &[("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];
-const GROUP: &str = "g";
 
 /// Tries something until its answer is not one that clients try again after.
 async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
@@ -38,7 +38,7 @@ async fn find(client: &mut Client, key_type: i8, key: &str) -> i32 {
 }
 
 /// A transactional producer with its connection to the coordinator.
-struct Writer {
+pub(crate) struct Writer {
     coordinator: Client,
     name: Str,
     id: i64,
@@ -48,7 +48,12 @@ struct Writer {
 }
 
 impl Writer {
-    async fn new(mut coordinator: Client, name: &str, is_v2: bool, transaction_timeout_ms: i32) -> Writer {
+    pub(crate) async fn new(
+        mut coordinator: Client,
+        name: &str,
+        is_v2: bool,
+        transaction_timeout_ms: i32,
+    ) -> Writer {
         find(&mut coordinator, 1, name).await;
         let request = InitProducerIdRequest {
             transactional_id: Some(name.into()),
@@ -113,7 +118,11 @@ impl Writer {
         assert_eq!(self.send(leader, topic).await, (ErrorCode::NONE, None));
     }
 
-    async fn stage_offset(&mut self, coordinator: &mut Client, committed_offset: i64) -> ErrorCode {
+    pub(crate) async fn stage_offset(
+        &mut self,
+        coordinator: &mut Client,
+        committed_offset: i64,
+    ) -> ErrorCode {
         let (transactional_id, producer_id, producer_epoch) = (self.name.clone(), self.id, self.epoch);
         if !self.is_v2 {
             let request = AddOffsetsToTxnRequest {

@@ -2,6 +2,7 @@
 use super::api::CommitRequest;
 use super::coordinator::Groups;
 use super::entry::Entry;
+use super::kind::Kind;
 use crate::ErrorCode;
 use crate::coordinators::effects::{Effects, Within};
 use crate::coordinators::machine::{Context, Machine};
@@ -55,6 +56,7 @@ impl Entry {
             request.generation >= 0 || !request.member_id.is_empty() || request.instance_id.is_some();
         let admitted = match self.is_vacant() {
             true if request.generation >= 0 => Err(ErrorCode::ILLEGAL_GENERATION),
+            false if matches!(self.kind, Kind::Share(_)) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             false if names_member => self.kind.admit_commit(&request, context),
             _ => Ok(()),
         };

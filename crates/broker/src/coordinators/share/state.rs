@@ -23,6 +23,9 @@ const LOAD_BYTES: usize = 4 << 20;
 /// An epoch that fences nobody and is fenced by nothing.
 pub(super) const ANY_EPOCH: i32 = -1;
 
+/// The leader epoch of a state that no leader has read yet.
+const UNREAD: i32 = -1;
+
 /// What is asked of the state.
 #[derive(Clone, Debug)]
 pub(crate) enum Order {
@@ -168,7 +171,7 @@ impl ShareState {
                 let snapshot = Snapshot {
                     snapshot_epoch: before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1)),
                     state_epoch: before.map_or(0, |before| before.state_epoch).max(state_epoch),
-                    leader_epoch: before.map_or(0, |before| before.leader_epoch),
+                    leader_epoch: before.map_or(UNREAD, |before| before.leader_epoch),
                     progress: Progress::of(start, []).ok_or(ErrorCode::INVALID_REQUEST)?,
                 };
                 record(StateChange::Snapshot(snapshot, context.now.wall));
@@ -184,7 +187,9 @@ impl ShareState {
             }
             (Order::Write { state_epoch, leader_epoch, change }, Some(kept)) => {
                 kept.check_leader(*leader_epoch)?;
-                if ![ANY_EPOCH, kept.now.state_epoch].contains(state_epoch) {
+                // Epochs begin again with a group that is made anew, so they can't tell a leader that still has the deleted one's state.
+                let is_unread = kept.now.leader_epoch == UNREAD && *leader_epoch != ANY_EPOCH;
+                if is_unread || ![ANY_EPOCH, kept.now.state_epoch].contains(state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
                 }
                 record(kept.change(*leader_epoch, change, context));

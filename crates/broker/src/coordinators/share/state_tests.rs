@@ -114,6 +114,17 @@ fn only_the_newest_leader_writes_and_only_what_it_has_read() {
 }
 
 #[test]
+fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
+    let mut bench = Bench::new();
+    let begin = Order::Initialize { state_epoch: 1, start: NO_START };
+    for order in [&begin, &Order::Read { leader_epoch: 0 }, &write(1, 0, 7), &Order::Delete, &begin] {
+        bench.obey(order).unwrap();
+    }
+    assert_eq!(bench.obey(&write(1, 0, 8)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    assert_eq!(bench.read().unwrap().progress.start, NO_START);
+}
+
+#[test]
 fn a_cold_state_is_written_anew_if_that_helps_and_removed_with_its_topic() {
     let mut bench = Bench::new();
     bench.obey(&Order::Initialize { state_epoch: 1, start: 0 }).unwrap();
