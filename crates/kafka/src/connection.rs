@@ -16,7 +16,7 @@ use crate::outgoing::{Outgoing, SENDS_FILES, SendError, WRITE_SLICES};
 use crate::quorum;
 use bytes::Bytes;
 use controller::access::AccessView;
-use futures_util::future::join;
+use futures_util::future::{Either, join};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
 use kafka_wire::{ApiKey, BadSize, EncodeError, Frames, Piece};
@@ -242,21 +242,29 @@ impl Connection {
             }
             self.frames.allow(request_bytes_max(&self.entrance), UPFRONT_BYTES);
         }
-        let mut next = None;
+        // Everything is boxed, so that an idle connection keeps room neither for the largest request nor for the largest handler.
+        let mut next: Option<Box<Arrived>> = None;
         loop {
-            let arrived = match next.take() {
-                Some(arrived) => arrived,
-                None => match self.next_request().await? {
-                    Some(arrived) => arrived,
-                    None => return Ok(()),
-                },
+            let answering = {
+                let arrived = match next.take() {
+                    Some(arrived) => *arrived,
+                    None => match self.next_request().await? {
+                        Some(arrived) => arrived,
+                        None => return Ok(()),
+                    },
+                };
+                match arrived.is_for_ensemble() {
+                    true => Either::Left(Box::pin(self.converse_with_ensemble(arrived))),
+                    false => Either::Right(Box::pin(self.answer_client(arrived))),
+                }
             };
-            // Boxed, so that an idle connection does not keep room for the largest handler.
-            if arrived.is_for_ensemble() {
-                self.flush().await?;
-                next = Box::pin(self.converse_with_ensemble(arrived)).await?;
-            } else if !Box::pin(self.answer_client(arrived)).await? {
-                return Ok(());
+            match answering {
+                Either::Left(conversing) => next = conversing.await?,
+                Either::Right(answering) => {
+                    if !answering.await? {
+                        return Ok(());
+                    }
+                }
             }
         }
     }
@@ -441,7 +449,8 @@ impl Connection {
 
     /// Answers requests to the ensemble for as long as one is under way, in their order; a client's request that comes in between is
     /// handed back.
-    async fn converse_with_ensemble(&mut self, first: Arrived) -> Result<Option<Arrived>, Fault> {
+    async fn converse_with_ensemble(&mut self, first: Arrived) -> Result<Option<Box<Arrived>>, Fault> {
+        self.flush().await?;
         if self.admit(first.inbound.header.api) == Admission::Expired {
             return Err(LoginFault::Expired.into());
         }
@@ -483,7 +492,7 @@ impl Connection {
                 {
                     under_way.push_back(start(self, *arrived));
                 }
-                Step::Arrived(Some(arrived)) => next = Some(*arrived),
+                Step::Arrived(Some(arrived)) => next = Some(arrived),
                 // Nobody is there for the answers, or nobody is to wait for them.
                 Step::Arrived(None) => return Ok(None),
             }
