@@ -1,4 +1,4 @@
-//! A slice of the gate `cargo xtask sim --nodes`: fresh seeds of whole nodes, and a seed that runs the same twice.
+//! A seed of whole nodes runs the same twice. The step `nodes` of `cargo xtask test` plays fixed seeds, and `cargo xtask soak` fresh ones.
 use std::process::{Command, Output};
 
 fn nodes(arguments: &[&str]) -> Output {
@@ -6,12 +6,6 @@ fn nodes(arguments: &[&str]) -> Output {
         .args(arguments)
         .output()
         .expect("the binary was built with this test")
-}
-
-#[test]
-fn fresh_seeds_are_clean() {
-    let output = nodes(&["--seeds", "30"]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
 #[test]
