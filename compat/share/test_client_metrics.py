@@ -31,7 +31,7 @@ def test_librdkafka_pushes_what_a_znode_asks_for(node, name):
     subscription = {"metrics": "org.apache.kafka.producer.connection", "interval.ms": "200", "match": "client_id=shop-.*"}
     tree = KazooClient(node.zk)
     tree.start()
-    tree.create("/config/client-metrics/shops", json.dumps({"version": 1, "config": subscription}).encode())
+    tree.create("/config/client-metrics/shops", json.dumps({"version": 1, "config": subscription}).encode(), makepath=True)
     tree.stop()
     tree.close()
     # The node shows this topic after the subscription.

@@ -13,7 +13,7 @@ use tree::AclList;
 use uuid::Uuid;
 
 /// Paths that exist from the first start on (`ZkData.PersistentZkPaths` and the config types).
-pub const PERSISTENT_PATHS: [&str; 23] = [
+pub const PERSISTENT_PATHS: [&str; 22] = [
     "/consumers",
     "/brokers",
     BROKER_IDS,
@@ -23,7 +23,6 @@ pub const PERSISTENT_PATHS: [&str; 23] = [
     CONFIG_CHANGES,
     "/config/topics",
     "/config/clients",
-    "/config/client-metrics",
     USERS,
     "/config/brokers",
     "/config/ips",

@@ -226,6 +226,14 @@ async fn store_configs(
             error: TreeError::BadVersion | TreeError::NodeExists,
             ..
         }) => Ok(false),
+        // `/config/client-metrics` comes with its first entity, so that a newer version leaves an existing tree as it is.
+        Err(CoordinatorError::Refused { index: SETTINGS, error: TreeError::NoNode, .. }) => {
+            let kind = entity.split_once('/').map_or(entity, |(kind, _)| kind);
+            match coordinator.multi(vec![create(layout::config_path(kind), None)]).await {
+                Ok(_) | Err(CoordinatorError::Refused { error: TreeError::NodeExists, .. }) => Ok(false),
+                Err(error) => Err(error.into()),
+            }
+        }
         Err(error) => Err(error.into()),
     }
 }
