@@ -130,6 +130,9 @@ def test_three_nodes_of_which_one_lags(owned):
     places[0].end_apache()
     load.progress()
     create(servers, "later", replicas=2)
+    # Kafka makes the folders behind its answer, and a node refuses to start without them.
+    wait_until(lambda: all(len(list(place.folder.glob("*/later-*/partition.metadata"))) == 3 for place in places[1:]),
+               PATIENCE, "the folders of the new topic")
     for place in places[1:]:
         place.end_apache("kill")
 
