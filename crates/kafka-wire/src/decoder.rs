@@ -88,9 +88,12 @@ impl Decoder {
 
     /// Reads the tagged section that ends every structure of a flexible version. `known` reads the field of a tag that
     /// the structure knows and answers false for others, which are skipped.
+    ///
+    /// It is not generic, so that it is compiled once and not for each of some hundred structures.
+    #[inline(never)]
     pub(crate) fn tagged_section(
         &mut self,
-        mut known: impl FnMut(&mut Decoder, u32) -> Result<bool, DecodeError>,
+        known: &mut dyn FnMut(&mut Decoder, u32) -> Result<bool, DecodeError>,
     ) -> Result<(), DecodeError> {
         if !self.shape.flexible {
             return Ok(());
@@ -181,6 +184,7 @@ impl Decoder {
     }
 
     /// Reads the length of an array or byte field in the current shape. Null, and every negative length, is `None`.
+    #[inline(never)]
     pub(crate) fn length(&mut self) -> Result<Option<usize>, DecodeError> {
         if self.shape.flexible {
             return self.compact_length();
@@ -195,12 +199,16 @@ impl Decoder {
 
     /// An empty vector with room for `count` elements, once the remaining input and the message's memory allow them.
     pub(crate) fn vec_for<F: Field>(&mut self, count: usize) -> Result<Vec<F>, DecodeError> {
-        self.check(count.saturating_mul(F::min_size(self.shape).max(1)))?;
-        let memory = count.saturating_mul(size_of::<F>());
-        match self.memory_left.checked_sub(memory) {
-            Some(left) => self.memory_left = left,
-            None => return Err(DecodeError::TooMuchMemory { limit: self.memory_limit }),
-        }
+        self.allow(count, F::min_size(self.shape), size_of::<F>())?;
         Ok(Vec::with_capacity(count))
+    }
+
+    /// Counts elements that take so many bytes each, at least on the wire and in memory, against both bounds.
+    #[inline(never)]
+    fn allow(&mut self, count: usize, on_wire: usize, in_memory: usize) -> Result<(), DecodeError> {
+        self.check(count.saturating_mul(on_wire.max(1)))?;
+        let left = self.memory_left.checked_sub(count.saturating_mul(in_memory));
+        self.memory_left = left.ok_or(DecodeError::TooMuchMemory { limit: self.memory_limit })?;
+        Ok(())
     }
 }

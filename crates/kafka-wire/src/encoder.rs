@@ -1,7 +1,7 @@
 //! Writes one message as a list of chunks: small fields are gathered, large byte fields and record sets are spliced in
 //! between without a copy, or named where they lie in a file.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::field::{Field, Shape};
 use crate::table::Row;
@@ -17,7 +17,7 @@ const START_CAPACITY: usize = 256;
 /// The output of encoding: gathered bytes, and spliced pieces with the position in them where each belongs.
 #[derive(Debug)]
 pub struct Encoder {
-    buf: BytesMut,
+    buf: Vec<u8>,
     splices: Vec<(usize, Piece)>,
     spliced: usize,
     shape: Shape,
@@ -33,7 +33,7 @@ impl Encoder {
     /// An encoder without output.
     pub fn new() -> Encoder {
         Encoder {
-            buf: BytesMut::with_capacity(START_CAPACITY),
+            buf: Vec::with_capacity(START_CAPACITY),
             splices: Vec::new(),
             spliced: 0,
             shape: Shape::default(),
@@ -60,7 +60,10 @@ impl Encoder {
 
     /// Ends encoding. The pieces in wire order, none of them empty.
     pub fn finish_pieces(self) -> Vec<Piece> {
-        let gathered = self.buf.freeze();
+        let gathered = Bytes::from(self.buf);
+        if self.splices.is_empty() && !gathered.is_empty() {
+            return vec![gathered.into()];
+        }
         let mut pieces = Vec::with_capacity(self.splices.len() * 2 + 1);
         let mut from = 0;
         for (at, piece) in self.splices {
@@ -152,7 +155,7 @@ impl Encoder {
             return Ok(());
         }
         let at = self.buf.len();
-        self.buf.put_u8(0);
+        self.put([0]);
         let count = fields(self)?;
         if let Some(place) = self.buf.get_mut(at) {
             *place = count;
@@ -160,16 +163,21 @@ impl Encoder {
         Ok(())
     }
 
-    /// Appends bytes.
-    #[inline]
-    pub(crate) fn put(&mut self, bytes: &[u8]) {
-        self.buf.put_slice(bytes);
+    /// Appends a number's bytes. Thousands of rows call this; a copy of it in each would only lengthen the build.
+    #[inline(never)]
+    pub(crate) fn put<const N: usize>(&mut self, bytes: [u8; N]) {
+        self.buf.extend_from_slice(&bytes);
+    }
+
+    /// Appends a text's bytes.
+    pub(crate) fn put_text(&mut self, text: &str) {
+        self.buf.extend_from_slice(text.as_bytes());
     }
 
     /// Appends a chunk: spliced if it is large, copied if it is small.
     pub(crate) fn put_chunk(&mut self, chunk: &Bytes) {
         if chunk.len() < SPLICE_FROM {
-            self.buf.put_slice(chunk);
+            self.buf.extend_from_slice(chunk);
         } else {
             self.spliced += chunk.len();
             self.splices.push((self.buf.len(), Piece::Memory(chunk.clone())));
@@ -190,10 +198,10 @@ impl Encoder {
     /// Writes an unsigned variable-length integer.
     pub(crate) fn uvarint(&mut self, mut value: u32) {
         while value >= 0x80 {
-            self.buf.put_u8(value as u8 | 0x80);
+            self.buf.push(value as u8 | 0x80);
             value >>= 7;
         }
-        self.buf.put_u8(value as u8);
+        self.buf.push(value as u8);
     }
 
     /// Writes a string's length in the current shape; `None` stands for null.
@@ -205,12 +213,13 @@ impl Encoder {
         if self.shape.flexible {
             self.uvarint((i32::from(length) + 1) as u32);
         } else {
-            self.buf.put_i16(length);
+            self.put(length.to_be_bytes());
         }
         Ok(())
     }
 
     /// Writes the length of an array or byte field in the current shape; `None` stands for null.
+    #[inline(never)]
     pub(crate) fn length(&mut self, len: Option<usize>) -> Result<(), EncodeError> {
         let length = match len {
             None => -1,
@@ -219,7 +228,7 @@ impl Encoder {
         if self.shape.flexible {
             self.uvarint((length as u32).wrapping_add(1));
         } else {
-            self.buf.put_i32(length);
+            self.put(length.to_be_bytes());
         }
         Ok(())
     }

@@ -48,11 +48,11 @@ pub trait Field: Sized {
     fn write_nullable(value: Option<&Self>, e: &mut Encoder) -> Result<(), EncodeError> {
         match value {
             Some(value) => {
-                e.put(&[1]);
+                e.put([1]);
                 value.write(e, false)
             }
             None => {
-                e.put(&(-1i8).to_be_bytes());
+                e.put((-1i8).to_be_bytes());
                 Ok(())
             }
         }
@@ -96,6 +96,7 @@ impl<T: Field> Field for Vec<T> {
         if shape.flexible { 1 } else { 4 }
     }
 
+    #[inline(never)]
     fn read(d: &mut Decoder, _: bool) -> Result<Self, DecodeError> {
         Self::read_nullable(d)?.ok_or_else(|| d.null_error())
     }
@@ -115,7 +116,10 @@ impl<T: Field> Field for Vec<T> {
 
     fn write_nullable(value: Option<&Self>, e: &mut Encoder) -> Result<(), EncodeError> {
         e.length(value.map(Vec::len))?;
-        value.into_iter().flatten().try_for_each(|item| item.write(e, false))
+        for item in value.map_or(&[][..], Vec::as_slice) {
+            item.write(e, false)?;
+        }
+        Ok(())
     }
 
     #[cfg(test)]
@@ -137,7 +141,7 @@ macro_rules! numbers {
             }
             #[inline]
             fn write(&self, e: &mut Encoder, _: bool) -> Result<(), EncodeError> {
-                e.put(&self.to_be_bytes());
+                e.put(self.to_be_bytes());
                 Ok(())
             }
             #[cfg(test)]
@@ -161,7 +165,7 @@ impl Field for bool {
     }
 
     fn write(&self, e: &mut Encoder, _: bool) -> Result<(), EncodeError> {
-        e.put(&[u8::from(*self)]);
+        e.put([u8::from(*self)]);
         Ok(())
     }
 
@@ -200,7 +204,7 @@ impl Field for Uuid {
     }
 
     fn write(&self, e: &mut Encoder, _: bool) -> Result<(), EncodeError> {
-        e.put(self.as_bytes());
+        e.put(*self.as_bytes());
         Ok(())
     }
 
@@ -215,6 +219,7 @@ impl Field for Str {
         if shape.flexible { 1 } else { 2 }
     }
 
+    #[inline(never)]
     fn read(d: &mut Decoder, _: bool) -> Result<Self, DecodeError> {
         Self::read_nullable(d)?.ok_or_else(|| d.null_error())
     }
@@ -227,9 +232,10 @@ impl Field for Str {
         d.string_length()?.map(|len| d.string(len)).transpose()
     }
 
+    #[inline(never)]
     fn write_nullable(value: Option<&Self>, e: &mut Encoder) -> Result<(), EncodeError> {
         e.string_length(value.map(|text| text.len()))?;
-        e.put(value.map_or("", Str::as_str).as_bytes());
+        e.put_text(value.map_or("", Str::as_str));
         Ok(())
     }
 
@@ -244,6 +250,7 @@ impl Field for Bytes {
         if shape.flexible { 1 } else { 4 }
     }
 
+    #[inline(never)]
     fn read(d: &mut Decoder, _: bool) -> Result<Self, DecodeError> {
         Self::read_nullable(d)?.ok_or_else(|| d.null_error())
     }

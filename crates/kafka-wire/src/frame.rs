@@ -99,7 +99,7 @@ fn request_frame(
     encode: impl FnOnce(&mut Encoder) -> Result<(), EncodeError>,
 ) -> Result<Vec<Bytes>, EncodeError> {
     let mut e = Encoder::new();
-    e.put(&[0; 4]);
+    e.put([0; 4]);
     header.encode(&mut e)?;
     encode(&mut e)?;
     e.into_frame()?.finish()
@@ -113,7 +113,7 @@ fn response_frame(
     encode: impl FnOnce(&mut Encoder) -> Result<(), EncodeError>,
 ) -> Result<Encoder, EncodeError> {
     let mut e = Encoder::new();
-    e.put(&[0; 4]);
+    e.put([0; 4]);
     encode_response_header(&mut e, api, version, correlation_id)?;
     encode(&mut e)?;
     e.into_frame()

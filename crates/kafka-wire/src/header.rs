@@ -30,7 +30,7 @@ impl RequestHeader {
         let correlation_id = i32::read(d, false)?;
         let client_id = Str::read_nullable(d)?;
         d.set_shape(Shape { version, flexible: api.request_header_version(version) >= 2 });
-        d.tagged_section(|_, _| Ok(false))?;
+        d.tagged_section(&mut |_, _| Ok(false))?;
         Ok(RequestHeader { api, version, correlation_id, client_id })
     }
 
@@ -54,7 +54,7 @@ impl RequestHeader {
 pub(crate) fn decode_response_header(d: &mut Decoder, api: ApiKey, version: i16) -> Result<i32, DecodeError> {
     d.set_shape(Shape { version, flexible: api.response_header_version(version) >= 1 });
     let correlation_id = i32::read(d, false)?;
-    d.tagged_section(|_, _| Ok(false))?;
+    d.tagged_section(&mut |_, _| Ok(false))?;
     Ok(correlation_id)
 }
 

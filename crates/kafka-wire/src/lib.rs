@@ -18,6 +18,7 @@ mod error_code;
 mod field;
 mod frame;
 mod frames;
+mod hash;
 mod header;
 pub mod messages;
 mod piece;
@@ -42,6 +43,7 @@ pub use frame::{
     encode_response, read_request,
 };
 pub use frames::{BadSize, Frames};
+pub use hash::abs_java_hash;
 pub use header::RequestHeader;
 pub use piece::{BatchFile, FileRange, Piece};
 pub use records::Records;

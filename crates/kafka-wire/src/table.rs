@@ -153,7 +153,7 @@ macro_rules! messages {
             fn read(d: &mut $crate::Decoder, _: bool) -> Result<Self, $crate::DecodeError> {
                 let mut value = Self::default();
                 $( d.field(&mut value.$field, &Self::$field)?; )*
-                d.tagged_section(|_d, tag| match tag {
+                d.tagged_section(&mut |_d, tag| match tag {
                     $($( $tag => _d.tagged(&mut value.$field, &Self::$field), )?)*
                     _ => Ok(false),
                 })?;

@@ -73,7 +73,7 @@ impl<M: Machine> Shards<M> {
             Some(topic) => topic.partitions.len() as i32,
             None => M::topic(&view.broker_config).new.partitions,
         };
-        abs_java_hash(key) % count.max(1)
+        kafka_wire::abs_java_hash(key) % count.max(1)
     }
 
     /// The shard of a partition.
@@ -173,32 +173,5 @@ impl<M: Machine> Shards<M> {
             Ok(Ok(_)) => Ok(()),
             _ => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
         }
-    }
-}
-
-/// The absolute value of Java's `String.hashCode`, 0 for the one that has none.
-fn abs_java_hash(text: &str) -> i32 {
-    let hash =
-        text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    hash.checked_abs().unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn kafka_2_29_partitions_come_from_the_absolute_java_hash() {
-        assert_eq!(abs_java_hash(""), 0);
-        assert_eq!(abs_java_hash("a"), 97);
-        assert_eq!(abs_java_hash("test"), 3_556_498);
-        // Its hash is Integer.MIN_VALUE, whose absolute value Java cannot express.
-        assert_eq!(abs_java_hash("polygenelubricants"), 0);
-        // A negative hash: masking the sign bit would give another partition.
-        assert_eq!(abs_java_hash("zoolog-consumers") % 50, {
-            let hash =
-                "zoolog-consumers".bytes().fold(0i32, |h, b| h.wrapping_mul(31).wrapping_add(b.into()));
-            hash.abs() % 50
-        });
     }
 }

@@ -49,6 +49,7 @@ messages! {
         has_ttl: bool [0+];
         ttl_ms: i64 [0+];
         acl: Vec<ForwardedAcl> [0+];
+        cversion: i32 [0+] tag 0 [0+];
     }
 
     ForwardedAcl {
