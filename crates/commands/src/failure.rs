@@ -18,6 +18,14 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// Why, if that is still to be told.
+    pub(crate) fn reason(self) -> String {
+        match self {
+            Failure::Failed(reason) | Failure::Usage(reason) | Failure::Missing(reason) => reason,
+            Failure::Unread | Failure::Told(_) => String::new(),
+        }
+    }
+
     /// Says why, and gives the exit code.
     pub(crate) fn tell(self) -> u8 {
         let (reason, code) = match self {
@@ -53,7 +61,7 @@ impl From<io::Error> for Failure {
 }
 
 /// An error with what can be done about it.
-pub(crate) fn explained(error: &client::Error) -> String {
+pub fn explained(error: &client::Error) -> String {
     match error {
         client::Error::Unreachable { .. } => {
             format!("{error}; start a node with `zoolog serve`, or name a cluster with --kafka and --zk")

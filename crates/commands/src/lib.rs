@@ -25,6 +25,9 @@ mod write;
 mod znodes;
 
 pub use config::{Check, Verdict, parse_setting};
+pub use failure::explained;
+pub use output::printable;
+pub use target::{Entrances, Target};
 pub use terminal::{agrees, wants_colour};
 pub use verb::Verb;
 

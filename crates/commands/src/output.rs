@@ -93,7 +93,7 @@ pub(crate) fn put_bytes(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
 }
 
 /// Bytes as text, with `\x1b` for what is none and for control characters other than those `kept`.
-pub(crate) fn printable<'a>(bytes: &'a [u8], kept: &[char]) -> Cow<'a, str> {
+pub fn printable<'a>(bytes: &'a [u8], kept: &[char]) -> Cow<'a, str> {
     let is_escaped = |c: char| c.is_control() && !kept.contains(&c);
     if let Some(text) = std::str::from_utf8(bytes).ok().filter(|text| !text.contains(is_escaped)) {
         return Cow::Borrowed(text);

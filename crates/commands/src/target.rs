@@ -18,7 +18,7 @@ pub(crate) const SECONDS_MAX: u64 = 86_400;
 /// The flags that say where a cluster is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 #[command(next_help_heading = "Cluster")]
-pub(crate) struct Target {
+pub struct Target {
     /// Kafka servers [env: ZOOLOG_KAFKA] [default: localhost:9092]
     #[arg(long, global = true, alias = "bootstrap-server", value_name = "HOST:PORT")]
     pub(crate) kafka: Option<String>,
@@ -56,10 +56,42 @@ pub(crate) struct Target {
     pub(crate) timeout: Option<u64>,
 }
 
+/// The ways into a cluster, for a program beside this one that takes the same flags.
+pub struct Entrances {
+    /// The client of the Kafka side.
+    pub kafka: Kafka,
+    /// Whether somebody has said where that side is.
+    pub names_kafka: bool,
+    /// Where the ZooKeeper side is and how it is entered, or why the flags don't say so.
+    pub zookeeper: Result<(Ensemble, Access<ZooKeeperLogin>), String>,
+    /// Whether somebody has said where that side is.
+    pub names_zookeeper: bool,
+    /// The password, which may have been typed.
+    pub password: Option<String>,
+}
+
+impl Target {
+    /// Reads the flags, the variables and the file, and asks for the password if it has to. Nothing is connected.
+    ///
+    /// # Errors
+    /// They make no sense.
+    pub fn entrances(self) -> Result<Entrances, String> {
+        let mut context = Context::new(self, ());
+        let file = context.properties("ssl").map_err(Failure::reason)?;
+        Ok(Entrances {
+            kafka: context.kafka().map_err(Failure::reason)?,
+            names_kafka: context.target.kafka.is_some() || file.get("bootstrap.servers").is_some(),
+            zookeeper: context.entry().map_err(Failure::reason),
+            names_zookeeper: context.target.zk.is_some() || file.get("zookeeper.connect").is_some(),
+            password: context.password,
+        })
+    }
+}
+
 /// What the commands of one process share.
-pub(crate) struct Context {
+pub(crate) struct Context<P = Program> {
     pub(crate) target: Target,
-    pub(crate) program: Program,
+    pub(crate) program: P,
     /// Whether more commands follow, and come from the standard input.
     pub(crate) is_shell: bool,
     pub(crate) session: Option<ZooKeeper>,
@@ -67,8 +99,8 @@ pub(crate) struct Context {
     password: Option<String>,
 }
 
-impl Context {
-    pub(crate) fn new(mut target: Target, program: Program) -> Context {
+impl<P> Context<P> {
+    pub(crate) fn new(mut target: Target, program: P) -> Context<P> {
         target.kafka = target.kafka.or_else(|| variable("ZOOLOG_KAFKA"));
         target.zk = target.zk.or_else(|| variable("ZOOLOG_ZK"));
         target.user = target.user.or_else(|| variable("ZOOLOG_USER"));

@@ -10,9 +10,6 @@ use net::Address;
 use security::sasl::{RANDOM_BYTES, SaslClient};
 use std::time::Duration;
 
-/// The name that this client gives itself.
-const CLIENT_ID: &str = "zoolog";
-
 /// A request that this client can send.
 pub trait Call: Message {
     /// Its API.
@@ -41,6 +38,8 @@ macro_rules! calls {
 }
 
 calls! {
+    AddOffsetsToTxn 3 AddOffsetsToTxnRequest AddOffsetsToTxnResponse;
+    AddPartitionsToTxn 3 AddPartitionsToTxnRequest AddPartitionsToTxnResponse;
     AddRaftVoter 0 AddRaftVoterRequest AddRaftVoterResponse;
     ApiVersions 0 ApiVersionsRequest ApiVersionsResponse;
     ConsumerGroupDescribe 1 ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
@@ -53,10 +52,14 @@ calls! {
     DescribeConfigs 4 DescribeConfigsRequest DescribeConfigsResponse;
     DescribeGroups 5 DescribeGroupsRequest DescribeGroupsResponse;
     DescribeQuorum 2 DescribeQuorumRequest DescribeQuorumResponse;
+    EndTxn 3 EndTxnRequest EndTxnResponse;
     Fetch 12 FetchRequest FetchResponse;
     FindCoordinator 3 FindCoordinatorRequest FindCoordinatorResponse;
+    Heartbeat 4 HeartbeatRequest HeartbeatResponse;
     IncrementalAlterConfigs 1 IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse;
     InitProducerId 4 InitProducerIdRequest InitProducerIdResponse;
+    JoinGroup 7 JoinGroupRequest JoinGroupResponse;
+    LeaveGroup 4 LeaveGroupRequest LeaveGroupResponse;
     ListGroups 5 ListGroupsRequest ListGroupsResponse;
     ListOffsets 7 ListOffsetsRequest ListOffsetsResponse;
     Metadata 12 MetadataRequest MetadataResponse;
@@ -66,6 +69,8 @@ calls! {
     RemoveRaftVoter 0 RemoveRaftVoterRequest RemoveRaftVoterResponse;
     SaslAuthenticate 2 SaslAuthenticateRequest SaslAuthenticateResponse;
     SaslHandshake 1 SaslHandshakeRequest SaslHandshakeResponse;
+    SyncGroup 4 SyncGroupRequest SyncGroupResponse;
+    TxnOffsetCommit 3 TxnOffsetCommitRequest TxnOffsetCommitResponse;
     UnregisterBroker 0 UnregisterBrokerRequest UnregisterBrokerResponse;
 }
 
@@ -73,14 +78,20 @@ calls! {
 pub(super) struct Connection {
     link: Link,
     offered: Vec<ApiVersion>,
+    client_id: &'static str,
     last_id: i32,
     patience: Duration,
 }
 
 impl Connection {
-    pub(super) async fn open(to: &Address, access: &Access<KafkaLogin>) -> Result<Connection, Error> {
+    pub(super) async fn open(
+        to: &Address,
+        access: &Access<KafkaLogin>,
+        client_id: &'static str,
+    ) -> Result<Connection, Error> {
         let link = Link::open(to, access).await?;
-        let mut connection = Connection { link, offered: Vec::new(), last_id: 0, patience: access.timeout };
+        let mut connection =
+            Connection { link, offered: Vec::new(), client_id, last_id: 0, patience: access.timeout };
         let versions = connection.exchange(&ApiVersionsRequest::default(), 0).await?;
         check(versions.error_code, None, to)?;
         connection.offered = versions.api_keys;
@@ -112,7 +123,7 @@ impl Connection {
 
     async fn exchange<C: Call>(&mut self, request: &C, version: i16) -> Result<C::Answer, Error> {
         self.last_id = self.last_id.wrapping_add(1);
-        let client_id = Some(Str::from_static(CLIENT_ID));
+        let client_id = Some(Str::from_static(self.client_id));
         let header = RequestHeader { api: C::API, version, correlation_id: self.last_id, client_id };
         let chunks = encode_request(&header, request)
             .map_err(|error| Error::unfit(&self.link.to, format!("the request cannot be sent: {error}")))?;

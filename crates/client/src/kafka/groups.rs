@@ -226,11 +226,27 @@ impl Kafka {
         .await
     }
 
-    async fn coordinator(&self, group: &str) -> Result<Address, Error> {
-        let found =
-            self.call_any(&FindCoordinatorRequest { key: group.into(), ..Default::default() }).await?;
+    /// Where the coordinator of a group is. It is asked for once.
+    ///
+    /// # Errors
+    /// The group has none at the moment, or is forbidden.
+    pub async fn coordinator(&self, group: &str) -> Result<Address, Error> {
+        self.find_coordinator(group, 0, "group").await
+    }
+
+    /// The same for a transactional id.
+    ///
+    /// # Errors
+    /// It has none at the moment, or is forbidden.
+    pub async fn transaction_coordinator(&self, id: &str) -> Result<Address, Error> {
+        self.find_coordinator(id, 1, "transactional id").await
+    }
+
+    async fn find_coordinator(&self, key: &str, key_type: i8, noun: &str) -> Result<Address, Error> {
+        let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
+        let found = self.call_any(&request).await?;
         self.known.lock().has_answered = true;
-        check(found.error_code, found.error_message.as_ref(), format_args!("group {group}"))?;
+        check(found.error_code, found.error_message.as_ref(), format_args!("{noun} {key}"))?;
         Ok(address(&found.host, found.port))
     }
 }

@@ -3,6 +3,7 @@
 //! `cluster` asks who leads what, `offsets` where partitions begin and end; [`Reader`] and [`Writer`] move records; `groups`, `topics`,
 //! `configs` and `quorum` are what administrators do. Invariants: a connection carries one call at a time, and is kept only after a whole
 //! answer; a cluster that has never answered is not waited for.
+mod carrier;
 mod cluster;
 mod configs;
 mod connection;
@@ -13,6 +14,7 @@ mod reader;
 mod topics;
 mod writer;
 
+pub use carrier::Carrier;
 pub use cluster::{Broker, Cluster, Partition, Topic};
 pub use configs::{Resource, Setting, Source};
 pub use connection::Call;
@@ -21,7 +23,7 @@ pub use offsets::{Isolation, Moment};
 pub use quorum::{Quorum, Replica};
 pub use reader::{Fetched, Reader, Span};
 pub use topics::NewTopic;
-pub use writer::{Record, Writer};
+pub use writer::{Record, Writer, partition_of};
 
 use crate::{Access, Error, KafkaLogin};
 use base::Mutex;
@@ -36,6 +38,8 @@ use tokio::time::Instant;
 
 /// The port of a broker whose address names none.
 pub const PORT_DEFAULT: u16 = 9092;
+/// The name that a client gives itself unless it is told another.
+const CLIENT_ID: &str = "zoolog";
 /// The first and the longest pause before another try.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -44,6 +48,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub struct Kafka {
     access: Access<KafkaLogin>,
+    client_id: &'static str,
+    /// Who takes the requests in place of connections.
+    carrier: Option<Arc<dyn Carrier>>,
     known: Arc<Mutex<Known>>,
 }
 
@@ -59,7 +66,25 @@ struct Known {
 impl Kafka {
     /// A client that has no connection yet.
     pub fn new(bootstrap: Vec<Address>, access: Access<KafkaLogin>) -> Kafka {
-        Kafka { access, known: Arc::new(Mutex::new(Known { servers: bootstrap, ..Known::default() })) }
+        let known = Arc::new(Mutex::new(Known { servers: bootstrap, ..Known::default() }));
+        Kafka { access, client_id: CLIENT_ID, carrier: None, known }
+    }
+
+    /// A client that opens no connection: somebody else carries its requests, and decides as whom.
+    pub fn carried(bootstrap: Address, carrier: Arc<dyn Carrier>) -> Kafka {
+        Kafka { carrier: Some(carrier), ..Kafka::new(vec![bootstrap], Access::default()) }
+    }
+
+    /// A client of the same cluster under this name, with connections of its own. Calls that are under way at the same time need one each.
+    pub fn apart(&self, client_id: &'static str) -> Kafka {
+        let Known { servers, has_answered, .. } = &*self.known.lock();
+        let known = Known { servers: servers.clone(), idle: HashMap::new(), has_answered: *has_answered };
+        Kafka { client_id, known: Arc::new(Mutex::new(known)), ..self.clone() }
+    }
+
+    /// Whether it uses a login or TLS, and so may have rights that not everybody has.
+    pub fn is_secured(&self) -> bool {
+        self.access.login.is_some() || self.access.tls.is_some()
     }
 
     /// Asks one broker, once.
@@ -67,6 +92,9 @@ impl Kafka {
     /// # Errors
     /// There is no answer. What an answer refuses is for the caller to see.
     pub async fn call<C: Call>(&self, to: &Address, request: &C) -> Result<C::Answer, Error> {
+        if let Some(carrier) = &self.carrier {
+            return carrier::call(&**carrier, to, request).await;
+        }
         let mut connection = self.connection(to).await?;
         let answer = connection.call(request).await?;
         self.known.lock().idle.insert(to.clone(), connection);
@@ -142,7 +170,7 @@ impl Kafka {
         let idle = self.known.lock().idle.remove(to);
         match idle {
             Some(connection) => Ok(connection),
-            None => Connection::open(to, &self.access).await,
+            None => Connection::open(to, &self.access, self.client_id).await,
         }
     }
 
@@ -153,7 +181,10 @@ impl Kafka {
 }
 
 /// A code of an answer as a result.
-fn check(code: ErrorCode, message: Option<&Str>, subject: impl Display) -> Result<(), Error> {
+///
+/// # Errors
+/// The code is one.
+pub fn check(code: ErrorCode, message: Option<&Str>, subject: impl Display) -> Result<(), Error> {
     if !code.is_error() {
         return Ok(());
     }

@@ -99,7 +99,7 @@ impl Writer {
         self.turn = self.turn.wrapping_add(1);
         let mut by_partition: BTreeMap<i32, Vec<&Record>> = BTreeMap::new();
         for record in records {
-            let chosen = || record.key.as_ref().map_or(self.turn, |key| murmur2(key) & 0x7fff_ffff) % count;
+            let chosen = || record.key.as_ref().map_or(self.turn % count, |key| partition_of(key, count));
             by_partition.entry(record.partition.unwrap_or_else(|| chosen() as i32)).or_default().push(record);
         }
         let mut by_leader: BTreeMap<Option<&Address>, Vec<Share<'_>>> = BTreeMap::new();
@@ -204,6 +204,11 @@ impl Writer {
             ..Default::default()
         })
     }
+}
+
+/// Which of `count` partitions Kafka's Java producer chooses for a key.
+pub fn partition_of(key: &[u8], count: u32) -> u32 {
+    (murmur2(key) & 0x7fff_ffff) % count.max(1)
 }
 
 /// MurmurHash2 of 32 bits, with the seed of Kafka's producers.
