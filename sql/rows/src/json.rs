@@ -1,0 +1,188 @@
+//! Takes JSON apart without building it: the values of wanted fields stay slices of the text.
+//!
+//! Invariant: whether a text is an object doesn't depend on which of its fields are wanted.
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
+use std::borrow::Cow;
+
+/// Puts the value of each of `names` into its slot; of a name that repeats, the last. False, with empty slots, if the text is no object.
+pub(crate) fn fields<'a>(text: &'a str, names: &[String], slots: &mut [Option<&'a str>]) -> bool {
+    slots.fill(None);
+    let is_object = object(text, names, slots).is_some();
+    if !is_object {
+        slots.fill(None);
+    }
+    is_object
+}
+
+/// The items of an array.
+pub(crate) fn items(text: &str) -> Option<Vec<&RawValue>> {
+    serde_json::from_str(text).ok()
+}
+
+/// What a string says, and any other value as it is written. The text is JSON.
+pub(crate) fn unquoted(text: &str) -> Option<Cow<'_, str>> {
+    match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        None => Some(Cow::Borrowed(text)),
+        Some(inner) if plain_length(inner.as_bytes()) == inner.len() => Some(Cow::Borrowed(inner)),
+        Some(_) => serde_json::from_str(text).ok().map(Cow::Owned),
+    }
+}
+
+/// Walks over one object; `None` if the text is none. Plain strings and whole numbers are passed here, which is most of the time of a
+/// scan. Every other value is left to serde_json.
+fn object<'a>(text: &'a str, names: &[String], slots: &mut [Option<&'a str>]) -> Option<()> {
+    let mut rest = behind(b'{', text.as_bytes())?;
+    if let Some(end) = behind(b'}', rest) {
+        return spaceless(end).is_empty().then_some(());
+    }
+    loop {
+        let name = spaceless(rest);
+        let place = match plain_string(name) {
+            Some((plain, more)) => {
+                rest = more;
+                place_of(plain, names)
+            }
+            None => {
+                rest = behind(b'"', name).and_then(|_| any_value(name))?;
+                unquoted(between(text, name, rest)?).and_then(|name| place_of(name.as_bytes(), names))
+            }
+        };
+        let value = spaceless(behind(b':', rest)?);
+        rest = plain_string(value)
+            .map(|(_, more)| more)
+            .or_else(|| whole_number(value))
+            .or_else(|| any_value(value))?;
+        if let Some(place) = place {
+            slots[place] = between(text, value, rest);
+        }
+        match behind(b',', rest) {
+            Some(more) => rest = more,
+            None => return spaceless(behind(b'}', rest)?).is_empty().then_some(()),
+        }
+    }
+}
+
+/// What lies between the beginnings of two ends of a text.
+#[inline(always)]
+fn between<'a>(text: &'a str, longer: &[u8], shorter: &[u8]) -> Option<&'a str> {
+    text.get(text.len() - longer.len()..text.len() - shorter.len())
+}
+
+#[inline(always)]
+fn spaceless(mut bytes: &[u8]) -> &[u8] {
+    while let [first @ ..=b' ', rest @ ..] = bytes
+        && matches!(first, b' ' | b'\t' | b'\n' | b'\r')
+    {
+        bytes = rest;
+    }
+    bytes
+}
+
+/// What follows a sign, if that comes next.
+#[inline(always)]
+fn behind(sign: u8, bytes: &[u8]) -> Option<&[u8]> {
+    bytes.strip_prefix(&[sign]).or_else(|| spaceless(bytes).strip_prefix(&[sign]))
+}
+
+/// A string without escapes, and what follows it.
+#[inline(always)]
+fn plain_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let opened = bytes.strip_prefix(b"\"")?;
+    let (string, rest) = opened.split_at_checked(plain_length(opened))?;
+    Some((string, rest.strip_prefix(b"\"")?))
+}
+
+/// What follows a whole number above zero.
+#[inline(always)]
+fn whole_number(bytes: &[u8]) -> Option<&[u8]> {
+    let [b'1'..=b'9', ..] = bytes else { return None };
+    let rest = bytes.get(count_until(bytes, |byte| !byte.is_ascii_digit())..)?;
+    (!matches!(rest, [b'.' | b'e' | b'E', ..])).then_some(rest)
+}
+
+/// What follows a value.
+#[inline(never)]
+fn any_value(bytes: &[u8]) -> Option<&[u8]> {
+    let mut values = serde_json::Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
+    values.next()?.ok()?;
+    bytes.get(values.byte_offset()..)
+}
+
+#[inline(always)]
+fn place_of(name: &[u8], names: &[String]) -> Option<usize> {
+    names
+        .iter()
+        .map(String::as_bytes)
+        .position(|it| it.len() == name.len() && it.first() == name.first() && it == name)
+}
+
+/// How many bytes come before the first that a string of JSON has to escape: a quote, a backslash or a control character.
+#[inline(always)]
+pub(crate) fn plain_length(bytes: &[u8]) -> usize {
+    count_until(bytes, |byte| (byte < b' ') | (byte == b'"') | (byte == b'\\'))
+}
+
+/// How many bytes come before the first that stops. The compiler looks at sixteen with one instruction.
+#[inline(always)]
+fn count_until(bytes: &[u8], stops: impl Fn(u8) -> bool) -> usize {
+    let mut rest = bytes;
+    while let Some((chunk, more)) = rest.split_first_chunk::<16>() {
+        let mut marks = [0; 16];
+        for place in 0..16 {
+            marks[place] = if stops(chunk[place]) { u8::MAX } else { 0 };
+        }
+        match u128::from_le_bytes(marks) {
+            0 => rest = more,
+            found => return bytes.len() - rest.len() + found.trailing_zeros() as usize / 8,
+        }
+    }
+    bytes.len() - rest.len() + rest.iter().position(|byte| stops(*byte)).unwrap_or(rest.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(text: &str) -> Option<[Option<&str>; 2]> {
+        let mut slots = [Some("old"); 2];
+        fields(text, &["a".to_owned(), "b".to_owned()], &mut slots).then_some(slots)
+    }
+
+    #[test]
+    fn wanted_fields_are_found_in_any_order_and_spelling() {
+        assert_eq!(
+            of(r#" {"x": {"a": 0}, "b": [1, 2], "\u0061": "y"} "#),
+            Some([Some("\"y\""), Some("[1, 2]")])
+        );
+        assert_eq!(of(r#"{"a": 1, "a": 2}"#), Some([Some("2"), None]));
+    }
+
+    #[test]
+    fn nothing_is_taken_of_what_is_no_object() {
+        for text in ["", "1", "[]", r#"{"a": 1"#, r#"{"a": 1} {"a": 2}"#, r#"{"a": 1, "x": tru}"#] {
+            assert_eq!(of(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn every_small_change_of_a_record_is_judged_as_serde_json_judges_it() {
+        let record = r#"{"a":1200, "long name of a field" : "größer als acht Bytes","c":[1,{"d":null}],"e":-0.5e3,"b":"x\ty","f":true}"#;
+        let signs =
+            ["", " ", "\"", "\\", ",", ":", "{", "}", "]", "0", "7", "-", ".", "e", "\n", "\u{1}", "ä", "a"];
+        let mut objects = 0;
+        for (at, old) in record.char_indices() {
+            for (sign, rest) in signs.iter().flat_map(|sign| [(sign, at), (sign, at + old.len_utf8())]) {
+                let text = format!("{}{sign}{}", &record[..at], &record[rest..]);
+                let theirs = serde_json::from_str::<std::collections::HashMap<String, &RawValue>>(&text).ok();
+                objects += usize::from(theirs.is_some());
+                assert_eq!(
+                    of(&text),
+                    theirs.map(|all| ["a", "b"].map(|name| all.get(name).map(|it| it.get()))),
+                    "{text}"
+                );
+            }
+        }
+        assert!(objects > 1000, "{objects}");
+    }
+}

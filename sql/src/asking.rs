@@ -1,0 +1,103 @@
+//! One statement, from its text to its end.
+//!
+//! Invariant: it ends with a word on how, and soon after its time is over, whatever it computes.
+use crate::catalog::Catalog;
+use crate::meter::Meter;
+use crate::output::Output;
+use crate::query::Emit;
+use crate::statement::{self, Statement};
+use crate::{Cli, define, follow, select, show};
+use anyhow::Result;
+use base::Mutex;
+use datafusion::arrow::array::RecordBatch;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often progress is told.
+const TICK: Duration = Duration::from_millis(250);
+/// How long a query may go on computing with what it has read in its time.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// Where an answer goes, and what it may take.
+#[derive(Clone)]
+pub(crate) struct Answer {
+    pub(crate) output: Arc<Mutex<Output>>,
+    pub(crate) meter: Arc<Meter>,
+}
+
+impl Answer {
+    /// Prints rows as far as the limit allows; false if it doesn't.
+    pub(crate) fn show(&self, rows: &RecordBatch) -> Result<bool> {
+        let granted = self.meter.grant_rows(rows.num_rows());
+        self.output.lock().rows(&rows.slice(0, granted))?;
+        Ok(granted == rows.num_rows())
+    }
+
+    /// Tells progress, and ends the process when the time is over. It is a thread, because a computation never yields.
+    fn watch(self, follows: bool) {
+        loop {
+            std::thread::sleep(TICK);
+            if self.meter.deadline().is_some_and(|deadline| Instant::now() > deadline + GRACE) {
+                self.meter.run_out_of_time();
+                let _unread = self.output.lock().end(&self.meter.end());
+                std::process::exit(1);
+            }
+            if self.output.lock().progress(&self.meter.progress(), !follows).is_err() {
+                // Nobody reads the answer any more.
+                std::process::exit(0);
+            }
+        }
+    }
+}
+
+/// Carries a statement out.
+pub(crate) async fn answer(text: &str, cli: &Cli, mut catalog: Catalog) -> Result<ExitCode> {
+    let parsed = statement::parse(text);
+    let follows = matches!(&parsed, Ok(Statement::Select(query)) if cli.follow || query.emit != Emit::Once);
+    let answer = Answer {
+        output: Arc::new(Mutex::new(Output::new(cli.output))),
+        meter: Arc::new(Meter::new(&cli.limits, follows)),
+    };
+    let done = async {
+        let watched = answer.clone();
+        std::thread::Builder::new().spawn(move || watched.watch(follows))?;
+        carry_out(parsed?, text, follows, &mut catalog, &answer).await
+    };
+    let done = done.await;
+    let told = match &done {
+        Ok(()) => answer.output.lock().end(&serde_json::json!({})),
+        Err(error) => answer.output.lock().fail(&crate::sentence(error)),
+    };
+    catalog.tree.close().await;
+    done.and(told).map(|()| if answer.meter.is_cut() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+async fn carry_out(
+    statement: Statement,
+    text: &str,
+    follows: bool,
+    catalog: &mut Catalog,
+    answer: &Answer,
+) -> Result<()> {
+    let sentence = match statement {
+        Statement::Select(query) => {
+            match follows {
+                true => tokio::select! {
+                    ended = follow::run(query, catalog, answer) => ended?,
+                    _ = tokio::signal::ctrl_c() => {}
+                },
+                false => select::run(&query, catalog, answer).await?,
+            }
+            return answer.output.lock().end(&answer.meter.end());
+        }
+        Statement::Explain(query) => return select::explain(&query, catalog, answer).await,
+        Statement::Show(what) => return show::list(what, catalog, answer).await,
+        Statement::Describe(name) => return show::describe(&name, catalog, answer).await,
+        Statement::Create(creation) => define::create(creation, text, catalog).await?,
+        Statement::Drop { name, may_be_missing } => define::remove(&name, may_be_missing, catalog).await?,
+        Statement::Want(name, wanted) => define::want(&name, wanted, catalog).await?,
+    };
+    answer.output.lock().done(&sentence)
+}

@@ -1,0 +1,131 @@
+//! What names stand for: a declaration, else what a job writes, else the topic of that name with a layout that is guessed.
+//!
+//! Invariant: declarations are never taken from a ZooKeeper that nobody has named for a Kafka that somebody has.
+use crate::jobs::job::Job;
+use crate::registry::Registry;
+use crate::relay::Relay;
+use crate::table::{Keeps, Table};
+use crate::tree::{self, Tree};
+use crate::{CLIENT_ID, topic};
+use anyhow::{Context as _, Result, anyhow};
+use client::kafka::Kafka;
+use client::zookeeper::{ZooKeeper, child_of};
+use commands::Entrances;
+use rows::{Field, Format, Layout, Sample};
+use std::sync::Arc;
+
+/// How many of the newest records a layout is guessed from, and how many bytes are read for that at most.
+const SAMPLE_RECORDS: i64 = 1000;
+const SAMPLE_BYTES_MAX: usize = 16 << 20;
+/// Of how many Avro schemas, the newest, the fields are united.
+const SCHEMAS_MAX: usize = 16;
+/// The topic of the znode tree, whose values are whatever clients store.
+const ZNODES: &str = "__znodes";
+
+pub(crate) struct Catalog {
+    pub(crate) kafka: Kafka,
+    pub(crate) tree: Tree,
+    pub(crate) registry: Registry,
+}
+
+/// A session at the ZooKeeper side.
+pub(crate) async fn session(entrances: &Entrances) -> Result<Box<ZooKeeper>> {
+    let (ensemble, access) = entrances.zookeeper.as_ref().map_err(|reason| anyhow!("{reason}"))?;
+    Ok(ZooKeeper::connect(ensemble, access).await?.into())
+}
+
+impl Catalog {
+    pub(crate) async fn open(entrances: Entrances, registry: Registry) -> Result<Catalog> {
+        let tree = match (entrances.names_zookeeper, entrances.names_kafka) {
+            (true, _) => Tree::Session(session(&entrances).await?),
+            (false, true) => {
+                Tree::Absent("--kafka is given without --zk; name the ZooKeeper side, too".to_owned())
+            }
+            (false, false) => session(&entrances).await.map_or_else(
+                |error| {
+                    crate::output::note(&format!("declarations are not looked up: {error}"));
+                    Tree::Absent(error.to_string())
+                },
+                Tree::Session,
+            ),
+        };
+        Ok(Catalog { kafka: entrances.kafka.apart(CLIENT_ID), tree, registry })
+    }
+
+    pub(crate) fn relayed(relay: Relay, registry: Registry) -> Catalog {
+        Catalog {
+            kafka: Kafka::carried(Relay::own(), Arc::new(relay.clone())),
+            tree: Tree::Relayed(relay),
+            registry,
+        }
+    }
+
+    pub(crate) async fn table(&mut self, name: &str) -> Result<Table> {
+        if let Some(table) = self.declared(&tree::name(name)?).await? {
+            return Ok(table);
+        }
+        let layout = self.layout_of(&self.sample(name).await?, name).await?;
+        Ok(Table { topic: name.to_owned(), keeps: Keeps::Stream, layout })
+    }
+
+    pub(crate) async fn declared(&mut self, name: &str) -> Result<Option<Table>> {
+        let path = child_of(tree::TABLES, name);
+        if let Some(znode) = self.tree.get(&path).await? {
+            return serde_json::from_str(&znode.text)
+                .with_context(|| format!("{path} is no declaration; correct or DROP it"));
+        }
+        let job = self.tree.get(&child_of(tree::JOBS, name)).await?;
+        Ok(job.and_then(|znode| Job::read(&znode.text).ok()?.output))
+    }
+
+    /// The newest records of a topic. Where those are markers and aborted ones, it looks further back.
+    pub(crate) async fn sample(&self, name: &str) -> Result<Sample> {
+        let extent = topic::extent(&self.kafka, name).await?;
+        let filled = extent.values().filter(|span| !span.is_empty()).count().max(1) as i64;
+        let (mut count, mut bytes) = ((SAMPLE_RECORDS + filled - 1) / filled, 0);
+        loop {
+            let (mut sample, tails) = (Sample::default(), topic::tails(&extent, count));
+            let mut reader = topic::reader(&self.kafka, name, &tails);
+            while bytes < SAMPLE_BYTES_MAX
+                && let Some(fetched) = reader.next().await?
+            {
+                bytes += fetched.batches.iter().map(log::Batch::size).sum::<usize>();
+                sample.add(&fetched.batches, &fetched.offsets).map_err(|halt| topic::damaged(name, halt))?;
+            }
+            if sample.records > 0 || tails == extent || count > SAMPLE_RECORDS << 10 {
+                return Ok(sample);
+            }
+            count *= 8;
+        }
+    }
+
+    pub(crate) async fn layout_of(&self, sample: &Sample, topic: &str) -> Result<Layout> {
+        let mut layout = rows::guess(sample);
+        match layout.format {
+            _ if topic == ZNODES => {
+                layout = Layout { format: Format::Text, fields: Vec::new(), binary_keys: false }
+            }
+            Format::Avro(_) if self.registry.is_named() => layout.fields = self.avro_fields(sample).await?,
+            _ => {}
+        }
+        if layout.format == Format::Avro(None) && layout.fields.is_empty() {
+            layout.format = Format::Bytes;
+        }
+        Ok(layout)
+    }
+
+    /// The fields of the schemas of a sample. Of one name, that of the newest schema counts.
+    pub(crate) async fn avro_fields(&self, sample: &Sample) -> Result<Vec<Field>> {
+        let mut fields: Vec<Field> = Vec::new();
+        for id in sample.schema_ids.iter().rev().take(SCHEMAS_MAX) {
+            for field in self.registry.schema(*id).await?.map(|schema| schema.fields()).unwrap_or_default() {
+                if fields.iter().all(|known| known.name != field.name)
+                    && !rows::OF_RECORD.contains(&&*field.name)
+                {
+                    fields.push(field);
+                }
+            }
+        }
+        Ok(fields)
+    }
+}

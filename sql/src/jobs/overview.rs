@@ -1,0 +1,84 @@
+//! SHOW JOBS: of each job what its znode wants, what its workers say, and how far its group has come.
+use super::belongings;
+use super::job::{Job, Wanted};
+use super::status::{Counts, State, Status};
+use crate::catalog::Catalog;
+use crate::table::Keeps;
+use crate::{topic, tree};
+use anyhow::Result;
+use client::kafka::Kafka;
+use client::zookeeper::child_of;
+use rows::Kind::{self, Bigint, Text};
+use serde_json::{Value, json};
+
+pub(crate) const COLUMNS: [(&str, Kind); 7] = [
+    ("job", Text),
+    ("state", Text),
+    ("workers", Text),
+    ("lag", Bigint),
+    ("bad", Bigint),
+    ("late", Bigint),
+    ("waits_for", Text),
+];
+/// What a job waits for where there is no worker.
+pub(crate) const NO_WORKER: &str =
+    "a worker: restart a node that has zoolog-sql beside it, or run zoolog sql --worker NAME";
+
+pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
+    catalog.tree.demand()?;
+    let (reports, mut rows) = (catalog.tree.children(tree::STATUS).await?, Vec::new());
+    let has_workers = !catalog.tree.children(tree::WORKERS).await?.is_empty();
+    for name in catalog.tree.children(tree::JOBS).await? {
+        let Some(znode) = catalog.tree.get(&child_of(tree::JOBS, &name)).await? else { continue };
+        let job = Job::read(&znode.text).unwrap_or_default();
+        let mut said: Vec<(&str, Status)> = Vec::new();
+        for (report, worker) in
+            reports.iter().filter_map(|it| Some((it, it.strip_prefix(&name)?.strip_prefix('@')?)))
+        {
+            let znode = catalog.tree.get(&child_of(tree::STATUS, report)).await?;
+            said.extend(
+                znode.and_then(|znode| serde_json::from_str(&znode.text).ok()).map(|status| (worker, status)),
+            );
+        }
+        let workers: Vec<&str> =
+            said.iter().filter(|(_, it)| it.state != State::Standby).map(|(worker, _)| *worker).collect();
+        let (state, waits_for) =
+            match (job.state, said.iter().map(|(_, status)| status).max_by_key(|it| it.state)) {
+                (Wanted::Paused, None) => (json!("paused"), "RESUME"),
+                (Wanted::Paused, Some(_)) => (json!("pausing"), "its workers to stop"),
+                (_, Some(status)) if status.state != State::Standby => {
+                    (json!(status.state), &*status.waits_for)
+                }
+                _ => (json!(State::Waiting), if has_workers { "a worker to take it" } else { NO_WORKER }),
+            };
+        // A job whose topic is gone or forbidden is still listed.
+        let (lag, counts) = progress(&catalog.kafka, &name, &job).await.ok().flatten().unzip();
+        rows.push(json!([
+            name,
+            state,
+            workers.join(","),
+            lag,
+            counts.map(|it| it.bad),
+            counts.map(|it| it.late),
+            waits_for
+        ]));
+    }
+    Ok(rows)
+}
+
+/// The offsets that a job has yet to read, and its counts.
+async fn progress(kafka: &Kafka, name: &str, job: &Job) -> Result<Option<(i64, Counts)>> {
+    let Some(input) = job.tables.values().find(|table| table.keeps == Keeps::Stream) else { return Ok(None) };
+    let committed = kafka
+        .committed(&belongings::group(name))
+        .await
+        .or_else(|error| if error.is_missing() { Ok(Default::default()) } else { Err(error) })?;
+    let (mut lag, mut sum) = (0, Counts::default());
+    for (partition, span) in topic::extent(kafka, &input.topic).await? {
+        let committed = committed.get(&(input.topic.clone(), partition));
+        let counts = committed.map(|it| Counts::read(&it.metadata)).unwrap_or_default();
+        lag += (span.end - committed.map_or(span.start, |it| it.offset)).max(0);
+        sum = Counts { bad: sum.bad.saturating_add(counts.bad), late: sum.late.saturating_add(counts.late) };
+    }
+    Ok(Some((lag, sum)))
+}

@@ -1,0 +1,140 @@
+//! The process of one job on one worker. It prints a line whenever its status changes, and stops when its standard input ends.
+//!
+//! Invariant: a worker with rights of its own runs no job that everybody could have written.
+use super::job::{Job, Plan};
+use super::membership::{Membership, Share};
+use super::status::{Board, State};
+use super::transaction::Producer;
+use super::{Pauses, belongings, end_of_input, work};
+use crate::catalog::{self, Catalog};
+use crate::flow::feed::Grown;
+use crate::registry::Registry;
+use crate::tree::{self, Tree};
+use crate::{CLIENT_ID, sentence};
+use anyhow::{Context as _, Result, ensure};
+use client::kafka::Kafka;
+use client::zookeeper::{ZooKeeper, child_of};
+use commands::Entrances;
+use std::io::Write as _;
+use std::process::ExitCode;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// How often the status is looked at.
+const REPORT: Duration = Duration::from_millis(200);
+/// How long a stop may take.
+pub(super) const PARTING: Duration = Duration::from_secs(3);
+/// The permission to read, the one that changes nothing.
+const READ: i32 = 1;
+
+/// Runs a job. An error says why it can't be planned.
+pub(crate) async fn run(
+    worker: &str,
+    name: &str,
+    entrances: Entrances,
+    registry: Registry,
+) -> Result<ExitCode> {
+    let (kafka, board) = (entrances.kafka.apart(CLIENT_ID), Board::new());
+    tokio::spawn(report(board.clone()));
+    let mut stop = std::pin::pin!(end_of_input());
+    let plan = tokio::select! {
+        plan = board.during("its znode and its topics to be read", load(name, &entrances, registry)) => plan?,
+        () = &mut stop => return Ok(ExitCode::SUCCESS),
+    };
+    let mut membership = Membership::new(&kafka, name, worker);
+    tokio::select! {
+        () = take_part(&kafka, &plan, &mut membership, &board) => {}
+        () = stop => {}
+    }
+    let parting = async {
+        // A new producer aborts what is open, so that the next worker needn't wait for it.
+        let _aborted_anyway = Producer::new(&kafka, &belongings::group(name), worker).await;
+        membership.leave().await;
+    };
+    let _expires_anyway = tokio::time::timeout(PARTING, parting).await;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn report(board: Board) {
+    let mut told = None;
+    loop {
+        let status = Some(board.status());
+        if status != told {
+            let _unread = writeln!(std::io::stdout(), "{}", serde_json::json!(status));
+            told = status;
+        }
+        tokio::time::sleep(REPORT).await;
+    }
+}
+
+/// Plans the job of a znode. What that left open is written into it first, so that of several workers' guesses one counts.
+async fn load(name: &str, entrances: &Entrances, registry: Registry) -> Result<Plan> {
+    let (mut session, path) = (catalog::session(entrances).await?, child_of(tree::JOBS, &tree::name(name)?));
+    let guarded = if entrances.kafka.is_secured() { check_closed(&mut session, &path).await } else { Ok(()) };
+    let mut catalog =
+        Catalog { kafka: entrances.kafka.apart(CLIENT_ID), tree: Tree::Session(session), registry };
+    let planning = async {
+        guarded?;
+        let znode = catalog.tree.get(&path).await?.context("its znode is gone")?;
+        let written = Job::read(&znode.text)?;
+        let mut job = written.clone();
+        let plan = Plan::new(name, &mut job, &mut catalog).await?;
+        if job != written {
+            catalog.tree.set(&path, &serde_json::to_string(&job)?, znode.version).await?;
+        }
+        Ok(plan)
+    };
+    let plan = planning.await;
+    catalog.tree.close().await;
+    plan
+}
+
+async fn check_closed(session: &mut ZooKeeper, job: &str) -> Result<()> {
+    for path in [tree::ROOT, tree::JOBS, job] {
+        let is_open = session
+            .acl(path)
+            .await?
+            .iter()
+            .any(|it| it.id.scheme.as_deref() == Some("world") && it.perms & !READ != 0);
+        ensure!(
+            !is_open,
+            "everybody may change {path}, and so could use this worker's login; close it with an ACL"
+        );
+    }
+    Ok(())
+}
+
+/// Generation after generation.
+async fn take_part(kafka: &Kafka, plan: &Plan, membership: &mut Membership, board: &Board) {
+    let mut pauses = Pauses::default();
+    loop {
+        let share = match board.during("the other workers of its group", membership.join(plan)).await {
+            Ok(share) => share,
+            Err(error) => {
+                board.say(State::Failed, sentence(&error));
+                tokio::time::sleep(pauses.next()).await;
+                continue;
+            }
+        };
+        // A task of its own, which goes on while a round is computed.
+        let mut heartbeats = JoinSet::new();
+        heartbeats.spawn(membership.heartbeats());
+        tokio::select! {
+            _ = heartbeats.join_next() => {}
+            () = keep_working(kafka, plan, &share, board) => membership.leave().await,
+        }
+    }
+}
+
+/// Works on a share, and after each failure again from what is committed. It ends when the partitions are to be shared anew.
+async fn keep_working(kafka: &Kafka, plan: &Plan, share: &Share, board: &Board) {
+    let mut pauses = Pauses::default();
+    loop {
+        let Err(error) = work::run(kafka, plan, share, board).await;
+        if error.is::<Grown>() {
+            return;
+        }
+        board.say(State::Failed, sentence(&error));
+        tokio::time::sleep(pauses.next()).await;
+    }
+}

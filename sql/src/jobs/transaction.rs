@@ -1,0 +1,322 @@
+//! Writes records and a group's offsets in one transaction (KIP-98, with the fencing of KIP-447).
+//!
+//! Invariants: the offsets name the member and its generation, so that nothing of a member that was replaced is committed; a request whose
+//! late twin could do harm in the next transaction is never sent twice. After any error the producer is of no use, and a new one ends what
+//! it left open.
+use super::membership::Identity;
+use crate::CLIENT_ID;
+use anyhow::Result;
+use client::Error;
+use client::kafka::{Call, Committed, Kafka, check};
+use futures::future::join_all;
+use kafka_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
+use kafka_wire::messages::offset_fetch::OffsetFetchRequestTopic;
+use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
+use kafka_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use kafka_wire::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
+    OffsetFetchRequest, ProduceRequest, TxnOffsetCommitRequest,
+};
+use kafka_wire::{Bytes, ErrorCode, Str};
+use log::BatchBuilder;
+use log::header::increment_sequence;
+use net::Address;
+use std::collections::{BTreeMap, VecDeque};
+
+/// After how long the cluster aborts the transaction of a worker that is gone.
+const TIMEOUT_MS: i32 = 15_000;
+
+/// A topic and one of its partitions.
+type Place = (String, i32);
+/// Batches that wait, by where they go.
+pub(super) type Load = BTreeMap<Place, VecDeque<BatchBuilder>>;
+
+/// Who is asked.
+#[derive(Clone, Copy)]
+enum Coordinator<'a> {
+    OfTransactions(&'a str),
+    OfGroup(&'a str),
+}
+
+/// Whether a request may be sent again when it is unknown what came of it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sent {
+    Once,
+    UntilAnswered,
+}
+
+/// Asks a coordinator until it has done it, or refuses for good. `codes` gives those of an answer.
+async fn ask<C: Call>(
+    kafka: &Kafka,
+    whom: Coordinator<'_>,
+    request: &C,
+    sent: Sent,
+    codes: impl Fn(&C::Answer) -> Vec<ErrorCode>,
+) -> Result<C::Answer, Error> {
+    let asking = kafka.persist(|| async {
+        let (address, subject) = match whom {
+            Coordinator::OfTransactions(id) => {
+                (kafka.transaction_coordinator(id).await?, format!("transactional id {id}"))
+            }
+            Coordinator::OfGroup(group) => (kafka.coordinator(group).await?, format!("group {group}")),
+        };
+        let answer = match kafka.call(&address, request).await {
+            Err(lost @ Error::Lost { .. }) if sent == Sent::Once => return Ok(Err(lost)),
+            answer => answer?,
+        };
+        // What was not attempted says nothing about the reason.
+        let mut codes = codes(&answer);
+        codes.sort_by_key(|code| *code == ErrorCode::OPERATION_NOT_ATTEMPTED);
+        codes.into_iter().try_for_each(|code| check(code, None, &subject)).map(|()| Ok(answer))
+    });
+    asking.await?
+}
+
+/// The committed offsets of some partitions, once no transaction that is open can change them.
+pub(super) async fn stable_offsets(
+    kafka: &Kafka,
+    group: &str,
+    topic: &str,
+    partitions: &[i32],
+) -> Result<BTreeMap<i32, Committed>> {
+    let topics =
+        Some(vec![OffsetFetchRequestTopic { name: topic.into(), partition_indexes: partitions.to_vec() }]);
+    let request =
+        OffsetFetchRequest { group_id: group.into(), topics, require_stable: true, ..Default::default() };
+    let asking = ask(kafka, Coordinator::OfGroup(group), &request, Sent::UntilAnswered, |answer| {
+        answer
+            .topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .map(|it| it.error_code)
+            .chain([answer.error_code])
+            .collect()
+    });
+    let found =
+        asking.await?.topics.into_iter().flat_map(|it| it.partitions).filter(|it| it.committed_offset >= 0);
+    Ok(found
+        .map(|it| {
+            (
+                it.partition_index,
+                Committed {
+                    offset: it.committed_offset,
+                    metadata: it.metadata.map(String::from).unwrap_or_default(),
+                },
+            )
+        })
+        .collect())
+}
+
+pub(super) struct Producer {
+    kafka: Kafka,
+    name: Str,
+    id: i64,
+    epoch: i16,
+    sequences: BTreeMap<Place, i32>,
+}
+
+impl Producer {
+    /// The producer of a worker for a job. It fences its predecessors, and aborts what they left open.
+    pub(super) async fn new(kafka: &Kafka, group: &str, worker: &str) -> Result<Producer> {
+        let (kafka, name) = (kafka.apart(CLIENT_ID), Str::from(format!("{group}@{worker}")));
+        let request = InitProducerIdRequest {
+            transactional_id: Some(name.clone()),
+            transaction_timeout_ms: TIMEOUT_MS,
+            ..Default::default()
+        };
+        let given = ask(&kafka, Coordinator::OfTransactions(&name), &request, Sent::UntilAnswered, |it| {
+            vec![it.error_code]
+        })
+        .await?;
+        Ok(Producer {
+            kafka,
+            name,
+            id: given.producer_id,
+            epoch: given.producer_epoch,
+            sequences: BTreeMap::new(),
+        })
+    }
+
+    /// Writes all of it or, with an error, perhaps nothing.
+    pub(super) async fn commit(
+        &mut self,
+        mut load: Load,
+        member: &Identity,
+        topic: &str,
+        offsets: &BTreeMap<i32, Committed>,
+    ) -> Result<()> {
+        self.add_partitions(&load).await?;
+        while !load.is_empty() {
+            let wave = self.next_batches(&mut load)?;
+            self.produce(wave).await?;
+        }
+        self.add_offsets(member, topic, offsets).await?;
+        let request = EndTxnRequest {
+            transactional_id: self.name.clone(),
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            committed: true,
+        };
+        Ok(ask(&self.kafka, Coordinator::OfTransactions(&self.name), &request, Sent::Once, |it| {
+            vec![it.error_code]
+        })
+        .await
+        .map(drop)?)
+    }
+
+    async fn add_partitions(&self, load: &Load) -> Result<()> {
+        let mut topics: BTreeMap<&String, Vec<i32>> = BTreeMap::new();
+        load.keys().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let request = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: self.name.clone(),
+            v3_and_below_producer_id: self.id,
+            v3_and_below_producer_epoch: self.epoch,
+            v3_and_below_topics: topics
+                .into_iter()
+                .map(|(name, partitions)| AddPartitionsToTxnTopic { name: name.into(), partitions })
+                .collect(),
+            ..Default::default()
+        };
+        let asking = ask(
+            &self.kafka,
+            Coordinator::OfTransactions(&self.name),
+            &request,
+            Sent::UntilAnswered,
+            |answer| {
+                answer
+                    .results_by_topic_v3_and_below
+                    .iter()
+                    .flat_map(|it| &it.results_by_partition)
+                    .map(|it| it.partition_error_code)
+                    .collect()
+            },
+        );
+        Ok(asking.await.map(drop)?)
+    }
+
+    /// The first batch of each partition, numbered. A request takes no more than one for each.
+    fn next_batches(&mut self, load: &mut Load) -> Result<BTreeMap<Place, Bytes>> {
+        let mut wave = BTreeMap::new();
+        for (place, batch) in
+            load.iter_mut().filter_map(|(place, batches)| Some((place, batches.pop_front()?)))
+        {
+            let next = self.sequences.entry(place.clone()).or_default();
+            let first = std::mem::replace(next, increment_sequence(*next, batch.count()));
+            wave.insert(
+                place.clone(),
+                batch.producer(self.id, self.epoch, first).transactional().build()?.to_bytes(),
+            );
+        }
+        load.retain(|_, batches| !batches.is_empty());
+        Ok(wave)
+    }
+
+    /// Sends batches to their leaders until all are acknowledged. One that is sent twice is written once.
+    async fn produce(&self, wave: BTreeMap<Place, Bytes>) -> Result<(), Error> {
+        let unsent = base::Mutex::new(wave);
+        let sending = self.kafka.persist(|| async {
+            let wave = unsent.lock().clone();
+            let mut topics: Vec<&str> = wave.keys().map(|(topic, _)| &**topic).collect();
+            topics.dedup();
+            let cluster = self.kafka.cluster_with(&topics).await?;
+            let mut by_leader: BTreeMap<&Address, Vec<(&Place, &Bytes)>> = BTreeMap::new();
+            for (place, batch) in &wave {
+                by_leader.entry(cluster.leader(&place.0, place.1)?).or_default().push((place, batch));
+            }
+            let sent =
+                join_all(by_leader.iter().map(|(leader, batches)| self.send(leader, batches, &unsent))).await;
+            sent.into_iter().collect::<Result<(), Error>>()?;
+            check(
+                if unsent.lock().is_empty() { ErrorCode::NONE } else { ErrorCode::UNKNOWN_SERVER_ERROR },
+                None,
+                "a leader's answer",
+            )
+        });
+        sending.await
+    }
+
+    async fn send(
+        &self,
+        leader: &Address,
+        batches: &[(&Place, &Bytes)],
+        unsent: &base::Mutex<BTreeMap<Place, Bytes>>,
+    ) -> Result<(), Error> {
+        let topics = batches.chunk_by(|one, other| one.0.0 == other.0.0).map(|same| TopicProduceData {
+            name: (&same[0].0.0).into(),
+            partition_data: same
+                .iter()
+                .map(|((_, index), batch)| PartitionProduceData {
+                    index: *index,
+                    records: Some((*batch).clone()),
+                })
+                .collect(),
+            ..Default::default()
+        });
+        let request = ProduceRequest {
+            transactional_id: Some(self.name.clone()),
+            acks: -1,
+            timeout_ms: TIMEOUT_MS,
+            topic_data: topics.collect(),
+        };
+        let mut outcome = Ok(());
+        for topic in self.kafka.call(leader, &request).await?.responses {
+            for it in topic.partition_responses {
+                match check(
+                    it.error_code,
+                    it.error_message.as_ref(),
+                    format_args!("partition {}-{}", topic.name, it.index),
+                ) {
+                    Ok(()) => drop(unsent.lock().remove(&(topic.name.to_string(), it.index))),
+                    refused => outcome = outcome.and(refused),
+                }
+            }
+        }
+        outcome
+    }
+
+    async fn add_offsets(
+        &self,
+        member: &Identity,
+        topic: &str,
+        offsets: &BTreeMap<i32, Committed>,
+    ) -> Result<()> {
+        let (transactional_id, group_id, producer_id, producer_epoch) =
+            (self.name.clone(), Str::from(&member.group), self.id, self.epoch);
+        let request = AddOffsetsToTxnRequest {
+            transactional_id: transactional_id.clone(),
+            producer_id,
+            producer_epoch,
+            group_id: group_id.clone(),
+        };
+        ask(&self.kafka, Coordinator::OfTransactions(&self.name), &request, Sent::UntilAnswered, |it| {
+            vec![it.error_code]
+        })
+        .await?;
+        let partitions = offsets.iter().map(|(partition, committed)| TxnOffsetCommitRequestPartition {
+            partition_index: *partition,
+            committed_offset: committed.offset,
+            committed_metadata: Some((&committed.metadata).into()),
+            ..Default::default()
+        });
+        let request = TxnOffsetCommitRequest {
+            transactional_id,
+            group_id,
+            producer_id,
+            producer_epoch,
+            generation_id: member.generation,
+            member_id: member.member.clone(),
+            group_instance_id: Some((&member.worker).into()),
+            topics: vec![TxnOffsetCommitRequestTopic {
+                name: topic.into(),
+                partitions: partitions.collect(),
+            }],
+        };
+        let asking = ask(&self.kafka, Coordinator::OfGroup(&member.group), &request, Sent::Once, |answer| {
+            answer.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()
+        });
+        Ok(asking.await.map(drop)?)
+    }
+}

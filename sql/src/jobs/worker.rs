@@ -1,0 +1,272 @@
+//! A worker: it keeps a process running for each job that is wanted, and keeps what each says in a znode.
+//!
+//! Invariants: a job whose process dies, of whatever, harms no other and is started again after a growing pause; jobs go on while the
+//! ZooKeeper side is away; a status is written once a second at most, and only when it has changed.
+use super::job::{Job, Wanted};
+use super::runner::PARTING;
+use super::status::{State, Status};
+use super::{Pauses, end_of_input};
+use crate::output::note;
+use crate::tree::{self, Tree};
+use crate::{catalog, sentence};
+use anyhow::{Context as _, Result};
+use base::Mutex;
+use client::zookeeper::{Kind, child_of};
+use commands::Entrances;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io::{BufRead as _, BufReader, PipeReader, Read as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, ExitCode, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::Instant;
+
+/// How many jobs a worker runs.
+const JOBS_MAX: usize = 256;
+/// How often the processes are looked after, and how often a status is written.
+const TICK: Duration = Duration::from_millis(200);
+const PUBLISHING: Duration = Duration::from_secs(1);
+/// How much of a line of a process is kept.
+const LINE_BYTES_MAX: u64 = 16 << 10;
+
+/// A job, as far as this worker is concerned.
+struct Charge {
+    /// The data of its znode, if it is wanted.
+    wanted: Option<String>,
+    process: Option<Process>,
+    status: Arc<Mutex<Status>>,
+    pauses: Pauses,
+    due: Instant,
+}
+
+struct Process {
+    child: Child,
+    /// The data of the znode that it was started for.
+    text: String,
+    /// When it was told to stop.
+    stopping: Option<Instant>,
+}
+
+struct Worker<'a> {
+    name: &'a str,
+    entrances: &'a Entrances,
+    charges: BTreeMap<String, Charge>,
+    tree: Tree,
+}
+
+/// Works until a signal comes or, if `is_attached`, the standard input ends.
+pub(crate) async fn run(name: &str, entrances: Entrances, is_attached: bool) -> Result<ExitCode> {
+    entrances.zookeeper.as_ref().map_err(|reason| anyhow::anyhow!("{reason}"))?;
+    let (mut terminations, mut interrupts) =
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut worker =
+        Worker { name, entrances: &entrances, charges: BTreeMap::new(), tree: Tree::Absent(String::new()) };
+    tokio::select! {
+        () = worker.serve() => {}
+        () = end_of_input(), if is_attached => {}
+        _ = terminations.recv() => {}
+        _ = interrupts.recv() => {}
+    }
+    worker.charges.values_mut().for_each(|charge| charge.wanted = None);
+    while !worker.charges.is_empty() {
+        worker.look_after();
+        tokio::time::sleep(TICK / 10).await;
+    }
+    let _expires_anyway = tokio::time::timeout(PARTING, worker.tree.close()).await;
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Worker<'_> {
+    /// Session after session.
+    async fn serve(&mut self) {
+        let (mut pauses, mut told) = (Pauses::default(), String::new());
+        loop {
+            let Err(error) = self.session().await;
+            if sentence(&error) != told {
+                told = sentence(&error);
+                note(&format!("the SQL worker {} tries again: {told}", self.name));
+            }
+            let _expires_anyway = tokio::time::timeout(PARTING, self.tree.close()).await;
+            let until = Instant::now() + pauses.next();
+            while Instant::now() < until {
+                self.look_after();
+                tokio::time::sleep(TICK).await;
+            }
+        }
+    }
+
+    async fn session(&mut self) -> Result<Infallible> {
+        let mut session = catalog::session(self.entrances).await?;
+        session.watch(tree::JOBS, true).await?;
+        self.tree = Tree::Session(session);
+        self.register().await?;
+        let (mut published, mut due, mut has_changed) = (BTreeMap::new(), Instant::now(), true);
+        loop {
+            if has_changed {
+                self.read_jobs().await?;
+            }
+            self.look_after();
+            if Instant::now() >= due {
+                self.publish(&mut published).await?;
+                due = Instant::now() + PUBLISHING;
+            }
+            let Tree::Session(session) = &mut self.tree else { anyhow::bail!("the session is closed") };
+            has_changed = tokio::time::timeout(TICK, session.event()).await.ok().transpose()?.is_some();
+        }
+    }
+
+    /// Takes the place of the session that had this worker's name before.
+    async fn register(&mut self) -> Result<()> {
+        for folder in [tree::JOBS, tree::WORKERS, tree::STATUS] {
+            self.tree.ensure(folder).await?;
+        }
+        for former in self.tree.children(tree::STATUS).await? {
+            if former.rsplit_once('@').is_some_and(|(_, worker)| worker == self.name) {
+                self.tree.delete(&child_of(tree::STATUS, &former)).await?;
+            }
+        }
+        let path = child_of(tree::WORKERS, self.name);
+        self.tree.delete(&path).await?;
+        let about = serde_json::json!({ "version": env!("CARGO_PKG_VERSION"), "pid": std::process::id() });
+        self.tree.create(&path, &about.to_string(), Kind::Ephemeral).await.map(drop)
+    }
+
+    async fn read_jobs(&mut self) -> Result<()> {
+        let mut wanted = BTreeMap::new();
+        for name in self.tree.children(tree::JOBS).await? {
+            // The process of a znode that can't be read, or is no job, says so as its status.
+            let text = match self.tree.get(&child_of(tree::JOBS, &name)).await {
+                Err(error) if matches!(error.downcast_ref(), Some(client::Error::ZooKeeper { .. })) => {
+                    Some(String::new())
+                }
+                znode => znode?.map(|znode| znode.text),
+            };
+            wanted.extend(
+                text.filter(|text| !Job::read(text).is_ok_and(|job| job.state == Wanted::Paused))
+                    .map(|text| (name, text)),
+            );
+        }
+        self.charges.iter_mut().for_each(|(name, charge)| charge.want(wanted.remove(name)));
+        for (name, text) in wanted {
+            let status = Arc::new(Mutex::new(Status::new(State::Waiting, "its start")));
+            self.charges.insert(
+                name,
+                Charge {
+                    wanted: Some(text),
+                    process: None,
+                    status,
+                    pauses: Pauses::default(),
+                    due: Instant::now(),
+                },
+            );
+        }
+        Ok(())
+    }
+
+    /// Stops, buries and starts processes as the znodes want it.
+    fn look_after(&mut self) {
+        let mut running = self.charges.values().filter(|charge| charge.process.is_some()).count();
+        for (name, charge) in &mut self.charges {
+            charge.attend();
+            let Some(text) =
+                charge.wanted.clone().filter(|_| charge.process.is_none() && Instant::now() >= charge.due)
+            else {
+                continue;
+            };
+            let has_room = (running < JOBS_MAX)
+                .then_some(())
+                .with_context(|| format!("room: a worker runs {JOBS_MAX} jobs"));
+            match has_room.and_then(|()| start(name, self.entrances, charge.status.clone())) {
+                Ok(child) => {
+                    (charge.process, running) = (Some(Process { child, text, stopping: None }), running + 1)
+                }
+                Err(error) => charge.fail(Some(sentence(&error))),
+            }
+        }
+        self.charges.retain(|_, charge| charge.wanted.is_some() || charge.process.is_some());
+    }
+
+    async fn publish(&mut self, published: &mut BTreeMap<String, Status>) -> Result<()> {
+        let path = |job: &str| child_of(tree::STATUS, &format!("{job}@{}", self.name));
+        for (job, _) in published.extract_if(.., |job, _| !self.charges.contains_key(job)).collect::<Vec<_>>()
+        {
+            self.tree.delete(&path(&job)).await?;
+        }
+        for (job, charge) in &self.charges {
+            let status = charge.status.lock().clone();
+            let text = serde_json::to_string(&status)?;
+            match published.insert(job.clone(), status.clone()) {
+                Some(former) if former == status => {}
+                Some(_) => self.tree.set(&path(job), &text, -1).await?,
+                None => drop(self.tree.create(&path(job), &text, Kind::Ephemeral).await?),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Charge {
+    /// A znode that has changed gets a try at once.
+    fn want(&mut self, wanted: Option<String>) {
+        if self.wanted != wanted {
+            (self.wanted, self.pauses, self.due) = (wanted, Pauses::default(), Instant::now());
+        }
+    }
+
+    /// Ends a process that is not wanted as it is, and notes one that has ended.
+    fn attend(&mut self) {
+        let Some(process) = &mut self.process else { return };
+        if self.wanted.as_ref() != Some(&process.text) || process.stopping.is_some() {
+            drop(process.child.stdin.take());
+            if process.stopping.get_or_insert_with(Instant::now).elapsed() > 2 * PARTING {
+                let _has_ended = process.child.kill();
+            }
+        }
+        let Ok(Some(end)) = process.child.try_wait() else { return };
+        if self.process.take().is_some_and(|process| process.stopping.is_none()) {
+            // With the code 1 it has said why.
+            self.fail(
+                (end.code() != Some(1)).then(|| format!("another try: its process has ended with {end}")),
+            );
+        }
+    }
+
+    fn fail(&mut self, reason: Option<String>) {
+        if let Some(reason) = reason {
+            *self.status.lock() = Status::new(State::Failed, reason);
+        }
+        self.due = Instant::now() + self.pauses.next();
+    }
+}
+
+/// Starts the process of a job, in a group of its own so that a terminal's Ctrl-C leaves its orderly stop to this one.
+fn start(job: &str, entrances: &Entrances, status: Arc<Mutex<Status>>) -> Result<Child> {
+    let (said, saying) = std::io::pipe()?;
+    std::thread::Builder::new().stack_size(64 << 10).spawn(move || listen(said, &status))?;
+    let mut command = crate::again(entrances.password.as_deref());
+    command
+        .arg(format!("--job={job}"))
+        .process_group(0)
+        .stdin(Stdio::piped())
+        .stdout(saying.try_clone()?)
+        .stderr(saying);
+    command.spawn().context("its process cannot be started")
+}
+
+/// Takes each line of a process for its status. One that is no JSON is the reason of its end.
+fn listen(said: PipeReader, status: &Mutex<Status>) {
+    let (mut said, mut line) = (BufReader::new(said), Vec::new());
+    while said.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
+        let text = String::from_utf8_lossy(&line);
+        let told = serde_json::from_str(&text)
+            .unwrap_or_else(|_| Status::new(State::Failed, text.trim().trim_start_matches("zoolog: ")));
+        let mut status = status.lock();
+        // A new try has not overcome a failure by merely starting.
+        if status.state != State::Failed || told != Status::new(State::Waiting, "its start") {
+            *status = told;
+        }
+        line.clear();
+    }
+}

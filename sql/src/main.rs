@@ -1,0 +1,164 @@
+//! `zoolog-sql`: SQL over the topics of a Kafka cluster, as an ordinary client of it. `zoolog sql` and a node start this program.
+//!
+//! A process is one of four things: one [`statement`], a [`prompt`] that starts a process for each, the [`worker`](jobs::worker) of a node,
+//! or one job of that worker. docs/internals/sql.md says how the files belong together.
+//!
+//! Invariant: a process runs one query at most, within the bounds of [`confinement`]; so a query that fails in any way harms no other.
+mod asking;
+mod catalog;
+mod confinement;
+mod define;
+mod flow;
+mod follow;
+mod jobs;
+mod meter;
+mod newest;
+mod output;
+mod planner;
+mod prompt;
+mod pruning;
+mod query;
+mod registry;
+mod relay;
+mod select;
+mod show;
+mod source;
+mod statement;
+mod table;
+mod topic;
+mod tree;
+
+use anyhow::{Context as _, Result};
+use clap::Parser;
+use std::io;
+use std::process::ExitCode;
+
+/// The name that this program has as a Kafka client, in quotas for instance.
+const CLIENT_ID: &str = "zoolog-sql";
+
+const AFTER_HELP: &str = "\
+Examples:
+  zoolog sql \"SELECT * FROM orders ORDER BY _timestamp DESC LIMIT 20\"
+  zoolog sql \"CREATE STREAM failed AS SELECT * FROM orders WHERE status = 'failed'\"
+  zoolog sql \"SHOW JOBS\"
+
+Exit codes: 0 done, 1 failed or incomplete, 2 wrong command line, 3 not there.";
+
+/// Asks topics in SQL, at once or continuously
+#[derive(Debug, Parser)]
+#[command(name = "zoolog-sql", bin_name = "zoolog sql", version, after_help = AFTER_HELP, max_term_width = 100)]
+struct Cli {
+    /// The statement. Without one they are read from the standard input, each up to a line that ends with ;
+    statement: Option<String>,
+
+    /// Goes on with records as they come, as EMIT CHANGES does
+    #[arg(short, long)]
+    follow: bool,
+
+    /// The form of the output
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORM")]
+    output: output::Form,
+
+    /// Where the schemas of Avro are
+    #[arg(long, value_name = "URL", env = "ZOOLOG_SCHEMA_REGISTRY", hide_env_values = true)]
+    schema_registry: Option<String>,
+
+    /// Runs the cluster's jobs under this name, which no other worker has. A node's number makes it prefer that node's partitions
+    #[arg(long, value_name = "NAME", conflicts_with = "statement", value_parser = tree::name)]
+    worker: Option<String>,
+
+    /// Runs this job for the worker.
+    #[arg(long, hide = true, requires = "worker")]
+    job: Option<String>,
+
+    /// Ends when the standard input does.
+    #[arg(long, hide = true, requires = "worker")]
+    attached: bool,
+
+    /// The standard input is a socket to a node, which sends the statement and carries all requests.
+    #[arg(long, hide = true, conflicts_with_all = ["statement", "worker"])]
+    relayed: bool,
+
+    #[command(flatten)]
+    limits: meter::Limits,
+
+    #[command(flatten)]
+    target: commands::Target,
+}
+
+fn main() -> ExitCode {
+    let cli = Cli::parse();
+    let ended = std::thread::Builder::new().stack_size(confinement::STACK_BYTES).spawn(move || run(cli));
+    match ended.context("no thread can be started").map(|thread| thread.join()) {
+        Ok(Ok(Ok(code))) => code,
+        Ok(Ok(Err(error))) | Err(error) => tell(&error),
+        // The panic has been printed.
+        Ok(Err(_)) => ExitCode::FAILURE,
+    }
+}
+
+fn run(cli: Cli) -> Result<ExitCode> {
+    confinement::enter(&cli.limits)?;
+    // Queries are computed on this thread. The other one keeps connections and heartbeats going meanwhile.
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime =
+        builder.worker_threads(1).thread_stack_size(confinement::STACK_BYTES).enable_all().build()?;
+    let code = runtime.block_on(carry_out(cli));
+    runtime.shutdown_background();
+    code
+}
+
+async fn carry_out(cli: Cli) -> Result<ExitCode> {
+    let registry = registry::Registry::new(cli.schema_registry.as_deref())?;
+    if cli.relayed {
+        let (relay, text) = relay::Relay::open().await?;
+        return asking::answer(&text, &cli, catalog::Catalog::relayed(relay, registry)).await;
+    }
+    let entrances = match cli.target.clone().entrances() {
+        Ok(entrances) => entrances,
+        Err(reason) => {
+            output::note(&reason);
+            return Ok(ExitCode::from(2));
+        }
+    };
+    match (&cli.worker, &cli.job, &cli.statement) {
+        (Some(worker), Some(job), _) => jobs::runner::run(worker, job, entrances, registry).await,
+        (Some(name), None, _) => jobs::worker::run(name, entrances, cli.attached).await,
+        (None, _, Some(text)) => {
+            asking::answer(text, &cli, catalog::Catalog::open(entrances, registry).await?).await
+        }
+        (None, _, None) => prompt::run(entrances.password.as_deref()).await,
+    }
+}
+
+/// This program with the same arguments, and the password that may have been typed.
+fn again(password: Option<&str>) -> std::process::Command {
+    let mut arguments = std::env::args_os();
+    // Not the file of this process, which an upgrade may have replaced.
+    let mut command = std::process::Command::new(arguments.next().unwrap_or_default());
+    command.args(arguments).envs(password.map(|password| ("ZOOLOG_PASSWORD", password)));
+    command
+}
+
+/// An error as one line.
+fn sentence(error: &anyhow::Error) -> String {
+    let mut parts = Vec::new();
+    for cause in error.chain() {
+        if let Some(error) = cause.downcast_ref::<datafusion::error::DataFusionError>() {
+            parts.push(planner::explained(error));
+            break;
+        }
+        parts.push(cause.downcast_ref().map_or_else(|| cause.to_string(), commands::explained));
+    }
+    parts.join(": ").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Says why the process ends, and gives its exit code.
+fn tell(error: &anyhow::Error) -> ExitCode {
+    // Whoever read the output has had enough, as `head` does.
+    if error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe) {
+        return ExitCode::SUCCESS;
+    }
+    output::note(&sentence(error));
+    ExitCode::from(if error.downcast_ref().is_some_and(client::Error::is_missing) { 3 } else { 1 })
+}

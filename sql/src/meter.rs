@@ -1,0 +1,218 @@
+//! What a query may take, and what it has taken.
+//!
+//! Invariant: a query that a limit has cut short is told as incomplete, with how far each partition was read.
+use base::Mutex;
+use client::kafka::Fetched;
+use rows::Decoded;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How many partitions the last sentence names.
+const NAMED_MAX: usize = 12;
+
+/// The flags that bound a query.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Limits (0 is none)")]
+pub(crate) struct Limits {
+    /// Rows of the answer [default: 10000; none while following]
+    #[arg(long, value_name = "COUNT")]
+    max_rows: Option<u64>,
+
+    /// Time of the query [default: 30; none while following]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=31_536_000))]
+    max_seconds: Option<u64>,
+
+    /// What is read from the cluster [default: 1024; none while following]
+    #[arg(long, value_name = "MIB")]
+    max_read: Option<u64>,
+
+    /// Memory of the query, or of each job
+    #[arg(long, value_name = "MIB", default_value_t = 1024, env = "ZOOLOG_SQL_MAX_MEMORY")]
+    pub(crate) max_memory: u64,
+
+    /// How readily it yields the processor, as with nice
+    #[arg(long, value_name = "0..19", default_value_t = 10, env = "ZOOLOG_SQL_NICE", value_parser = clap::value_parser!(u8).range(..=19))]
+    pub(crate) nice: u8,
+}
+
+/// The account of one query.
+#[derive(Debug)]
+pub(crate) struct Meter {
+    begun: Instant,
+    rows_max: Option<u64>,
+    seconds_max: Option<u64>,
+    mib_max: Option<u64>,
+    taken: Mutex<Taken>,
+}
+
+#[derive(Debug, Default)]
+struct Taken {
+    rows: u64,
+    records: u64,
+    bytes: u64,
+    bad: u64,
+    first_bad: Option<String>,
+    /// Which limit has cut the query short.
+    cut: Option<String>,
+    /// By topic and partition.
+    readings: BTreeMap<(String, i32), Reading>,
+}
+
+#[derive(Debug)]
+struct Reading {
+    offsets: Range<i64>,
+    at: i64,
+}
+
+impl Meter {
+    pub(crate) fn new(limits: &Limits, follows: bool) -> Meter {
+        let limit =
+            |given: Option<u64>, default| given.or((!follows).then_some(default)).filter(|it| *it > 0);
+        Meter {
+            begun: Instant::now(),
+            rows_max: limit(limits.max_rows, 10_000),
+            seconds_max: limit(limits.max_seconds, 30),
+            mib_max: limit(limits.max_read, 1024),
+            taken: Mutex::default(),
+        }
+    }
+
+    /// When the time is over.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.seconds_max.map(|seconds| self.begun + Duration::from_secs(seconds))
+    }
+
+    pub(crate) fn run_out_of_time(&self) {
+        self.cut(format!("the limit of {} s is reached (--max-seconds)", self.seconds_max.unwrap_or(0)));
+    }
+
+    fn cut(&self, reason: String) {
+        self.taken.lock().cut.get_or_insert(reason);
+    }
+
+    pub(crate) fn is_cut(&self) -> bool {
+        self.taken.lock().cut.is_some()
+    }
+
+    /// Whether what has arrived may still be looked at; it is counted if so.
+    pub(crate) fn admits(&self, topic: &str, fetched: &Fetched) -> bool {
+        let bytes = self.taken.lock().bytes;
+        if let Some(mib) = self.mib_max.filter(|mib| bytes >> 20 >= *mib) {
+            self.cut(format!("the limit of {mib} MiB is reached (--max-read)"));
+            return false;
+        }
+        if self.deadline().is_some_and(|deadline| Instant::now() >= deadline) {
+            self.run_out_of_time();
+            return false;
+        }
+        let mut taken = self.taken.lock();
+        taken.bytes += fetched.batches.iter().map(|batch| batch.size() as u64).sum::<u64>();
+        let reading = taken.readings.entry((topic.to_owned(), fetched.partition));
+        reading.and_modify(|it| it.at = it.at.max(fetched.offsets.end));
+        true
+    }
+
+    /// How many of so many further rows may be shown.
+    pub(crate) fn grant_rows(&self, count: usize) -> usize {
+        let shown = self.taken.lock().rows;
+        let granted = self.rows_max.map_or(count as u64, |most| (most - shown).min(count as u64));
+        if granted < count as u64 {
+            self.cut(format!("the limit of {} rows is reached (--max-rows)", shown + granted));
+        }
+        self.taken.lock().rows += granted;
+        granted as usize
+    }
+
+    /// Notes what is to be read of a topic.
+    pub(crate) fn plan(&self, topic: &str, spans: &BTreeMap<i32, Range<i64>>) {
+        let mut taken = self.taken.lock();
+        for (partition, span) in spans {
+            let new = Reading { offsets: span.clone(), at: span.start };
+            let reading = taken.readings.entry((topic.to_owned(), *partition)).or_insert(new);
+            reading.offsets = reading.offsets.start.min(span.start)..reading.offsets.end.max(span.end);
+        }
+    }
+
+    /// Forgets a reading that was only a trial. Its bytes and its time stay spent.
+    pub(crate) fn forget_trial(&self) {
+        let mut taken = self.taken.lock();
+        *taken = Taken { bytes: taken.bytes, cut: taken.cut.take(), ..Taken::default() };
+    }
+
+    pub(crate) fn count(&self, topic: &str, partition: i32, decoded: &Decoded) {
+        let first = decoded
+            .faults
+            .first()
+            .map(|it| crate::topic::fault(topic, partition, decoded.offsets[it.row], &it.reason));
+        self.count_records(decoded.offsets.len() as u64, decoded.faults.len() as u64, first);
+    }
+
+    pub(crate) fn count_records(&self, records: u64, bad: u64, first_bad: Option<String>) {
+        let mut taken = self.taken.lock();
+        taken.records += records;
+        taken.bad += bad;
+        taken.first_bad = taken.first_bad.take().or(first_bad);
+    }
+
+    /// What is to be read, a line for each partition.
+    pub(crate) fn planned(&self) -> Vec<String> {
+        let line = |((topic, partition), reading): (&(String, i32), &Reading)| match &reading.offsets {
+            offsets if offsets.is_empty() => format!("reads nothing of {topic}-{partition}"),
+            offsets => format!("reads {topic}-{partition} from {} to {}", offsets.start, offsets.end - 1),
+        };
+        self.taken.lock().readings.iter().map(line).collect()
+    }
+
+    pub(crate) fn progress(&self) -> Value {
+        let taken = self.taken.lock();
+        let sum = |end: fn(&Reading) -> i64| {
+            taken.readings.values().map(|it| end(it) - it.offsets.start).sum::<i64>()
+        };
+        let percent = (sum(|it| it.at).saturating_mul(100) / sum(|it| it.offsets.end).max(1)).clamp(0, 100);
+        let text = format!("{percent} %: {}, {} MiB", counted(taken.records, "record"), taken.bytes >> 20);
+        json!({ "percent": percent, "records": taken.records, "bytes": taken.bytes, "text": text })
+    }
+
+    /// How the query has ended, for programs and in `text` for people.
+    pub(crate) fn end(&self) -> Value {
+        let (taken, seconds) = (self.taken.lock(), self.begun.elapsed().as_secs_f64());
+        let read = taken.readings.iter().map(|((topic, partition), it)| {
+            json!({ "topic": topic, "partition": partition, "from": it.offsets.start, "next": it.at, "end": it.offsets.end })
+        });
+        json!({
+            "rows": taken.rows, "records": taken.records, "bytes": taken.bytes, "seconds": seconds, "bad": taken.bad,
+            "incomplete": taken.cut, "read": read.collect::<Vec<_>>(), "text": taken.sentence(seconds),
+        })
+    }
+}
+
+impl Taken {
+    fn sentence(&self, seconds: f64) -> String {
+        let mut parts: Vec<String> = self.cut.iter().map(|reason| format!("incomplete: {reason}")).collect();
+        parts.push(format!(
+            "{} of {} in {seconds:.2} s",
+            counted(self.rows, "row"),
+            counted(self.records, "record")
+        ));
+        let begun = self.readings.iter().filter(|(_, it)| it.at > it.offsets.start);
+        let mut places: Vec<_> =
+            begun.map(|((topic, partition), it)| format!("{topic}-{partition}@{}", it.at - 1)).collect();
+        if places.len() > NAMED_MAX {
+            let more = places.split_off(NAMED_MAX).len();
+            places.push(format!("and in {more} more partitions"));
+        }
+        parts.extend((!places.is_empty()).then(|| format!("read up to {}", places.join(", "))));
+        let bad = |first| {
+            format!("NULL stands for what doesn't fit in {}, such as {first}", counted(self.bad, "record"))
+        };
+        parts.extend(self.first_bad.as_ref().map(bad));
+        parts.join("; ")
+    }
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

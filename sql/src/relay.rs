@@ -1,0 +1,102 @@
+//! The socket to the node that has started this process for `POST /sql`. The node asks the cluster as whoever sent the statement, so this
+//! process holds no password and opens no port. `crates/admin/src/console/relay.rs` is the other end.
+//!
+//! A message is four bytes of length, a byte that says what it is, and the rest. The node sends the statement first, and then one answer
+//! for each question. Invariant: a question that its asker gives up is still answered, so answers never get out of step.
+use anyhow::{Context as _, Result, bail};
+use bytes::Bytes;
+use client::Error;
+use client::kafka::Carrier;
+use futures::future::BoxFuture;
+use net::Address;
+use serde_json::Value;
+use std::io;
+use std::os::fd::AsFd as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tokio::sync::{mpsc, oneshot};
+
+/// Questions: the number of a broker and a request of Kafka's protocol, or JSON about a znode.
+const KAFKA: u8 = 0;
+const ZNODE: u8 = 1;
+/// Answers: what was asked for, or a sentence on a failure that may pass. Any other is a refusal.
+const ANSWERED: u8 = 0;
+const UNREACHABLE: u8 = 1;
+
+type Message = (u8, Bytes);
+
+/// The way to the node.
+#[derive(Clone, Debug)]
+pub(crate) struct Relay(mpsc::Sender<(Message, oneshot::Sender<Message>)>);
+
+impl Relay {
+    /// Takes the standard input for the socket, and gives the statement.
+    pub(crate) async fn open() -> Result<(Relay, String)> {
+        let socket = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+        socket.set_nonblocking(true)?;
+        let mut socket = UnixStream::from_std(socket)?;
+        let (_, statement) = receive(&mut socket).await.context("the node has sent no statement")?;
+        let (relay, mut questions) = mpsc::channel::<(Message, oneshot::Sender<Message>)>(1);
+        tokio::spawn(async move {
+            while let Some((question, asker)) = questions.recv().await {
+                let Ok(answer) = exchange(&mut socket, question).await else { return };
+                let _given_up = asker.send(answer);
+            }
+        });
+        Ok((Relay(relay), String::from_utf8(statement.into())?))
+    }
+
+    /// The address that stands for the node itself. Those of brokers have their numbers as hosts.
+    pub(crate) fn own() -> Address {
+        Address { host: "this node".to_owned(), port: 0 }
+    }
+
+    async fn ask(&self, question: Message) -> Message {
+        let (asker, answer) = oneshot::channel();
+        let _gone = self.0.send((question, asker)).await;
+        answer.await.unwrap_or((u8::MAX, Bytes::from_static(b"the node has ended the query")))
+    }
+
+    pub(crate) async fn znode(&self, question: &Value) -> Result<Value> {
+        match self.ask((ZNODE, question.to_string().into())).await {
+            (ANSWERED, answer) => Ok(serde_json::from_slice(&answer)?),
+            (_, reason) => bail!("{}", String::from_utf8_lossy(&reason)),
+        }
+    }
+}
+
+impl Carrier for Relay {
+    fn carry<'a>(&'a self, to: &'a Address, request: Bytes) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let broker: i32 = to.host.parse().unwrap_or(-1);
+            let (kind, answer) =
+                self.ask((KAFKA, [&broker.to_be_bytes(), &request[..]].concat().into())).await;
+            let reason = || String::from_utf8_lossy(&answer).into_owned();
+            match kind {
+                ANSWERED => Ok(answer),
+                UNREACHABLE => Err(Error::Kafka {
+                    subject: "the cluster".to_owned(),
+                    code: kafka_wire::ErrorCode::NETWORK_EXCEPTION,
+                    message: Some(reason()),
+                }),
+                _ => Err(Error::Settings(reason())),
+            }
+        })
+    }
+}
+
+async fn exchange(socket: &mut UnixStream, (kind, content): Message) -> io::Result<Message> {
+    let length = u32::try_from(content.len()).map_err(io::Error::other)?;
+    socket.write_all(&[&length.to_be_bytes()[..], &[kind], &content].concat()).await?;
+    receive(socket).await
+}
+
+async fn receive(socket: &mut UnixStream) -> io::Result<Message> {
+    let (length, kind) = (socket.read_u32().await? as usize, socket.read_u8().await?);
+    if length > net::RESPONSE_BYTES_MAX {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut content = vec![0; length];
+    socket.read_exact(&mut content).await?;
+    Ok((kind, content.into()))
+}

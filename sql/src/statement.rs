@@ -1,0 +1,239 @@
+//! The statements that there are, read from text. What is inside a SELECT is `query`'s.
+//!
+//! Invariant: DataFusion gets nothing but queries, so none of its statements that touch files can be reached.
+use crate::jobs::job::Wanted;
+use crate::query::Query;
+use crate::table::{Keeps, Options};
+use anyhow::{Result, anyhow, bail, ensure};
+use datafusion::sql::sqlparser::ast::{DataType, Value};
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::parser::Parser;
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use rows::{Field, Kind};
+
+/// How long a statement may be.
+pub(crate) const TEXT_BYTES_MAX: usize = 64 << 10;
+/// How deep declared types may lie in each other.
+const DEPTH_MAX: usize = 16;
+
+/// What somebody wants.
+pub(crate) enum Statement {
+    Select(Query),
+    Explain(Query),
+    Show(Listing),
+    Describe(String),
+    Create(Creation),
+    Drop { name: String, may_be_missing: bool },
+    Want(String, Wanted),
+}
+
+/// What SHOW lists.
+#[derive(Clone, Copy)]
+pub(crate) enum Listing {
+    Topics,
+    Declared(Keeps),
+    Jobs,
+}
+
+/// CREATE: with a query a job, and else a declaration.
+pub(crate) struct Creation {
+    pub(crate) name: String,
+    pub(crate) keeps: Keeps,
+    pub(crate) replaces: bool,
+    pub(crate) fields: Option<Vec<Field>>,
+    pub(crate) options: Options,
+    pub(crate) query: Option<Query>,
+}
+
+/// The words and signs of a text, without spaces and comments.
+pub(crate) fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
+    let mut tokens = Tokenizer::new(&GenericDialect, text).tokenize_with_location()?;
+    tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
+    Ok(tokens)
+}
+
+/// Whether a text ends with a semicolon of its own; `None` if it says nothing.
+pub(crate) fn is_whole(text: &str) -> Option<bool> {
+    tokens(text).map_or(Some(false), |tokens| Some(tokens.last()?.token == Token::SemiColon))
+}
+
+/// Whether a token is this word, without quotes and in any case.
+pub(crate) fn is_word(token: &Token, word: &str) -> bool {
+    matches!(token, Token::Word(it) if it.quote_style.is_none() && it.value.eq_ignore_ascii_case(word))
+}
+
+/// Reads one statement.
+pub(crate) fn parse(text: &str) -> Result<Statement> {
+    ensure!(text.len() <= TEXT_BYTES_MAX, "a statement may have {TEXT_BYTES_MAX} bytes");
+    let mut tokens = tokens(text)?;
+    tokens.pop_if(|last| last.token == Token::SemiColon);
+    ensure!(
+        tokens.iter().all(|it| it.token != Token::SemiColon),
+        "give one statement at a time, or several on the standard input"
+    );
+    let mut words = Words(Parser::new(&GenericDialect).with_tokens_with_locations(tokens));
+    let statement = words.statement()?;
+    words.0.expect_token(&Token::EOF)?;
+    Ok(statement)
+}
+
+struct Words(Parser<'static>);
+
+impl Words {
+    fn statement(&mut self) -> Result<Statement> {
+        let first = self.0.peek_token().token;
+        Ok(if self.takes("EXPLAIN") {
+            Statement::Explain(self.query()?)
+        } else if self.takes("SHOW") {
+            Statement::Show(self.listing()?)
+        } else if self.takes("DESCRIBE") {
+            Statement::Describe(self.name()?)
+        } else if self.takes("CREATE") {
+            Statement::Create(self.creation()?)
+        } else if self.takes("DROP") {
+            self.keeps()?;
+            let may_be_missing = self.takes("IF") && self.expect("EXISTS")?;
+            Statement::Drop { may_be_missing, name: self.name()? }
+        } else if self.takes("PAUSE") {
+            Statement::Want(self.name()?, Wanted::Paused)
+        } else if self.takes("RESUME") {
+            Statement::Want(self.name()?, Wanted::Running)
+        } else if first == Token::LParen
+            || ["SELECT", "WITH", "VALUES"].iter().any(|word| is_word(&first, word))
+        {
+            Statement::Select(self.query()?)
+        } else {
+            return Err(self.expected("SELECT, EXPLAIN, SHOW, DESCRIBE, CREATE, DROP, PAUSE or RESUME"));
+        })
+    }
+
+    fn listing(&mut self) -> Result<Listing> {
+        let all = [
+            ("TOPICS", Listing::Topics),
+            ("STREAMS", Listing::Declared(Keeps::Stream)),
+            ("TABLES", Listing::Declared(Keeps::Table)),
+            ("JOBS", Listing::Jobs),
+        ];
+        let found = all.into_iter().find(|(word, _)| self.takes(word));
+        found.map(|(_, listing)| listing).ok_or_else(|| self.expected("TOPICS, STREAMS, TABLES or JOBS"))
+    }
+
+    fn creation(&mut self) -> Result<Creation> {
+        let replaces = self.takes("OR") && self.expect("REPLACE")?;
+        let (keeps, name) = (self.keeps()?, self.name()?);
+        let fields =
+            self.0.consume_token(&Token::LParen).then(|| self.fields(&Token::RParen, 0)).transpose()?;
+        let options = if self.takes("WITH") { self.options()? } else { Options::default() };
+        let query = self.takes("AS").then(|| self.query()).transpose()?;
+        ensure!(
+            fields.is_none() || query.is_none(),
+            "a job has the columns of its SELECT; leave the list of columns out"
+        );
+        Ok(Creation { name, keeps, replaces, fields, options, query })
+    }
+
+    fn keeps(&mut self) -> Result<Keeps> {
+        let found = [("STREAM", Keeps::Stream), ("TABLE", Keeps::Table)]
+            .into_iter()
+            .find(|(word, _)| self.takes(word));
+        found.map(|(_, keeps)| keeps).ok_or_else(|| self.expected("STREAM or TABLE"))
+    }
+
+    fn fields(&mut self, end: &Token, depth: usize) -> Result<Vec<Field>> {
+        let mut fields: Vec<Field> = Vec::new();
+        loop {
+            let name = self.0.parse_identifier()?.value;
+            ensure!(fields.iter().all(|it| it.name != name), "the column {name} is declared twice");
+            ensure!(
+                depth > 0 || !rows::OF_RECORD.contains(&&*name),
+                "every record has the column {name}; leave it out"
+            );
+            fields.push(Field { name, kind: self.kind(depth)? });
+            if !self.0.consume_token(&Token::Comma) {
+                return self.close(end).map(|()| fields);
+            }
+        }
+    }
+
+    fn kind(&mut self, depth: usize) -> Result<Kind> {
+        ensure!(depth < DEPTH_MAX, "types may lie {DEPTH_MAX} deep in each other");
+        if self.takes("STRUCT") {
+            self.0.expect_token(&Token::Lt)?;
+            return Ok(Kind::Struct(self.fields(&Token::Gt, depth + 1)?));
+        }
+        if self.takes("ARRAY") {
+            self.0.expect_token(&Token::Lt)?;
+            let item = self.kind(depth + 1)?;
+            return self.close(&Token::Gt).map(|()| Kind::Array(item.into()));
+        }
+        Ok(match self.0.parse_data_type()? {
+            DataType::Boolean | DataType::Bool => Kind::Boolean,
+            DataType::BigInt(_) | DataType::Int(_) | DataType::Integer(_) | DataType::SmallInt(_) => {
+                Kind::Bigint
+            }
+            DataType::Double(_) | DataType::DoublePrecision | DataType::Float(_) | DataType::Real => {
+                Kind::Double
+            }
+            DataType::Text | DataType::Varchar(_) | DataType::String(_) => Kind::Text,
+            DataType::Timestamp(..) => Kind::Timestamp,
+            other => bail!(
+                "there is no type {other}; choose BOOLEAN, BIGINT, DOUBLE, TEXT, TIMESTAMP, ARRAY<...> or STRUCT<...>"
+            ),
+        })
+    }
+
+    /// Takes a closing bracket. Two angle brackets are one token, of which the second half stays.
+    fn close(&mut self, end: &Token) -> Result<()> {
+        if *end == Token::Gt && self.0.peek_token().token == Token::ShiftRight {
+            let mut rest = self.rest();
+            rest[0].token = Token::Gt;
+            self.0 = Parser::new(&GenericDialect).with_tokens_with_locations(rest);
+            return Ok(());
+        }
+        Ok(self.0.expect_token(end).map(drop)?)
+    }
+
+    fn options(&mut self) -> Result<Options> {
+        self.0.expect_token(&Token::LParen)?;
+        let pairs = self.0.parse_comma_separated(|parser| {
+            let key = parser.parse_identifier()?.value.to_lowercase();
+            parser.expect_token(&Token::Eq)?;
+            Ok(match parser.parse_value()?.value {
+                Value::SingleQuotedString(text) => (key, text),
+                other => (key, other.to_string()),
+            })
+        })?;
+        self.0.expect_token(&Token::RParen)?;
+        Ok(Options(pairs.into_iter().collect()))
+    }
+
+    fn query(&mut self) -> Result<Query> {
+        Query::parse(self.rest())
+    }
+
+    fn rest(&mut self) -> Vec<TokenWithSpan> {
+        std::iter::repeat_with(|| self.0.next_token()).take_while(|it| it.token != Token::EOF).collect()
+    }
+
+    fn name(&mut self) -> Result<String> {
+        let name = crate::tree::name(&self.0.parse_identifier()?.value)?;
+        let is_cut = matches!(self.0.peek_token().token, Token::Minus | Token::Period);
+        ensure!(!is_cut, "put a name with - or . into double quotes");
+        Ok(name)
+    }
+
+    fn takes(&mut self, word: &str) -> bool {
+        is_word(&self.0.peek_token().token, word) && self.0.next_token().token != Token::EOF
+    }
+
+    fn expect(&mut self, word: &str) -> Result<bool> {
+        if self.takes(word) { Ok(true) } else { Err(self.expected(word)) }
+    }
+
+    fn expected(&self, what: &str) -> anyhow::Error {
+        match self.0.peek_token() {
+            found if found.token == Token::EOF => anyhow!("expected {what}, but the statement ends"),
+            found => anyhow!("expected {what}, found {}{}", found.token, found.span.start),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! What a name in FROM stands for: a topic, how its records are rows, and which of them count.
+//!
+//! Invariant: the JSON form stands in znodes, so it only ever grows.
+use anyhow::{Context as _, Result, bail};
+use rows::Layout;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+/// Which records are rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Keeps {
+    /// All of them.
+    Stream,
+    /// The latest of each key.
+    Table,
+}
+
+impl Keeps {
+    pub(crate) fn noun(self) -> &'static str {
+        if self == Keeps::Stream { "stream" } else { "table" }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Table {
+    pub(crate) topic: String,
+    #[serde(rename = "kind")]
+    pub(crate) keeps: Keeps,
+    #[serde(flatten)]
+    pub(crate) layout: Layout,
+}
+
+/// What stands behind WITH. Each is taken by who knows it, and what is left is refused.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Options(pub(crate) BTreeMap<String, String>);
+
+impl Options {
+    pub(crate) fn text(&mut self, key: &str) -> Option<String> {
+        self.0.remove(key)
+    }
+
+    pub(crate) fn number<T: FromStr>(&mut self, key: &str) -> Result<Option<T>> {
+        self.text(key)
+            .map(|text| text.parse().ok().with_context(|| format!("{key} = {text} is no fitting number")))
+            .transpose()
+    }
+
+    /// What the value means, of those that there are.
+    pub(crate) fn choice<T: Clone>(&mut self, key: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
+        let Some(text) = self.text(key) else { return Ok(None) };
+        match choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(&text)) {
+            Some((_, chosen)) => Ok(Some(chosen.clone())),
+            None => bail!(
+                "there is no {key} '{text}'; choose {}",
+                choices.iter().map(|it| it.0).collect::<Vec<_>>().join(", ")
+            ),
+        }
+    }
+
+    pub(crate) fn refuse_rest(&self, known: &str) -> Result<()> {
+        self.0
+            .keys()
+            .next()
+            .map_or(Ok(()), |key| bail!("the option {key} has no meaning here; there are {known}"))
+    }
+}

@@ -1,0 +1,69 @@
+//! Reading a topic: where its partitions begin and end, and what lies between.
+//!
+//! Invariant: only what is committed is read, and the end is where the first open transaction begins.
+use anyhow::{Result, anyhow};
+use client::kafka::{Isolation, Kafka, Moment, Reader, Span};
+use rows::{Halt, Latest};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// Offsets by partition.
+pub(crate) type Spans = BTreeMap<i32, Range<i64>>;
+
+pub(crate) async fn partitions(kafka: &Kafka, topic: &str) -> Result<Vec<i32>> {
+    Ok(kafka.cluster_with(&[topic]).await?.topic(topic)?.partitions.iter().map(|it| it.index).collect())
+}
+
+/// What a topic holds at the moment.
+pub(crate) async fn extent(kafka: &Kafka, topic: &str) -> Result<Spans> {
+    let partitions = partitions(kafka, topic).await?;
+    let starts = kafka.offsets(topic, &partitions, Moment::Start, Isolation::Committed).await?;
+    let ends = kafka.offsets(topic, &partitions, Moment::End, Isolation::Committed).await?;
+    Ok(starts
+        .into_iter()
+        .zip(ends.into_values())
+        .map(|((partition, start), end)| (partition, start..end.max(start)))
+        .collect())
+}
+
+/// The last so many offsets of each span.
+pub(crate) fn tails(spans: &Spans, count: i64) -> Spans {
+    spans.iter().map(|(partition, span)| (*partition, span.start.max(span.end - count)..span.end)).collect()
+}
+
+/// How many offsets they have in all.
+pub(crate) fn size(spans: &Spans) -> i64 {
+    spans.values().map(|span| span.end - span.start).sum()
+}
+
+pub(crate) fn reader(kafka: &Kafka, topic: &str, spans: &Spans) -> Reader {
+    let spans =
+        spans.iter().map(|(partition, span)| (*partition, Span { from: span.start, until: Some(span.end) }));
+    Reader::new(kafka, topic, spans.collect(), Isolation::Committed)
+}
+
+/// Reads spans into the latest records.
+pub(crate) async fn read_latest(
+    kafka: &Kafka,
+    topic: &str,
+    spans: &Spans,
+    latest: &mut Latest,
+) -> Result<()> {
+    let mut reader = reader(kafka, topic, spans);
+    while let Some(it) = reader.next().await? {
+        latest.add(it.partition, &it.batches, &it.offsets).map_err(|halt| damaged(topic, halt))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn damaged(topic: &str, halt: Halt) -> anyhow::Error {
+    match halt {
+        Halt::Damaged(reason) => anyhow!("topic {topic}: {reason}"),
+        Halt::Schema(id) => anyhow!("topic {topic}: the Avro schema {id} is not known"),
+    }
+}
+
+/// A bad record, with its place.
+pub(crate) fn fault(topic: &str, partition: i32, offset: i64, reason: &str) -> String {
+    format!("{topic}-{partition}@{offset}: {reason}")
+}

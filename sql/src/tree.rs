@@ -1,0 +1,155 @@
+//! The znodes below `/streams`, by a session of our own or through the node that relays.
+//!
+//! Invariants: a new znode has the ACL of its parent, so who closes `/streams` closes all; reading creates nothing.
+use crate::relay::Relay;
+use anyhow::{Result, bail, ensure};
+use client::Error;
+use client::zookeeper::{Kind, NewZnode, ZooKeeper};
+use serde_json::json;
+
+pub(crate) const ROOT: &str = "/streams";
+/// Declarations, by name.
+pub(crate) const TABLES: &str = "/streams/tables";
+/// Jobs, by name.
+pub(crate) const JOBS: &str = "/streams/jobs";
+/// Ephemeral: the workers, by name.
+pub(crate) const WORKERS: &str = "/streams/workers";
+/// Ephemeral: what each worker says of each job, as `JOB@WORKER`.
+pub(crate) const STATUS: &str = "/streams/status";
+/// Room is left for what the names of a job's topics add.
+const NAME_BYTES_MAX: usize = 230;
+
+/// A name that is that of a znode, a topic and a group alike.
+pub(crate) fn name(text: &str) -> Result<String> {
+    let fits = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+    ensure!(
+        fits && (1..=NAME_BYTES_MAX).contains(&text.len()) && !matches!(text, "." | ".."),
+        "{text:?} is no name; use up to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-'"
+    );
+    Ok(text.to_owned())
+}
+
+/// The data of a znode with its version.
+pub(crate) struct Znode {
+    pub(crate) text: String,
+    pub(crate) version: i32,
+}
+
+pub(crate) enum Tree {
+    Session(Box<ZooKeeper>),
+    Relayed(Relay),
+    /// There is none, for this reason. It reads as empty.
+    Absent(String),
+}
+
+/// `None` for a znode that isn't there.
+fn if_there<T>(outcome: Result<T, Error>) -> Result<Option<T>> {
+    match outcome {
+        Err(error) if error.is_missing() => Ok(None),
+        outcome => Ok(Some(outcome?)),
+    }
+}
+
+impl Tree {
+    /// Fails where there is no tree.
+    pub(crate) fn demand(&self) -> Result<()> {
+        match self {
+            Tree::Absent(reason) => bail!("declarations and jobs are znodes, and {reason}"),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) async fn get(&mut self, path: &str) -> Result<Option<Znode>> {
+        Ok(match self {
+            Tree::Session(session) => if_there(session.get(path).await)?.map(|(data, stat)| Znode {
+                text: String::from_utf8_lossy(&data.unwrap_or_default()).into(),
+                version: stat.version,
+            }),
+            Tree::Relayed(relay) => {
+                serde_json::from_value::<Option<_>>(relay.znode(&json!({ "get": path })).await?)?
+                    .map(|(text, version)| Znode { text, version })
+            }
+            Tree::Absent(_) => None,
+        })
+    }
+
+    /// The sorted names of the children; none if the znode isn't there.
+    pub(crate) async fn children(&mut self, path: &str) -> Result<Vec<String>> {
+        Ok(match self {
+            Tree::Session(session) => {
+                let listed = session.children(&[path.to_owned()]).await?.pop().map(if_there).transpose()?;
+                listed.flatten().map(|(names, _)| names).unwrap_or_default()
+            }
+            Tree::Relayed(relay) => serde_json::from_value(relay.znode(&json!({ "children": path })).await?)?,
+            Tree::Absent(_) => Vec::new(),
+        })
+    }
+
+    /// Creates a folder below the root, unless it is there.
+    pub(crate) async fn ensure(&mut self, folder: &str) -> Result<()> {
+        for path in [ROOT, folder] {
+            if self.get(path).await?.is_none() {
+                self.create(path, "", Kind::Persistent).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// False if it is there already. Through a node it is persistent in any case.
+    pub(crate) async fn create(&mut self, path: &str, text: &str, kind: Kind) -> Result<bool> {
+        match self {
+            Tree::Session(session) => {
+                let parent = path.rsplit_once('/').map(|(parent, _)| parent).filter(|it| !it.is_empty());
+                let acl = session.acl(parent.unwrap_or("/")).await?;
+                match session
+                    .create(
+                        path,
+                        NewZnode { data: Some(text.to_owned().into()), acl, kind, is_sequential: false },
+                    )
+                    .await
+                {
+                    Err(error) if error.is_present() => Ok(false),
+                    created => Ok(created.map(|_| true)?),
+                }
+            }
+            Tree::Relayed(relay) => Ok(relay.znode(&json!({ "create": [path, text] })).await? == true),
+            Tree::Absent(_) => self.demand().map(|()| false),
+        }
+    }
+
+    /// Sets the data of a znode that has this version, or any with -1.
+    pub(crate) async fn set(&mut self, path: &str, text: &str, version: i32) -> Result<()> {
+        match self {
+            Tree::Session(session) => {
+                Ok(session.set(path, text.to_owned().into(), Some(version)).await.map(drop)?)
+            }
+            Tree::Relayed(relay) => relay.znode(&json!({ "set": [path, text, version] })).await.map(drop),
+            Tree::Absent(_) => self.demand(),
+        }
+    }
+
+    /// False if it wasn't there.
+    pub(crate) async fn delete(&mut self, path: &str) -> Result<bool> {
+        match self {
+            Tree::Session(session) => Ok(session
+                .delete(&[path.to_owned()], None)
+                .await?
+                .pop()
+                .map(if_there)
+                .transpose()?
+                .flatten()
+                .is_some()),
+            Tree::Relayed(relay) => Ok(relay.znode(&json!({ "delete": path })).await? == true),
+            Tree::Absent(_) => self.demand().map(|()| false),
+        }
+    }
+
+    /// Ends the session, which lives only while it is used.
+    pub(crate) async fn close(&mut self) {
+        if let Tree::Session(session) =
+            std::mem::replace(self, Tree::Absent("the session is closed".to_owned()))
+        {
+            session.close().await;
+        }
+    }
+}
