@@ -14,10 +14,12 @@ pub struct Text(Bytes);
 impl Text {
     /// The string in `bytes`. What is no UTF-8 in it becomes U+FFFD, as in a server in Java: a client that writes Latin-1 finds no such znode,
     /// and may name whom it likes in an ACL.
+    #[inline]
     pub fn from_bytes(bytes: Bytes) -> Text {
-        match std::str::from_utf8(&bytes) {
-            Ok(_) => Text(bytes),
-            Err(_) => Text::from(repaired(&bytes)),
+        // Nearly all are ASCII, which is told much sooner.
+        match bytes.is_ascii() || std::str::from_utf8(&bytes).is_ok() {
+            true => Text(bytes),
+            false => Text::from(repaired(&bytes)),
         }
     }
 

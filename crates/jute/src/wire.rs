@@ -60,6 +60,7 @@ pub trait Wire: Sized {
     fn encode(&self, out: &mut BytesMut);
 }
 
+#[inline]
 fn need(input: &Bytes, needed: usize) -> Result<(), DecodeError> {
     if input.remaining() < needed {
         return Err(DecodeError::Truncated { needed, remaining: input.remaining() });
@@ -70,11 +71,13 @@ fn need(input: &Bytes, needed: usize) -> Result<(), DecodeError> {
 impl Wire for i32 {
     const SIZE_MIN: usize = 4;
 
+    #[inline]
     fn decode(input: &mut Bytes) -> Result<i32, DecodeError> {
         need(input, 4)?;
         Ok(input.get_i32())
     }
 
+    #[inline]
     fn encode(&self, out: &mut BytesMut) {
         out.put_i32(*self);
     }
@@ -83,11 +86,13 @@ impl Wire for i32 {
 impl Wire for i64 {
     const SIZE_MIN: usize = 8;
 
+    #[inline]
     fn decode(input: &mut Bytes) -> Result<i64, DecodeError> {
         need(input, 8)?;
         Ok(input.get_i64())
     }
 
+    #[inline]
     fn encode(&self, out: &mut BytesMut) {
         out.put_i64(*self);
     }
@@ -97,17 +102,20 @@ impl Wire for i64 {
 impl Wire for bool {
     const SIZE_MIN: usize = 1;
 
+    #[inline]
     fn decode(input: &mut Bytes) -> Result<bool, DecodeError> {
         need(input, 1)?;
         Ok(input.get_u8() != 0)
     }
 
+    #[inline]
     fn encode(&self, out: &mut BytesMut) {
         out.put_u8(u8::from(*self));
     }
 }
 
 /// Reads a length or a count: none for -1.
+#[inline]
 fn length(input: &mut Bytes) -> Result<Option<usize>, DecodeError> {
     match i32::decode(input)? {
         -1 => Ok(None),
@@ -124,6 +132,7 @@ fn put_length(length: usize, out: &mut BytesMut) {
 impl Wire for Option<Bytes> {
     const SIZE_MIN: usize = 4;
 
+    #[inline]
     fn decode(input: &mut Bytes) -> Result<Option<Bytes>, DecodeError> {
         match length(input)? {
             None => Ok(None),
@@ -164,6 +173,7 @@ pub fn put_count(count: usize, out: &mut BytesMut) {
 impl Wire for Option<Text> {
     const SIZE_MIN: usize = 4;
 
+    #[inline]
     fn decode(input: &mut Bytes) -> Result<Option<Text>, DecodeError> {
         Ok(Option::<Bytes>::decode(input)?.map(Text::from_bytes))
     }
@@ -177,6 +187,7 @@ impl Wire for Option<Text> {
 impl Wire for Text {
     const SIZE_MIN: usize = 4;
 
+    #[inline]
     fn decode(input: &mut Bytes) -> Result<Text, DecodeError> {
         Option::<Text>::decode(input)?.ok_or(DecodeError::NullString)
     }
@@ -233,10 +244,12 @@ macro_rules! records {
         impl $crate::wire::Wire for $name {
             const SIZE_MIN: usize = 0 $(+ <$type as $crate::wire::Wire>::SIZE_MIN)*;
 
+            #[inline]
             fn decode(input: &mut bytes::Bytes) -> Result<$name, $crate::wire::DecodeError> {
                 Ok($name { $($field: $crate::wire::Wire::decode(input)?,)* })
             }
 
+            #[inline]
             fn encode(&self, out: &mut bytes::BytesMut) {
                 $($crate::wire::Wire::encode(&self.$field, out);)*
             }

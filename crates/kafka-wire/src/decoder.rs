@@ -88,9 +88,7 @@ impl Decoder {
 
     /// Reads the tagged section that ends every structure of a flexible version. `known` reads the field of a tag that
     /// the structure knows and answers false for others, which are skipped.
-    ///
-    /// It is not generic, so that it is compiled once and not for each of some hundred structures.
-    #[inline(never)]
+    #[inline]
     pub(crate) fn tagged_section(
         &mut self,
         known: &mut dyn FnMut(&mut Decoder, u32) -> Result<bool, DecodeError>,
@@ -98,6 +96,19 @@ impl Decoder {
         if !self.shape.flexible {
             return Ok(());
         }
+        if self.buf.get(self.pos) == Some(&0) {
+            self.pos += 1;
+            return Ok(());
+        }
+        self.tagged_fields(known)
+    }
+
+    /// Not generic, so that it is compiled once and not for each of some hundred structures.
+    #[inline(never)]
+    fn tagged_fields(
+        &mut self,
+        known: &mut dyn FnMut(&mut Decoder, u32) -> Result<bool, DecodeError>,
+    ) -> Result<(), DecodeError> {
         for _ in 0..self.uvarint()? {
             let tag = self.uvarint()?;
             let size = self.uvarint()? as usize;

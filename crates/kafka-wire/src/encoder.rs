@@ -11,8 +11,9 @@ use crate::{EncodeError, Piece, Records};
 /// write.
 const SPLICE_FROM: usize = 1024;
 
-/// Room that a new encoder starts with, in bytes: enough for most responses without records.
-const START_CAPACITY: usize = 256;
+/// Room that a new encoder starts with, in bytes: enough for most responses without records, and small enough for the
+/// allocator's quickest way.
+const START_CAPACITY: usize = 1024;
 
 /// The output of encoding: gathered bytes, and spliced pieces with the position in them where each belongs.
 #[derive(Debug)]
@@ -99,7 +100,7 @@ impl Encoder {
     /// # Errors
     /// [`EncodeError::FieldNotInVersion`] if the version has no place for a value that differs from the default, unless
     /// the row says that the value may be dropped.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn field<F: Field + PartialEq>(&mut self, value: &F, row: &Row<F>) -> Result<(), EncodeError> {
         let version = self.shape.version;
         if row.is_plain(version) {
@@ -163,8 +164,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Appends a number's bytes. Thousands of rows call this; a copy of it in each would only lengthen the build.
-    #[inline(never)]
+    /// Appends a number's bytes.
+    #[inline]
     pub(crate) fn put<const N: usize>(&mut self, bytes: [u8; N]) {
         self.buf.extend_from_slice(&bytes);
     }
@@ -175,6 +176,7 @@ impl Encoder {
     }
 
     /// Appends a chunk: spliced if it is large, copied if it is small.
+    #[inline]
     pub(crate) fn put_chunk(&mut self, chunk: &Bytes) {
         if chunk.len() < SPLICE_FROM {
             self.buf.extend_from_slice(chunk);
@@ -190,9 +192,7 @@ impl Encoder {
             self.spliced += range.len;
             self.splices.push((self.buf.len(), Piece::File(range.clone())));
         }
-        for chunk in records.chunks() {
-            self.put_chunk(chunk);
-        }
+        records.chunks().for_each(|chunk| self.put_chunk(chunk));
     }
 
     /// Writes an unsigned variable-length integer.
@@ -219,8 +219,19 @@ impl Encoder {
     }
 
     /// Writes the length of an array or byte field in the current shape; `None` stands for null.
-    #[inline(never)]
+    #[inline]
     pub(crate) fn length(&mut self, len: Option<usize>) -> Result<(), EncodeError> {
+        match len.map_or(0, |len| len.saturating_add(1)) {
+            short @ ..0x80 if self.shape.flexible => {
+                self.buf.push(short as u8);
+                Ok(())
+            }
+            _ => self.long_length(len),
+        }
+    }
+
+    #[inline(never)]
+    fn long_length(&mut self, len: Option<usize>) -> Result<(), EncodeError> {
         let length = match len {
             None => -1,
             Some(len) => i32::try_from(len).map_err(|_| EncodeError::TooLong { len })?,

@@ -22,6 +22,7 @@ impl Records {
     pub const EMPTY: Records = Records { first: Bytes::new(), rest: Vec::new(), file: None };
 
     /// Adds a chunk behind the others; an empty one is dropped. Not for a set that lies in a file.
+    #[inline]
     pub fn push(&mut self, chunk: Bytes) {
         debug_assert!(self.file.is_none(), "a chunk cannot follow a range of a file");
         if chunk.is_empty() {
@@ -35,14 +36,16 @@ impl Records {
     }
 
     /// Length in bytes.
+    #[inline]
     pub fn len(&self) -> usize {
         match &self.file {
             Some(range) => range.len,
-            None => self.chunks().map(Bytes::len).sum(),
+            None => self.rest.iter().fold(self.first.len(), |sum, chunk| sum + chunk.len()),
         }
     }
 
     /// Whether there is no byte at all.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.first.is_empty() && self.file.as_ref().is_none_or(|range| range.len == 0)
     }

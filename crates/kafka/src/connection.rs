@@ -142,7 +142,10 @@ impl Held {
     fn push(&mut self, response: Vec<Piece>) -> bool {
         let is_small = response.iter().all(|piece| matches!(piece, Piece::Memory(_)))
             && response.iter().map(Piece::memory).sum::<usize>() <= HELD_BYTES_EACH;
-        self.pieces.extend(response);
+        match self.pieces.is_empty() && !is_small {
+            true => self.pieces = response,
+            false => self.pieces.extend(response),
+        }
         !is_small || self.pieces.len() >= HELD_PIECES_MAX
     }
 }

@@ -342,7 +342,7 @@ impl Log {
     ///
     /// Costs one vectored write; the body is not copied. A repeated batch of a producer returns where it already is.
     pub fn append(&self, batch: Batch, leader_epoch: i32, origin: Origin) -> Result<AppendInfo, LogError> {
-        self.append_all(vec![batch], leader_epoch, origin)
+        self.append_guarded(batch, leader_epoch, origin, None)
     }
 
     /// What a transactional batch needs before it is appended: nothing if its transaction is open here, else a guard, with which it
@@ -364,13 +364,13 @@ impl Log {
         origin: Origin,
         guard: Option<Guard>,
     ) -> Result<AppendInfo, LogError> {
-        self.append_claimed(vec![batch], leader_epoch, Claim::Data(origin, guard))
+        self.append_claimed(&mut [batch], leader_epoch, Claim::Data(origin, guard))
     }
 
     /// Ends a producer's transaction, as the leader. A marker without a transaction is appended, too: it fences older epochs.
     pub fn append_marker(&self, marker: Marker, leader_epoch: i32) -> Result<AppendInfo, LogError> {
         self.append_claimed(
-            vec![marker.batch(self.world.clock.wall_ms())],
+            &mut [marker.batch(self.world.clock.wall_ms())],
             leader_epoch,
             Claim::Marker(marker),
         )
@@ -381,16 +381,16 @@ impl Log {
     /// before, so a client's batches come one at a time.
     pub fn append_all(
         &self,
-        batches: Vec<Batch>,
+        mut batches: Vec<Batch>,
         leader_epoch: i32,
         origin: Origin,
     ) -> Result<AppendInfo, LogError> {
-        self.append_claimed(batches, leader_epoch, Claim::Data(origin, None))
+        self.append_claimed(&mut batches, leader_epoch, Claim::Data(origin, None))
     }
 
     fn append_claimed(
         &self,
-        mut batches: Vec<Batch>,
+        batches: &mut [Batch],
         leader_epoch: i32,
         claim: Claim,
     ) -> Result<AppendInfo, LogError> {
@@ -400,7 +400,7 @@ impl Log {
         let start = self.log_end_offset();
         let mut offset = start;
         let mut log_append_time = NO_TIMESTAMP;
-        for batch in &mut batches {
+        for batch in &mut *batches {
             if let Some(original) = writer.producers.check(batch.header(), offset, &claim)? {
                 return Ok(AppendInfo {
                     first_offset: original.first_offset(),
@@ -428,7 +428,7 @@ impl Log {
         if let Some(batch) = batches.iter().find(|batch| batch.size() as u64 > limit) {
             return Err(LogError::TooLarge { size: batch.size() as u64, limit });
         }
-        let rolled = self.write(&mut writer, &config, &batches)?;
+        let rolled = self.write(&mut writer, &config, batches)?;
         let info = self.info(start, log_append_time, rolled);
         drop(writer);
         self.flush_after_append(&config)?;

@@ -100,6 +100,7 @@ impl FetchData {
 }
 
 impl Run {
+    #[inline]
     fn read(self) -> Result<FetchData, LogError> {
         if self.size == 0 {
             return Ok(FetchData::default());
@@ -158,7 +159,7 @@ impl Log {
             let tail = self.tail.lock();
             if let Some(run) = tail.read(offset, until, portion, copies_max) {
                 // Before a truncation cuts the file, it empties the cache under this lock.
-                let file = run.segment.lend();
+                let file = if run.size > copies_max { run.segment.lend() } else { None };
                 return Ok(Some((run, file)));
             }
         }

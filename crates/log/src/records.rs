@@ -187,7 +187,7 @@ fn read_header<'a>(input: &mut &'a [u8]) -> Result<RecordHeader<'a>, RecordFault
 }
 
 /// Takes `length` bytes; a negative length is null.
-#[inline]
+#[inline(always)]
 fn take<'a>(input: &mut &'a [u8], length: i32) -> Result<Option<&'a [u8]>, RecordFault> {
     if length < 0 {
         return Ok(None);
@@ -200,7 +200,7 @@ fn take<'a>(input: &mut &'a [u8], length: i32) -> Result<Option<&'a [u8]>, Recor
 }
 
 /// Reads a record whose offset and timestamp are still relative to the batch.
-#[inline]
+#[inline(always)]
 pub(crate) fn read_record<'a>(input: &mut &'a [u8]) -> Result<RecordView<'a>, RecordFault> {
     if input.is_empty() {
         return Err(RecordFault::Missing);

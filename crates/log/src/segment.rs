@@ -219,13 +219,16 @@ impl Segment {
     /// Appends batches with one vectored write. On an error the file may have a torn tail; the log must go offline.
     pub(crate) fn append(&self, batches: &[Batch], index_interval: u64) -> Result<(), LogError> {
         let start = self.size.load(Ordering::Relaxed);
-        let mut slices = Vec::with_capacity(batches.len() * 2);
-        for batch in batches {
-            slices.push(IoSlice::new(batch.head()));
-            slices.push(IoSlice::new(batch.body()));
-        }
+        let (of_one, of_all): (_, Vec<_>);
+        let slices = if let [batch] = batches {
+            of_one = slices_of(batch);
+            &of_one[..]
+        } else {
+            of_all = batches.iter().flat_map(slices_of).collect();
+            &of_all[..]
+        };
         self.synced.store(false, Ordering::Release);
-        self.file.write_all_vectored_at(&slices, start).map_err(|error| self.io("writing", error))?;
+        self.file.write_all_vectored_at(slices, start).map_err(|error| self.io("writing", error))?;
         let mut position = start;
         for batch in batches {
             self.note_batch(batch.header(), position, index_interval)?;
@@ -585,3 +588,7 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// The smallest segment that can hold a batch at all.
 pub(crate) const SEGMENT_SIZE_MIN: u64 = HEADER_SIZE as u64;
+
+fn slices_of(batch: &Batch) -> [IoSlice<'_>; 2] {
+    [IoSlice::new(batch.head()), IoSlice::new(batch.body())]
+}

@@ -164,7 +164,13 @@ impl TailCache {
         let to = if at_least_one { fitting.max(from + 1) } else { fitting.max(from) };
         let last = to.checked_sub(1).filter(|last| *last >= from).and_then(|last| self.entries.get(last));
         let size = last.map_or(0, |last| (last.end() - first.position) as usize);
-        let chunks = || self.entries.range(from..to).map(|entry| entry.copy.clone()).collect();
+        let chunks = || {
+            let mut chunks = Vec::with_capacity(to - from);
+            for index in from..to {
+                chunks.push(self.entries.get(index)?.copy.clone()?);
+            }
+            Some(chunks)
+        };
         Some(Run {
             segment: first.segment.clone(),
             position: first.position,

@@ -1,4 +1,5 @@
 //! Zigzag varints of record bodies: at most 5 bytes for 32 bits, 10 for 64.
+use std::num::NonZeroUsize;
 
 /// The most bytes of a 32-bit varint.
 const VARINT_BYTES_MAX: usize = 5;
@@ -6,39 +7,43 @@ const VARINT_BYTES_MAX: usize = 5;
 const VARLONG_BYTES_MAX: usize = 10;
 
 /// Reads a zigzag varint from the front of `input`; `None` if it is truncated or too long.
-#[inline]
+#[inline(always)]
 pub(crate) fn read_i32(input: &mut &[u8]) -> Option<i32> {
-    // Most varints of a record (lengths, deltas, counts) take one byte.
-    let (&first, rest) = input.split_first()?;
-    if first < 0x80 {
-        *input = rest;
-        return Some(zigzag_i32(u32::from(first)));
-    }
-    let mut value = u32::from(first & 0x7f);
-    for index in 1..VARINT_BYTES_MAX {
-        let byte = *input.get(index)?;
-        value |= u32::from(byte & 0x7f) << (7 * index);
-        if byte < 0x80 {
-            *input = &input[index + 1..];
-            return Some(zigzag_i32(value));
-        }
-    }
-    None
+    read_u64(input, VARINT_BYTES_MAX).map(|value| zigzag_i32(value as u32))
 }
 
 /// Reads a zigzag varlong from the front of `input`; `None` if it is truncated or too long.
-#[inline]
+#[inline(always)]
 pub(crate) fn read_i64(input: &mut &[u8]) -> Option<i64> {
-    let mut value = 0u64;
-    for index in 0..VARLONG_BYTES_MAX {
-        let byte = *input.get(index)?;
+    read_u64(input, VARLONG_BYTES_MAX).map(zigzag_i64)
+}
+
+#[inline(always)]
+fn read_u64(input: &mut &[u8], bytes_max: usize) -> Option<u64> {
+    // Nearly all varints of a record (lengths, deltas, counts) take one byte or two.
+    let (value, rest) = match *input {
+        [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
+        [low, high @ ..0x80, rest @ ..] => (u64::from(low & 0x7f) | u64::from(*high) << 7, rest),
+        long => {
+            let (value, length) = read_long(long, bytes_max);
+            (value, long.get(length?.get()..)?)
+        }
+    };
+    *input = rest;
+    Some(value)
+}
+
+/// The value, and how many bytes it takes if it ends in time. A pair of numbers is returned in registers.
+#[inline(never)]
+fn read_long(input: &[u8], bytes_max: usize) -> (u64, Option<NonZeroUsize>) {
+    let mut value = 0;
+    for (index, byte) in input.iter().take(bytes_max).enumerate() {
         value |= u64::from(byte & 0x7f) << (7 * index);
-        if byte < 0x80 {
-            *input = &input[index + 1..];
-            return Some(zigzag_i64(value));
+        if *byte < 0x80 {
+            return (value, NonZeroUsize::new(index + 1));
         }
     }
-    None
+    (value, None)
 }
 
 /// Appends a zigzag varint.

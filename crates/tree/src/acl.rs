@@ -150,6 +150,7 @@ pub struct AclList(Arc<[Acl]>);
 impl AclList {
     /// `world:anyone:cdrwa`, what nearly every znode has. Callers that build lists from outside input should use it
     /// for this value, to share one list.
+    #[inline]
     pub fn open() -> AclList {
         OPEN.clone()
     }
@@ -166,6 +167,7 @@ impl AclList {
     }
 
     /// Whether it is `world:anyone:cdrwa`.
+    #[inline]
     pub fn is_open(&self) -> bool {
         self.ptr_eq(&OPEN) || *self == *OPEN
     }

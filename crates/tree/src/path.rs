@@ -58,10 +58,11 @@ fn is_refused(character: char) -> bool {
 /// Splits a path at its last slash into the parent's path (the root as [`ROOT`]) and the name. None if there is no
 /// slash or there is a NUL, which ZooKeeper refuses before anything else.
 pub(crate) fn split_parent(path: &str) -> Option<(&str, &str)> {
-    if path.contains('\0') {
+    if path.bytes().any(|byte| byte == 0) {
         return None;
     }
-    let (parent, name) = path.rsplit_once('/')?;
+    let slash = path.bytes().rposition(|byte| byte == b'/')?;
+    let (parent, name) = (&path[..slash], &path[slash + 1..]);
     Some((if parent.is_empty() { ROOT } else { parent }, name))
 }
 

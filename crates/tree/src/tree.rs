@@ -230,7 +230,12 @@ impl Tree {
         if segments.is_empty() {
             return Some(root);
         }
-        segments.split('/').try_fold(root, |parent, name| self.child(parent, name))
+        // Names are short: a plain loop finds their ends sooner than `split`.
+        let (mut parent, mut rest) = (root, segments);
+        while let Some(slash) = rest.bytes().position(|byte| byte == b'/') {
+            (parent, rest) = (self.child(parent, &rest[..slash])?, &rest[slash + 1..]);
+        }
+        self.child(parent, rest)
     }
 
     /// A node's child of this name.

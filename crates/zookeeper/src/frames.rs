@@ -81,8 +81,9 @@ impl Frames {
         if self.buffer.len() - LENGTH_BYTES < size {
             return Ok(None);
         }
-        self.buffer.advance(LENGTH_BYTES);
-        Ok(Some(self.buffer.split_to(size).freeze()))
+        let mut frame = self.buffer.split_to(LENGTH_BYTES + size).freeze();
+        frame.advance(LENGTH_BYTES);
+        Ok(Some(frame))
     }
 
     /// Bytes that arrived and are not yet part of a returned frame.

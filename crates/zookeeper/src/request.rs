@@ -396,6 +396,13 @@ fn watcher_type(code: i32) -> Option<WatcherType> {
 /// An ACL as the tree knows it. An entry without a scheme is no valid ACL; one without an id can't be judged, but for `auth`,
 /// which has no use for an id: kazoo sends it as null.
 fn acl_list(entries: &[jute::Acl]) -> Result<AclList, ErrorCode> {
+    // Nearly every znode has this one, and all of them share it.
+    if let [jute::Acl { perms, id }] = entries
+        && (Perms(*perms), id.scheme.as_deref(), id.id.as_deref())
+            == (Perms::ALL, Some("world"), Some("anyone"))
+    {
+        return Ok(AclList::open());
+    }
     let list = entries.iter().map(|entry| {
         let scheme = entry.id.scheme.as_deref().ok_or(ErrorCode::InvalidAcl)?;
         let id = match (scheme, entry.id.id.as_deref()) {
@@ -404,8 +411,7 @@ fn acl_list(entries: &[jute::Acl]) -> Result<AclList, ErrorCode> {
         };
         Ok(Acl::new(Perms(entry.perms), scheme, id))
     });
-    let list = AclList::from(list.collect::<Result<Vec<_>, ErrorCode>>()?);
-    Ok(if list.is_open() { AclList::open() } else { list })
+    Ok(AclList::from(list.collect::<Result<Vec<_>, ErrorCode>>()?))
 }
 
 fn shared(path: &Text) -> Arc<str> {

@@ -152,7 +152,14 @@ impl Round {
         if matches!(self.limits.reader, Reader::Consumer { .. }) {
             self.slots.iter().for_each(Slot::count);
         }
-        std::mem::take(&mut self.slots).into_iter().map(|slot| slot.result).collect()
+        // Field by field: taking the slots apart would move each of them three times.
+        let take = |Slot { result, .. }: &mut Slot| FetchedPartition {
+            topic: result.topic.clone(),
+            aborted: result.aborted.take(),
+            records: std::mem::take(&mut result.records),
+            ..*result
+        };
+        self.slots.iter_mut().map(take).collect()
     }
 
     fn deregister(&mut self) {
@@ -235,6 +242,7 @@ struct Outcome {
 }
 
 /// Reads one partition, at most `left` bytes unless a single batch is larger and `at_least_one`.
+#[inline]
 fn read_one(
     request: &FetchPartition,
     source: &Result<Source, ErrorCode>,

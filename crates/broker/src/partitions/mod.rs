@@ -122,17 +122,18 @@ impl Partitions {
     /// # Errors
     /// 3 or 100 for what does not exist, 6 for what this node does not have, 56 for what it cannot open.
     pub(crate) fn source(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
+        let view;
         let name = match topic {
-            TopicKey::Name(name) => name.clone(),
+            TopicKey::Name(name) => name,
             TopicKey::Id(id) => {
-                self.view().topic_names.get(id).cloned().ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?
+                view = self.view();
+                view.topic_names.get(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?
             }
         };
-        if &*name == ZNODES_TOPIC {
+        if &**name == ZNODES_TOPIC {
             return self.znode_source(topic, index);
         }
-        let hosted = self.topics.read().get(&name).and_then(|topic| topic.partitions.get(&index).cloned());
-        match hosted {
+        match self.hosted(name, index) {
             Some(Hosted::Online(replica)) => {
                 if let TopicKey::Id(id) = topic
                     && *id != replica.partition.topic_id()
@@ -142,7 +143,7 @@ impl Partitions {
                 Ok(Source::Partition(replica.partition.clone()))
             }
             Some(Hosted::Offline(_)) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
-            None if self.view().partition(&name, index).is_some() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            None if self.view().partition(name, index).is_some() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         }
     }

@@ -12,6 +12,7 @@ mod reading;
 mod session_ids;
 mod sessions;
 mod subscriber;
+mod watched;
 mod watches;
 mod writing;
 

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a watch belongs to a connection, never to the log; both directions (path to watcher, watcher to paths) always
 //! agree; a one-shot watch is used up by the first event that matches it, also when READ permission keeps the event back.
+use super::watched::Watched;
 use crate::state::subscriber::{Subscriber, WatchEvent};
 use hashbrown::{HashMap, HashSet};
 use std::sync::Arc;
@@ -80,23 +81,7 @@ fn tables(bits: u8) -> usize {
 
 struct Watcher {
     subscriber: Arc<dyn Subscriber>,
-    /// Most connections watch nothing and pay for a pointer only.
-    paths: Option<Box<HashSet<Arc<str>>>>,
-}
-
-impl Watcher {
-    fn paths(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.paths.iter().flat_map(|paths| paths.iter())
-    }
-
-    fn remove_path(&mut self, path: &str) {
-        if let Some(paths) = &mut self.paths {
-            paths.remove(path);
-            if paths.is_empty() {
-                self.paths = None;
-            }
-        }
-    }
+    paths: Watched,
 }
 
 /// The table. The caller holds the tree's lock, so that tables and tree move together.
@@ -134,7 +119,7 @@ impl Watches {
     pub fn register(&mut self, subscriber: Arc<dyn Subscriber>) -> WatcherId {
         self.next += 1;
         let id = WatcherId(self.next);
-        self.by_watcher.insert(id, Watcher { subscriber, paths: None });
+        self.by_watcher.insert(id, Watcher { subscriber, paths: Watched::NOTHING });
         id
     }
 
@@ -147,7 +132,7 @@ impl Watches {
     pub fn forget(&mut self, id: WatcherId) {
         let Some(watcher) = self.by_watcher.remove(&id) else { return };
         self.disregarded.retain(|other| *other != id);
-        for path in watcher.paths() {
+        for path in watcher.paths.iter() {
             self.take_bits(path, id, !0);
         }
     }
@@ -160,7 +145,7 @@ impl Watches {
             None => Arc::from(path),
         };
         // A path may have thousands of watchers; only one that is among them already has to be looked for.
-        let is_new = watcher.paths.get_or_insert_default().insert(key.clone());
+        let is_new = watcher.paths.insert(key.clone());
         let entries = self.by_path.entry(key).or_default();
         let known = if is_new { None } else { entries.iter().position(|(other, _)| *other == id) };
         let position = known.unwrap_or_else(|| {
@@ -234,7 +219,7 @@ impl Watches {
     /// How many watches clients have set, as ZooKeeper counts them: a persistent one is two, because it also hears of children.
     pub fn of_clients(&self) -> usize {
         let of = |id: &WatcherId| -> usize {
-            let paths = self.by_watcher.get(id).into_iter().flat_map(Watcher::paths);
+            let paths = self.by_watcher.get(id).into_iter().flat_map(|watcher| watcher.paths.iter());
             paths.map(|path| tables(self.bits(path, *id))).sum()
         };
         self.count - self.disregarded.iter().map(of).sum::<usize>()
@@ -264,7 +249,7 @@ impl Watches {
 
     /// The paths at which a watcher waits for anything, in no order.
     pub fn paths_of(&self, id: WatcherId) -> impl Iterator<Item = &str> {
-        self.by_watcher.get(&id).into_iter().flat_map(Watcher::paths).map(|path| &**path)
+        self.by_watcher.get(&id).into_iter().flat_map(|watcher| watcher.paths.iter()).map(|path| &**path)
     }
 
     fn bits(&self, path: &str, id: WatcherId) -> u8 {
@@ -294,7 +279,7 @@ impl Watches {
         }
         for id in emptied {
             if let Some(watcher) = self.by_watcher.get_mut(&id) {
-                watcher.remove_path(path);
+                watcher.paths.remove(path);
             }
         }
     }
@@ -323,7 +308,7 @@ impl Watches {
         let used =
             self.by_path.get(path).is_some_and(|entries| entries.iter().any(|(other, _)| *other == id));
         if !used && let Some(watcher) = self.by_watcher.get_mut(&id) {
-            watcher.remove_path(path);
+            watcher.paths.remove(path);
         }
     }
 }

@@ -143,9 +143,10 @@ fn to_domain(call: &Call<'_>, request: FetchRequest) -> broker::FetchRequest {
     let view = call.view();
     let by_id = call.version >= BY_ID_SINCE;
     let key = |name: &str, id| topics::key(&view, by_id, name, id);
-    let partitions = request.topics.iter().flat_map(|topic| {
+    let mut partitions = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
+    for topic in &request.topics {
         let key = key(&topic.topic, topic.topic_id);
-        topic.partitions.iter().map(move |partition| broker::FetchPartition {
+        partitions.extend(topic.partitions.iter().map(|partition| broker::FetchPartition {
             topic: key.clone(),
             partition: partition.partition,
             current_leader_epoch: partition.current_leader_epoch,
@@ -153,8 +154,8 @@ fn to_domain(call: &Call<'_>, request: FetchRequest) -> broker::FetchRequest {
             last_fetched_epoch: partition.last_fetched_epoch,
             log_start_offset: partition.log_start_offset,
             max_bytes: partition.partition_max_bytes,
-        })
-    });
+        }));
+    }
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
         let key = key(&topic.topic, topic.topic_id);
         topic.partitions.iter().map(move |partition| (key.clone(), *partition))
@@ -177,7 +178,7 @@ fn to_domain(call: &Call<'_>, request: FetchRequest) -> broker::FetchRequest {
         session_id: request.session_id,
         session_epoch: request.session_epoch,
         by_id,
-        partitions: partitions.collect(),
+        partitions,
         forgotten: forgotten.collect(),
     }
 }
@@ -191,10 +192,10 @@ fn replica(version: i16, request: &FetchRequest) -> Option<Replica> {
     (id >= 0).then_some(Replica { id, epoch })
 }
 
-fn to_wire(call: &Call<'_>, reply: FetchReply) -> FetchResponse {
+fn to_wire(call: &Call<'_>, mut reply: FetchReply) -> FetchResponse {
     let view = call.view();
     let mut leaders: Vec<i32> = Vec::new();
-    let items = reply.partitions.into_iter().map(|mut partition| {
+    for partition in &mut reply.partitions {
         let known = partition.current_leader.take();
         if call.version >= LEADER_SINCE {
             let (topic, index) = (&partition.topic, partition.partition);
@@ -205,12 +206,14 @@ fn to_wire(call: &Call<'_>, reply: FetchReply) -> FetchResponse {
         {
             leaders.push(leader);
         }
-        (partition.topic.clone(), partition_data(call, partition))
-    });
-    let responses = topics::group(items, |key: TopicKey, partitions| {
-        let (topic, topic_id) = topics::fields(&key);
+    }
+    let of_topic = |same: &mut [FetchedPartition]| {
+        let (topic, topic_id) = topics::fields(&same[0].topic);
+        let partitions = same.iter_mut().map(|partition| partition_data(call, partition)).collect();
         FetchableTopicResponse { topic, topic_id, partitions }
-    });
+    };
+    let responses =
+        reply.partitions.chunk_by_mut(|one, next| one.topic == next.topic).map(of_topic).collect();
     let node_endpoints = leaders
         .into_iter()
         .filter_map(|leader| nodes::one(&view, &call.peer.listener, leader))
@@ -224,7 +227,8 @@ fn to_wire(call: &Call<'_>, reply: FetchReply) -> FetchResponse {
     }
 }
 
-fn partition_data(call: &Call<'_>, partition: FetchedPartition) -> PartitionData {
+/// Takes what the partition holds; moving all of it would cost more than the rest of this.
+fn partition_data(call: &Call<'_>, partition: &mut FetchedPartition) -> PartitionData {
     let leader = |(leader_id, leader_epoch)| LeaderIdAndEpoch { leader_id, leader_epoch };
     let diverging = |(epoch, end_offset)| EpochEndOffset { epoch, end_offset };
     let aborted = |list: Vec<(i64, i64)>| {
@@ -232,7 +236,6 @@ fn partition_data(call: &Call<'_>, partition: FetchedPartition) -> PartitionData
             .map(|(producer_id, first_offset)| AbortedTransaction { producer_id, first_offset })
             .collect()
     };
-    let records: Records = partition.records;
     PartitionData {
         partition_index: partition.partition,
         error_code: for_version(partition.error, ApiKey::Fetch, call.version),
@@ -241,9 +244,9 @@ fn partition_data(call: &Call<'_>, partition: FetchedPartition) -> PartitionData
         log_start_offset: partition.log_start_offset,
         diverging_epoch: partition.diverging.map(diverging).unwrap_or_default(),
         current_leader: partition.current_leader.map(leader).unwrap_or_default(),
-        aborted_transactions: partition.aborted.map(aborted),
+        aborted_transactions: partition.aborted.take().map(aborted),
         preferred_read_replica: partition.preferred_read_replica,
-        records: Some(records),
+        records: Some(std::mem::take(&mut partition.records)),
         ..Default::default()
     }
 }

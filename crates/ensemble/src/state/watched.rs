@@ -1,0 +1,44 @@
+//! The paths that one connection watches.
+use hashbrown::HashSet;
+use std::sync::Arc;
+
+/// A set of paths. Most connections watch nothing or one path, and need no memory for that.
+pub(super) enum Watched {
+    One(Arc<str>),
+    Several(Option<Box<HashSet<Arc<str>>>>),
+}
+
+impl Watched {
+    pub(super) const NOTHING: Watched = Watched::Several(None);
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<str>> {
+        let (one, several) = match self {
+            Watched::One(path) => (Some(path), None),
+            Watched::Several(paths) => (None, paths.as_deref()),
+        };
+        one.into_iter().chain(several.into_iter().flatten())
+    }
+
+    /// Whether the path is new.
+    pub(super) fn insert(&mut self, path: Arc<str>) -> bool {
+        *self = match self {
+            Watched::Several(Some(paths)) => return paths.insert(path),
+            Watched::One(one) if *one == path => return false,
+            Watched::One(one) => Watched::Several(Some(Box::new([one.clone(), path].into()))),
+            Watched::Several(None) => Watched::One(path),
+        };
+        true
+    }
+
+    pub(super) fn remove(&mut self, path: &str) {
+        let was_last = match self {
+            Watched::One(one) => **one == *path,
+            Watched::Several(paths) => {
+                paths.as_mut().is_some_and(|paths| paths.remove(path) && paths.is_empty())
+            }
+        };
+        if was_last {
+            *self = Watched::NOTHING;
+        }
+    }
+}
