@@ -23,7 +23,7 @@ pub(crate) use credentials::close_users;
 pub use elections::{ElectionKind, ElectionResult};
 pub use features::FeatureUpdate;
 pub use inheritance::HeldLogs;
-pub use names::validate_topic_name;
+pub use names::{collide, validate_topic_name};
 pub use quotas::QuotaChange;
 pub use reassignments::{OngoingReassignment, ReassignmentResult, WantedReassignment};
 pub use tokens::TokenChange;

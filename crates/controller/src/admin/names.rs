@@ -27,8 +27,9 @@ pub fn validate_topic_name(name: &str) -> Result<(), AdminError> {
 }
 
 /// Names that differ only in `.` and `_` collide in metrics, so Kafka allows only one of them.
-pub(crate) fn collision_key(name: &str) -> String {
-    name.replace('.', "_")
+pub fn collide(one: &str, other: &str) -> bool {
+    let in_metrics = |byte| if byte == b'.' { b'_' } else { byte };
+    one.len() == other.len() && one.bytes().map(in_metrics).eq(other.bytes().map(in_metrics))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 use super::AdminError;
 use super::assignment::{assign, check};
 use super::configs::tell_of_idle;
-use super::names::{collision_key, validate_topic_name};
+use super::names::{collide, validate_topic_name};
 use crate::config::{AlteredResource, ConfigMap, validate_topic_config};
 use crate::controller::Controller;
 use crate::duties::{assignment_data, create};
@@ -336,8 +336,9 @@ fn check_new(view: &ClusterView, topic: &NewTopic) -> Result<ConfigMap, AdminErr
     if view.topic(&topic.name).is_some() {
         return Err(AdminError::TopicExists(topic.name.clone()));
     }
-    let key = collision_key(&topic.name);
-    if let Some(other) = view.topics.keys().find(|other| collision_key(other) == key) {
+    if topic.name.contains(['.', '_'])
+        && let Some(other) = view.topics.keys().find(|other| collide(other, &topic.name))
+    {
         return Err(AdminError::InvalidTopicName(format!(
             "Topic '{}' collides with existing topic: {other}",
             topic.name

@@ -2,17 +2,21 @@
 use super::Call;
 use crate::errors::Failure;
 use crate::quotas::Mutations;
-use controller::admin::{CreatedTopic, NewTopic};
+use controller::admin::{CreatedTopic, NewTopic, collide};
 use controller::config::{ConfigEntry, DescribedResource, describe};
+use futures_util::future::join_all;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
 use kafka_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Duration;
 
 /// How long a change may take to show, for clients that set no time of their own.
 const PATIENCE_MS: u64 = 5_000;
+
+/// How many topics of a request are created or deleted side by side. Each new view of the cluster costs as much as it has topics, and these share theirs.
+pub(super) const AT_A_TIME: usize = 200;
 
 /// How many settings one answer shows; topics behind that are answered without theirs.
 const ENTRIES_MAX: usize = 500_000;
@@ -32,40 +36,51 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> Cre
     }
     let rights = call.rights();
     let mut mutations = call.mutations(STRICT_SINCE);
-    let mut answered = HashSet::new();
+    let (timeout_ms, validate_only) = (patience_ms(request.timeout_ms), request.validate_only);
     let mut entries_left = ENTRIES_MAX;
     let mut topics = Vec::with_capacity(times.len());
-    for topic in request.topics {
-        if !answered.insert(topic.name.clone()) {
-            continue;
+    let mut wanted = request.topics.into_iter().peekable();
+    while wanted.peek().is_some() {
+        let mut admitted: Vec<(Str, Result<NewTopic, Failure>)> = Vec::new();
+        // A name that collides with an earlier one waits until that one is there, to be refused for it.
+        while admitted.len() < AT_A_TIME
+            && let Some(topic) =
+                wanted.next_if(|next| !admitted.iter().any(|(name, _)| collide(name, &next.name)))
+        {
+            let name = topic.name.clone();
+            let judged = match times.remove(&name) {
+                None => continue,
+                Some(1) if !rights.on_cluster_or_topic(AclOperation::Create, &name) => {
+                    Err(Failure::from(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+                }
+                Some(1) => admit(call, topic, validate_only, &mut mutations).await,
+                Some(_) => {
+                    Err(Failure::new(ErrorCode::INVALID_REQUEST, "Found multiple entries for this topic."))
+                }
+            };
+            admitted.push((name, judged));
         }
-        let name = topic.name.clone();
-        let created = match times.get(&name) {
-            Some(1) if !rights.on_cluster_or_topic(AclOperation::Create, &name) => {
-                Err(Failure::from(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
-            }
-            Some(1) => {
-                let timeout_ms = patience_ms(request.timeout_ms);
-                create(call, topic, request.validate_only, timeout_ms, &mut mutations).await
-            }
-            _ => Err(Failure::new(ErrorCode::INVALID_REQUEST, "Found multiple entries for this topic.")),
-        };
-        let is_open = rights.quietly().on_topic(AclOperation::DescribeConfigs, &name);
-        topics.push(match created {
-            Ok(created) if !is_open => without_settings(name, &created),
-            created => to_wire(call, name, created, &mut entries_left),
+        let creating = admitted.into_iter().map(|(name, judged)| async move {
+            (name, create(call, judged, validate_only, timeout_ms).await)
         });
+        for (name, created) in join_all(creating).await {
+            let is_open = rights.quietly().on_topic(AclOperation::DescribeConfigs, &name);
+            topics.push(match created {
+                Ok(created) if !is_open => without_settings(name, &created),
+                created => to_wire(call, name, created, &mut entries_left),
+            });
+        }
     }
     CreateTopicsResponse { topics, throttle_time_ms: mutations.wait_ms() }
 }
 
-async fn create(
+/// The topic, unless the client's quota is used up.
+async fn admit(
     call: &Call<'_>,
     topic: CreatableTopic,
     validate_only: bool,
-    timeout_ms: u64,
     mutations: &mut Mutations<'_>,
-) -> Result<CreatedTopic, Failure> {
+) -> Result<NewTopic, Failure> {
     let topic = NewTopic {
         name: topic.name.to_string(),
         partitions: topic.num_partitions,
@@ -81,12 +96,21 @@ async fn create(
             .map(|config| (String::from(config.name), config.value.map(String::from)))
             .collect(),
     };
-    let controller = &call.door.node.controller;
     if !validate_only && mutations.are_limited() {
         // What is refused anyway costs nothing.
-        mutations.take(controller.create_topic(&topic, true, timeout_ms).await?.partitions)?;
+        mutations
+            .take(call.door.node.controller.create_topic(&topic, true, PATIENCE_MS).await?.partitions)?;
     }
-    let created = controller.create_topic(&topic, validate_only, timeout_ms).await?;
+    Ok(topic)
+}
+
+async fn create(
+    call: &Call<'_>,
+    admitted: Result<NewTopic, Failure>,
+    validate_only: bool,
+    timeout_ms: u64,
+) -> Result<CreatedTopic, Failure> {
+    let created = call.door.node.controller.create_topic(&admitted?, validate_only, timeout_ms).await?;
     if !validate_only {
         let shows = |view: &std::sync::Arc<controller::ClusterView>| {
             view.topic(&created.name).is_some_and(|topic| {

@@ -1,11 +1,11 @@
 //! DeleteTopics: by name, or from version 6 on by id.
 use super::Call;
-use super::create_topics::patience_ms;
+use super::create_topics::{AT_A_TIME, patience_ms};
 use crate::access::Rights;
 use crate::errors::Failure;
-use crate::quotas::Mutations;
 use controller::admin::AdminError;
 use controller::view::ClusterView;
+use futures_util::future::join_all;
 use kafka_wire::messages::delete_topics::{DeletableTopicResult, DeleteTopicState};
 use kafka_wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use kafka_wire::{ErrorCode, Str, Uuid};
@@ -37,7 +37,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
         *counts.entry((name.clone(), *topic_id)).or_default() += 1;
     }
     let mut mutations = call.mutations(STRICT_SINCE);
-    let mut responses = Vec::with_capacity(wanted.len());
+    let mut admitted = Vec::with_capacity(wanted.len());
     for DeleteTopicState { name, topic_id } in wanted {
         let Some(count) = counts.remove(&(name.clone(), topic_id)) else { continue };
         let resolved = match count {
@@ -45,21 +45,29 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
             _ if topic_id.is_nil() => Err(Failure::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name.")),
             _ => Err(Failure::new(ErrorCode::INVALID_REQUEST, "Duplicate topic id.")),
         };
-        let (name, deleted) = match resolved {
-            Ok((name, id)) => {
-                let timeout_ms = patience_ms(request.timeout_ms);
-                let deleted = delete(call, &name, id, timeout_ms, &mut mutations).await;
-                (Some(name), deleted)
+        let name = resolved.as_ref().map_or(name, |(name, _)| Some(name.clone()));
+        let paid = resolved.and_then(|(name, id)| {
+            if let Some(topic) = view.topic(&name).filter(|_| view.broker_config.topics.delete_enable) {
+                mutations.take(topic.partitions.len() as i32)?;
             }
-            Err(failure) => (name, Err(failure)),
-        };
-        let failure = deleted.err();
-        responses.push(DeletableTopicResult {
-            name,
-            topic_id,
-            error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code),
-            error_message: failure.and_then(|failure| failure.message),
+            Ok((name, id))
         });
+        admitted.push((DeletableTopicResult { name, topic_id, ..Default::default() }, paid));
+    }
+    let (timeout_ms, mut responses) = (patience_ms(request.timeout_ms), Vec::with_capacity(admitted.len()));
+    let mut admitted = admitted.into_iter().peekable();
+    while admitted.peek().is_some() {
+        let deleting = admitted.by_ref().take(AT_A_TIME).map(|(result, paid)| async move {
+            match delete(call, paid, timeout_ms).await {
+                Ok(()) => result,
+                Err(failure) => DeletableTopicResult {
+                    error_code: failure.code,
+                    error_message: failure.message,
+                    ..result
+                },
+            }
+        });
+        responses.extend(join_all(deleting).await);
     }
     DeleteTopicsResponse { responses, throttle_time_ms: mutations.wait_ms() }
 }
@@ -98,17 +106,12 @@ fn resolve(
 
 async fn delete(
     call: &Call<'_>,
-    name: &str,
-    id: Option<Uuid>,
+    admitted: Result<(Str, Option<Uuid>), Failure>,
     timeout_ms: u64,
-    mutations: &mut Mutations<'_>,
 ) -> Result<(), Failure> {
-    let view = call.view();
-    let topic = view.topic(name);
-    let doomed = id.or_else(|| topic.map(|topic| topic.id));
-    if let Some(topic) = topic.filter(|_| view.broker_config.topics.delete_enable) {
-        mutations.take(topic.partitions.len() as i32)?;
-    }
+    let (name, id) = admitted?;
+    let name = name.as_str();
+    let doomed = id.or_else(|| call.view().topic(name).map(|topic| topic.id));
     match call.door.node.controller.delete_topic(name, id, timeout_ms).await {
         Ok(()) => {
             let gone =

@@ -67,6 +67,31 @@ async fn every_version_creates_and_deletes() {
 }
 
 #[tokio::test]
+async fn many_topics_of_one_request_are_answered_in_their_order_and_still_collide() {
+    let node = Node::start().await;
+    let mut client = node.client().await;
+    let mut names: Vec<String> = (0..250).map(|number| format!("many.{number}")).collect();
+    names.insert(3, "many_1".to_owned());
+    let expected = |refusal| {
+        let code = move |name: &String| if name == "many_1" { refusal } else { ErrorCode::NONE };
+        names.iter().map(|name| (Str::from(name), code(name))).collect::<Vec<_>>()
+    };
+    let topics = names.iter().map(|name| topic(name, 1, 1)).collect();
+    let created = ask!(client, CreateTopics 7, CreateTopicsRequest { topics, timeout_ms: 120_000, validate_only: false });
+    let created: Vec<_> = created.topics.into_iter().map(|topic| (topic.name, topic.error_code)).collect();
+    assert_eq!(created, expected(ErrorCode::INVALID_TOPIC_EXCEPTION));
+    let topic_names = names.iter().map(Str::from).collect();
+    let deleted = ask!(client, DeleteTopics 5, DeleteTopicsRequest { topic_names, timeout_ms: 120_000, ..Default::default() });
+    let deleted: Vec<_> = deleted
+        .responses
+        .into_iter()
+        .map(|topic| (topic.name.unwrap_or_default(), topic.error_code))
+        .collect();
+    assert_eq!(deleted, expected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn topics_are_deleted_by_id_from_version_6_on() {
     let node = Node::start().await;
     let mut client = node.client().await;
