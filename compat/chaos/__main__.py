@@ -36,6 +36,10 @@ SETTINGS = {
     "group.consumer.min.session.timeout.ms": "4000",
     "group.consumer.heartbeat.interval.ms": "500",
     "group.consumer.min.heartbeat.interval.ms": "500",
+    **{f"group.{kind}.{least}session.timeout.ms": "4000" for kind in ("share", "streams") for least in ("", "min.")},
+    **{f"group.{kind}.{least}heartbeat.interval.ms": "500" for kind in ("share", "streams") for least in ("", "min.")},
+    "group.share.min.record.lock.duration.ms": "4000",
+    "group.share.record.lock.duration.ms": "4000",
     # A node that comes back with an empty disk takes its place by itself.
     "controller.quorum.auto.join.enable": "true",
     # Snapshots and segments change under load, too.

@@ -1,7 +1,9 @@
 """What every client of the load has in common: a thread that works while it may, and the pulse of its successes."""
 
+import sys
 import threading
 import time
+import traceback
 
 
 class Pulse:
@@ -93,6 +95,11 @@ class Actor(threading.Thread):
     def wait_idle(self, timeout):
         """False if it is still busy after `timeout` seconds."""
         return self.idle.wait(timeout)
+
+    def busy(self):
+        """The finding that it doesn't come to rest, with the place where it stands."""
+        place = traceback.extract_stack(sys._current_frames()[self.ident])[-2:]
+        return f"{self.name} is still busy, at " + " in ".join(f"`{frame.line}`" for frame in reversed(place))
 
     def end(self):
         """Ends the thread."""

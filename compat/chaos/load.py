@@ -1,11 +1,12 @@
 """All clients of a run, and what the oracles know of them so far."""
 
 import time
+from collections import Counter
 
 from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
-from chaos import oracles, transactions
+from chaos import oracles, sharers, streams, transactions
 from chaos.consumers import Committer, Follower
 from chaos.coordination import ROOT, Notes, connect
 from chaos.ephemerals import FOLDER, Leaver, Owner
@@ -20,10 +21,11 @@ from harness.waiting import wait_until
 
 ORDERED, PLAIN, TRANSACTIONAL = TOPICS = ["chaos-idempotent", "chaos-plain", "chaos-transactional"]
 # Lies between the nodes and their clients, which the judges must find.
-PLANTS = ["aborted-is-shown", "commit-aborts"]
+PLANTS = ["aborted-is-shown", "commit-aborts", "offset-forgotten", "accept-forgotten", "counted-twice"]
 IDLE_SECONDS = 60.0
 FLUSH_SECONDS = 60.0
 CATCH_UP_SECONDS = 30.0
+GROUP_SECONDS = 120.0
 # How long after its timeout a session may live on while leaders change: each new leader gives it its full timeout.
 LATE_MS = 40_000
 
@@ -50,7 +52,14 @@ class Load:
         self.follower = Follower(cluster.kafka, TOPICS, "read_uncommitted" if plant == "aborted-is-shown" else "read_committed")
         self.committer = Committer(cluster.kafka, ORDERED)
         self.progress = Progress()
-        self.members = [Member(cluster.kafka, ORDERED, self.progress, number) for number in range(2)]
+        self.shares = sharers.Shares()
+        sharers.configure(cluster.kafka)
+        self.streams = streams.Streams(cluster.kafka, ORDERED, replicas, cluster.folder, counts_twice=plant == "counted-twice")
+        self.members = [
+            *(Member(cluster.kafka, ORDERED, self.progress, number, plant == "offset-forgotten") for number in range(2)),
+            *(sharers.Sharer(cluster.kafka, ORDERED, self.shares, number, plant == "accept-forgotten") for number in range(2)),
+            self.streams,
+        ]
         # In the order in which they are stopped: those that change something first.
         self.changing = [
             *self.writers, *(Holder(cluster.zk, number) for number in range(3)),
@@ -80,9 +89,10 @@ class Load:
         problems = []
         for actor in self.actors:
             actor.measured()
+        self.streams.kill_one()
         for actor in self.changing:
             actor.pause()
-        problems += [f"{actor.name} is still busy" for actor in self.changing if not actor.wait_idle(IDLE_SECONDS)]
+        problems += [actor.busy() for actor in self.changing if not actor.wait_idle(IDLE_SECONDS)]
         for producer in (self.ordered, self.plain):
             left = producer.flush(FLUSH_SECONDS)
             if left:
@@ -94,7 +104,7 @@ class Load:
         problems += self.late_watches()
         for actor in self.watching:
             actor.pause()
-        problems += [f"{actor.name} is still busy" for actor in self.watching if not actor.wait_idle(IDLE_SECONDS)]
+        problems += [actor.busy() for actor in self.watching if not actor.wait_idle(IDLE_SECONDS)]
         problems += self.late_records()
         problems += self.late_members()
         self.follower.pause()
@@ -128,16 +138,26 @@ class Load:
         return []
 
     def late_members(self):
-        """The group must get every record that the consumer has got; then its members pause."""
+        """Each group must get every record that the consumer has got; then its members pause."""
         ends = {partition: self.follower.next[ORDERED, partition] for partition in range(PARTITIONS)}
-        problems = []
-        try:
-            wait_until(lambda: all(self.progress.delivered[at] >= end for at, end in ends.items()), FLUSH_SECONDS)
-        except AssertionError:
-            problems.append(f"the group does not get on: {dict(self.progress.delivered)} of {ends}")
+        values, problems = self.ordered_values(), []
+        lacks = {
+            "group of KIP-848": lambda: {at: end for at, end in ends.items() if self.progress.delivered[at] < end},
+            "share group": lambda: self.shares.missing(ends),
+            "streams group": lambda: self.streams.uncounted(values),
+        }
+        for group, lack in lacks.items():
+            try:
+                wait_until(lambda: not lack(), GROUP_SECONDS)
+            except AssertionError:
+                problems.append(f"the {group} does not get on, it lacks {lack()}")
         for member in self.members:
             member.pause()
-        return problems + [f"{member.name} is still busy" for member in self.members if not member.wait_idle(IDLE_SECONDS)]
+        return problems + [member.busy() for member in self.members if not member.wait_idle(IDLE_SECONDS)]
+
+    def ordered_values(self):
+        """How often the topic that the groups read has each value."""
+        return Counter(value for partition in range(PARTITIONS) for value in list(self.follower.records[ORDERED, partition].values()))
 
     def mark(self):
         """Writes the marker; the zxid of that."""
@@ -195,6 +215,7 @@ class Load:
             verdict.add(oracles.judge_records(producer.sent, held, ordered))
         held = {partition: self.follower.records[TRANSACTIONAL, partition] for partition in range(PARTITIONS)}
         verdict.add(transactions.judge(self.transactor.transactions, held))
+        verdict.problems += [*self.progress.problems, *self.shares.problems, *streams.judge(self.streams.counts, self.ordered_values())]
         return verdict
 
     def judge_trees(self):

@@ -19,6 +19,7 @@ class Progress:
     def __init__(self) -> None:
         self.delivered: dict[int, int] = defaultdict(int)
         self.committed: dict[int, int] = defaultdict(int)
+        self.problems: list[str] = []
 
 
 class Member(Actor):
@@ -26,8 +27,10 @@ class Member(Actor):
 
     kind = "group of KIP-848"
 
-    def __init__(self, bootstrap: str, topic: str, progress: Progress, number: int) -> None:
+    def __init__(self, bootstrap: str, topic: str, progress: Progress, number: int, forgets: bool = False) -> None:
         super().__init__(f"member {number}")
+        # A planted bug.
+        self.forgets = forgets
         self.topic = topic
         self.progress = progress
         self.chance = random.Random(number)
@@ -60,9 +63,10 @@ class Member(Actor):
     def take(self, partition: int, offset: int) -> int:
         """One record; the offset behind it."""
         if offset > self.progress.delivered[partition]:
-            self.problem(f"got offset {offset} of partition {partition}, but nobody got {self.progress.delivered[partition]}")
+            skipped = self.progress.delivered[partition]
+            self.progress.problems.append(f"{self.name} got {partition}/{offset}, but nobody got {skipped}")
         if offset < self.floors.pop(partition, 0):
-            self.problem(f"began partition {partition} at {offset}, before a commit that was acknowledged")
+            self.progress.problems.append(f"{self.name} began at {partition}/{offset}, before a commit that was acknowledged")
         self.progress.delivered[partition] = max(self.progress.delivered[partition], offset + 1)
         self.pulses[None].beat()
         return offset + 1
@@ -71,8 +75,9 @@ class Member(Actor):
         """Commits; what fails is committed with the next records."""
         if not ends:
             return
+        offsets = [TopicPartition(self.topic, *one) for one in ends.items()]
         try:
-            answers = self.consumer.commit(offsets=[TopicPartition(self.topic, *one) for one in ends.items()], asynchronous=False)
+            answers = offsets if self.forgets else self.consumer.commit(offsets=offsets, asynchronous=False)
         except KafkaException:
             return
         self.progress.committed.update({one.partition: one.offset for one in answers if one.error is None})

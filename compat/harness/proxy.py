@@ -9,6 +9,8 @@ with lost packets that TCP sends again, what was held goes on when the rule ends
 import asyncio
 import socket
 import threading
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 
 from harness.sockets import owner
 
@@ -50,6 +52,10 @@ class Proxy:
         # By node: [address of the node's own door, port of ours, the socket that listens while the node is there].
         self.doors = {}
         self.tasks = set()
+        # Finding a socket's process takes hundreds of system calls. Beside busy clients each of them would wait for the interpreter's lock, and
+        # all traffic with it.
+        self.finder = ProcessPoolExecutor(1, get_context("spawn"))
+        self.finder.submit(int).result()
         self.thread = threading.Thread(target=self._run, daemon=True, name="proxy")
         started = threading.Event()
         self.loop.call_soon(started.set)
@@ -115,7 +121,8 @@ class Proxy:
     async def _accepted(self, node, address, accepted):
         """Connects an accepted connection on, or refuses it as the node does."""
         try:
-            process = owner(accepted.getpeername(), accepted.getsockname(), self.processes())
+            ends = accepted.getpeername(), accepted.getsockname()
+            process = await self.loop.run_in_executor(self.finder, owner, *ends, self.processes())
         except OSError:
             # It is gone already.
             accepted.close()
@@ -174,6 +181,7 @@ class Proxy:
         self._do(end())
         self.loop.call_soon_threadsafe(self.loop.stop)
         self.thread.join(20)
+        self.finder.shutdown(cancel_futures=True)
 
 
 def _reset(writer):

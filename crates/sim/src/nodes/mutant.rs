@@ -44,11 +44,13 @@ pub enum Mutant {
     TransactionNeverTimesOut,
     /// A member of a group is given partitions that others own.
     PartitionGivenTwice,
+    /// A member of a streams group is given tasks that others run.
+    TaskGivenTwice,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 13] = [
+    pub const ALL: [Mutant; 14] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -62,6 +64,7 @@ impl Mutant {
         Mutant::OffsetOfTransactionLost,
         Mutant::TransactionNeverTimesOut,
         Mutant::PartitionGivenTwice,
+        Mutant::TaskGivenTwice,
     ];
 
     /// Its name on the command line.
@@ -80,6 +83,7 @@ impl Mutant {
             Mutant::OffsetOfTransactionLost => "offset-of-transaction-lost",
             Mutant::TransactionNeverTimesOut => "transaction-never-times-out",
             Mutant::PartitionGivenTwice => "partition-given-twice",
+            Mutant::TaskGivenTwice => "task-given-twice",
         }
     }
 
@@ -139,6 +143,10 @@ impl Mutant {
         {
             let topics = beat.assignment.iter_mut().flat_map(|assignment| &mut assignment.topic_partitions);
             topics.for_each(|topic| topic.partitions = (0..super::kafka::PARTITIONS).collect());
+        }
+        if let (Mutant::TaskGivenTwice, Response::StreamsGroupHeartbeat(beat)) = (self, &mut *response) {
+            let tasks = beat.active_tasks.iter_mut().flatten();
+            tasks.for_each(|ids| ids.partitions = (0..super::kafka::PARTITIONS).collect());
         }
         let Response::Fetch(fetched) = response else { return };
         for partition in fetched.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {

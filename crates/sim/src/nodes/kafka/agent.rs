@@ -3,7 +3,7 @@
 //! Invariant: at most one request is under way; an answer on a connection that was given up is never looked at.
 use super::committer::Committer;
 use super::consumer::Consumer;
-use super::member::Member;
+use super::member::{Member, Protocol};
 use super::producer::Producer;
 use super::sharer::Sharer;
 use super::transactor::Transactor;
@@ -110,9 +110,15 @@ impl Agent {
         Agent::new(id, network, dice, nodes, false, Role::Sharer(Sharer::new(id)))
     }
 
-    /// A member of a group of KIP-848.
-    pub(in crate::nodes) fn member(id: usize, network: Arc<Network>, dice: Dice, nodes: usize) -> Agent {
-        Agent::new(id, network, dice, nodes, false, Role::Member(Member::new(id)))
+    /// A member of a group of KIP-848, or of a streams group.
+    pub(in crate::nodes) fn member(
+        id: usize,
+        network: Arc<Network>,
+        dice: Dice,
+        nodes: usize,
+        protocol: Protocol,
+    ) -> Agent {
+        Agent::new(id, network, dice, nodes, false, Role::Member(Member::new(id, protocol)))
     }
 
     fn new(id: usize, network: Arc<Network>, dice: Dice, nodes: usize, durable: bool, role: Role) -> Agent {

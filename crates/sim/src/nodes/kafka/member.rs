@@ -1,4 +1,4 @@
-//! A member of a consumer group of KIP-848: it takes what it is assigned, commits for it, and now and then leaves or dies.
+//! A member of a consumer group of KIP-848 or of a streams group, whose tasks are the topic's partitions: it takes what it is assigned, commits for it, and now and then leaves or dies.
 //!
 //! Laws: in one epoch a partition has one owner; a member whose partition another one has got since can't commit; in the end the living
 //! members share all partitions.
@@ -7,14 +7,14 @@ use super::{PARTITIONS, TOPIC};
 use crate::nodes::dice::Dice;
 use kafka_wire::messages::consumer_group_heartbeat::TopicPartitions;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::messages::streams_group_heartbeat::{Subtopology, TaskIds, Topology};
 use kafka_wire::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, FindCoordinatorRequest,
-    OffsetCommitRequest,
+    ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, OffsetCommitRequest, StreamsGroupHeartbeatRequest,
 };
 use kafka_wire::{ErrorCode, Response, Str, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
-const GROUP: &str = "members";
+const SUBTOPOLOGY: &str = "0";
 const REBALANCE_TIMEOUT_MS: i32 = 2_000;
 /// The epochs with which a member joins and leaves.
 const JOINS: i32 = 0;
@@ -32,7 +32,22 @@ const RETRIED: [ErrorCode; 6] = [
 const FENCING: [ErrorCode; 3] =
     [ErrorCode::UNKNOWN_MEMBER_ID, ErrorCode::FENCED_MEMBER_EPOCH, ErrorCode::GROUP_ID_NOT_FOUND];
 
-/// Who was told to own what.
+/// The protocols; each has a group of its own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::nodes) enum Protocol {
+    Consumer,
+    Streams,
+}
+
+impl Protocol {
+    pub(in crate::nodes) const ALL: [Protocol; 2] = [Protocol::Consumer, Protocol::Streams];
+
+    fn group(self) -> Str {
+        Str::from_static(if self == Protocol::Consumer { "members" } else { "streams" })
+    }
+}
+
+/// Who was told to own what, in one group.
 #[derive(Default)]
 pub(super) struct Owners {
     /// By partition and epoch.
@@ -58,6 +73,7 @@ impl Owners {
 /// The member.
 pub(super) struct Member {
     name: usize,
+    protocol: Protocol,
     lives: u32,
     epoch: i32,
     topic_id: Uuid,
@@ -70,9 +86,10 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(name: usize) -> Member {
+    pub(super) fn new(name: usize, protocol: Protocol) -> Member {
         Member {
             name,
+            protocol,
             lives: 0,
             epoch: JOINS,
             topic_id: Uuid::nil(),
@@ -113,12 +130,13 @@ impl Member {
         &mut self,
         dice: &mut Dice,
         now_ms: u64,
-        owners: &mut Owners,
+        groups: &mut [Owners],
     ) -> Option<(Option<usize>, Ask)> {
+        let owners = &mut groups[self.protocol as usize];
         let Some(coordinator) = self.coordinator else {
             return Some((
                 None,
-                (FindCoordinatorRequest { key: Str::from(GROUP), ..Default::default() }.into(), 2),
+                (FindCoordinatorRequest { key: self.protocol.group(), ..Default::default() }.into(), 2),
             ));
         };
         if now_ms < self.next_ms {
@@ -149,10 +167,40 @@ impl Member {
     }
 
     fn heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> Ask {
+        match self.protocol {
+            Protocol::Consumer => self.consumer_heartbeat(member_epoch, partitions),
+            Protocol::Streams => self.streams_heartbeat(member_epoch, partitions),
+        }
+    }
+
+    fn streams_heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> Ask {
+        let subtopology_id = Str::from_static(SUBTOPOLOGY);
+        let only = Subtopology {
+            subtopology_id: subtopology_id.clone(),
+            source_topics: vec![Str::from(TOPIC)],
+            ..Default::default()
+        };
+        let owned = (!partitions.is_empty()).then_some(TaskIds { subtopology_id, partitions });
+        let request = StreamsGroupHeartbeatRequest {
+            group_id: self.protocol.group(),
+            member_id: self.id(),
+            member_epoch,
+            rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
+            topology: (member_epoch == JOINS).then(|| Topology { epoch: 0, subtopologies: vec![only] }),
+            active_tasks: Some(owned.into_iter().collect()),
+            standby_tasks: Some(Vec::new()),
+            warmup_tasks: Some(Vec::new()),
+            process_id: Some(self.id()),
+            ..Default::default()
+        };
+        (request.into(), 0)
+    }
+
+    fn consumer_heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> Ask {
         let owned =
             (!partitions.is_empty()).then_some(TopicPartitions { topic_id: self.topic_id, partitions });
         let request = ConsumerGroupHeartbeatRequest {
-            group_id: Str::from(GROUP),
+            group_id: self.protocol.group(),
             member_id: self.id(),
             member_epoch,
             rebalance_timeout_ms: REBALANCE_TIMEOUT_MS,
@@ -166,7 +214,7 @@ impl Member {
     fn commit(&self, partition_index: i32) -> Ask {
         let partitions = vec![OffsetCommitRequestPartition { partition_index, ..Default::default() }];
         let request = OffsetCommitRequest {
-            group_id: Str::from(GROUP),
+            group_id: self.protocol.group(),
             member_id: self.id(),
             generation_id_or_member_epoch: self.epoch,
             topics: vec![OffsetCommitRequestTopic {
@@ -180,14 +228,27 @@ impl Member {
     }
 
     /// Takes an answer; false if it is to go on after a pause.
-    pub(super) fn hear(&mut self, response: Response, owners: &mut Owners) -> Result<bool, String> {
+    pub(super) fn hear(&mut self, response: Response, groups: &mut [Owners]) -> Result<bool, String> {
+        let owners = &mut groups[self.protocol as usize];
         let error = match response {
             Response::FindCoordinator(found) => {
                 self.coordinator = usize::try_from(found.node_id).ok();
                 found.error_code
             }
             Response::ConsumerGroupHeartbeat(beat) if beat.error_code.is_error() => beat.error_code,
-            Response::ConsumerGroupHeartbeat(beat) => return self.take(beat, owners).map(|()| true),
+            Response::ConsumerGroupHeartbeat(beat) => {
+                let topics = beat.assignment.map(|assignment| assignment.topic_partitions);
+                self.topic_id = topics.iter().flatten().next().map_or(self.topic_id, |topic| topic.topic_id);
+                let assigned =
+                    topics.map(|topics| topics.into_iter().flat_map(|topic| topic.partitions).collect());
+                return self.take(beat.member_epoch, assigned, owners).map(|()| true);
+            }
+            Response::StreamsGroupHeartbeat(beat) if beat.error_code.is_error() => beat.error_code,
+            Response::StreamsGroupHeartbeat(beat) => {
+                let assigned =
+                    beat.active_tasks.map(|tasks| tasks.into_iter().flat_map(|ids| ids.partitions).collect());
+                return self.take(beat.member_epoch, assigned, owners).map(|()| true);
+            }
             Response::OffsetCommit(committed) => {
                 let answer = committed.topics.iter().flat_map(|topic| &topic.partitions).next();
                 let error =
@@ -216,15 +277,20 @@ impl Member {
         Ok(false)
     }
 
-    fn take(&mut self, beat: ConsumerGroupHeartbeatResponse, owners: &mut Owners) -> Result<(), String> {
-        if beat.member_epoch == LEAVES {
+    /// Takes its epoch, and its partitions if they have changed.
+    fn take(
+        &mut self,
+        epoch: i32,
+        assigned: Option<BTreeSet<i32>>,
+        owners: &mut Owners,
+    ) -> Result<(), String> {
+        if epoch == LEAVES {
             return Ok(());
         }
-        self.epoch = beat.member_epoch;
+        self.epoch = epoch;
         let owned = owners.owned.entry(self.name).or_default();
-        if let Some(assignment) = beat.assignment {
-            self.topic_id = assignment.topic_partitions.first().map_or(self.topic_id, |topic| topic.topic_id);
-            *owned = assignment.topic_partitions.into_iter().flat_map(|topic| topic.partitions).collect();
+        if let Some(assigned) = assigned {
+            *owned = assigned;
         }
         for partition in owned.iter() {
             let owner = owners.told.entry((*partition, self.epoch)).or_insert_with(|| self.id());

@@ -14,6 +14,7 @@ mod transactor;
 
 pub(super) use agent::{Agent, FIRST_CLIENT};
 pub(super) use judge::judge;
+pub(super) use member::Protocol;
 pub(super) use sharer::{ACCEPT, RELEASE, twist_verdicts};
 pub(super) use tally::Tally;
 

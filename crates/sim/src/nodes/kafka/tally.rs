@@ -1,7 +1,7 @@
 //! What producers were promised and consumers were shown.
 //!
 //! Invariant: what a consumer was shown at an offset stays there, whoever leads.
-use super::member::Owners;
+use super::member::{Owners, Protocol};
 use super::shares::Shares;
 use super::transactions::Transactions;
 use bytes::Bytes;
@@ -17,15 +17,15 @@ pub(in crate::nodes) struct Tally {
     /// What was shown, by partition and offset.
     pub(super) shown: BTreeMap<(i32, i64), Bytes>,
     pub(super) transactions: Transactions,
-    pub(super) owners: Owners,
+    pub(super) owners: [Owners; Protocol::ALL.len()],
     /// The next number of a record.
     unique: u64,
 }
 
 impl Tally {
-    /// Whether the members of the group share all partitions.
+    /// Whether the members of each group share all partitions.
     pub(in crate::nodes) fn is_settled(&self) -> bool {
-        self.owners.is_settled()
+        self.owners.iter().all(Owners::is_settled)
     }
 
     /// Data that no other record has.

@@ -167,8 +167,8 @@ impl Simulation {
             for is_v2 in [false, true] {
                 agents.push(Agent::transactor(agents.len(), network.clone(), dice.fork(), plan.nodes, is_v2));
             }
-            for _ in 0..kafka::PARTITIONS {
-                agents.push(Agent::member(agents.len(), network.clone(), dice.fork(), plan.nodes));
+            for protocol in kafka::Protocol::ALL.repeat(kafka::PARTITIONS as usize) {
+                agents.push(Agent::member(agents.len(), network.clone(), dice.fork(), plan.nodes, protocol));
             }
         }
         for _ in 0..if plan.agents.is_some() { SHARERS } else { 0 } {
@@ -266,7 +266,7 @@ impl Simulation {
                 simulation.agents.iter().all(|agent| agent.is_done(&ends))
             },
         )?;
-        self.until(begun, "the members of the group share its partitions", |simulation| {
+        self.until(begun, "the members of each group share its partitions", |simulation| {
             simulation.agents.is_empty() || simulation.tally.is_settled()
         })?;
         self.until(begun, "all nodes have the same tree", Simulation::is_level)
