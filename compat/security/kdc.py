@@ -9,14 +9,15 @@ from pathlib import Path
 from harness import ports
 from harness.waiting import wait_until
 
-REALM = "ZOOLOG.TEST"
-PACKAGES = "krb5-kdc krb5-admin-server libkrb5-dev libclang-dev"
+# That of kazoo's own tests.
+REALM = "KAZOOTEST.ORG"
+PACKAGES = "krb5-kdc krb5-admin-server krb5-user libkrb5-dev libclang-dev"
 PATH = f"{os.environ['PATH']}:/usr/sbin"
 
 
 def is_installed() -> bool:
     """Whether the programs of `PACKAGES` are there."""
-    return all(shutil.which(program, path=PATH) for program in ("krb5kdc", "kdb5_util", "kadmin.local", "krb5-config"))
+    return all(shutil.which(program, path=PATH) for program in ("krb5kdc", "kdb5_util", "kadmin.local", "kinit", "krb5-config"))
 
 
 class Kdc:
@@ -60,13 +61,17 @@ udp_preference_limit = 1
         done = subprocess.run(line, env=self._variables, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
 
-    def module(self, name: str) -> str:
-        """Makes a principal with a keytab of its own, unless it is there; returns the login module that uses it."""
+    def keytab(self, name: str) -> Path:
+        """Makes a principal with a keytab of its own, unless it is there."""
         keytab = self.folder / f"{name.replace('/', '-')}.keytab"
         if not keytab.exists():
             self._run("kadmin.local", "addprinc", "-randkey", name)
             self._run("kadmin.local", "ktadd", "-k", str(keytab), name)
-        options = f'useKeyTab=true storeKey=true keyTab="{keytab}" principal="{name}@{REALM}"'
+        return keytab
+
+    def module(self, name: str) -> str:
+        """The login module of a principal."""
+        options = f'useKeyTab=true storeKey=true keyTab="{self.keytab(name)}" principal="{name}@{REALM}"'
         return f"com.sun.security.auth.module.Krb5LoginModule required {options};"
 
     def close(self) -> None:

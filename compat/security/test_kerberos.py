@@ -1,16 +1,18 @@
-"""Logins by Kerberos at both doors, by Java's clients, with a KDC of this test's own and a build with the feature `gssapi`."""
+"""Logins by Kerberos by Java's clients and kazoo, with a KDC of this test's own and a build with the feature `gssapi`."""
 
 import contextlib
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from harness import java
+from harness import java, upstream
 from harness.node import NodeError
 from harness.paths import ROOT
+from harness.ports import block
 from harness.zkcli import MAIN
 from security import kdc
 
@@ -36,8 +38,8 @@ def realm(tmp_path_factory):
 def binary(realm):
     if named := os.environ.get("ZOOLOG_GSSAPI_BIN"):
         return Path(named).resolve()
-    subprocess.run(["cargo", "build", "--locked", "--package", "zoolog", "--features", "gssapi"], cwd=ROOT, check=True)
-    return shutil.copy(Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug/zoolog", realm.folder)
+    subprocess.run(["cargo", "build", "--release", "--locked", "--features", "gssapi"], cwd=ROOT, check=True)
+    return shutil.copy(Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release/zoolog", realm.folder)
 
 
 def test_kafka_clients_are_who_the_rules_make_of_their_tickets(new_node, realm, binary, tmp_path):
@@ -84,6 +86,19 @@ def test_zookeeper_clients_are_who_their_tickets_say(new_node, realm, binary, tm
         "zookeeper-3.9.5", MAIN, "-waitforconnection", "-server", node.zk, stdin="\n".join([*commands, ""]), merge=True,
         check=False, options=[f"-D{key}={value}" for key, value in options.items()]).stdout.splitlines()
     assert {"apples", "Insufficient permission : /his", f"sasl: {name}"} <= set(said), said
+
+
+def test_the_tests_of_kazoo(realm, binary, tmp_path):
+    # It is compiled against the system's Kerberos, so that it can't stand among the requirements of all suites.
+    subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--target", tmp_path, "kerberos==1.3.1"], check=True)
+    for file, principal in [("client", "client"), ("server", "zookeeper/127.0.0.1")]:
+        shutil.copy(realm.keytab(principal), tmp_path / f"{file}.keytab")
+    kazoo = ROOT / "compat/kazoo"
+    upstream.run(kazoo, ["--pyargs", "kazoo.tests.test_sasl"], {
+        "PATH": f"{kazoo}{os.pathsep}{os.environ['PATH']}", "ZOOLOG_BIN": str(binary), "CI": "true",
+        "ZOOKEEPER_CLASSPATH": "not-used", "ZOOKEEPER_VERSION": "3.9.5", "ZOOKEEPER_CLUSTER_SIZE": "1",
+        "ZOOKEEPER_PORT_OFFSET": str(block(5)), "KRB5_TEST_ENV": str(tmp_path), "KRB5CCNAME": str(tmp_path / "tickets"),
+    }, python_path=[tmp_path], ledger="allowed-kerberos.txt")
 
 
 def test_a_keytab_without_the_key_stops_the_start(new_node, realm, binary):

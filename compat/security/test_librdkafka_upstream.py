@@ -7,8 +7,8 @@ import pytest
 
 from harness import java
 from harness.cluster import Cluster
+from harness.librdkafka import Runner
 from harness.node import KAFKA_LINE, from_environment
-from security import runner
 from security.authority import PASSWORD, Authority
 from security.oauth import Service
 from security.relay import distant
@@ -37,10 +37,14 @@ def service():
 
 
 @pytest.fixture(scope="module")
-def cluster(signer, service):
+def runner():
+    return Runner("security", ["0097", "0109", "0115", "0119", "0126", "0133", "0135", "0142"])
+
+
+@pytest.fixture(scope="module")
+def cluster(signer, service, runner):
     if from_environment():
         pytest.skip("needs nodes with settings of their own")
-    runner.build()
     nodes = Cluster(settings={
         "ssl.keystore.location": signer.sign("node"),
         "ssl.keystore.password": PASSWORD,
@@ -65,7 +69,7 @@ def cluster(signer, service):
 
 
 @pytest.fixture
-def upstream(cluster, signer, service, tmp_path):
+def upstream(cluster, runner, signer, service, tmp_path):
     """Runs a test through the listener of a protocol."""
     files = {
         "pkcs": "client.p12", "pub_der": "client.der", "pub_pem": "client.crt", "priv_der": "key.der", "priv_pem": "locked.key",

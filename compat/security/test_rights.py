@@ -18,12 +18,10 @@ from confluent_kafka.admin import (
 )
 from kazoo.exceptions import NoAuthError
 
-from harness import raw
 from harness.waiting import wait_until
 from security.authority import PASSWORD
 
 WAIT = 60
-SASL, AUTH_FAILED = 102, -115
 
 
 @pytest.fixture
@@ -43,7 +41,6 @@ def secured(new_node, authority, tmp_path):
         "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
         "super.users": "User:admin",
         "offsets.topic.num.partitions": "1",
-        "maxClientCnxns": "0",
     }).start()
 
 
@@ -91,19 +88,3 @@ def test_rights_come_from_both_doors_and_hide_what_they_do_not_show(secured, aut
     wait_until(lambda: list(ann.list_topics(timeout=WAIT).topics) == ["orders"], WAIT, every=0.1)
     his.set("/config/users/ann", b'{"version":1,"config":{}}')
     wait_until(lambda: not admin.describe_user_scram_credentials(request_timeout=WAIT).result(), WAIT, every=0.1)
-
-
-@pytest.mark.long
-def test_a_thousand_failed_logins_of_zookeeper_clients_leave_another_alone(secured, zk_of):
-    ann = zk_of("ann")
-    ann.create("/hers")
-    for turn in range(1, 21):
-        guessers = [raw.Session(secured.zk) for _ in range(50)]
-        for guesser in guessers:
-            guesser.send(1, SASL, raw.frame(b""))
-            guesser.send(2, SASL, raw.frame(b'username="ann",response=guessed'))
-        assert ann.set("/hers", b"").version == turn
-        for guesser in guessers:
-            errors = [guesser.reply()[2] for _ in range(2)]
-            assert errors == [0, AUTH_FAILED] and raw.is_closed(guesser.socket)
-            guesser.close()

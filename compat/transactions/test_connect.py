@@ -45,9 +45,10 @@ def create_connector(port):
         return False
 
 
-@pytest.mark.long
+@pytest.mark.parametrize("lives", [1, pytest.param(3, marks=pytest.mark.long)])
 @pytest.mark.timeout(600)
-def test_a_source_writes_each_number_once_although_its_worker_is_killed(node, tmp_path):
+def test_a_source_writes_each_number_once_although_its_worker_is_killed(new_node, tmp_path, lives):
+    node = new_node().start()
     topics.create(node.kafka, "numbers")
     source = Path(__file__).with_name("Counting.java")
     subprocess.run(["javac", "-proc:none", "-cp", jars("kafka-4.3.1"), "-d", tmp_path, source], check=True)
@@ -58,7 +59,7 @@ def test_a_source_writes_each_number_once_although_its_worker_is_killed(node, tm
     settings = tmp_path / "worker.properties"
     settings.write_text(WORKER.format(address=node.kafka, port=port))
     line = java.command("kafka-4.3.1", "org.apache.kafka.connect.cli.ConnectDistributed", settings, class_path=[tmp_path])
-    for life in range(2):
+    for life in range(lives):
         before = len(committed(node.kafka, "numbers"))
         worker = subprocess.Popen(line, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:

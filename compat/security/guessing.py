@@ -1,0 +1,47 @@
+"""Wrong logins at a node of the test's own, by a schedule, each on a new connection."""
+
+import socket
+import struct
+import time
+from collections import deque
+
+from harness import raw
+
+GUESSES = 5_000
+PER_SECOND = 1_000
+# The answers are read so many guesses later: Kafka's door holds a refusal back for 100 ms.
+UNDER_WAY = 300
+SASL, AUTH_FAILED = 102, struct.pack(">i", -115)
+SASL_HANDSHAKE, SASL_AUTHENTICATE, AUTHENTICATION_FAILED = 17, 36, struct.pack(">h", 58)
+
+ZOOKEEPER = [
+    struct.pack(">iqiq", 0, 0, 10_000, 0) + raw.frame(bytes(16)),
+    struct.pack(">ii", 1, SASL) + raw.frame(b""),
+    struct.pack(">ii", 2, SASL) + raw.frame(b'username="ann",response=guessed'),
+]
+KAFKA = [
+    struct.pack(">hhihh", SASL_HANDSHAKE, 1, 1, -1, 5) + b"PLAIN",
+    struct.pack(">hhih", SASL_AUTHENTICATE, 0, 2, -1) + raw.frame(b"\0ann\0guessed"),
+]
+
+
+def is_refused(door: str, connection: socket.socket) -> bool:
+    """Whether the last answer says that the login has failed."""
+    with connection:
+        last = [raw.receive_frame(connection) for _ in (ZOOKEEPER if door == "zk" else KAFKA)][-1]
+    return bool(last[12:16] == AUTH_FAILED if door == "zk" else last[4:6] == AUTHENTICATION_FAILED)
+
+
+def storm(door: str, address: str) -> tuple[int, float]:
+    """How many guesses were refused, and within how many seconds they were sent."""
+    guess = b"".join(map(raw.frame, ZOOKEEPER if door == "zk" else KAFKA))
+    begun, refused = time.monotonic(), 0
+    under_way: deque[socket.socket] = deque()
+    for number in range(GUESSES):
+        time.sleep(max(0.0, begun + number / PER_SECOND - time.monotonic()))
+        under_way.append(raw.connect(address))
+        under_way[-1].sendall(guess)
+        if len(under_way) > UNDER_WAY:
+            refused += is_refused(door, under_way.popleft())
+    seconds = time.monotonic() - begun
+    return refused + sum(is_refused(door, connection) for connection in under_way), seconds
