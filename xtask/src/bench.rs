@@ -14,10 +14,20 @@ const JAR_SETS: [&str; 2] = ["zookeeper-3.9.5", "kafka-4.3.1"];
 pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     let jars = root.join("target").join("bench").join("jars");
     toolbox::copy_jars(&root.join("bench").join("pom.xml"), &JAR_SETS, &jars)?;
-    compat::build_server(root)?;
+    if arguments.iter().any(|argument| argument == "--flames") {
+        build_with_symbols(root)?;
+    } else {
+        compat::build_server(root)?;
+    }
     let mut command = bench(root, "peers");
     command.arg("--binary").arg(compat::server(root)).arg("--jars").arg(jars);
     process::run(report_paths(root, &mut command).args(arguments))
+}
+
+/// A profile names functions, which the stripped release binary can't.
+fn build_with_symbols(root: &Path) -> Result<()> {
+    let server = ["rustc", "--release", "--locked", "--package", "zoolog", "--bin", "zoolog"];
+    process::run(Command::new("cargo").current_dir(root).args(server).args(["--", "-Cstrip=none"]))
 }
 
 /// Writes the same pages and plots again from the figures of earlier runs.

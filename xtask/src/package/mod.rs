@@ -89,7 +89,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     fs::create_dir_all(&scratch).with_context(|| format!("cannot make {}", scratch.display()))?;
     let shop = Workshop { root: root.to_owned(), binary: scratch.join("zoolog"), into, scratch };
     if kinds != [Kind::Chart] {
-        shop.strip(&arguments.binary.clone().map_or_else(|| build_static(root), Ok)?)?;
+        shop.strip(&arguments.binary.clone().map_or_else(|| build_static(root, &shop.scratch), Ok)?)?;
     }
     for kind in kinds {
         let made = match kind {
@@ -104,21 +104,23 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     fs::remove_dir_all(&shop.scratch).with_context(|| format!("cannot remove {}", shop.scratch.display()))
 }
 
-/// A release build that needs no library of the system. Naming the target keeps the flag away from macros and build scripts.
-fn build_static(root: &Path) -> Result<PathBuf> {
-    let target = format!("{PROCESSOR}-unknown-linux-gnu");
-    let mut cargo = Command::new("cargo");
+/// The release build, linked so that it needs no library of the system, and with its symbols. Only the last crate is compiled anew for that.
+fn build_static(root: &Path, scratch: &Path) -> Result<PathBuf> {
+    let (built, mut cargo) = (scratch.join("static"), Command::new("cargo"));
     cargo.current_dir(root).args([
-        "build",
+        "rustc",
         "--release",
         "--locked",
         "--package",
         "zoolog",
-        "--target",
-        &target,
+        "--bin",
+        "zoolog",
+        "--",
     ]);
-    process::run(cargo.env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static"))?;
-    Ok(toolbox::target(root).join(target).join("release").join("zoolog"))
+    process::run(cargo.args(["-Ctarget-feature=+crt-static", "-Cstrip=none"]))?;
+    // The next ordinary build takes its place.
+    fs::copy(crate::compat::server(root), &built).context("cannot copy the static binary")?;
+    Ok(built)
 }
 
 impl Workshop {

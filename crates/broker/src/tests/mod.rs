@@ -343,14 +343,14 @@ impl Setup {
             random: Arc::new(SystemRandom),
             workers: Workers::Threads,
         };
-        let open = |index: usize| {
-            let path = self.folder.path().join(format!("data{index}"));
-            Arc::new(LogDir::open(world.clone(), &path).expect("a folder of its own"))
-        };
+        let mut log_dirs = Vec::new();
+        for index in 0..self.folders {
+            log_dirs.push(open_once_free(&world, &self.folder.path().join(format!("data{index}"))).await);
+        }
         let broker = Broker::start(BrokerOptions {
             world: world.clone(),
             node_id: NODE,
-            log_dirs: (0..self.folders).map(open).collect(),
+            log_dirs,
             tail: TailBudget::new(64 << 20, 4 << 20),
             views: self.cluster.views.subscribe(),
             znodes: self.znodes.clone(),
@@ -364,6 +364,17 @@ impl Setup {
         .expect("the broker starts");
         Node { broker, cluster: self.cluster.clone(), clock, broken, counts, folder: self.folder.clone() }
     }
+}
+
+/// No process ends between two nodes of a test: a worker thread of the one before may hold the folder's lock for a moment longer.
+async fn open_once_free(world: &World, path: &Path) -> Arc<LogDir> {
+    for _ in 0..3_000 {
+        match LogDir::open(world.clone(), path) {
+            Err(log::LogDirError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
+            opened => return Arc::new(opened.expect("a folder that opens")),
+        }
+    }
+    panic!("the node before never let go of {}", path.display());
 }
 
 impl Node {
