@@ -13,6 +13,7 @@ from harness.paths import server_binary
 from harness.peers import SINGLE_NODE
 from harness.waiting import wait_until
 from moving.clients import PATIENCE, QUICK, Creator, Sender, create, dump, protect, records_of, results
+from moving.other import OtherServer
 from moving.servers import AUTHORIZER, START_SECONDS, ZooKeeperPlace, kraft_places, node_on, succeeded, zoolog
 
 pytestmark = pytest.mark.timeout(900)
@@ -50,10 +51,15 @@ def committed(servers, group, offset=None):
         consumer.close()
 
 
-@pytest.mark.parametrize("source", ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
+@pytest.mark.parametrize("source", ["zoolog", "other", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
 def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
+    small = SINGLE_NODE | AUTHORIZER | {"transaction.state.log.num.partitions": 3}
     if source == "zoolog":
-        old = owned(Node(SINGLE_NODE | AUTHORIZER | {"transaction.state.log.num.partitions": 3})).start().kafka
+        old = owned(Node(small)).start().kafka
+    elif source == "other":
+        port = ports.block(1)
+        old = owned(OtherServer(port)).address
+        owned(Node(small | {"listeners": f"PLAINTEXT://127.0.0.1:{port}", "advertised.listeners": f"PLAINTEXT://{old}"})).start()
     else:
         (place,) = map(owned, kraft_places(ports.block(2), 1))
         place.configure(AUTHORIZER)
@@ -123,11 +129,22 @@ def test_a_running_zookeeper_is_followed_until_it_stops(owned, kazoo, tmp_path):
     session, before, creator = client.client_id, dump(client, "/app"), Creator(client)
     creator.progress(50)
     following = owned(Import(tmp_path, new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}"))
+    following.says("znodes copied")
     following.says("both ends are equal")
-    creator.progress(50)
+    following.close()
+    creator.progress(20)
     creator.end()
-    old.end_apache()
+    following = owned(Import(tmp_path, new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}"))
+    following.says("went on from zxid")
+    following.says("both ends are equal")
+    old.end_apache("kill")
     following.says("the leader is gone")
+    old.start_apache()
+    wait_until(lambda: following.output.read_text().count("stop the old servers") == 2, PATIENCE, "the next leader")
+    wait_until(lambda: client.connected, PATIENCE, "a connection")
+    client.create("/after-the-election")
+    old.end_apache()
+    wait_until(lambda: following.output.read_text().count("the leader is gone") == 2, PATIENCE, "the end")
     following.interrupt()
     following.says("digest equals the leader's")
 
@@ -135,3 +152,4 @@ def test_a_running_zookeeper_is_followed_until_it_stops(owned, kazoo, tmp_path):
     wait_until(lambda: client.connected, PATIENCE, "a connection")
     assert (client.client_id, dump(client, "/app")) == (session, before)
     creator.assert_nothing_is_lost(client)
+    assert client.exists("/after-the-election")

@@ -65,3 +65,25 @@ def test_servers_vote_and_copy_partitions_over_tls_and_strangers_stay_out(member
         wait_until(lambda reason=reason: any(reason in (node.folder / "stderr.txt").read_text() for node in nodes), WAIT, reason)
     assert "ready" not in unknown.lines + guessing.lines
     assert sorted(elsewhere.get_children("/brokers/ids")) == ["1", "2", "3", "4"]
+
+
+def test_an_ensemble_changes_to_tls_one_server_at_a_time(member, zk_client, name):
+    logins = [f"quorum.auth.{key}" for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")]
+    plain = dict.fromkeys(["sslQuorum", *logins])
+    nodes = [member(number) for number in (1, 2, 3)]
+    for node in nodes:
+        node.settings |= plain
+        node.launch()
+    for node in nodes:
+        node.wait_ready(WAIT)
+    for step, changes in enumerate([{"portUnification": "true"}, {"sslQuorum": "true"}, {"portUnification": None}]):
+        for number, node in enumerate(nodes):
+            assert node.stop() == 0
+            node.settings |= changes
+            zk_client(hosts=node.start(WAIT).zk).create(f"/{name}/{step}-{number}", makepath=True)
+    assert len(zk_client(hosts=nodes[-1].zk).get_children(f"/{name}")) == 9
+    without = member(4)
+    without.settings |= plain
+    without.launch()
+    wait_until(lambda: any("a TLS handshake failed" in (node.folder / "stderr.txt").read_text() for node in nodes), WAIT)
+    assert "ready" not in without.lines

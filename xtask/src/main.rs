@@ -16,6 +16,7 @@ mod release;
 mod scripts;
 mod sim;
 mod soak;
+mod sql;
 mod tidy;
 mod toolbox;
 mod unit;
@@ -47,6 +48,8 @@ enum Command {
     },
     /// Run everything long with fresh seeds; what fails is named with the command that replays it
     Soak(soak::Arguments),
+    /// Run every check of SQL, whose workspace `test` leaves out
+    Sql(sql::Arguments),
     /// Build a static binary, and make of it a deb, an rpm, a container image and a Helm chart
     Package(package::Arguments),
     /// Check the rules on source files that compilers don't know
@@ -109,6 +112,7 @@ fn main() -> ExitCode {
         Command::Test { list: true, .. } => plan::list(&root),
         Command::Test { only, .. } => plan::run(&root, &only),
         Command::Soak(arguments) => soak::run(&root, &arguments),
+        Command::Sql(arguments) => sql::run(&root, &arguments),
         Command::Package(arguments) => package::run(&root, &arguments),
         Command::Tidy => tidy::run(&root),
         Command::Bench { report: true, .. } => bench::report(&root),

@@ -35,6 +35,8 @@ enum Part {
     Properties,
     /// Three nodes struck under the load of real clients
     Chaos,
+    /// SQL, which has a workspace of its own
+    Sql,
     /// The whole of the outside suites
     Suites,
     /// Planted bugs, each of which must be found
@@ -45,12 +47,20 @@ enum Part {
 
 impl Part {
     /// In the order of a round: what finds most in a minute comes first.
-    const ALL: [Part; 7] =
-        [Part::Storms, Part::Nodes, Part::Properties, Part::Chaos, Part::Suites, Part::Mutants, Part::Model];
+    const ALL: [Part; 8] = [
+        Part::Storms,
+        Part::Nodes,
+        Part::Properties,
+        Part::Chaos,
+        Part::Sql,
+        Part::Suites,
+        Part::Mutants,
+        Part::Model,
+    ];
 
     /// Whether it has seeds, so that another round finds more.
     const fn has_seeds(self) -> bool {
-        matches!(self, Part::Storms | Part::Nodes | Part::Properties | Part::Chaos)
+        matches!(self, Part::Storms | Part::Nodes | Part::Properties | Part::Chaos | Part::Sql)
     }
 
     /// The commands of one round, as one types them.
@@ -65,6 +75,7 @@ impl Part {
                 env!("CARGO_PKG_VERSION")
             )),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
+            Part::Sql => one(format!("cargo xtask sql --seed {seed}")),
             Part::Suites => one("cargo xtask compat".to_owned()),
             Part::Mutants => [
                 "sim --mutants",
@@ -72,6 +83,9 @@ impl Part {
                 "model --mutants",
                 "chaos --rounds 1 --plant aborted-is-shown",
                 "chaos --rounds 1 --plant commit-aborts",
+                "chaos --rounds 1 --plant offset-forgotten",
+                "chaos --rounds 1 --plant accept-forgotten",
+                "chaos --rounds 1 --plant counted-twice",
             ]
             .map(|arguments| format!("cargo xtask {arguments}"))
             .to_vec(),

@@ -6,14 +6,15 @@
 //!
 //! Invariants: whatever the console shows or changes of topics, groups and znodes, it asks of the doors as their guest; whoever asks, and however
 //! slowly, takes a bounded number of connections, bytes and seconds.
+mod backup;
 mod console;
 mod health;
 mod metrics;
 mod offsets;
 mod pages;
 mod server;
-mod snapshot;
 mod visitor;
 mod wire;
 
+pub use console::sql::{SQL_IS_MISSING, sql_program};
 pub use server::{AdminConfig, Https, Port, RunningAdmin, Sources, bind, open};

@@ -1,14 +1,15 @@
 //! What stands where.
 use crate::server::Shown;
 use crate::visitor::{Visitor, Way};
-use crate::{console, health, metrics, snapshot};
-use http_body_util::Full;
+use crate::{backup, console, health, metrics};
+use http_body_util::{Either, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{
     ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, WWW_AUTHENTICATE,
     X_CONTENT_TYPE_OPTIONS,
 };
-use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response, StatusCode};
 use serde_json::Value;
 
 /// How many pages of metrics and commands are made at a time; further ones wait. Health checks never do.
@@ -22,17 +23,24 @@ pub(crate) const HTML: &str = "text/html; charset=utf-8";
 pub(crate) type Page = Response<Full<Bytes>>;
 
 /// Answers a request.
-pub(crate) async fn answer(shown: &Shown, way: Way, request: Request<Incoming>) -> Page {
+pub(crate) async fn answer(shown: &Shown, way: Way, request: Request<Incoming>) -> console::sql::Answer {
+    if request.uri().path() != "/sql" || !shown.config.has_console {
+        return whole(shown, way, request).await.map(Either::Left);
+    }
+    let (head, body) = request.into_parts();
+    console::sql::answer(shown, Visitor::new(way, &head.headers), &head, body).await
+}
+
+/// Answers with a page that is whole before it is sent.
+async fn whole(shown: &Shown, way: Way, request: Request<Incoming>) -> Page {
     let (head, body) = request.into_parts();
     let (path, visitor) = (head.uri.path(), Visitor::new(way, &head.headers));
     let of_console = path.strip_prefix("/console/").filter(|_| shown.config.has_console);
     if let Some(call) = of_console.and_then(|rest| rest.strip_prefix("api/")) {
         return console::answer(shown, visitor, call, &head, body).await;
     }
-    if let Some(name) = below(&shown.config.commands_path, path)
-        && let Some(page) = snapshot::answer(shown, visitor, name, &head).await
-    {
-        return page;
+    if let Some(command) = below(&shown.config.commands_path, path).and_then(backup::Command::called) {
+        return command.answer(shown, visitor, &head, body).await;
     }
     if !matches!(head.method, Method::GET | Method::HEAD) {
         let refused = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET is answered here\n");
@@ -57,7 +65,7 @@ pub(crate) async fn answer(shown: &Shown, way: Way, request: Request<Incoming>) 
             None if shown.config.has_console && matches!(path, "/" | "/console") => {
                 with(page(StatusCode::FOUND, TEXT, ""), LOCATION, "console/")
             }
-            Some(name) => command(shown, visitor, name, &head.headers).await,
+            Some(name) => command(shown, visitor, name, &head).await,
             None => nothing(),
         },
     }
@@ -70,9 +78,9 @@ fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
 }
 
 /// A command of the AdminServer. Its errors stand in the answer, whose status is 200.
-async fn command(shown: &Shown, visitor: Visitor, name: &str, headers: &HeaderMap) -> Page {
+async fn command(shown: &Shown, visitor: Visitor, name: &str, head: &Parts) -> Page {
     let Some(commands) = &shown.sources.zookeeper else { return nothing() };
-    if zookeeper::Commands::is_private(name) && !visitor.may_monitor(shown, headers).await {
+    if zookeeper::Commands::is_private(name) && !visitor.may_monitor(shown, &head.headers).await {
         let refusal = "clients log in at this node, so that this command needs a name and a password, too\n";
         return with(
             page(StatusCode::UNAUTHORIZED, TEXT, refusal),
@@ -81,7 +89,7 @@ async fn command(shown: &Shown, visitor: Visitor, name: &str, headers: &HeaderMa
         );
     }
     let _turn = shown.workers.acquire().await;
-    match commands.answer(name).await {
+    match commands.answer(name, head.uri.query().unwrap_or_default()).await {
         Some(answer) => page(StatusCode::OK, JSON, pretty(&answer)),
         None => nothing(),
     }
@@ -95,7 +103,7 @@ pub(crate) fn pretty(answer: &Value) -> String {
 fn links(path: &str) -> String {
     let path = path.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
     let links = zookeeper::Commands::names()
-        .chain(["snapshot"])
+        .chain(["restore", "snapshot"])
         .map(|name| format!("<a href=\"{path}/{name}\">{name}</a>\n<br/>\n"));
     links.collect()
 }

@@ -1,16 +1,18 @@
 //! The port: who is let in, and for how long.
+use crate::backup::{Certified, Turns};
 use crate::console::Console;
-use crate::snapshot::LastSnapshot;
 use crate::visitor::Way;
 use crate::{pages, wire};
 use base::{Mutex, World};
 use broker::Broker;
 use controller::Controller;
 use ensemble::Ensemble;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use net::{Peers, Sockets, Stream, TlsOptions, TlsServer};
+use net::{Greeting, Peers, Sockets, TlsOptions, TlsServer, TlsStream};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
@@ -31,8 +33,6 @@ const HEAD_BYTES_MAX: usize = 16 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Connections that the kernel holds until they are accepted.
 const BACKLOG: u32 = 64;
-/// The first byte of a TLS handshake.
-const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Where it listens and what it answers.
 #[derive(Clone, Debug)]
@@ -53,8 +53,12 @@ pub struct AdminConfig {
     pub has_console: bool,
     /// `admin.console.hosts`
     pub console_hosts: Vec<String>,
-    /// `admin.rateLimiterIntervalInMS`; none if `admin.snapshot.enabled` is false.
-    pub snapshot_interval_ms: Option<u64>,
+    /// `admin.snapshot.enabled`
+    pub has_snapshot: bool,
+    /// `admin.restore.enabled`
+    pub has_restore: bool,
+    /// `admin.rateLimiterIntervalInMS`
+    pub backup_interval_ms: u64,
     /// Whether this is the port of `metricsProvider.httpPort`, which was opened for Prometheus and tells it everything.
     pub is_for_metrics: bool,
 }
@@ -79,7 +83,9 @@ impl Default for AdminConfig {
             https: None,
             has_console: true,
             console_hosts: Vec::new(),
-            snapshot_interval_ms: Some(300_000),
+            has_snapshot: true,
+            has_restore: true,
+            backup_interval_ms: 300_000,
             is_for_metrics: false,
         }
     }
@@ -115,7 +121,7 @@ pub(crate) struct Shown {
     pub(crate) passwords: Semaphore,
     /// Pages that grow with the cluster are made a few at a time.
     pub(crate) workers: Semaphore,
-    pub(crate) last_snapshot: LastSnapshot,
+    pub(crate) turns: Turns,
     pub(crate) begun_ms: u64,
 }
 
@@ -124,7 +130,7 @@ pub(crate) struct Shown {
 pub struct Port {
     config: AdminConfig,
     listener: Sockets<TcpListener>,
-    tls: Option<Arc<TlsServer>>,
+    greeting: Greeting,
 }
 
 /// The open port. Dropping it doesn't close it; [`RunningAdmin::stop`] does.
@@ -145,17 +151,22 @@ pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
         socket.bind(address)?;
         socket.listen(BACKLOG)
     };
-    let tls = config.https.as_ref().map(|https| TlsServer::open(&https.options).map(Arc::new));
-    let tls = tls.transpose().map_err(io::Error::other)?;
+    let greeting = match &config.https {
+        None => Greeting::Plain,
+        Some(https) => {
+            let tls = Arc::new(TlsServer::open(&https.options).map_err(io::Error::other)?);
+            if https.is_forced { Greeting::Tls(tls) } else { Greeting::Either(tls) }
+        }
+    };
     let listener = Sockets::open(config.host.as_deref(), config.port, open, TcpListener::local_addr).await?;
-    Ok(Port { config: config.clone(), listener, tls })
+    Ok(Port { config: config.clone(), listener, greeting })
 }
 
 /// Answers at a port.
 ///
 /// # Errors
 /// If the system does not know its own socket.
-pub fn open(Port { mut config, listener, tls }: Port, sources: Sources) -> io::Result<RunningAdmin> {
+pub fn open(Port { mut config, listener, greeting }: Port, sources: Sources) -> io::Result<RunningAdmin> {
     let address = listener.first().local_addr()?;
     config.commands_path = format!("/{}", config.commands_path.trim_matches('/'));
     let shown = Arc::new(Shown {
@@ -164,11 +175,11 @@ pub fn open(Port { mut config, listener, tls }: Port, sources: Sources) -> io::R
         config,
         kafka: Mutex::default(),
         console: Console::default(),
-        last_snapshot: LastSnapshot::default(),
+        turns: Turns::default(),
         passwords: Semaphore::new(1),
         workers: Semaphore::new(pages::WORKERS),
     });
-    let accepting = tokio::spawn(accept(listener, tls, shown.clone()));
+    let accepting = tokio::spawn(accept(listener, greeting, shown.clone()));
     Ok(RunningAdmin { address, shown, accepting })
 }
 
@@ -190,7 +201,7 @@ impl RunningAdmin {
     }
 }
 
-async fn accept(listener: Sockets<TcpListener>, tls: Option<Arc<TlsServer>>, shown: Arc<Shown>) {
+async fn accept(listener: Sockets<TcpListener>, greeting: Greeting, shown: Arc<Shown>) {
     let mut serving = JoinSet::new();
     let mut addresses: HashMap<tokio::task::Id, IpAddr> = HashMap::new();
     loop {
@@ -216,9 +227,9 @@ async fn accept(listener: Sockets<TcpListener>, tls: Option<Arc<TlsServer>>, sho
             tracing::debug!(%remote, limit = CONNECTIONS_PER_ADDRESS_MAX, "too many HTTP connections from this address");
             continue;
         }
-        let (tls, shown) = (tls.clone(), shown.clone());
+        let (greeting, shown) = (greeting.clone(), shown.clone());
         let task = serving.spawn(async move {
-            if let Err(error) = serve(socket, remote, tls, shown).await {
+            if let Err(error) = serve(socket, remote, greeting, shown).await {
                 tracing::debug!(%remote, %error, "an HTTP connection ended");
             }
         });
@@ -229,15 +240,19 @@ async fn accept(listener: Sockets<TcpListener>, tls: Option<Arc<TlsServer>>, sho
 async fn serve(
     socket: TcpStream,
     remote: SocketAddr,
-    tls: Option<Arc<TlsServer>>,
+    greeting: Greeting,
     shown: Arc<Shown>,
 ) -> io::Result<()> {
     let patience = shown.config.patience;
     socket.set_nodelay(true)?;
     let local = socket.local_addr()?.ip().to_canonical();
-    let stream = tokio::time::timeout(patience, greet(socket, tls.as_deref(), &shown.config)).await??;
+    let stream = tokio::time::timeout(patience, greeting.greet(socket)).await??;
     let way = Way { remote, local };
-    let service = service_fn(|request| {
+    let certified = stream.tls().and_then(TlsStream::subject).map(Certified);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        if let Some(certified) = &certified {
+            request.extensions_mut().insert(certified.clone());
+        }
         let shown = shown.clone();
         async move { Ok::<_, Infallible>(pages::answer(&shown, way, request).await) }
     });
@@ -256,13 +271,4 @@ async fn serve(
         Ok(())
     };
     tokio::try_join!(wire::carry(stream, ours, patience), answering).map(|_| ())
-}
-
-async fn greet(socket: TcpStream, tls: Option<&TlsServer>, config: &AdminConfig) -> io::Result<Stream> {
-    let Some((tls, https)) = tls.zip(config.https.as_ref()) else { return Ok(socket.into()) };
-    let mut first = [0];
-    match https.is_forced || (socket.peek(&mut first).await? > 0 && first == [TLS_HANDSHAKE]) {
-        true => tls.accept(socket).await.map(Stream::from),
-        false => Ok(socket.into()),
-    }
 }

@@ -136,7 +136,7 @@ pub(crate) fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'
     named.eq_ignore_ascii_case(scheme).then(|| rest.trim())
 }
 
-fn basic(headers: &HeaderMap) -> Option<(String, Secret)> {
+pub(crate) fn basic(headers: &HeaderMap) -> Option<(String, Secret)> {
     let text = String::from_utf8(STANDARD.decode(credentials(headers, "basic")?).ok()?).ok()?;
     let (name, password) = text.split_once(':')?;
     Some((name.to_owned(), password.into()))

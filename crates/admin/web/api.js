@@ -7,14 +7,34 @@ export const me = {};
 
 /** Makes a call; an error has the node's sentence and the status. */
 export async function call(name, body = {}) {
+  return answerOf(await post(`api/${name}`, body));
+}
+
+/** Makes a call whose answer is lines of JSON, and gives them as they come, some at a time. Large whole numbers keep their digits. */
+export async function* lines(path, body, signal) {
+  const response = await post(path, body, signal);
+  if (!response.ok) await answerOf(response);
+  const exact = (_, value, context) => (Number.isInteger(value) && !Number.isSafeInteger(value) && context ? JSON.rawJSON(context.source) : value);
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = "", piece; !(piece = await reader.read()).done; ) {
+    const whole = (rest + piece.value).split("\n");
+    rest = whole.pop();
+    yield whole.map((line) => JSON.parse(line, exact));
+  }
+}
+
+function post(path, body, signal) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
-  const response = await fetch(`api/${name}`, { method: "POST", headers, body: JSON.stringify(body) }).catch(() => {
+  return fetch(path, { method: "POST", headers, body: JSON.stringify(body), signal }).catch(() => {
     throw new Error("The node doesn't answer.");
   });
+}
+
+async function answerOf(response) {
   const answer = await response.json().catch(() => ({ error: `The answer makes no sense (status ${response.status}).` }));
   if (response.ok && !answer.error) return answer;
-  if (response.status === 401 && token) setToken(null);
+  if (response.status === 401 && sessionStorage.getItem(TOKEN)) setToken(null);
   throw Object.assign(new Error(answer.error), { status: response.status });
 }
 

@@ -10,6 +10,7 @@ import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
 import { sessionsPage } from "./sessions.js";
 import { settingsPage } from "./settings.js";
+import { sqlPage } from "./sql.js";
 import { topicsPage } from "./topics.js";
 import { button, card, facts, notice, problem } from "./widgets.js";
 import { znodesPage } from "./znodes.js";
@@ -19,6 +20,7 @@ const PAGES = [
   ["overview", "Overview", "o", null, null, overviewPage],
   ["topics", "Topics", "t", "Kafka", "kafka", topicsPage],
   ["groups", "Groups", "g", "Kafka", "kafka", groupsPage],
+  ["sql", "SQL", "q", "Kafka", "kafka", sqlPage],
   ["znodes", "Znodes", "z", "ZooKeeper", "zookeeper", znodesPage],
   ["changes", "Changes", "c", "ZooKeeper", "kafka", changesPage],
   ["locks", "Locks", "l", "ZooKeeper", "zookeeper", locksPage],

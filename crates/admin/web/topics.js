@@ -5,6 +5,7 @@ import { h, link } from "./dom.js";
 import { bytes, number } from "./format.js";
 import { recordsTab } from "./records.js";
 import { settingsTab } from "./settings.js";
+import { askAbout } from "./sql.js";
 import { action, badge, creation, crumb, empty, facts, header, live, opening, paged, table, tabs } from "./widgets.js";
 
 export const topicsPage = (signal, { name, tab = "records" }) => (name ? one(signal, name, tab) : all(signal));
@@ -45,7 +46,7 @@ function one(signal, name, tab) {
   ]);
   const content = { partitions: partitionsTab, settings: (signal) => settingsTab(signal, { topic: name }, "topic") };
   return [
-    header(crumb("Topics", link("topics"), name), null, action("Delete", () => remove(name), "risky"), creation("Write a record", () => write(name))),
+    header(crumb("Topics", link("topics"), name), null, askAbout(name), action("Delete", () => remove(name), "risky"), creation("Write a record", () => write(name))),
     live(signal, 2000, () => call("topic", { name }), summary),
     tabs(tab, [["records", "Records"], ["partitions", "Partitions"], ["settings", "Settings"]].map(([tab, label]) => [tab, label, link("topics", name, { tab })])),
     (Object.hasOwn(content, tab) ? content[tab] : recordsTab)(signal, name),

@@ -39,6 +39,12 @@ impl Ensemble {
         Err("the node stops, or takes over another node's snapshot".to_owned())
     }
 
+    /// The last transaction of the newest snapshot in the node's folder, and when that was written.
+    pub fn last_snapshot(&self) -> Option<(Zxid, i64)> {
+        let newest = self.core.log.newest_snapshot_file()?;
+        Some((newest.last_zxid, self.core.world.disk.modified_ms(&newest.path).ok()?))
+    }
+
     /// Writes a snapshot into the node's folder unless the newest one shows the tree as it is; tells its last transaction and its bytes. It blocks.
     ///
     /// # Errors

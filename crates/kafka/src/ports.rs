@@ -6,7 +6,7 @@ use crate::entrance::{Entrance, Stage};
 use crate::limits::{Entry, Full, Pace, delay};
 use crate::tls;
 use controller::config::BrokerConfig;
-use net::{Sockets, Stream, TlsError, TlsServer};
+use net::{Greeting, Sockets, Stream, TlsError};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,6 +16,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// How long accepting rests after the kernel refused to give a connection, for instance for want of file descriptors, or while the door is full.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long somebody may take to begin, a TLS handshake included.
+const GREETING_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A port could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +43,7 @@ fn advice(error: &io::Error) -> &'static str {
 pub struct BoundListener {
     name: Arc<str>,
     sockets: Sockets<TcpListener>,
-    /// What clients are greeted with; none where connections are plain.
-    tls: Option<Arc<TlsServer>>,
+    greeting: Greeting,
 }
 
 impl BoundListener {
@@ -58,6 +59,15 @@ impl BoundListener {
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.sockets.first().local_addr()
     }
+
+    /// Takes connections with and without TLS from now on, whatever its protocol is.
+    ///
+    /// # Errors
+    /// The keys and certificates that the settings name for it can't be used.
+    pub fn unify(&mut self, config: &BrokerConfig) -> Result<(), TlsError> {
+        self.greeting = Greeting::Either(tls::server(config, &self.name)?);
+        Ok(())
+    }
 }
 
 /// Opens the ports of all `listeners`, in their order, without serving them yet.
@@ -68,12 +78,13 @@ pub async fn bind(config: &BrokerConfig) -> Result<Vec<BoundListener>, BindError
     let mut bound = Vec::with_capacity(config.listeners.len());
     for listener in &config.listeners {
         let refuse = |error: io::Error| BindError { listener: listener.to_string(), error };
-        let tls = tls::server(config, &listener.name).map_err(|error| refuse(io::Error::other(error)))?;
+        let greeting =
+            tls::greeting(config, &listener.name).map_err(|error| refuse(io::Error::other(error)))?;
         let host = listener.host.as_deref();
         let open = |address| listen(address, config);
         let sockets = Sockets::open(host, listener.port, open, TcpListener::local_addr).await;
         let sockets = sockets.map_err(refuse)?;
-        bound.push(BoundListener { name: Arc::from(listener.name.as_str()), sockets, tls });
+        bound.push(BoundListener { name: Arc::from(listener.name.as_str()), sockets, greeting });
     }
     Ok(bound)
 }
@@ -91,6 +102,10 @@ fn listen(address: SocketAddr, config: &BrokerConfig) -> io::Result<TcpListener>
     }
     socket.bind(address)?;
     socket.listen(config.network.socket_listen_backlog_size.max(1).unsigned_abs())
+}
+
+async fn greet(greeting: Greeting, socket: TcpStream) -> io::Result<Stream> {
+    tokio::time::timeout(GREETING_PATIENCE, greeting.greet(socket)).await?
 }
 
 impl Entrance {
@@ -178,12 +193,12 @@ impl Entrance {
         if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%remote, %error, "cannot switch off delayed sending");
         }
-        let (entrance, listener, tls) = (self.clone(), listener.name.clone(), listener.tls.clone());
+        let (entrance, listener, greeting) = (self.clone(), listener.name.clone(), listener.greeting.clone());
         tokio::spawn(async move {
-            let stream = match tls {
-                None => Stream::from(socket),
-                Some(tls) => match Box::pin(tls.accept(socket)).await {
-                    Ok(stream) => Stream::from(stream),
+            let stream = match greeting {
+                Greeting::Plain => Stream::from(socket),
+                greeting => match Box::pin(greet(greeting, socket)).await {
+                    Ok(stream) => stream,
                     Err(error) => {
                         tracing::info!(%remote, %listener, %error, "a TLS handshake failed");
                         return;

@@ -1,17 +1,22 @@
 //! What the settings say of TLS, for each listener (`listener.name.L.ssl.*`, `ssl.*`) and for the calls to other nodes.
 use controller::config::{BrokerConfig, ConfigValue, SecurityProtocol};
-use net::{ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer};
+use net::{ClientAuth, Greeting, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer};
 use std::sync::Arc;
 
-/// What the clients of a listener are greeted with; none where connections are plain.
+/// How connections begin at a listener, by its protocol.
 ///
 /// # Errors
 /// The keys and certificates that the settings name can't be used.
-pub(crate) fn server(config: &BrokerConfig, listener: &str) -> Result<Option<Arc<TlsServer>>, TlsError> {
-    if !is_encrypted(config, listener) {
-        return Ok(None);
+pub(crate) fn greeting(config: &BrokerConfig, listener: &str) -> Result<Greeting, TlsError> {
+    match is_encrypted(config, listener) {
+        true => server(config, listener).map(Greeting::Tls),
+        false => Ok(Greeting::Plain),
     }
-    TlsServer::open(&options(config, listener)).map(|server| Some(Arc::new(server)))
+}
+
+/// The TLS of a listener's own keys and certificates.
+pub(crate) fn server(config: &BrokerConfig, listener: &str) -> Result<Arc<TlsServer>, TlsError> {
+    TlsServer::open(&options(config, listener)).map(Arc::new)
 }
 
 /// What other nodes are greeted with at a listener; none where it is plain. Without a trust store they have to show a certificate that this node's

@@ -5,6 +5,7 @@
 //! `tls` what it is secured with; `calls` are the requests of nodes to each other, and `web` gets a document that the configuration names.
 mod address;
 mod calls;
+mod greeting;
 mod listening;
 mod memory;
 mod stream;
@@ -16,6 +17,7 @@ pub use calls::{
     BYTES_MAX, CALLS_MAX, CallError, Calling, IDLE_MAX, Lane, NodeLogin, Peers, RESPONSE_BYTES_MAX,
     TIMEOUT_MAX, Tcp, TcpOptions, Transport,
 };
+pub use greeting::Greeting;
 pub use listening::Sockets;
 pub use memory::MemoryStream;
 pub use stream::{Reader, Stream, Writer};

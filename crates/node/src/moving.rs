@@ -3,7 +3,6 @@
 //! Invariant: nothing is taken over while the old server holds this node's ports: what it wrote afterwards would be missing.
 use crate::folders::DataFolders;
 use crate::node::StartError;
-use crate::place;
 use crate::ports::Ports;
 use crate::settings::{Network, Settings};
 use base::World;
@@ -66,7 +65,7 @@ impl Export {
         if tree.node_count() == 0 {
             return Err(crate::FolderError::NoZnodes { path: settings.ensemble.dir.clone() }.into());
         }
-        let place = place::shown_in(&tree).map_err(StartError::Failed)?;
+        let place = takeover::kafka_place(&tree).map_err(StartError::Failed)?;
         Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, place })
     }
 

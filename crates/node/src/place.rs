@@ -4,8 +4,9 @@
 //! write. Metadata that is at the root stays there, also that of a version which knew no other place. Znodes that others have
 //! written are never taken for this cluster's, but for the metadata of the very partitions that a node brings along.
 use controller::layout;
-use ensemble::{Chroot, Ensemble, Refusal, ZNODES_TOPIC};
+use ensemble::{Chroot, Ensemble, Refusal};
 use std::time::Duration;
+use takeover::{is_kafka_at_root, kafka_place};
 use tree::{AclList, AuthId, Create, CreateMode, Op, Request, Tree};
 
 /// The znode that names the place. While that is the root, the note is there only until the metadata is.
@@ -75,25 +76,7 @@ impl Claim<'_> {
 /// # Errors
 /// What is wrong with the note, for the user.
 pub(crate) fn shown(ensemble: &Ensemble) -> Result<Option<Chroot>, String> {
-    ensemble.read(|view| shown_in(view.tree()))
-}
-
-/// The same of any tree.
-pub(crate) fn shown_in(tree: &Tree) -> Result<Option<Chroot>, String> {
-    if is_at_root(tree) {
-        return Ok(Some(Chroot::default()));
-    }
-    let Some(note) = tree.get(NOTE) else { return Ok(None) };
-    let text = String::from_utf8_lossy(note.data().unwrap_or_default());
-    let place = Chroot::parse(&text).ok_or_else(|| {
-        format!("the znode {NOTE} has to name the path of Kafka's metadata, but holds {text:?}; create it anew with the right path")
-    });
-    place.map(Some)
-}
-
-/// Whether the metadata of this cluster is at the root. Each has the topic of the znode log, and no other Kafka's has it.
-fn is_at_root(tree: &Tree) -> bool {
-    tree.get(&layout::topic_path(ZNODES_TOPIC)).is_some()
+    ensemble.read(|view| kafka_place(view.tree()))
 }
 
 /// Settles the place: this node's claim counts if no broker was here before.
@@ -101,7 +84,7 @@ pub(crate) async fn settle(ensemble: &Ensemble, claim: &Claim<'_>) -> Result<Chr
     let told = claim.told;
     loop {
         // At one look: what another node writes once it has settled the place must not pass for a stranger's.
-        let (place, is_settled) = ensemble.read(|view| match shown_in(view.tree())? {
+        let (place, is_settled) = ensemble.read(|view| match kafka_place(view.tree())? {
             Some(place) => Ok((place, true)),
             None => claim.choose(view.tree()).map(|place| (place, false)),
         })?;
@@ -130,7 +113,8 @@ pub(crate) async fn settle(ensemble: &Ensemble, claim: &Claim<'_>) -> Result<Chr
 
 /// Removes the note once the root itself shows the metadata.
 pub(crate) async fn tidy(ensemble: &Ensemble) {
-    let is_superfluous = ensemble.read(|view| is_at_root(view.tree()) && view.tree().get(NOTE).is_some());
+    let is_superfluous =
+        ensemble.read(|view| is_kafka_at_root(view.tree()) && view.tree().get(NOTE).is_some());
     if !is_superfluous {
         return;
     }

@@ -26,7 +26,15 @@ impl Ports {
             Some(config) => bind_zookeeper(config, settings.zookeeper_port_is_default).await?,
             None => None,
         };
-        let kafka = bind_kafka(settings).await.map_err(|error| of_port(settings, error))?;
+        let mut kafka = bind_kafka(settings).await.map_err(|error| of_port(settings, error))?;
+        if let Some(own) = settings.own_line.as_ref().filter(|_| settings.unifies_own_line) {
+            let is_at_line =
+                |port: &&mut BoundListener| port.local_addr().is_ok_and(|at| at.port() == own.port);
+            let unified =
+                kafka.iter_mut().filter(is_at_line).try_for_each(|port| port.unify(&settings.broker));
+            unified
+                .map_err(|error| StartError::PeerPort { own: own.clone(), error: io::Error::other(error) })?;
+        }
         let mut admin = Vec::new();
         for config in &settings.admin {
             match admin::bind(config).await {

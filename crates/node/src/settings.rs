@@ -42,6 +42,8 @@ pub struct Settings {
     pub for_peers: Option<Listener>,
     /// The address of this node's own line (`server.N`, `controller.quorum.voters`), if it has one.
     pub own_line: Option<Address>,
+    /// `portUnification`: whether the port of that line takes connections with and without TLS.
+    pub unifies_own_line: bool,
     /// What the JAAS file says (`java.security.auth.login.config`), if there is one.
     pub jaas: Option<JaasFile>,
     /// The library of Kerberos, if this build has it.
@@ -70,6 +72,7 @@ impl Settings {
             for_clients: broker.advertised_listeners.clone(),
             for_peers: None,
             own_line: None,
+            unifies_own_line: false,
             jaas: None,
             kerberos: None,
             cluster_size: 1,

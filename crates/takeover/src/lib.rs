@@ -4,8 +4,9 @@
 //! |---|---|
 //! | `source.rs` | what a node's folders hold of Apache's, and the takeover itself |
 //! | `note.rs` | what was taken over, so that a later start notices if the old server ran again |
+//! | `place.rs` | where a tree has this cluster's own Kafka |
 //! | `znodes.rs` | a tree on its way in or out |
-//! | `zookeeper/` | snapshots and transaction logs, and the tree of a running ensemble |
+//! | `zookeeper/` | snapshots and transaction logs, the tree of a running ensemble, and the way from a tree to a snapshot's |
 //! | `kafka/` | KRaft's metadata, a look at the partitions, which are used as they lie, and the copy of a running cluster |
 //!
 //! Invariants: no file of Apache's is changed. A takeover makes one folder, `__znodes-0`, which appears whole or not at all. Servers with the
@@ -14,6 +15,7 @@ mod error;
 mod files;
 mod kafka;
 mod note;
+mod place;
 mod report;
 mod source;
 mod znodes;
@@ -22,13 +24,12 @@ mod zookeeper;
 pub use error::TakeoverError;
 pub use kafka::export::export_kafka;
 pub use kafka::mirror::{Mirror, Progress};
+pub use place::{KAFKA_PLACE, is_kafka_at_root, kafka_place};
 pub use report::Report;
 pub use source::{Folders, foreign_folders, rehearse};
 pub use znodes::{Incomplete, Znodes};
 pub use zookeeper::FormatError;
 pub use zookeeper::export::export_zookeeper;
-pub use zookeeper::observer::observe;
+pub use zookeeper::observer::Observer;
+pub use zookeeper::restore::Restore;
 pub use zookeeper::snapshot::{ApacheSnapshot, read_snapshot, write_snapshot};
-
-/// The znode that says where in the tree this cluster's Kafka has its metadata.
-pub const KAFKA_PLACE: &str = "/zookeeper/kafka";

@@ -12,10 +12,10 @@ use std::path::Path;
 use tree::{AclList, Image, NodeView, Owner, RawStat, SessionId, SessionImage, Tree, View, Zxid};
 
 pub(crate) const ROOT: &str = "/";
-const ZOOKEEPER: &str = "/zookeeper";
-const QUOTA: &str = "/zookeeper/quota";
+pub(crate) const ZOOKEEPER: &str = "/zookeeper";
+pub(crate) const QUOTA: &str = "/zookeeper/quota";
 const QUOTA_LIMITS: &str = "/zookeeper_limits";
-const QUOTA_STATS: &str = "/zookeeper_stats";
+pub(crate) const QUOTA_STATS: &str = "/zookeeper_stats";
 /// The schemes of ACLs in which clients can prove something here.
 const KNOWN_SCHEMES: [&str; 7] = ["world", "auth", "digest", "ip", "sasl", "x509", "super"];
 

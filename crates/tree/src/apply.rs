@@ -53,6 +53,7 @@ impl Tree {
                 offset: txn.zxid.0 + index as i64,
                 events: &mut applied.events,
                 secret: &mut applied.secret,
+                last_parent: &mut applied.last_parent,
             };
             let stat = step.run(self, change).map_err(|reason| misfit(index, reason))?;
             applied.results.push(stat);
@@ -70,6 +71,7 @@ struct Step<'a> {
     offset: i64,
     events: &'a mut Vec<Event>,
     secret: &'a mut SecretChanges,
+    last_parent: &'a mut Arc<str>,
 }
 
 impl Step<'_> {
@@ -83,6 +85,9 @@ impl Step<'_> {
             }
             Change::SetAcl { path, acl, aversion, .. } => self.set_acl(tree, path, acl, *aversion).map(Some),
             Change::SetUsage { path, data, .. } => self.set_usage(tree, path, data).map(Some),
+            Change::SetCounters { path, version, cversion, .. } => {
+                self.set_counters(tree, path, *version, *cversion).map(Some)
+            }
             Change::Delete { path } => self.delete(tree, path).map(|()| None),
             Change::OpenSession { id, timeout_ms, password_sha256 } => {
                 self.open_session(tree, *id, *timeout_ms, *password_sha256).map(|()| None)
@@ -151,7 +156,10 @@ impl Step<'_> {
         let node = tree.slab.get_mut(parent);
         node.children_changed(self.zxid, counted);
         let acl = tree.acls.get(node.acl()).clone();
-        self.fire(EventKind::ChildrenChanged, parent_path.into(), acl);
+        if **self.last_parent != *parent_path {
+            *self.last_parent = parent_path.into();
+        }
+        self.fire(EventKind::ChildrenChanged, self.last_parent.clone(), acl);
     }
 
     fn set_data(
@@ -195,6 +203,22 @@ impl Step<'_> {
         tree.set_data(id, Some(data));
         let node = tree.slab.get_mut(id);
         node.set_last_offset(self.offset);
+        let acl = node.acl();
+        self.note_without_acl(tree, acl);
+        Ok(tree.node_ref(id).stat())
+    }
+
+    fn set_counters(
+        &mut self,
+        tree: &mut Tree,
+        path: &Arc<str>,
+        version: i32,
+        cversion: i32,
+    ) -> Result<Stat, MisfitReason> {
+        let id = find(tree, path)?;
+        tree.preserve(id);
+        let node = tree.slab.get_mut(id);
+        node.set_counters(version, cversion, self.offset);
         let acl = node.acl();
         self.note_without_acl(tree, acl);
         Ok(tree.node_ref(id).stat())

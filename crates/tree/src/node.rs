@@ -238,6 +238,15 @@ impl Node {
         self.data_changed(stat.version, stat.mzxid, stat.mtime_ms, offset);
     }
 
+    /// Gives the node other counters by a record at `offset`.
+    pub(crate) fn set_counters(&mut self, version: i32, cversion: i32, offset: i64) {
+        let stat = self.raw_stat();
+        self.data_changed(version, stat.mzxid, stat.mtime_ms, offset);
+        if cversion != stat.cversion {
+            self.rare_mut().cversion = cversion;
+        }
+    }
+
     /// Notes the last change of the data, and that the last record about the node is at `offset`.
     pub(crate) fn data_changed(&mut self, version: i32, zxid: Zxid, time_ms: i64, offset: i64) {
         let created = (self.czxid().0, self.ctime_ms());

@@ -122,6 +122,9 @@ impl Draft<'_> {
             Op::SetData { path, data, version } => self.set_data(path, data, *version)?,
             Op::SetAcl { path, acl, version } => self.set_acl(path, acl, *version)?,
             Op::Check { path, version } => self.check(path, *version)?,
+            Op::RaiseCounters { path, version, cversion } => {
+                self.raise_counters(path, *version, *cversion)?
+            }
             Op::Put { path, data } => self.put(path, data)?,
         };
         self.plan.push(planned);
@@ -333,16 +336,39 @@ impl Draft<'_> {
         node.aversion = next_version(node.aversion);
         let before = std::mem::replace(&mut node.acl, acl.clone());
         self.acls.push((self.changes.len(), before));
-        let data = match &node.data {
-            DataState::InFlight(data) => data.clone(),
-            DataState::Applied(_) => {
-                self.tree.get(path).and_then(|node| node.data()).map(Bytes::copy_from_slice)
-            }
-        };
+        let data = self.data_of(path, &node);
         let change =
             Change::SetAcl { path: path.clone(), acl, aversion: node.aversion, data, mzxid: node.mzxid };
         self.pending.put_node(self.context.zxid, path.clone(), Some(node));
         Ok(Planned::SetAcl(self.push(change)))
+    }
+
+    fn raise_counters(&mut self, path: &Arc<str>, version: i32, cversion: i32) -> Result<Planned, TreeError> {
+        path::validate(path)?;
+        let mut node = self.node(path)?;
+        self.check_acl(&node.acl, Perms::ADMIN)?;
+        let (version, cversion) = (version.max(node.version), cversion.max(node.cversion));
+        (node.version, node.cversion) = (version, cversion);
+        let (data, mzxid) = (self.data_of(path, &node), node.mzxid);
+        self.note_if_private(&node.acl);
+        self.pending.put_node(self.context.zxid, path.clone(), Some(node));
+        Ok(Planned::SetData(self.push(Change::SetCounters {
+            path: path.clone(),
+            version,
+            cversion,
+            data,
+            mzxid,
+        })))
+    }
+
+    /// The data that a node will have.
+    fn data_of(&self, path: &str, node: &NodeState) -> Option<Bytes> {
+        match &node.data {
+            DataState::InFlight(data) => data.clone(),
+            DataState::Applied(_) => {
+                self.tree.get(path).and_then(|node| node.data()).map(Bytes::copy_from_slice)
+            }
+        }
     }
 
     fn check(&mut self, path: &Arc<str>, version: i32) -> Result<Planned, TreeError> {

@@ -142,6 +142,15 @@ pub enum Op {
         /// The expected data version, or [`ANY_VERSION`] for mere existence.
         version: i32,
     },
+    /// Raises a node's counters to those that it had in a snapshot; higher ones stay. No client can ask for it.
+    RaiseCounters {
+        /// Its path.
+        path: Arc<str>,
+        /// The least data version.
+        version: i32,
+        /// The least suffix of its next sequential child.
+        cversion: i32,
+    },
     /// What a producer's record with a value means: sets the node's data, or creates it as persistent and open to all.
     /// The parent must exist.
     Put {
@@ -155,6 +164,36 @@ pub enum Op {
         /// Its path.
         path: Arc<str>,
     },
+}
+
+impl Op {
+    /// The znode that it is about; of a sequential one, without the suffix.
+    pub fn path(&self) -> &Arc<str> {
+        match self {
+            Op::Create(Create { path, .. })
+            | Op::Delete { path, .. }
+            | Op::DeleteContainer { path }
+            | Op::SetData { path, .. }
+            | Op::SetAcl { path, .. }
+            | Op::Check { path, .. }
+            | Op::RaiseCounters { path, .. }
+            | Op::Put { path, .. }
+            | Op::Remove { path } => path,
+        }
+    }
+
+    /// The bytes of its path, its data and the ids of its ACL.
+    pub fn size(&self) -> usize {
+        let of_acl = |acl: &AclList| acl.entries().iter().map(|entry| entry.id.size()).sum::<usize>();
+        let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
+        let content = match self {
+            Op::Create(create) => of_data(&create.data) + of_acl(&create.acl),
+            Op::SetData { data, .. } | Op::Put { data, .. } => of_data(data),
+            Op::SetAcl { acl, .. } => of_acl(acl),
+            _ => 0,
+        };
+        self.path().len() + content
+    }
 }
 
 /// A request that was accepted: its effects are in `Pending`, its transaction is to be logged (unless it is empty).
@@ -175,7 +214,7 @@ pub struct Prepared {
 pub enum Planned {
     /// `Create`, or `Put` on a missing node: the change's path and resulting stat are the answer.
     Create(usize),
-    /// `SetData`, or `Put` on an existing node.
+    /// `SetData`, `RaiseCounters`, or `Put` on an existing node.
     SetData(usize),
     /// `SetAcl`.
     SetAcl(usize),

@@ -80,6 +80,19 @@ pub enum Change {
         /// The mzxid that the node has and keeps.
         mzxid: Zxid,
     },
+    /// A restore sets a znode's counters. No time or mzxid moves and no watch fires.
+    SetCounters {
+        /// Its path.
+        path: Arc<str>,
+        /// The new data version.
+        version: i32,
+        /// The suffix of its next sequential child.
+        cversion: i32,
+        /// The data that the node has, repeated as in [`Change::SetAcl`].
+        data: Option<Bytes>,
+        /// The mzxid that the node has and keeps.
+        mzxid: Zxid,
+    },
     /// A znode is deleted.
     Delete {
         /// Its path.
@@ -109,6 +122,7 @@ impl Change {
             | Change::SetData { path, .. }
             | Change::SetAcl { path, .. }
             | Change::SetUsage { path, .. }
+            | Change::SetCounters { path, .. }
             | Change::Delete { path } => Some(path),
             Change::OpenSession { .. } | Change::CloseSession { .. } => None,
         }
@@ -124,6 +138,8 @@ pub struct Applied {
     pub events: Vec<Event>,
     /// What of it is not for everybody.
     pub secret: SecretChanges,
+    /// The path of the last event about children. The next one is mostly about the same znode, and shares it.
+    pub(crate) last_parent: Arc<str>,
 }
 
 /// Changes of which not everybody may know all.

@@ -192,6 +192,7 @@ impl Change {
             }
             Op::SetData { path, .. } | Op::Put { path, .. } => ("setData", path, None, None),
             Op::SetAcl { path, acl, .. } => ("setAcl", path, None, Some(acl_text(acl))),
+            Op::RaiseCounters { path, .. } => ("restore", path, None, None),
             Op::Check { path, .. } => (CHECK, path, None, None),
         };
         Change { operation, path: path.clone(), znode_type, acl }

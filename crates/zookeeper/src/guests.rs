@@ -137,6 +137,14 @@ impl Reception {
         Pass { is_known: tree::is_super(&identities), identities, schemes: vec!["digest"] }
     }
 
+    /// What the certificate of this subject proves; nothing if no rule fits it.
+    pub fn certificate(&self, subject: &str) -> Option<Pass> {
+        let subject =
+            self.door.config.subjects.subject(&Proof::Certificate { subject: subject.to_owned() }).ok()?;
+        let identities = ensemble::proven_identities(&subject).collect();
+        Some(Pass { identities, schemes: vec!["x509"], is_known: true })
+    }
+
     /// Lets in somebody at `remote`, if he `reaches` the address of a port and has proven what the gate demands.
     pub fn admit(&self, pass: &Pass, remote: IpAddr, reaches: impl Fn(IpAddr) -> bool) -> Option<Guest> {
         let schemes = [&["ip"], &pass.schemes[..]].concat();
@@ -163,6 +171,17 @@ impl Guest {
         tree::is_super(&self.identities)
     }
 
+    /// Himself as one whom no ACL binds. The audit log still names him.
+    pub fn above_acls(self) -> Guest {
+        let identities = self.identities.iter().cloned().chain([AuthId::superuser()]).collect();
+        Guest { identities: Arc::new(identities), ..self }
+    }
+
+    /// How many bytes the operations of one [write](Guest::write) may have.
+    pub fn write_bytes_max(&self) -> usize {
+        self.door.config.jute_max_buffer as usize
+    }
+
     /// Whether the words are open to everybody that tell where clients are and what they watch.
     pub fn are_clients_public(&self) -> bool {
         [Word::Cons, Word::Wchc].into_iter().all(|word| self.door.config.four_letter_words.contains(word))
@@ -181,7 +200,7 @@ impl Guest {
     /// # Errors
     /// Why none of them was made, or nobody knows.
     pub async fn write(&self, ops: Vec<Op>) -> Result<Vec<OpResult>, WriteError> {
-        let (bytes, most) = (ops.iter().map(size).sum(), self.door.config.jute_max_buffer);
+        let (bytes, most) = (ops.iter().map(Op::size).sum(), self.door.config.jute_max_buffer);
         if bytes > most as usize {
             return Err(WriteError::TooLarge { bytes, most });
         }
@@ -218,21 +237,6 @@ impl Guest {
             })
         });
         clients.collect()
-    }
-}
-
-/// What an operation takes in a frame at least.
-fn size(op: &Op) -> usize {
-    let of_acl = |acl: &AclList| acl.entries().iter().map(|entry| entry.id.size()).sum::<usize>();
-    let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
-    match op {
-        Op::Create(create) => create.path.len() + of_data(&create.data) + of_acl(&create.acl),
-        Op::SetData { path, data, .. } | Op::Put { path, data } => path.len() + of_data(data),
-        Op::SetAcl { path, acl, .. } => path.len() + of_acl(acl),
-        Op::Delete { path, .. }
-        | Op::DeleteContainer { path }
-        | Op::Check { path, .. }
-        | Op::Remove { path } => path.len(),
     }
 }
 

@@ -5,12 +5,11 @@
 use crate::connection::{Connection, Ending, SessionInfo};
 use crate::frames::Frames;
 use crate::gate::Gate;
-use crate::ports::Greeting;
 use crate::words::{self, TRACE_MASK_BYTES, Word};
 use bytes::{BufMut, Bytes};
 use ensemble::{ConnectError, ConnectParams, Connected, Session};
 use jute::{ConnectRequest, ConnectResponse, Wire, put_frame};
-use net::{Stream, TlsStream};
+use net::{Greeting, Stream, TlsStream};
 use security::Proof;
 use std::io;
 use std::sync::Arc;

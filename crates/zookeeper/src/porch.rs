@@ -5,10 +5,11 @@
 //! Invariants: at most [`VISITORS_MAX`] are looked after at a time, each for a moment; who comes beyond that is let go unread.
 use crate::config::ZooKeeperConfig;
 use crate::door::ACCEPT_PAUSE;
-use crate::ports::{Addresses, BoundPort, Greeting, Listeners};
+use crate::ports::{Addresses, BoundPort, Listeners};
 use crate::words::{self, Whitelist, Word};
 use base::{Disk, World};
 use bytes::BytesMut;
+use net::Greeting;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;

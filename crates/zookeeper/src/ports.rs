@@ -2,7 +2,7 @@
 //!
 //! Invariant: a port that is for TLS alone never serves a client without.
 use crate::config::ZooKeeperConfig;
-use net::{Sockets, Stream, TlsServer};
+use net::{Greeting, Sockets, TlsServer};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,8 +10,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// Connections that the kernel holds until they are accepted, if nothing is configured.
 const LISTEN_BACKLOG: u32 = 1024;
-/// The first byte of every TLS connection: a handshake. A length that begins with it is refused, and so are words.
-const TLS_HANDSHAKE: u8 = 22;
 
 /// A port could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -66,38 +64,6 @@ fn open_socket(address: SocketAddr) -> io::Result<TcpSocket> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)
-}
-
-/// How clients begin at a port.
-#[derive(Clone, Debug)]
-pub(crate) enum Greeting {
-    /// At once.
-    Plain,
-    /// With a TLS handshake.
-    Tls(Arc<TlsServer>),
-    /// As they like (`client.portUnification`).
-    Either(Arc<TlsServer>),
-}
-
-impl Greeting {
-    /// Greets a client. Who speaks TLS where he may is served with it. Can take for ever where he may not.
-    ///
-    /// # Errors
-    /// He has gone, or the handshake failed.
-    pub(crate) async fn greet(&self, socket: TcpStream) -> io::Result<Stream> {
-        match self {
-            Greeting::Plain => Ok(socket.into()),
-            Greeting::Tls(tls) => tls.accept(socket).await.map(Stream::from),
-            Greeting::Either(tls) => {
-                let mut first = [0];
-                let arrived = socket.peek(&mut first).await?;
-                match arrived > 0 && first[0] == TLS_HANDSHAKE {
-                    true => tls.accept(socket).await.map(Stream::from),
-                    false => Ok(socket.into()),
-                }
-            }
-        }
-    }
 }
 
 /// The open ports.

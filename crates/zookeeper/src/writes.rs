@@ -35,16 +35,7 @@ pub(crate) fn completion(
 
 /// The paths that a refusal by quota is counted for, by operation (reference 3.44).
 pub(crate) fn quota_paths(request: &Request) -> Vec<Arc<str>> {
-    let path = |op: &Op| match op {
-        Op::Create(create) => create.path.clone(),
-        Op::Delete { path, .. }
-        | Op::DeleteContainer { path }
-        | Op::SetData { path, .. }
-        | Op::SetAcl { path, .. }
-        | Op::Check { path, .. }
-        | Op::Put { path, .. }
-        | Op::Remove { path } => path.clone(),
-    };
+    let path = |op: &Op| op.path().clone();
     match request {
         Request::Op(op) => vec![path(op)],
         Request::Multi(ops) => ops.iter().map(path).collect(),

@@ -106,6 +106,8 @@ enum Command {
     Dev(Dev),
     #[command(flatten)]
     Ask(Box<Verb>),
+    /// Asks topics in SQL, at once or continuously
+    Sql(crate::sql::Sql),
     /// Makes a new quorum of one stopped node's data, when the others have lost theirs
     #[command(long_about = RECOVER_HELP)]
     Recover(Recover),
@@ -124,6 +126,8 @@ pub(crate) enum Task {
     Dev(Dev),
     /// Ask a running cluster.
     Ask(Box<Verb>),
+    /// Ask it in SQL.
+    Sql(crate::sql::Sql),
     /// Make a new quorum.
     Recover(Recover),
     /// Move in.
@@ -215,6 +219,7 @@ impl Cli {
             Some(Command::Serve(serve)) => Task::Serve(serve),
             Some(Command::Dev(dev)) => Task::Dev(dev),
             Some(Command::Ask(verb)) => Task::Ask(verb),
+            Some(Command::Sql(sql)) => Task::Sql(sql),
             Some(Command::Recover(recover)) => Task::Recover(recover),
             Some(Command::Import(import)) => Task::Import(import),
             Some(Command::Export(export)) => Task::Export(export),

@@ -85,6 +85,11 @@ impl NodeConfig {
         self.zoo.data_dir.clone()
     }
 
+    /// Whether the other nodes may come with and without TLS.
+    pub(crate) fn unifies_own_line(&self) -> bool {
+        self.zoo.quorum.unifies_port()
+    }
+
     /// The folders that the node writes to.
     pub(crate) fn folders(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.znodes_dir].into_iter().chain(&self.zoo.data_dir).chain(&self.log_dirs)
@@ -549,7 +554,7 @@ impl Loading {
                 return (broker, Cluster::default());
             }
         };
-        let warnings = resolved.warnings.into_iter().chain(zoo.quorum.warning());
+        let warnings = resolved.warnings.into_iter().chain(zoo.quorum.warnings());
         self.warnings.extend(warnings.map(|text| Remark { origin: None, text }));
         if resolved.listener.is_empty() {
             return (broker, resolved.cluster);

@@ -16,7 +16,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use takeover::{Mirror, Progress, Report};
+use takeover::{Mirror, Observer, Progress, Report};
 
 const HELP: &str = "\
 Copies a running Kafka or ZooKeeper for a new node, or rehearses a start on the folders of Apache's servers.
@@ -193,10 +193,12 @@ async fn from_zookeeper(
     signals: &mut Signals,
 ) -> Outcome {
     let (servers, folders) = (parse_servers(servers, QUORUM_PORT_DEFAULT)?, node::folders_of(settings));
+    let client_port = settings.zookeeper.as_ref().map(|door| door.client_port);
     let is_ending = Arc::new(AtomicBool::new(false));
     let (world, ending) = (world.clone(), is_ending.clone());
     let mut observing = tokio::task::spawn_blocking(move || {
-        takeover::observe(&world, &servers, &folders, &ending, &|line| println!("{line}"))
+        let tell = &|line: &str| println!("{line}");
+        Observer { world: &world, servers: &servers, client_port, is_ending: &ending, tell }.run(&folders)
     });
     loop {
         tokio::select! {

@@ -19,6 +19,7 @@ mod kerberos;
 mod machine;
 mod recover;
 mod signals;
+mod sql;
 mod systemd;
 mod wiring;
 
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
     let log_level = cli.log_level.clone();
     match cli.task() {
         Task::Ask(verb) => commands::run(*verb, commands::Program { definition: cli::definition, check }),
+        Task::Sql(sql) => sql::run(&sql),
         task => with_diagnostics(task, log_level.as_deref()),
     }
 }
@@ -87,7 +89,7 @@ async fn run(task: Task, log_level: Option<&str>) -> ExitCode {
 /// Does what was asked for. An error means that signals can't be received.
 async fn carry_out(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
     Ok(match task {
-        Task::Ask(_) => unreachable!("verbs have a runtime of their own"),
+        Task::Ask(_) | Task::Sql(_) => unreachable!("verbs have a runtime of their own"),
         Task::Serve(serve) => be_a_node(&serve, &mut Signals::listen()?).await,
         Task::Dev(dev) => dev::run(&dev, log_level, &mut Signals::listen()?).await,
         // It leaves signals alone, so that Ctrl-C ends it while it asks.
@@ -166,8 +168,10 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     }
     systemd::starting();
     let begun_ms = world.clock.monotonic_ms();
+    let settings = wiring::settings(config);
+    let is_open = sql::is_open(&settings);
     let node = tokio::select! {
-        node = Node::start(world.clone(), Network::Sockets, wiring::settings(config)) => node,
+        node = Node::start(world.clone(), Network::Sockets, settings) => node,
         request = signals.next() => return not_ready(&request),
     };
     let node = match node {
@@ -181,11 +185,12 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     if let Err(error) = banner::print(&mut std::io::stdout(), &node.places()) {
         tracing::debug!(%error, "nobody reads the standard output");
     }
-    serve_until_stopped(node, signals).await
+    let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &node.places());
+    serve_until_stopped(node, worker, signals).await
 }
 
 /// Runs the node until a signal or a failure ends it.
-async fn serve_until_stopped(node: Node, signals: &mut Signals) -> ExitCode {
+async fn serve_until_stopped(node: Node, worker: Option<sql::Supervisor>, signals: &mut Signals) -> ExitCode {
     let request = tokio::select! {
         request = signals.next() => request,
         never = systemd::attend(node.ensemble()) => match never {},
@@ -197,7 +202,12 @@ async fn serve_until_stopped(node: Node, signals: &mut Signals) -> ExitCode {
     tracing::info!("{}: the node stops; a second signal ends it at once", request.name);
     systemd::stopping();
     // A task of its own, so that the limit and the second signal hold even if a thread of the stop hangs.
-    let stopping = tokio::spawn(node.stop());
+    let stopping = tokio::spawn(async {
+        if let Some(worker) = worker {
+            worker.stop().await;
+        }
+        node.stop().await
+    });
     tokio::select! {
         stopped = tokio::time::timeout(STOP_PATIENCE, stopping) => match stopped.map(flatten) {
             Ok(Ok(())) => ExitCode::SUCCESS,

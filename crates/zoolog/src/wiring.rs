@@ -33,6 +33,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
     Settings {
         ensemble,
         data_dir: config.data_dir(),
+        unifies_own_line: config.unifies_own_line(),
         permissions: config.permissions,
         zookeeper: (config.doors.zookeeper != Door::Closed).then_some(config.zookeeper),
         admin: config.admin,

@@ -14,7 +14,7 @@ macro_rules! files {
 const FILES: &[(&str, &str)] = files! {
     "index.html" "console.css" "logo.svg"
     "api.js" "app.js" "changes.js" "dialogs.js" "dom.js" "format.js" "groups.js" "icons.js" "locks.js" "nodes.js" "overview.js" "records.js"
-    "sessions.js" "settings.js" "topics.js" "tree.js" "widgets.js" "znodes.js"
+    "sessions.js" "settings.js" "sql.js" "topics.js" "tree.js" "widgets.js" "znodes.js"
 };
 
 /// The file of a name; the page itself has none.

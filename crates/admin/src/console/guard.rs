@@ -9,13 +9,27 @@ use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
 use std::net::IpAddr;
 
-/// Lets a call pass that came from the console's own page, or from no page, and by an address or one of these names.
-pub(super) fn check<'a>(head: &Parts, mut names: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
-    let text = |name: HeaderName| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
+/// Lets a call pass that is a POST of JSON and comes from [this site](check_site).
+pub(super) fn check<'a>(head: &Parts, names: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
     if head.method != Method::POST {
         return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "A call is a POST."));
     }
-    let asked = text(HOST).unwrap_or_default();
+    check_site(head, names)?;
+    match text(head, CONTENT_TYPE).and_then(|kind| kind.split(';').next()) {
+        Some("application/json") => Ok(()),
+        _ => Err(Problem::new(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "A call has the Content-Type application/json.",
+        )),
+    }
+}
+
+/// Lets a request pass that came from the console's own page, or from no page, and by an address or one of these names.
+pub(super) fn check_site<'a>(
+    head: &Parts,
+    mut names: impl Iterator<Item = &'a String>,
+) -> Result<(), Problem> {
+    let asked = text(head, HOST).unwrap_or_default();
     let authority = asked.parse::<Authority>().map_err(|_| Problem::bad("The header Host names no host."))?;
     let host = authority.host().trim_matches(['[', ']']);
     let is_own = host.parse::<IpAddr>().is_ok()
@@ -28,16 +42,14 @@ pub(super) fn check<'a>(head: &Parts, mut names: impl Iterator<Item = &'a String
     }
     let is_same =
         |origin: &str| origin.split_once("://").is_some_and(|(_, from)| from.eq_ignore_ascii_case(asked));
-    if !text(ORIGIN).is_none_or(is_same) {
+    if !text(head, ORIGIN).is_none_or(is_same) {
         return Err(Problem::forbidden(
             "The call comes from a page of another site. A proxy must pass the header Host on.",
         ));
     }
-    match text(CONTENT_TYPE).and_then(|kind| kind.split(';').next()) {
-        Some("application/json") => Ok(()),
-        _ => Err(Problem::new(
-            StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "A call has the Content-Type application/json.",
-        )),
-    }
+    Ok(())
+}
+
+fn text(head: &Parts, name: HeaderName) -> Option<&str> {
+    head.headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }

@@ -17,9 +17,11 @@ mod nodes;
 mod paging;
 mod problem;
 mod records;
+mod relay;
 mod scan;
 mod sessions;
 mod settings;
+pub(crate) mod sql;
 mod topics;
 mod znodes;
 
@@ -48,11 +50,17 @@ pub(crate) struct Console {
     logins: logins::Logins,
     /// Apart from those for metrics, which must not wait for a call that waits for another node.
     workers: Semaphore,
+    /// The places of SQL queries.
+    queries: Arc<Semaphore>,
 }
 
 impl Default for Console {
     fn default() -> Console {
-        Console { logins: logins::Logins::default(), workers: Semaphore::new(CALLS_AT_A_TIME) }
+        Console {
+            logins: logins::Logins::default(),
+            workers: Semaphore::new(CALLS_AT_A_TIME),
+            queries: Arc::new(Semaphore::new(sql::QUERIES_MAX)),
+        }
     }
 }
 
@@ -80,9 +88,17 @@ pub(crate) async fn answer(
     pages::page(status, pages::JSON, answer.to_string())
 }
 
+/// Whether a request came from no page or the console's own, and by one of this node's names.
+pub(crate) fn is_own_call(shown: &Shown, head: &Parts) -> bool {
+    guard::check_site(head, own_names(shown)).is_ok()
+}
+
+fn own_names(shown: &Shown) -> impl Iterator<Item = &String> {
+    shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host)
+}
+
 async fn carry_out(shown: &Shown, visitor: Visitor, name: &str, head: &Parts, body: Incoming) -> Answer {
-    let hosts = shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host);
-    guard::check(head, hosts)?;
+    guard::check(head, own_names(shown))?;
     let body = read(shown, body).await?;
     let token = visitor::credentials(&head.headers, "bearer");
     let login = token.map(|token| shown.console.logins.find(token, &shown.sources.world)).transpose()?;

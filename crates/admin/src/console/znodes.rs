@@ -141,7 +141,7 @@ pub(super) async fn show(asker: &Asker<'_>, At { path }: At) -> Answer {
 }
 
 /// Makes changes to these paths, one for each, as one transaction.
-async fn write(guest: &Guest, changes: Vec<(Arc<str>, Op)>) -> Result<Vec<OpResult>, Problem> {
+pub(super) async fn write(guest: &Guest, changes: Vec<(Arc<str>, Op)>) -> Result<Vec<OpResult>, Problem> {
     let (paths, ops): (Vec<Arc<str>>, Vec<Op>) = changes.into_iter().unzip();
     guest.write(ops).await.map_err(|error| match error {
         WriteError::Refused(Refusal::Tree(refused)) => {

@@ -31,6 +31,43 @@ pub(crate) struct Exposition {
 /// A label's name and value.
 pub(crate) type Label<'a> = (&'a str, &'a str);
 
+/// The labels of a topic or a partition, written once for all its metrics.
+pub(crate) struct Named(String);
+
+impl Named {
+    pub(crate) fn topic(topic: &str) -> Named {
+        Named::of(&[("topic", topic)])
+    }
+
+    pub(crate) fn partition(topic: &str, partition: i32) -> Named {
+        Named::of(&[("topic", topic), ("partition", itoa::Buffer::new().format(partition))])
+    }
+
+    fn of(labels: &[Label<'_>]) -> Named {
+        let mut text =
+            String::with_capacity(labels.iter().map(|(label, text)| label.len() + text.len() + 6).sum());
+        put_labels(&mut text, labels);
+        text.push(' ');
+        Named(text)
+    }
+}
+
+fn put_labels(out: &mut String, labels: &[Label<'_>]) {
+    for (index, (label, text)) in labels.iter().enumerate() {
+        out.push(if index == 0 { '{' } else { ',' });
+        out.push_str(label);
+        out.push_str("=\"");
+        match text.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
+            true => out.push_str(&text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")),
+            false => out.push_str(text),
+        }
+        out.push('"');
+    }
+    if !labels.is_empty() {
+        out.push('}');
+    }
+}
+
 impl Exposition {
     /// A text that leaves out what tells of single topics, groups and znodes, and says so.
     pub(crate) fn without_names() -> Exposition {
@@ -67,6 +104,27 @@ impl Exposition {
         }
     }
 
+    /// The same of topics or partitions, of which there may be very many.
+    pub(crate) fn of_each<'a>(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        samples: impl IntoIterator<Item = (&'a Named, impl itoa::Integer)>,
+    ) {
+        let mut samples = samples.into_iter().peekable();
+        if self.hides_names || samples.peek().is_none() {
+            return;
+        }
+        self.begin(kind, name);
+        let mut digits = itoa::Buffer::new();
+        for (Named(labels), value) in samples {
+            self.text.push_str(name);
+            self.text.push_str(labels);
+            self.text.push_str(digits.format(value));
+            self.text.push('\n');
+        }
+    }
+
     /// A summary: its quantiles, sum and count.
     pub(crate) fn summary(&mut self, name: &str, quantiles: &[(&str, u64)], sum: u64, count: u64) {
         self.begin(Kind::Summary, name);
@@ -84,21 +142,7 @@ impl Exposition {
 
     fn sample(&mut self, name: &str, labels: &[Label<'_>], value: impl Display) {
         self.text.push_str(name);
-        for (index, (label, text)) in labels.iter().enumerate() {
-            self.text.push(if index == 0 { '{' } else { ',' });
-            self.text.push_str(label);
-            self.text.push_str("=\"");
-            match text.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
-                true => {
-                    self.text.push_str(&text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
-                }
-                false => self.text.push_str(text),
-            }
-            self.text.push('"');
-        }
-        if !labels.is_empty() {
-            self.text.push('}');
-        }
+        put_labels(&mut self.text, labels);
         let _ = writeln!(self.text, " {value}");
     }
 
@@ -117,10 +161,12 @@ mod tests {
         out.one(Kind::Gauge, "up", 1);
         out.family(Kind::Counter, "bytes", [([("topic", "a\"b\\c\nd")], 7), ([("topic", "e")], 8)]);
         out.family(Kind::Gauge, "none", std::iter::empty::<([Label<'_>; 1], u64)>());
+        out.of_each(Kind::Gauge, "end", [(&Named::partition("t", 3), -1)]);
         out.summary("took", &[("0.5", 3)], 9, 4);
         let expected = concat!(
             "# TYPE up gauge\nup 1\n",
             "# TYPE bytes counter\nbytes{topic=\"a\\\"b\\\\c\\nd\"} 7\nbytes{topic=\"e\"} 8\n",
+            "# TYPE end gauge\nend{topic=\"t\",partition=\"3\"} -1\n",
             "# TYPE took summary\ntook{quantile=\"0.5\"} 3\ntook_sum 9\ntook_count 4\n",
         );
         assert_eq!(out.into_text(), expected);

@@ -5,9 +5,10 @@ use broker::groups::api::{FetchedOffset, OffsetFetchRequest};
 use broker::{Broker, ErrorCode, PartitionNumbers};
 use controller::ClusterView;
 use futures_util::future::join_all;
+use hashbrown::HashMap;
 use kafka_wire::Response;
 use net::{Lane, Peers};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,14 +1,13 @@
 //! What went through this node's partitions, and how the replicas of those that it leads do.
-use super::exposition::{Exposition, Kind};
+use super::exposition::{Exposition, Kind, Named};
 use broker::{Broker, ErrorCode, PartitionNumbers, TrafficNumbers};
 use controller::ClusterView;
 use controller::view::PartitionView;
-use std::collections::BTreeMap;
+use hashbrown::HashMap;
 
 /// A partition that this node leads.
 struct Led<'a> {
-    topic: &'a str,
-    number: String,
+    named: Named,
     state: &'a PartitionView,
     min_in_sync: usize,
     /// Up to where consumers read, and from where.
@@ -18,10 +17,6 @@ struct Led<'a> {
 impl Led<'_> {
     fn is_under_replicated(&self) -> bool {
         self.state.isr.len() < self.state.target_replicas().len()
-    }
-
-    fn labels(&self) -> [(&str, &str); 2] {
-        [("topic", self.topic), ("partition", &self.number)]
     }
 }
 
@@ -53,7 +48,7 @@ pub(super) fn put(
 }
 
 fn led<'a>(view: &'a ClusterView, numbers: &[PartitionNumbers], own: i32) -> Vec<Led<'a>> {
-    let offsets: BTreeMap<(&str, i32), (i64, i64)> = numbers
+    let offsets: HashMap<(&str, i32), (i64, i64)> = numbers
         .iter()
         .map(|one| ((&*one.topic, one.partition), (one.high_watermark, one.log_start_offset)))
         .collect();
@@ -61,8 +56,7 @@ fn led<'a>(view: &'a ClusterView, numbers: &[PartitionNumbers], own: i32) -> Vec
     for topic in view.topics.values() {
         for (number, state) in (0..).zip(&topic.partitions).filter(|(_, state)| state.leader == own) {
             led.push(Led {
-                topic: &topic.name,
-                number: number.to_string(),
+                named: Named::partition(&topic.name, number),
                 state,
                 min_in_sync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
                 offsets: offsets.get(&(&*topic.name, number)).copied(),
@@ -74,7 +68,7 @@ fn led<'a>(view: &'a ClusterView, numbers: &[PartitionNumbers], own: i32) -> Vec
 
 fn put_replicas(out: &mut Exposition, led: &[Led<'_>]) {
     let mut put = |name: &str, value: &dyn Fn(&Led<'_>) -> i64| {
-        out.family(Kind::Gauge, name, led.iter().map(|led| (led.labels(), value(led))));
+        out.of_each(Kind::Gauge, name, led.iter().map(|led| (&led.named, value(led))));
     };
     let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let under_replicated = |led: &Led<'_>| i64::from(led.is_under_replicated());
@@ -88,20 +82,17 @@ fn put_replicas(out: &mut Exposition, led: &[Led<'_>]) {
     put("kafka_topic_partition_replicas", &replicas);
     put("kafka_topic_partition_in_sync_replica", &|led| count(led.state.isr.len()));
     put("kafka_topic_partition_leader_is_preferred", &is_preferred);
-    let offsets = || led.iter().filter_map(|led| Some((led.labels(), led.offsets?)));
+    let offsets = || led.iter().filter_map(|led| Some((&led.named, led.offsets?)));
     let (ends, starts) = (offsets().map(|(at, it)| (at, it.0)), offsets().map(|(at, it)| (at, it.1)));
-    out.family(Kind::Gauge, "kafka_topic_partition_current_offset", ends);
-    out.family(Kind::Gauge, "kafka_topic_partition_oldest_offset", starts);
+    out.of_each(Kind::Gauge, "kafka_topic_partition_current_offset", ends);
+    out.of_each(Kind::Gauge, "kafka_topic_partition_oldest_offset", starts);
 }
 
 /// The logs of all replicas on this node.
 fn put_logs(out: &mut Exposition, numbers: &[PartitionNumbers]) {
-    let names: Vec<String> = numbers.iter().map(|one| one.partition.to_string()).collect();
+    let names: Vec<Named> = numbers.iter().map(|one| Named::partition(&one.topic, one.partition)).collect();
     let mut put = |name: &str, value: &dyn Fn(&PartitionNumbers) -> i64| {
-        let samples = numbers.iter().zip(&names);
-        let labelled =
-            samples.map(|(one, number)| ([("topic", &*one.topic), ("partition", number)], value(one)));
-        out.family(Kind::Gauge, name, labelled);
+        out.of_each(Kind::Gauge, name, names.iter().zip(numbers.iter().map(value)));
     };
     put("kafka_log_log_size", &|one| i64::try_from(one.size).unwrap_or(i64::MAX));
     put("kafka_log_log_logstartoffset", &|one| one.log_start_offset);
@@ -109,15 +100,16 @@ fn put_logs(out: &mut Exposition, numbers: &[PartitionNumbers]) {
 }
 
 fn put_traffic(out: &mut Exposition, numbers: &[PartitionNumbers]) {
-    let mut topics: BTreeMap<&str, TrafficNumbers> = BTreeMap::new();
+    let mut topics: HashMap<&str, TrafficNumbers> = HashMap::new();
     let mut all = TrafficNumbers::default();
     for one in numbers {
         *topics.entry(&one.topic).or_default() += one.traffic;
         all += one.traffic;
     }
+    let topics: Vec<_> = topics.into_iter().map(|(topic, traffic)| (Named::topic(topic), traffic)).collect();
     let mut put = |name: &str, value: &dyn Fn(&TrafficNumbers) -> u64| {
-        let samples = topics.iter().map(|(topic, traffic)| ([("topic", *topic)], value(traffic)));
-        out.family(Kind::Counter, &format!("kafka_server_brokertopicmetrics_{name}"), samples);
+        let samples = topics.iter().map(|(named, traffic)| (named, value(traffic)));
+        out.of_each(Kind::Counter, &format!("kafka_server_brokertopicmetrics_{name}"), samples);
     };
     // Some exporters call them by one name, some by the other.
     for ending in ["persec", "_total"] {

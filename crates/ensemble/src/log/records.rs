@@ -51,7 +51,8 @@ pub(crate) struct Entry {
 #[derive(Default)]
 pub(crate) struct EncodeMemory {
     headers: HeaderText,
-    session: String,
+    /// The session of the last transaction that had one, and its text.
+    session: (Option<SessionId>, String),
     records: Vec<u8>,
     /// What is left of the block that bodies of batches are parts of.
     block: BytesMut,
@@ -69,9 +70,10 @@ pub(crate) fn encode_txn(
     let content: usize = txn.changes.iter().map(content_bytes).sum();
     let mut builder = BatchBuilder::new(txn.zxid.0).leader_epoch(epoch).with_memory(std::mem::take(records));
     builder.reserve(content + RECORD_FRAME_BYTES * txn.changes.len());
-    session.clear();
-    if let Some(id) = txn.session {
-        write!(session, "{id}").expect("writing to a string cannot fail");
+    if let Some(id) = txn.session.filter(|id| session.0 != Some(*id)) {
+        session.0 = Some(id);
+        session.1.clear();
+        write!(session.1, "{id}").expect("writing to a string cannot fail");
     }
     let mut acls = acls.iter().peekable();
     for (index, change) in txn.changes.iter().enumerate() {
@@ -87,7 +89,7 @@ pub(crate) fn encode_txn(
             headers.add("from", format_args!("{origin}"));
         }
         if txn.session.is_some() {
-            headers.add_text("session", session);
+            headers.add_text("session", &session.1);
         }
         let offset = builder.next_offset();
         let (key, value) = (key.as_bytes(), value.as_deref());
@@ -106,6 +108,7 @@ fn content_bytes(change: &Change) -> usize {
     match change {
         Change::Create { path, data, .. }
         | Change::SetData { path, data, .. }
+        | Change::SetCounters { path, data, .. }
         | Change::SetAcl { path, data, .. } => path.len() + length(data),
         Change::SetUsage { path, data, .. } => path.len() + data.len(),
         Change::Delete { path } => path.len(),
@@ -138,6 +141,15 @@ fn describe<'a>(change: &'a Change, headers: &mut HeaderText) -> (Cow<'a, str>, 
             headers.add_text("op", "usage");
             headers.add_stat(&[("mzxid=", mzxid.0)]);
             ((&**path).into(), Some((&**data).into()))
+        }
+        Change::SetCounters { path, version, cversion, data, mzxid } => {
+            headers.add_text("op", "counters");
+            headers.add_stat(&[
+                ("mzxid=", mzxid.0),
+                (",version=", i64::from(*version)),
+                (",cversion=", i64::from(*cversion)),
+            ]);
+            ((&**path).into(), Some(value_of(data, headers)))
         }
         Change::Delete { path } => {
             headers.add_text("op", "delete");
@@ -338,11 +350,11 @@ fn session_value(timeout_ms: i32, digest: &PasswordDigest) -> String {
     text
 }
 
-fn parse_session(text: &str) -> Result<SessionId, String> {
-    text.strip_prefix("0x")
-        .and_then(|digits| u64::from_str_radix(digits, 16).ok())
-        .map(|id| SessionId(id as i64))
-        .ok_or_else(|| format!("{text:?} is no session id"))
+fn parse_session(text: &[u8]) -> Result<SessionId, String> {
+    let digits = text.strip_prefix(b"0x").filter(|digits| (1..=16).contains(&digits.len()));
+    let add = |id: i64, digit: &u8| Some(id << 4 | i64::from(char::from(*digit).to_digit(16)?));
+    let id = digits.and_then(|digits| digits.iter().try_fold(0, add));
+    id.map(SessionId).ok_or_else(|| format!("{:?} is no session id", String::from_utf8_lossy(text)))
 }
 
 fn parse_origin(text: &str) -> Result<Origin, String> {
@@ -401,7 +413,7 @@ pub(super) struct Fields<'a> {
     pub(super) key: &'a str,
     value: Option<&'a [u8]>,
     pub(super) op: &'a str,
-    session: Option<&'a str>,
+    session: Option<&'a [u8]>,
     from: Option<&'a str>,
     pub(super) acl: Option<&'a str>,
     pub(super) acl_before: Option<&'a str>,
@@ -433,10 +445,13 @@ impl<'a> Fields<'a> {
             shared: None,
         };
         for header in record.headers() {
+            if header.key == b"session" {
+                fields.session = Some(header.value.unwrap_or_default());
+                continue;
+            }
             let value = text(header.value.unwrap_or_default())?;
             match header.key {
                 b"op" => fields.op = value,
-                b"session" => fields.session = Some(value),
                 b"from" => fields.from = Some(value),
                 b"acl" => fields.acl = Some(value),
                 b"acl-before" => fields.acl_before = Some(value),
@@ -476,6 +491,10 @@ impl<'a> Fields<'a> {
                 data: self.data().unwrap_or_default(),
                 mzxid: self.stat()?.mzxid,
             },
+            "counters" => {
+                let RawStat { version, cversion, mzxid, .. } = self.stat()?;
+                Change::SetCounters { path: self.path()?, version, cversion, data: self.data(), mzxid }
+            }
             "delete" => Change::Delete { path: self.path()? },
             "open" => {
                 let (timeout_ms, password_sha256) = self.session_value()?;
@@ -516,7 +535,7 @@ impl<'a> Fields<'a> {
                 Some(ttl) => {
                     ttl.parse().map(Owner::Ttl).map_err(|_| self.fault(format!("{text:?} is no TTL")))
                 }
-                None => parse_session(text).map(Owner::Session).map_err(|what| self.fault(what)),
+                None => parse_session(text.as_bytes()).map(Owner::Session).map_err(|what| self.fault(what)),
             },
         }
     }
@@ -550,7 +569,7 @@ impl<'a> Fields<'a> {
 
     fn session_id(&self) -> Result<SessionId, RecordFault> {
         let text = self.key.strip_prefix(SESSION_KEY).unwrap_or_default();
-        parse_session(text).map_err(|what| self.fault(what))
+        parse_session(text.as_bytes()).map_err(|what| self.fault(what))
     }
 
     fn session_value(&self) -> Result<(i32, PasswordDigest), RecordFault> {
@@ -628,6 +647,7 @@ mod tests {
             },
             Change::SetData { path: path.clone(), data: None, version: 7 },
             Change::SetAcl { path: path.clone(), acl: strange, aversion: 2, data: None, mzxid: Zxid(3) },
+            Change::SetCounters { path: "/a".into(), version: 7, cversion: 9, data: None, mzxid: Zxid(3) },
             Change::SetUsage {
                 path: path.clone(),
                 data: Bytes::from_static(b"count=1,bytes=2"),

@@ -55,6 +55,7 @@ impl Ask {
                     Op::Delete { path, .. }
                     | Op::DeleteContainer { path }
                     | Op::Check { path, .. }
+                    | Op::RaiseCounters { path, .. }
                     | Op::Remove { path } => path.len(),
                 }
         };
@@ -108,6 +109,7 @@ const SET_ACL: i8 = 4;
 const CHECK: i8 = 5;
 const PUT: i8 = 6;
 const REMOVE: i8 = 7;
+const RAISE_COUNTERS: i8 = 8;
 
 const SEQUENCED: i8 = 0;
 const ANSWER: i8 = 1;
@@ -245,6 +247,9 @@ fn encode_op(op: &Op) -> ForwardedOp {
         Op::Check { path, version } => ForwardedOp { version: *version, ..at(CHECK, path) },
         Op::Put { path, data } => ForwardedOp { data: data.clone(), ..at(PUT, path) },
         Op::Remove { path } => at(REMOVE, path),
+        Op::RaiseCounters { path, version, cversion } => {
+            ForwardedOp { version: *version, cversion: *cversion, ..at(RAISE_COUNTERS, path) }
+        }
     }
 }
 
@@ -266,6 +271,7 @@ fn decode_op(wire: ForwardedOp) -> Option<Op> {
         CHECK => Op::Check { path, version },
         PUT => Op::Put { path, data: wire.data },
         REMOVE => Op::Remove { path },
+        RAISE_COUNTERS => Op::RaiseCounters { path, version, cversion: wire.cversion },
         _ => return None,
     })
 }
@@ -386,6 +392,7 @@ mod tests {
             4 => Op::SetAcl { path, acl: AclList::open(), version: 4 },
             5 => Op::Check { path, version: 0 },
             6 => Op::Put { path, data: Some(Bytes::from_static(b"x")) },
+            7 => Op::RaiseCounters { path, version: 3, cversion: 9 },
             _ => Op::Remove { path },
         }
     }
@@ -398,7 +405,7 @@ mod tests {
         let asks = [
             Ask::Sync,
             Ask::Attach { session: SessionId(5), password_sha256: digest },
-            write(session, Request::Multi((0..8).map(op).collect())),
+            write(session, Request::Multi((0..9).map(op).collect())),
             write(session, Request::Op(op(0))),
             write(None, Request::OpenSession { id: SessionId(6), timeout_ms: 4000, password_sha256: digest }),
             write(None, Request::RenewSession { id: SessionId(6), timeout_ms: 5000 }),

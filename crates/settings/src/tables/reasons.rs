@@ -46,9 +46,6 @@ pub(super) const FOR_DEVELOPERS: &str = "it is for Kafka's own developers";
 pub(super) const NO_STORED_PASSWORDS: &str = "no passwords are stored in znodes";
 /// The connection to a ZooKeeper elsewhere.
 pub(super) const TREE_INSIDE: &str = "the tree is inside this process, so there is no connection to it";
-/// ZooKeeper's HTTP server.
-pub(super) const NO_ADMIN: &str =
-    "a running node restores no snapshot; a node starts on one that lies in version-2 of an empty dataDir";
 /// What ZooKeeper's throttle does with requests that nobody waits for.
 pub(super) const REQUEST_THROTTLE: &str =
     "requests of a connection that has gone are dropped, others are not";

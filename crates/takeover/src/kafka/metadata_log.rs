@@ -4,7 +4,7 @@
 use super::records::Replay;
 use crate::error::{Result, TakeoverError, absolute, failed, refused};
 use crate::files::{self, name_of};
-use crate::report::{Report, counted, examples};
+use crate::report::{Report, counted};
 use crate::source::{Converted, Position};
 use base::Disk;
 use bytes::Bytes;
@@ -97,9 +97,6 @@ impl MetadataLog {
                 DAMAGED,
             ));
         }
-        let subscriptions = &replay.subscriptions;
-        let left = (!subscriptions.is_empty())
-            .then(|| format!("subscriptions to clients' metrics: {}", examples(subscriptions)));
         let cluster = replay.finish();
         let znodes = cluster
             .to_znodes(&id, time_ms)
@@ -112,11 +109,7 @@ impl MetadataLog {
         );
         let position =
             Position { end: (i64::from(epoch + 1) << OFFSET_BITS) | end, epoch: epoch + 1, last: end };
-        Ok(Converted {
-            znodes,
-            position,
-            report: Report { taken: vec![taken], left: left.into_iter().collect() },
-        })
+        Ok(Converted { znodes, position, report: Report { taken: vec![taken], left: Vec::new() } })
     }
 
     fn read(&self, disk: &dyn Disk) -> Result<Reading> {

@@ -44,6 +44,7 @@ fn cluster() -> Cluster {
         ("topics/orders", "retention.ms", "5"),
         ("brokers/<default>", "min.insync.replicas", "2"),
         ("brokers/1", "log.cleaner.threads", "2"),
+        ("client-metrics/all", "interval.ms", "1000"),
         ("groups/a%2Fb", "consumer.session.timeout.ms", "50000"),
         ("users/CN%3Dann", "SCRAM-SHA-512", "salt=AQ==,stored_key=Ag==,server_key=Aw==,iterations=4096"),
         ("users/CN%3Dann/clients/<default>", "request_percentage", "12.5"),

@@ -23,6 +23,10 @@ impl Replay {
         Replay { ephemerals: owned.collect(), znodes, acls: HashSet::new() }
     }
 
+    pub(super) fn znodes(&self) -> &Znodes {
+        &self.znodes
+    }
+
     pub(super) fn finish(self) -> Znodes {
         self.znodes
     }

@@ -56,7 +56,7 @@ impl<R: Read> Read for Summed<R> {
 pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
     let mut input = Input(Summed { stream, sum: Adler32::new() });
     input.file_header(MAGIC)?;
-    let znodes = read_znodes(&mut input)?;
+    let znodes = read_znodes(&mut input, &mut |_| {})?;
     check_seal(&mut input)?;
     let Summed { stream, sum } = input.0;
     let mut trailer = Vec::new();
@@ -70,8 +70,8 @@ pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
     }
 }
 
-/// Sessions, ACLs and znodes: what a file has in common with the tree that a leader sends.
-pub(super) fn read_znodes(input: &mut Input<impl Read>) -> Parsed<Znodes> {
+/// Sessions, ACLs and znodes: what a file has in common with the tree that a leader sends. `count` hears how many znodes have come.
+pub(super) fn read_znodes(input: &mut Input<impl Read>, count: &mut dyn FnMut(usize)) -> Parsed<Znodes> {
     let mut znodes = Znodes::default();
     for _ in 0..input.count()? {
         znodes.sessions.insert(input.long()?, input.int()?);
@@ -91,6 +91,7 @@ pub(super) fn read_znodes(input: &mut Input<impl Read>) -> Parsed<Znodes> {
         let (data, acl) = (input.buffer()?, acls.get(&input.long()?).cloned());
         let (stat, owner) = read_stat(&input.array::<STAT_BYTES>()?)?;
         znodes.nodes.insert(path, Box::new(Znode { data, acl, owner, stat }));
+        count(znodes.node_count());
     }
 }
 

@@ -195,6 +195,14 @@ impl Model {
                 node.stat.aversion += 1;
                 node.last_offset = last_offset;
             }
+            Op::RaiseCounters { path, version, cversion } => {
+                permit(self.node(path)?, Perms::ADMIN)?;
+                let last_offset = self.record(asker);
+                let node = self.nodes.get_mut(&**path).expect("it is there");
+                node.stat.version = node.stat.version.max(*version);
+                node.stat.cversion = node.stat.cversion.max(*cversion);
+                node.last_offset = last_offset;
+            }
             Op::Check { path, version } => {
                 let node = self.node(path)?;
                 permit(node, Perms::READ)?;

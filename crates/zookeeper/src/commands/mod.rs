@@ -51,12 +51,16 @@ commands! {
     Environment = "environment" ["env", "envi"] true;
     GetTraceMask = "get_trace_mask" ["gtmk"] true;
     Hash = "hash" [] false;
+    InitialConfiguration = "initial_configuration" ["icfg"] false;
     IsReadOnly = "is_read_only" ["isro"] false;
+    LastSnapshot = "last_snapshot" ["lsnp"] false;
     Leader = "leader" ["lead"] false;
     Monitor = "monitor" ["mntr"] false;
+    ObserverStatReset = "observer_connection_stat_reset" ["orst"] false;
     Observers = "observers" ["obsr"] false;
     Ruok = "ruok" [] true;
     ServerStats = "server_stats" ["srvr"] false;
+    SetTraceMask = "set_trace_mask" ["stmk"] true;
     StatReset = "stat_reset" ["srst"] false;
     Stats = "stats" ["stat"] false;
     SystemProperties = "system_properties" ["sysp"] true;
@@ -115,13 +119,13 @@ impl Commands {
         words::numbers(&self.door).await
     }
 
-    /// The answer of a command by any of its names; `None` if there is none.
-    pub async fn answer(&self, name: &str) -> Option<Value> {
+    /// The answer of a command by any of its names, with the query of its URL; `None` if there is no such command.
+    pub async fn answer(&self, name: &str, query: &str) -> Option<Value> {
         let command = Command::called(name)?;
         let Named { name, always, .. } = command.named();
         let is_served = always || self.door.is_serving() || self.door.read_only.is_on();
         let (mut fields, error) = match is_served {
-            true => self.fields(command).await,
+            true => self.fields(command, query).await,
             false => {
                 (Fields::new(), Some("This ZooKeeper instance is not currently serving requests".to_owned()))
             }
@@ -131,10 +135,11 @@ impl Commands {
         Some(Value::Object(fields))
     }
 
-    async fn fields(&self, command: Command) -> (Fields, Option<String>) {
+    async fn fields(&self, command: Command, query: &str) -> (Fields, Option<String>) {
         let door = &self.door;
         let fields = match command {
-            Command::Ruok => Fields::new(),
+            // No numbers are kept of observers' connections.
+            Command::Ruok | Command::ObserverStatReset => Fields::new(),
             Command::Monitor => server::numbers(door).await,
             Command::ServerStats => server::stats(door).await,
             Command::Stats => {
@@ -143,6 +148,11 @@ impl Commands {
                 fields
             }
             Command::Configuration => server::configuration(door),
+            Command::InitialConfiguration => {
+                of([("initial_configuration", words::configuration(door).await.into())])
+            }
+            Command::LastSnapshot => server::last_snapshot(door),
+            Command::SetTraceMask => return server::trace_mask(query),
             Command::Dirs => server::folders(door).await,
             Command::Environment => server::environment(door),
             // There are none: what they would say stands in the configuration.

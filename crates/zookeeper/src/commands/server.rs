@@ -98,3 +98,18 @@ pub(super) fn environment(door: &Door) -> Fields {
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     pairs.map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
+
+/// `last_snapshot`; Apache has -1 where there is none.
+pub(super) fn last_snapshot(door: &Door) -> Fields {
+    let (zxid, seconds) =
+        door.ensemble.last_snapshot().map_or((-1, -1), |(zxid, time_ms)| (zxid.0, time_ms / 1_000));
+    of([("zxid", format!("{zxid:x}").into()), ("timestamp", seconds.into())])
+}
+
+/// `set_trace_mask`. Nothing is traced by it, here as with `stmk`.
+pub(super) fn trace_mask(query: &str) -> (Fields, Option<String>) {
+    match query.split('&').find_map(|pair| pair.strip_prefix("traceMask=")?.parse::<i64>().ok()) {
+        Some(mask) => (of([("tracemask", mask.into())]), None),
+        None => (Fields::new(), Some("set_trace_mask needs a number, as in ?traceMask=306".to_owned())),
+    }
+}

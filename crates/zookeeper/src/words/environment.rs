@@ -16,7 +16,7 @@ const ELECTION_ALGORITHM: u8 = 3;
 const NOT_AVAILABLE: &str = "<NA>";
 
 /// `conf`.
-pub(super) async fn configuration(door: &Arc<Door>) -> String {
+pub(crate) async fn configuration(door: &Arc<Door>) -> String {
     let size = data_bytes(door).await;
     let config = &door.config;
     let backlog = config.client_port_listen_backlog.map_or(-1, i64::from);

@@ -9,7 +9,7 @@ mod server;
 pub(crate) mod text;
 
 pub(crate) use dump::sessions_by_watcher;
-pub(crate) use environment::{data_bytes, environment};
+pub(crate) use environment::{configuration, data_bytes, environment};
 pub(crate) use monitor::metrics as numbers;
 pub(crate) use server::interest;
 pub use text::java_date;

@@ -347,8 +347,8 @@ impl Said<'_> {
         match at_line.or(forwarded) {
             Some(listener) if self.secured.is_some() => {
                 return Err(format!(
-                    "sslQuorum is for a port that only a line server.N opens, but the other nodes come to the listener {listener}; \
-                     give the line another port, or remove sslQuorum and secure the listener with Kafka's keys"
+                    "sslQuorum and portUnification are for a port that only a line server.N opens, but the other nodes come to the listener {listener}; \
+                     give the line another port, or remove them and secure the listener with Kafka's keys"
                 ));
             }
             Some(listener) if at_line.is_none() => resolved.warnings.push(format!(
@@ -369,7 +369,7 @@ impl Said<'_> {
         let Some(name) = given.into_iter().chain(PEER_LISTENERS).find(is_free) else { return Vec::new() };
         // Unless zoo.cfg says more, it is encrypted if that of brokers is.
         let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
-        let protocol = match self.secured {
+        let protocol = match self.secured.filter(|secured| secured.protocol.is_encrypted()) {
             Some(secured) => secured.protocol,
             None if of_brokers.is_some_and(SecurityProtocol::is_encrypted) => SecurityProtocol::Ssl,
             None => SecurityProtocol::Plaintext,

@@ -23,9 +23,9 @@ pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
     let own = said.admin_enabled.then(|| AdminConfig {
         is_default: !has_port,
         https: https(said),
-        snapshot_interval_ms: said
-            .admin_snapshots
-            .then(|| u64::try_from(said.admin_interval_ms).unwrap_or(0)),
+        has_snapshot: said.admin_snapshots,
+        has_restore: said.admin_restores,
+        backup_interval_ms: u64::try_from(said.admin_interval_ms).unwrap_or(0),
         has_console: said.console_enabled,
         console_hosts: said.console_hosts.clone().unwrap_or_default(),
         ..at(&said.admin_address, said.admin_port)
@@ -33,7 +33,8 @@ pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
     let for_metrics = said.metrics_provider.ends_with("PrometheusMetricsProvider").then(|| AdminConfig {
         is_default: false,
         has_console: false,
-        snapshot_interval_ms: None,
+        has_snapshot: false,
+        has_restore: false,
         is_for_metrics: true,
         ..at(&said.metrics_address, said.metrics_port)
     });

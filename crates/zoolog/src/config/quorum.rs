@@ -16,6 +16,8 @@ use std::path::Path;
 #[derive(Clone, Debug)]
 pub(crate) struct QuorumSecurity {
     has_tls: bool,
+    /// `portUnification`
+    takes_both: bool,
     /// The key store and the trust store.
     stores: [Option<Store>; 2],
     client_auth: String,
@@ -31,6 +33,7 @@ pub(crate) struct QuorumSecurity {
 /// The listener that follows from it.
 #[derive(Debug)]
 pub(super) struct Secured {
+    /// How the others are called. Without TLS the keys are there for those who call with it.
     pub(super) protocol: SecurityProtocol,
     /// Kafka's keys without the listener's prefix.
     keys: Vec<(String, Secret)>,
@@ -63,6 +66,7 @@ impl QuorumSecurity {
         );
         QuorumSecurity {
             has_tls: said.quorum_tls,
+            takes_both: said.quorum_unifies_port,
             stores: [key_store, trust_store],
             client_auth: said.quorum_client_auth.clone(),
             checks_names: said.quorum_checks_names,
@@ -74,10 +78,22 @@ impl QuorumSecurity {
         }
     }
 
+    /// Whether the port of the own line takes connections with and without TLS.
+    pub(super) fn unifies_port(&self) -> bool {
+        self.takes_both && self.stores.iter().all(Option::is_some)
+    }
+
     /// What the user should know.
-    pub(super) fn warning(&self) -> Option<String> {
-        let text = "quorum.auth.enableSasl has no effect without quorum.auth.serverRequireSasl=true: servers don't log in";
-        (self.has_logins && !self.requires_login).then(|| text.to_owned())
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let idle_logins = "quorum.auth.enableSasl has no effect without quorum.auth.serverRequireSasl=true: servers don't log in";
+        let keyless = "portUnification has no effect without ssl.quorum.keyStore.location and ssl.quorum.trustStore.location";
+        let open = "with portUnification anybody may come to the port of servers without TLS; remove it once all servers have sslQuorum=true";
+        let all = [
+            (self.has_logins && !self.requires_login, idle_logins),
+            (self.takes_both && !self.unifies_port(), keyless),
+            (self.has_tls && self.unifies_port(), open),
+        ];
+        all.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())
     }
 
     /// The listener that is asked for, if any is. `jaas` is the JAAS file.
@@ -90,10 +106,11 @@ impl QuorumSecurity {
                         nobody can read it"
                 .to_owned());
         }
-        if !self.has_tls {
+        if !self.has_tls && !self.unifies_port() {
             return Ok(None);
         }
-        let mut secured = Secured { protocol: SecurityProtocol::Ssl, keys: self.tls_keys(disk)? };
+        let protocol = if self.has_tls { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
+        let mut secured = Secured { protocol, keys: self.tls_keys(disk)? };
         if self.requires_login {
             let path = jaas.ok_or(
                 "quorum.auth.serverRequireSasl needs a JAAS file; name it in java.security.auth.login.config",
@@ -257,6 +274,11 @@ mod tests {
         assert!(refusal(&[&LINES, &LOGINS]).contains("sslQuorum=true"));
         assert!(refusal(&[&LINES, &TLS, &LOGINS[1..]]).contains("enableSasl=true"));
         assert!(refusal(&[&LINES, &TLS, &LOGINS]).contains("JAAS file"));
+        let both = [("portUnification", "true")];
+        assert!(
+            warnings(&configured(&[&LINES, &both]).expect("good")).contains("portUnification has no effect")
+        );
+        assert!(warnings(&configured(&[&LINES, &TLS, &both]).expect("good")).contains("anybody may come"));
         assert!(warnings(&configured(&[&TLS]).expect("it is alone")).contains("sslQuorum has no effect"));
         assert!(
             warnings(&configured(&[&LINES, &LOGINS[..1]]).expect("good")).contains("servers don't log in")

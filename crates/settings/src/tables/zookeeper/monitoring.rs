@@ -28,10 +28,9 @@ zookeeper_rows! { ADMIN, Acts;
     "admin.portUnification", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the AdminServer's port takes HTTP and HTTPS.";
     "admin.rateLimiterIntervalInMS", ZooKeeperProperty, Long, Some("300000"), Any,
-        "The shortest time between two snapshots over the AdminServer, in milliseconds.";
+        "The shortest time between two snapshots, or two restores, over the AdminServer, in milliseconds.";
     "admin.restore.enabled", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether the AdminServer restores snapshots.",
-        Only(&["false"], NO_ADMIN);
+        "Whether the AdminServer restores snapshots.";
     "admin.serverAddress", ZooKeeperProperty, String, Some("0.0.0.0"), Any,
         "The address on which the AdminServer listens.",
         Acts;

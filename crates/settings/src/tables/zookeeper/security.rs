@@ -121,7 +121,7 @@ zookeeper_rows! { TLS, Acts;
         Nothing("TLS is spoken by one library, with what is safe today");
     "portUnification", ZooCfg, Boolean, Some("false"), Any,
         "Whether servers take connections with and without TLS from each other.",
-        Only(&["false"], "the port of servers has TLS or it has not; change sslQuorum on all of them together");
+        Acts;
     "secureClientPort", ZooCfg, Int, None, Any,
         "The port for clients with TLS.",
         Acts;

@@ -1,16 +1,21 @@
 //! How far the source's groups have read, as records of a new `__consumer_offsets`. Offsets are the same on both sides, so nothing is translated.
 use super::copy::{Copy, open_log};
-use crate::error::Result;
+use crate::error::{Result, refused};
 use crate::kafka::cluster::Cluster;
 use crate::report::examples;
 use base::World;
 use client::kafka::{Committed, Kafka};
 use controller::config::BrokerConfig;
+use kafka_wire::messages::{OffsetCommitKey, OffsetCommitValue};
+use kafka_wire::{abs_java_hash, encode_prefixed};
 use log::{BatchBuilder, Log, LogDir, TopicPartition};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
 const TOPIC: &str = "__consumer_offsets";
+/// The versions of the records, which every Kafka reads.
+const KEY_VERSION: i16 = 1;
+const VALUE_VERSION: i16 = 3;
 
 /// The offsets of each group.
 pub(super) type Groups = BTreeMap<String, Vec<(TopicPartition, Committed)>>;
@@ -72,29 +77,26 @@ pub(super) fn write(
     let logs = (0..broker.offsets.topic_partitions.max(1)).map(open).collect::<Result<Vec<Log>>>()?;
     let now_ms = world.clock.wall_ms();
     for (group, offsets) in groups {
-        let log = &logs[place_of(group) % logs.len()];
+        let log = &logs[abs_java_hash(group).unsigned_abs() as usize % logs.len()];
         for (TopicPartition { topic, partition }, Committed { offset, metadata }) in offsets {
-            // Versions 1 and 3, which every Kafka reads; the leader's epoch is not known.
-            let key = [&[0, 1][..], &text(group), &text(topic), &partition.to_be_bytes()].concat();
-            let value =
-                [&[0, 3][..], &offset.to_be_bytes(), &[0xff; 4], &text(metadata), &now_ms.to_be_bytes()]
-                    .concat();
+            let key = OffsetCommitKey { group: group.into(), topic: topic.into(), partition: *partition };
+            let value = OffsetCommitValue {
+                offset: *offset,
+                metadata: metadata.into(),
+                commit_timestamp: now_ms,
+                ..OffsetCommitValue::default()
+            };
+            let unfit = |error| {
+                refused(dir.path(), format!("an offset of the group {group}: {error}"), "Delete that group.")
+            };
+            let (key, value) = (
+                encode_prefixed(&key, KEY_VERSION).map_err(unfit)?,
+                encode_prefixed(&value, VALUE_VERSION).map_err(unfit)?,
+            );
             let mut builder = BatchBuilder::new(log.log_end_offset()).leader_epoch(0);
             let batch = builder.append(now_ms, Some(&key), Some(&value), &[]).and_then(|()| builder.build());
             log.append_with_offsets(&[batch.expect("three short texts fit a batch")])?;
         }
     }
     Ok(logs)
-}
-
-/// Java's hash of a name without its sign, by which a group has its partition.
-fn place_of(group: &str) -> usize {
-    let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
-    hash.checked_abs().unwrap_or(0) as usize
-}
-
-/// A text behind its length. The source keeps it in the same form, so it is no longer than that can say.
-fn text(text: &str) -> Vec<u8> {
-    let text = &text[..text.floor_char_boundary(i16::MAX as usize)];
-    [&(text.len() as i16).to_be_bytes(), text.as_bytes()].concat()
 }

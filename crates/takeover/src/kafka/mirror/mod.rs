@@ -32,6 +32,9 @@ use uuid::Uuid;
 /// The file that says that an import has begun in a log dir, and of which cluster.
 const MARK: &str = ".zoolog_import";
 const MARK_BYTES_MAX: u64 = 256;
+/// Topics that a node makes for itself. Not every source calls them internal.
+const MADE_HERE: [&str; 4] =
+    [ZNODES_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// How long a leader may wait for new records, and how long the source must have been quiet at the end.
 const WAIT_MS: i32 = 500;
 const QUIET_MS: i32 = 2_000;
@@ -211,9 +214,10 @@ impl Mirror {
         );
         let mut before = std::mem::take(&mut self.copies);
         self.unclear = 0;
+        let is_made_here = |name: &str| MADE_HERE.contains(&name);
         for topic in topics
             .into_iter()
-            .filter(|topic| !topic.is_internal && topic.name.as_deref() != Some(ZNODES_TOPIC))
+            .filter(|topic| !topic.is_internal && !topic.name.as_deref().is_some_and(is_made_here))
         {
             self.unclear += usize::from(topic.error_code.is_error());
             let name = topic.name.as_deref().unwrap_or_default();

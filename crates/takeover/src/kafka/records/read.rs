@@ -7,14 +7,14 @@ use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS, Topic, acl_bin
 use crate::kafka::fields::{Decoded, Reader};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use controller::layout::{DEFAULT_ENTITY, group_entity};
+use controller::layout::{DEFAULT_ENTITY, group_entity, sanitized};
 use controller::quotas::QuotaEntity;
 use controller::tokens::DelegationToken;
 use log::id::format_id;
 use security::Principal;
 use security::authorizer::AclBinding;
 use security::quota::Entity;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The leader in a change that leaves it as it is.
@@ -38,8 +38,6 @@ pub(in crate::kafka) struct Replay {
     acls: BTreeMap<Uuid, AclBinding>,
     /// The records of a transaction that has not ended yet.
     held: Option<Vec<Vec<u8>>>,
-    /// Subscriptions to clients' metrics (KIP-714).
-    pub(in crate::kafka) subscriptions: BTreeSet<String>,
     pub(in crate::kafka) is_migrating: bool,
 }
 
@@ -197,10 +195,7 @@ impl Replay {
             OF_BROKER if name.is_empty() => format!("brokers/{DEFAULT_ENTITY}"),
             OF_BROKER => format!("brokers/{name}"),
             OF_GROUP => format!("groups/{}", group_entity(&name)),
-            OF_CLIENT_METRICS => {
-                self.subscriptions.extend(value.map(|_| name));
-                return Ok(());
-            }
+            OF_CLIENT_METRICS => format!("client-metrics/{}", sanitized(&name)),
             _ => {
                 return Err(format!(
                     "it holds a setting for resources of type {kind}, which is unknown here"

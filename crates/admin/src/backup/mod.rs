@@ -1,0 +1,88 @@
+//! The AdminServer's `snapshot` and `restore`: the whole tree in the format of Apache ZooKeeper, for somebody who may do everything with the root.
+//!
+//! Invariants: while the root is open to all, that proves nothing, and only a super user gets further than he would znode by znode; each of the two
+//! is carried out once in an interval, since it takes as much memory as the tree.
+mod owner;
+mod restore;
+mod snapshot;
+
+pub(crate) use owner::Certified;
+
+use crate::pages::{self, Page};
+use crate::server::Shown;
+use crate::visitor::Visitor;
+use base::Mutex;
+use hyper::StatusCode;
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use serde_json::json;
+
+/// The two commands.
+#[derive(Clone, Copy)]
+pub(crate) enum Command {
+    Snapshot,
+    Restore,
+}
+
+/// When each was last begun, by the monotonic clock.
+#[derive(Default)]
+pub(crate) struct Turns([Mutex<Option<u64>>; 2]);
+
+type Refusal = (StatusCode, String);
+
+impl Command {
+    /// The one that has this among its names.
+    pub(crate) fn called(name: &str) -> Option<Command> {
+        match name {
+            "snapshot" | "snap" => Some(Command::Snapshot),
+            "restore" | "rest" => Some(Command::Restore),
+            _ => None,
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Command::Snapshot => "snapshot",
+            Command::Restore => "restore",
+        }
+    }
+
+    pub(crate) async fn answer(self, shown: &Shown, visitor: Visitor, head: &Parts, body: Incoming) -> Page {
+        let answered = match self {
+            Command::Snapshot => snapshot::answer(shown, visitor, head).await,
+            Command::Restore => restore::answer(shown, visitor, head, body).await,
+        };
+        answered.unwrap_or_else(|(status, error)| {
+            pages::page(
+                status,
+                pages::JSON,
+                pages::pretty(&json!({ "command": self.name(), "error": error })),
+            )
+        })
+    }
+
+    /// Notes that it is begun, unless it is switched off or was begun a short while ago.
+    fn take_turn(self, shown: &Shown) -> Result<(), Refusal> {
+        let (config, name) = (&shown.config, self.name());
+        let is_on = match self {
+            Command::Snapshot => config.has_snapshot,
+            Command::Restore => config.has_restore,
+        };
+        if !is_on {
+            return Err((
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("The command is switched off (admin.{name}.enabled)"),
+            ));
+        }
+        let (now_ms, interval_ms) = (shown.sources.world.clock.monotonic_ms(), config.backup_interval_ms);
+        let mut last = shown.turns.0[self as usize].lock();
+        if last.is_some_and(|last_ms| now_ms.saturating_sub(last_ms) < interval_ms) {
+            let text = format!(
+                "The last {name} was asked for less than {interval_ms} ms ago (admin.rateLimiterIntervalInMS)"
+            );
+            return Err((StatusCode::TOO_MANY_REQUESTS, text));
+        }
+        *last = Some(now_ms);
+        Ok(())
+    }
+}

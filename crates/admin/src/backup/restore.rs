@@ -1,0 +1,145 @@
+//! `restore`: the cluster's tree becomes that of the snapshot in the request's body, by ordinary transactions.
+//!
+//! Invariants: nothing is read of the body before its sender is known, and nothing is written before all of it is judged; what is begun goes on if
+//! the client leaves.
+use super::owner::{Reach, authorize};
+use super::{Command, Refusal};
+use crate::console;
+use crate::pages::{self, Page};
+use crate::server::Shown;
+use crate::visitor::Visitor;
+use ensemble::Ensemble;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use serde_json::json;
+use takeover::{Restore, Znodes};
+use tree::Op;
+use zookeeper::{Guest, WriteError};
+
+/// The largest snapshot: some ten million znodes.
+const BODY_BYTES_MAX: usize = 2 << 30;
+/// How many operations one transaction has at most. Other writes wait while it is judged and applied.
+const OPS_MAX: usize = 1_000;
+/// How many paths an answer names.
+const LEFT_OUT_MAX: usize = 100;
+
+pub(super) async fn answer(
+    shown: &Shown,
+    visitor: Visitor,
+    head: &Parts,
+    body: Incoming,
+) -> Result<Page, Refusal> {
+    if head.method != Method::POST {
+        return Err((
+            StatusCode::METHOD_NOT_ALLOWED,
+            "A restore is a POST with the snapshot as its body".to_owned(),
+        ));
+    }
+    let (guest, reach) = authorize(shown, visitor, head)?;
+    if reach == Reach::Public && !(visitor.is_local && console::is_own_call(shown, head)) {
+        return Err(not_authorized("a restore is taken only from this machine"));
+    }
+    Command::Restore.take_turn(shown)?;
+    let file = read(shown, body).await?;
+    let ensemble = shown.sources.ensemble.clone();
+    tokio::spawn(carry_out(ensemble, guest, reach, file)).await.map_err(failed)?
+}
+
+fn not_authorized(why: &str) -> Refusal {
+    let advice = "ask as the super user, or give the root an ACL";
+    (StatusCode::FORBIDDEN, format!("Not authorized: the root is open to all, and {why}; {advice}"))
+}
+
+fn failed(reason: impl std::fmt::Display) -> Refusal {
+    (StatusCode::INTERNAL_SERVER_ERROR, format!("Nothing was restored: {reason}"))
+}
+
+async fn read(shown: &Shown, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
+    let mut file = Vec::new();
+    loop {
+        if file.len() as u64 + body.size_hint().lower() > BODY_BYTES_MAX as u64 {
+            let text =
+                format!("A snapshot may have {BODY_BYTES_MAX} bytes here; start empty nodes on a larger one");
+            return Err((StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        match tokio::time::timeout(shown.config.patience, body.frame()).await {
+            Ok(None) => return Ok(file),
+            Ok(Some(Ok(frame))) => file.extend(frame.data_ref().into_iter().flatten()),
+            Ok(Some(Err(error))) => {
+                return Err((StatusCode::BAD_REQUEST, format!("The snapshot cannot be read: {error}")));
+            }
+            Err(_) => {
+                return Err((StatusCode::REQUEST_TIMEOUT, "The snapshot took too long to arrive".to_owned()));
+            }
+        }
+    }
+}
+
+async fn carry_out(ensemble: Ensemble, guest: Guest, reach: Reach, file: Vec<u8>) -> Result<Page, Refusal> {
+    // This node's tree may lag behind what a restore at another one has just written.
+    let root = Op::Check { path: "/".into(), version: tree::ANY_VERSION };
+    guest.write(vec![root.clone(), root]).await.map_err(failed)?;
+    let comparing = ensemble.clone();
+    let restore = tokio::task::spawn_blocking(move || compare(&comparing, &file)).await.map_err(failed)??;
+    if reach == Reach::Public && !restore.is_open_to_all() && !ensemble.config().tree.skip_acl {
+        return Err(not_authorized("other znodes are not"));
+    }
+    let changes = write(&guest.above_acls(), &restore).await?;
+    tracing::info!(changes, "a snapshot was restored");
+    let left_out = restore.left_out();
+    let answer = json!({
+        "last_zxid": ensemble.status().last_zxid.0,
+        "changes": changes,
+        "left_out_count": left_out.len(),
+        "left_out": left_out.iter().take(LEFT_OUT_MAX).collect::<Vec<_>>(),
+        "command": "restore",
+        "error": null,
+    });
+    Ok(pages::page(StatusCode::OK, pages::JSON, pages::pretty(&answer)))
+}
+
+fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {
+    let unfit = |why: String| {
+        (StatusCode::BAD_REQUEST, format!("The body is no whole, uncompressed snapshot of ZooKeeper: {why}"))
+    };
+    let mut wanted = takeover::read_snapshot(file).map_err(|error| unfit(error.to_string()))?.znodes;
+    wanted.settle().map_err(|error| unfit(error.to_string()))?;
+    let kafka = ensemble.read(|view| takeover::kafka_place(view.tree())).map_err(failed)?;
+    let mut live = Znodes::default();
+    ensemble.copy_tree(|view| live.add(view)).map_err(failed)?;
+    Ok(Restore::new(live, kafka.as_ref(), wanted))
+}
+
+/// Writes the operations, as many at a time as a client could; how many there were.
+async fn write(guest: &Guest, restore: &Restore) -> Result<usize, Refusal> {
+    // No multi carries the change of an ACL.
+    let is_alone = |op: &Op| matches!(op, Op::SetAcl { .. });
+    let (mut ops, mut done) = (restore.operations().peekable(), 0);
+    while let Some(first) = ops.next() {
+        let (mut bytes, takes_more) = (first.size(), !is_alone(&first));
+        let mut batch = vec![first];
+        while takes_more && batch.len() < OPS_MAX {
+            let Some(op) = ops.next_if(|op| !is_alone(op) && bytes + op.size() <= guest.write_bytes_max())
+            else {
+                break;
+            };
+            bytes += op.size();
+            batch.push(op);
+        }
+        let paths: Vec<_> = batch.iter().map(|op| op.path().clone()).collect();
+        guest.write(batch).await.map_err(|error| {
+            let index = match &error {
+                WriteError::Refused(ensemble::Refusal::Tree(refused)) => refused.index,
+                _ => 0,
+            };
+            let path = paths.get(index).map_or("", |path| path);
+            let text = format!("The restore stopped at {path} after {done} changes: {error}. Keep clients from writing, and send it again");
+            tracing::warn!("{text}");
+            (StatusCode::INTERNAL_SERVER_ERROR, text)
+        })?;
+        done += paths.len();
+    }
+    Ok(done)
+}

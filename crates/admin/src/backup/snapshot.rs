@@ -1,0 +1,70 @@
+//! `snapshot`: the tree at one moment, handed out or kept in the node's folder.
+use super::owner::{Reach, authorize};
+use super::{Command, Refusal};
+use crate::pages::{self, Page};
+use crate::server::Shown;
+use crate::visitor::Visitor;
+use ensemble::Ensemble;
+use hyper::StatusCode;
+use hyper::header::{HeaderName, HeaderValue};
+use hyper::http::request::Parts;
+use serde_json::json;
+use takeover::Znodes;
+use tree::{Owner, View, Zxid};
+
+pub(super) async fn answer(shown: &Shown, visitor: Visitor, head: &Parts) -> Result<Page, Refusal> {
+    let (_, reach) = authorize(shown, visitor, head)?;
+    Command::Snapshot.take_turn(shown)?;
+    let mut asked =
+        head.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix("streaming="));
+    let streams = asked.all(|value| value.eq_ignore_ascii_case("true"));
+    let ensemble = shown.sources.ensemble.clone();
+    let making =
+        tokio::task::spawn_blocking(move || if streams { stream(&ensemble, reach) } else { keep(&ensemble) });
+    making.await.map_err(|error| failed(error.to_string()))?
+}
+
+fn failed(reason: String) -> Refusal {
+    (StatusCode::INTERNAL_SERVER_ERROR, format!("No snapshot was made: {reason}"))
+}
+
+/// The tree as Apache's file, without the sessions that nodes have for themselves.
+fn stream(ensemble: &Ensemble, reach: Reach) -> Result<Page, Refusal> {
+    let (mut znodes, mut has_secrets) = (Znodes::default(), false);
+    let last = ensemble.copy_tree(|view| {
+        let session = match view {
+            View::Session(session) => Some(session.id),
+            View::Node(node) => {
+                has_secrets |= !node.acl.is_open()
+                    && (!tree::is_public(node.acl) || tree::masked(node.acl) != *node.acl);
+                if let Owner::Session(id) = node.owner { Some(id) } else { None }
+            }
+        };
+        if !session.is_some_and(ensemble::is_of_a_node) {
+            znodes.add(view);
+        }
+    });
+    let last = last.map_err(failed)?;
+    if has_secrets && reach == Reach::Public && !ensemble.config().tree.skip_acl {
+        let text = "Not authorized: the root is open to all, and other znodes are not; ask as the super user, or give the root an ACL";
+        return Err((StatusCode::FORBIDDEN, text.to_owned()));
+    }
+    let mut file = Vec::new();
+    takeover::write_snapshot(&mut file, &znodes, last).map_err(|error| failed(error.to_string()))?;
+    let size = file.len() as u64;
+    Ok(described(pages::page(StatusCode::OK, "application/octet-stream", file), last, size))
+}
+
+/// A snapshot that stays in the node's folder.
+fn keep(ensemble: &Ensemble) -> Result<Page, Refusal> {
+    let (last, size) = ensemble.write_snapshot().map_err(failed)?;
+    let answer = pages::pretty(&json!({ "command": "snapshot", "error": null }));
+    Ok(described(pages::page(StatusCode::OK, pages::JSON, answer), last, size))
+}
+
+fn described(mut page: Page, last: Zxid, size: u64) -> Page {
+    let zxid = HeaderValue::try_from(format!("0x{:x}", last.0)).expect("digits are a header's value");
+    page.headers_mut().insert(HeaderName::from_static("last_zxid"), zxid);
+    page.headers_mut().insert(HeaderName::from_static("snapshot_size"), size.into());
+    page
+}

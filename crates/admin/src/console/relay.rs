@@ -1,0 +1,201 @@
+//! Asks the cluster for the process of a query, as the guests of whoever sent it. `sql/src/relay.rs` is the other end, and says what the
+//! messages are.
+//!
+//! Invariants: the process gets nothing that its asker wouldn't get at the console; it changes something only if he may; of the tree it
+//! reaches `/streams` alone.
+use super::Asker;
+use super::problem::Problem;
+use bytes::Bytes;
+use ensemble::ZNODES_TOPIC;
+use hyper::StatusCode;
+use kafka_wire::{Request, Response};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::io;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tree::{ANY_VERSION, Create, CreateMode, Op, TreeError};
+
+/// How long a question may be: the largest znode, written as JSON.
+const QUESTION_BYTES_MAX: usize = 4 << 20;
+/// How many children of a znode are told.
+const CHILDREN_MAX: usize = 100_000;
+/// The size in front of a frame.
+const SIZE_BYTES: usize = 4;
+/// The question that is a request of Kafka's protocol.
+const KAFKA: u8 = 0;
+/// The answers.
+const ANSWERED: u8 = 0;
+const UNREACHABLE: u8 = 1;
+const REFUSED: u8 = 2;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum ZnodeQuestion {
+    Get(String),
+    Children(String),
+    Create(String, String),
+    Set(String, String, i32),
+    Delete(String),
+}
+
+/// Somebody's guests, for as long as his query runs.
+pub(super) struct Relay {
+    own: i32,
+    kafka: kafka::Guest,
+    tree: Result<zookeeper::Guest, Problem>,
+    may_write: bool,
+}
+
+impl Relay {
+    pub(super) fn of(mut asker: Asker<'_>) -> Result<Relay, Problem> {
+        let sources = &asker.shown.sources;
+        let kafka =
+            asker.guests.kafka.take().ok_or_else(|| asker.kept_out("Kafka", sources.reception.is_some()))?;
+        let tree = asker
+            .guests
+            .zookeeper
+            .take()
+            .ok_or_else(|| asker.kept_out("ZooKeeper", sources.zookeeper.is_some()));
+        Ok(Relay { own: sources.ensemble.config().node_id, kafka, tree, may_write: asker.may_write() })
+    }
+
+    /// Sends the statement, and answers until the process has gone.
+    pub(super) async fn serve(&self, mut socket: UnixStream, statement: &str) -> io::Result<()> {
+        send(&mut socket, ANSWERED, statement.as_bytes()).await?;
+        loop {
+            let (length, kind) = (socket.read_u32().await? as usize, socket.read_u8().await?);
+            if length > QUESTION_BYTES_MAX {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+            let mut question = vec![0; length];
+            socket.read_exact(&mut question).await?;
+            let answer = match kind {
+                KAFKA => self.ask_broker(question.into()).await,
+                _ => self.ask_tree(&question).await.map(|answer| answer.to_string().into()),
+            };
+            match answer {
+                Ok(answer) => send(&mut socket, ANSWERED, &answer).await?,
+                Err(Problem { status, text }) => {
+                    let kind = if status == StatusCode::SERVICE_UNAVAILABLE { UNREACHABLE } else { REFUSED };
+                    send(&mut socket, kind, text.as_bytes()).await?;
+                }
+            }
+        }
+    }
+
+    fn check_change(&self) -> Result<(), Problem> {
+        let refusal = "Only somebody at the node's own machine, or who has logged in, may change something.";
+        if self.may_write { Ok(()) } else { Err(Problem::forbidden(refusal)) }
+    }
+
+    async fn ask_broker(&self, question: Bytes) -> Result<Bytes, Problem> {
+        let named =
+            i32::from_be_bytes(*question.first_chunk().ok_or_else(|| senseless("it names no broker"))?);
+        let (header, mut body) =
+            kafka_wire::read_request(question.slice(size_of::<i32>()..)).map_err(senseless)?;
+        let mut request = Request::decode(header.api, header.version, &mut body).map_err(senseless)?;
+        let node = match &mut request {
+            Request::Metadata(request) => {
+                request.allow_auto_topic_creation = false;
+                self.own
+            }
+            Request::FindCoordinator(_) => self.own,
+            Request::Fetch(_)
+            | Request::ListOffsets(_)
+            | Request::ListGroups(_)
+            | Request::OffsetFetch(_) => named,
+            Request::CreateTopics(_) | Request::DeleteTopics(_) => self.check_change().map(|()| self.own)?,
+            Request::DeleteGroups(_) => self.check_change().map(|()| named)?,
+            _ => return Err(senseless(header.api)),
+        };
+        let mut response = self.kafka.ask(node, header.version, request).await?;
+        self.name_by_numbers(&mut response);
+        Ok(Bytes::from(response.to_frame(header.version, 0).map_err(senseless)?.concat()).slice(SIZE_BYTES..))
+    }
+
+    /// Gives each broker its number as its host, by which the process then names it. Every node has the znode log itself.
+    fn name_by_numbers(&self, response: &mut Response) {
+        match response {
+            Response::FindCoordinator(found) => found.host = found.node_id.to_string().into(),
+            Response::Metadata(cluster) => {
+                cluster.brokers.iter_mut().for_each(|broker| broker.host = broker.node_id.to_string().into());
+                let znodes =
+                    cluster.topics.iter_mut().filter(|topic| topic.name.as_deref() == Some(ZNODES_TOPIC));
+                znodes
+                    .flat_map(|topic| &mut topic.partitions)
+                    .for_each(|partition| partition.leader_id = self.own);
+            }
+            _ => {}
+        }
+    }
+
+    async fn ask_tree(&self, question: &[u8]) -> Result<Value, Problem> {
+        use ZnodeQuestion::{Children, Create as New, Delete, Get, Set};
+        let question = serde_json::from_slice(question).map_err(senseless)?;
+        let (Get(path) | Children(path) | New(path, _) | Set(path, ..) | Delete(path)) = &question;
+        if path != "/streams" && !path.starts_with("/streams/") {
+            return Err(senseless(path));
+        }
+        let guest = match (&self.tree, &question) {
+            (Ok(guest), _) if guest.is_served() => guest,
+            (Ok(_), _) => {
+                return Err(Problem::unavailable("This node serves no ZooKeeper clients at the moment."));
+            }
+            // A node that is a Kafka alone knows no declarations.
+            (Err(problem), Get(_)) if problem.status == StatusCode::NOT_FOUND => return Ok(Value::Null),
+            (Err(problem), _) => return Err(Problem::new(problem.status, &problem.text)),
+        };
+        let refused = |error| Problem::of_znode(path, error);
+        let seen = guest.read(|sight| match (sight.node(path), &question) {
+            (Err(TreeError::NoNode), _) => Ok(None),
+            (Err(error), _) => Err(refused(error)),
+            (Ok(node), Children(_)) => {
+                let mut names: Vec<&str> = node.children().take(CHILDREN_MAX + 1).collect();
+                names.sort_unstable();
+                let too_many = || Problem::bad(format!("{path} has more than {CHILDREN_MAX} children."));
+                (names.len() <= CHILDREN_MAX).then(|| Some(json!(names))).ok_or_else(too_many)
+            }
+            (Ok(node), _) => Ok(Some(json!([
+                String::from_utf8_lossy(node.data().unwrap_or_default()),
+                node.stat().version
+            ]))),
+        })?;
+        let change = match (&question, seen) {
+            (Get(_), seen) => return Ok(seen.unwrap_or_default()),
+            (Children(_), seen) => return Ok(seen.unwrap_or(json!([]))),
+            (New(..), Some(_)) | (Delete(_), None) => return Ok(false.into()),
+            (New(_, text), None) => {
+                let parent = path.rsplit_once('/').map(|(parent, _)| parent).filter(|it| !it.is_empty());
+                let acl = guest
+                    .read(|sight| sight.node(parent.unwrap_or("/")).map(|node| sight.acl(node)))
+                    .map_err(refused)?;
+                Op::Create(Create {
+                    path: path.as_str().into(),
+                    data: Some(text.clone().into()),
+                    acl,
+                    mode: CreateMode::Persistent,
+                    ttl_ms: None,
+                })
+            }
+            (Set(_, text, version), _) => {
+                Op::SetData { path: path.as_str().into(), data: Some(text.clone().into()), version: *version }
+            }
+            (Delete(_), Some(_)) => Op::Delete { path: path.as_str().into(), version: ANY_VERSION },
+        };
+        self.check_change()?;
+        super::znodes::write(guest, vec![(path.as_str().into(), change)]).await.map(|_| true.into())
+    }
+}
+
+fn senseless(what: impl std::fmt::Display) -> Problem {
+    Problem::bad(format!(
+        "zoolog-sql asks for what a node doesn't pass on ({what}); install both of one version."
+    ))
+}
+
+async fn send(socket: &mut UnixStream, kind: u8, content: &[u8]) -> io::Result<()> {
+    let length = u32::try_from(content.len()).map_err(io::Error::other)?;
+    socket.write_all(&[&length.to_be_bytes()[..], &[kind]].concat()).await?;
+    socket.write_all(content).await
+}

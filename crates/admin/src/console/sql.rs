@@ -1,0 +1,194 @@
+//! `POST /sql`: a statement is given to a process of `zoolog-sql`, whose lines are the answer. `relay` asks the cluster for it.
+//!
+//! Invariants: no query is computed in the node; few run at a time; the process ends with the connection; the last line of an answer is
+//! `end` or `error`, however the process has ended.
+use super::problem::Problem;
+use super::relay::Relay;
+use super::{Asker, guard, own_names, read};
+use crate::pages::{self, Page};
+use crate::server::Shown;
+use crate::visitor::{self, Login, Visitor};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use http_body_util::{Either, Full, StreamBody};
+use hyper::body::{Bytes, Frame, Incoming};
+use hyper::http::request::Parts;
+use hyper::{Response, StatusCode};
+use serde::Deserialize;
+use serde_json::json;
+use std::convert::Infallible;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+use tokio::sync::mpsc;
+
+/// What somebody is told who asks for SQL where the program is missing.
+pub const SQL_IS_MISSING: &str = "SQL needs the program zoolog-sql, which is missing. In the sources, run `cargo build --release` in \
+                                  the folder sql. Then copy sql/target/release/zoolog-sql into the folder of zoolog";
+/// How many queries run at a time; further ones are refused.
+pub(super) const QUERIES_MAX: usize = 4;
+/// The bounds of a query. They hold for one that follows, too.
+const LIMITS: [&str; 3] = ["--max-seconds=30", "--max-rows=10000", "--max-read=1024"];
+/// When a process is killed that hasn't ended by its own limit, as its client takes the answer too slowly.
+const LIFETIME: Duration = Duration::from_secs(60);
+/// How much is passed on at once, and how much is kept of what a process says on its standard error.
+const PIECE_BYTES: usize = 32 << 10;
+const COMPLAINT_BYTES_MAX: u64 = 2 << 10;
+/// How the two last lines begin.
+const LAST: [&[u8]; 2] = [b"{\"end\"", b"{\"erro"];
+
+/// A page, or lines as they come.
+pub(crate) type Answer =
+    Response<Either<Full<Bytes>, StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>>>;
+
+/// Where the program is, if it is there.
+pub fn sql_program() -> Option<PathBuf> {
+    Some(std::env::current_exe().ok()?.with_file_name("zoolog-sql")).filter(|path| path.is_file())
+}
+
+#[derive(Deserialize)]
+struct Question {
+    sql: String,
+}
+
+/// Answers a statement.
+pub(crate) async fn answer(shown: &Shown, visitor: Visitor, head: &Parts, body: Incoming) -> Answer {
+    match begin(shown, visitor, head, body).await {
+        Ok(pieces) => {
+            let next = |mut pieces: mpsc::Receiver<Bytes>| async {
+                Some((Ok(Frame::data(pieces.recv().await?)), pieces))
+            };
+            let page: Page = pages::page(StatusCode::OK, "application/x-ndjson", "");
+            page.map(|_| Either::Right(StreamBody::new(stream::unfold(pieces, next).boxed())))
+        }
+        Err(Problem { status, text }) => pages::page(status, pages::JSON, line(&text)).map(Either::Left),
+    }
+}
+
+fn line(error: &str) -> String {
+    format!("{}\n", json!({ "error": error }))
+}
+
+async fn begin(
+    shown: &Shown,
+    visitor: Visitor,
+    head: &Parts,
+    body: Incoming,
+) -> Result<mpsc::Receiver<Bytes>, Problem> {
+    guard::check(head, own_names(shown))?;
+    let question = serde_json::from_slice(&read(shown, body).await?);
+    let Question { sql } =
+        question.map_err(|error| Problem::bad(format!("Send {{\"sql\": \"SELECT ...\"}}: {error}.")))?;
+    let login = login(shown, visitor, head).await?;
+    let asker =
+        Asker { shown, visitor, token: None, guests: visitor.admit(&shown.sources, login.as_deref()), login };
+    let relay = Relay::of(asker)?;
+    let program = sql_program()
+        .ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, format!("{SQL_IS_MISSING}.")))?;
+    let busy = || {
+        Problem::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            format!("{QUERIES_MAX} queries run at this node. Ask again when one has ended."),
+        )
+    };
+    let turn = shown.console.queries.clone().try_acquire_owned().map_err(|_| busy())?;
+    let (child, socket) = start(program)
+        .map_err(|error| Problem::unavailable(format!("zoolog-sql cannot be started: {error}.")))?;
+    let (sender, pieces) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let mut passing = Passing { child, to: &sender, head: Vec::new(), is_within_line: false };
+        let relaying = async {
+            // The process says by itself what has become of it.
+            let _ended = relay.serve(socket, &sql).await;
+            std::future::pending().await
+        };
+        let complaint = tokio::select! {
+            complaint = tokio::time::timeout(LIFETIME, passing.pass_on()) => complaint,
+            never = relaying => never,
+            () = sender.closed() => return,
+        };
+        let last = passing
+            .last_line(complaint.unwrap_or_else(|_| format!("the query was ended after {LIFETIME:?}")));
+        drop((passing, turn));
+        if let Some(last) = last {
+            let _gone = sender.send(last.into()).await;
+        }
+    });
+    Ok(pieces)
+}
+
+/// Who has logged in: at the console, or with this request as HTTP's `Basic` has it.
+async fn login(shown: &Shown, visitor: Visitor, head: &Parts) -> Result<Option<Arc<Login>>, Problem> {
+    if let Some(token) = visitor::credentials(&head.headers, "bearer") {
+        return shown.console.logins.find(token, &shown.sources.world).map(Some);
+    }
+    let Some((name, password)) = visitor::basic(&head.headers) else { return Ok(None) };
+    let login = visitor.log_in(shown, name, password).await.filter(Login::is_known);
+    login
+        .map(|login| Some(Arc::new(login)))
+        .ok_or_else(|| Problem::forbidden("The name or the password is wrong."))
+}
+
+fn start(program: PathBuf) -> io::Result<(Child, UnixStream)> {
+    let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+    ours.set_nonblocking(true)?;
+    let mut command = Command::new(program);
+    command.args(["--relayed", "--output=events"]).args(LIMITS).kill_on_drop(true);
+    let child = command.stdin(OwnedFd::from(theirs)).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    Ok((child, UnixStream::from_std(ours)?))
+}
+
+/// The output of a process on its way to the client.
+struct Passing<'a> {
+    child: Child,
+    to: &'a mpsc::Sender<Bytes>,
+    /// How the latest line begins.
+    head: Vec<u8>,
+    is_within_line: bool,
+}
+
+impl Passing<'_> {
+    /// Passes everything on, and gives what the process has to say about its end.
+    async fn pass_on(&mut self) -> String {
+        let (Some(mut output), Some(errors)) = (self.child.stdout.take(), self.child.stderr.take()) else {
+            return String::new();
+        };
+        let mut piece = Vec::with_capacity(PIECE_BYTES);
+        while output.read_buf(&mut piece).await.is_ok_and(|count| count > 0)
+            && self.to.send(Bytes::copy_from_slice(&piece)).await.is_ok()
+        {
+            self.note(&piece);
+            piece.clear();
+        }
+        let mut said = Vec::new();
+        let _as_much_as_there_is = errors.take(COMPLAINT_BYTES_MAX).read_to_end(&mut said).await;
+        match (String::from_utf8_lossy(&said).trim().strip_prefix("zoolog: "), self.child.wait().await) {
+            (Some(reason), _) => reason.to_owned(),
+            (None, Ok(status)) => format!("the process of the query has ended with {status}"),
+            (None, Err(error)) => format!("the process of the query is lost: {error}"),
+        }
+    }
+
+    fn note(&mut self, piece: &[u8]) {
+        for part in piece.split_inclusive(|byte| *byte == b'\n') {
+            if !self.is_within_line {
+                self.head.clear();
+            }
+            self.head.extend(part.iter().take(LAST[0].len() - self.head.len()));
+            self.is_within_line = !part.ends_with(b"\n");
+        }
+    }
+
+    /// What has to follow where the process has not ended its answer.
+    fn last_line(&self, reason: String) -> Option<String> {
+        match self.is_within_line {
+            true => Some(format!("\n{}", line(&reason))),
+            false => (!LAST.contains(&&self.head[..])).then(|| line(&reason)),
+        }
+    }
+}

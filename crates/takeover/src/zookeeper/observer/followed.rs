@@ -1,0 +1,64 @@
+//! The tree of a leader as far as it was followed, and the file that keeps it from one run of the import to the next.
+//!
+//! Invariant: no node takes that file for a snapshot, so that an old tree can't pass for the last one.
+use crate::error::{Result, failed};
+use crate::files;
+use crate::znodes::Znodes;
+use crate::zookeeper::input::{Parsed, damaged};
+use crate::zookeeper::replay::Replay;
+use crate::zookeeper::snapshot::{read_snapshot, write_snapshot};
+use crate::zookeeper::txn::Txn;
+use base::Disk;
+use std::path::Path;
+use tree::Zxid;
+
+/// A leader's tree.
+pub(super) struct Followed {
+    replay: Replay,
+    /// That of the last leader; 0 before one has answered in this run.
+    pub(super) epoch: i64,
+    pub(super) last: Zxid,
+    /// What the leader has said of its tree behind `last`.
+    pub(super) digest: Option<u64>,
+}
+
+impl Followed {
+    pub(super) fn new(znodes: Znodes, last: Zxid) -> Followed {
+        Followed { replay: Replay::new(znodes), epoch: 0, last, digest: None }
+    }
+
+    /// What an earlier run has saved, or the tree of a server that has nothing.
+    pub(super) fn load(disk: &dyn Disk, file: &Path) -> Followed {
+        let saved = files::reader(disk, file).ok().and_then(|stream| read_snapshot(stream).ok());
+        match saved.and_then(|saved| Some((saved.last_zxid?, saved.znodes))) {
+            Some((last, znodes)) => Followed::new(znodes, last),
+            None => Followed::new(Znodes::new_tree(), Zxid(0)),
+        }
+    }
+
+    pub(super) fn save(&self, disk: &dyn Disk, file: &Path) -> Result<()> {
+        let part = file.with_extension("part");
+        files::write(disk, &part, |out| write_snapshot(out, self.znodes(), self.last))?;
+        disk.rename(&part, file).map_err(failed("renaming", &part))
+    }
+
+    pub(super) fn znodes(&self) -> &Znodes {
+        self.replay.znodes()
+    }
+
+    pub(super) fn apply(&mut self, txn: Txn) -> Parsed<()> {
+        if txn.zxid <= self.last {
+            return Ok(());
+        }
+        if !txn.follows(self.last) {
+            return Err(damaged(format!(
+                "the transactions between {} and {} are missing",
+                self.last, txn.zxid
+            )));
+        }
+        self.digest = txn.digest.or(self.digest.filter(|_| txn.changes.is_empty()));
+        self.last = txn.zxid;
+        self.replay.apply(txn);
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! The connection of an observer to the leader of Apache ZooKeeper.
+//!
+//! Invariant: it never votes and never raises an epoch.
+use super::followed::Followed;
+use crate::znodes::Znodes;
+use crate::zookeeper::input::{FormatError, Input, Parsed, damaged};
+use crate::zookeeper::snapshot::read_znodes;
+use crate::zookeeper::txn::Txn;
+use net::Address;
+use std::collections::VecDeque;
+use std::io::{self, BufReader, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+use tree::Zxid;
+
+/// The types of packets (`Leader`).
+const PROPOSAL: i32 = 2;
+const ACK: i32 = 3;
+const COMMIT: i32 = 4;
+const PING: i32 = 5;
+const INFORM: i32 = 8;
+const COMMIT_AND_ACTIVATE: i32 = 9;
+const NEW_LEADER: i32 = 10;
+const UP_TO_DATE: i32 = 12;
+const DIFF: i32 = 13;
+const TRUNC: i32 = 14;
+const SNAP: i32 = 15;
+const OBSERVER_INFO: i32 = 16;
+const LEADER_INFO: i32 = 17;
+const ACK_EPOCH: i32 = 18;
+const INFORM_AND_ACTIVATE: i32 = 19;
+const PROTOCOL_VERSION: i32 = 0x10000;
+/// How many proposals may wait for their commits; an observer gets those only while it catches up.
+const PROPOSALS_MAX: usize = 100_000;
+const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+/// A leader speaks twice in each tick.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// How much of an answer to `srvr` is read.
+const WORD_BYTES_MAX: u64 = 4 << 10;
+
+/// A connection to a leader.
+pub(super) struct Link {
+    input: Input<BufReader<TcpStream>>,
+    proposed: VecDeque<Txn>,
+}
+
+/// What a leader has sent to bring an observer up to date.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sent {
+    Tree,
+    /// What came behind this transaction.
+    Transactions(Zxid),
+}
+
+fn connect(server: &Address, patience: Duration) -> io::Result<TcpStream> {
+    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for address in (&*server.host, server.port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&address, CONNECT_PATIENCE) {
+            Ok(stream) => {
+                stream.set_read_timeout(Some(patience))?;
+                stream.set_write_timeout(Some(patience))?;
+                return Ok(stream);
+            }
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// How many znodes a server tells its clients that it has. Among themselves servers don't say it.
+pub(super) fn node_count(client_port: &Address) -> Option<usize> {
+    let (mut stream, mut answer) = (connect(client_port, CONNECT_PATIENCE).ok()?, String::new());
+    stream.write_all(b"srvr").ok()?;
+    stream.take(WORD_BYTES_MAX).read_to_string(&mut answer).ok()?;
+    answer.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
+}
+
+impl Link {
+    /// Joins as the observer `id`, and reads until the leader says that `followed` has all. `count` hears how many znodes of a whole tree have come.
+    pub(super) fn join(
+        server: &Address,
+        id: i64,
+        followed: &mut Followed,
+        count: &mut dyn FnMut(usize),
+    ) -> Parsed<(Link, Sent)> {
+        let mut link =
+            Link { input: Input(BufReader::new(connect(server, SILENCE_MAX)?)), proposed: VecDeque::new() };
+        link.send(
+            OBSERVER_INFO,
+            0,
+            Some(&[&id.to_be_bytes()[..], &PROTOCOL_VERSION.to_be_bytes(), &[0; 8]].concat()),
+        )?;
+        let epoch = match link.receive()? {
+            (LEADER_INFO, zxid, _) => zxid.0 >> 32,
+            (kind, ..) => return Err(unexpected(kind)),
+        };
+        link.send(ACK_EPOCH, followed.last.0, Some(&[0; 4]))?;
+        let sent = match link.receive()? {
+            (DIFF, ..) => Sent::Transactions(followed.last),
+            (SNAP, zxid, _) => {
+                let znodes = read_znodes(&mut link.input, count)?;
+                let _signature = link.input.text()?;
+                *followed = Followed::new(znodes, zxid);
+                Sent::Tree
+            }
+            // An observer hears only of what is committed, so this is another history.
+            (TRUNC, ..) => {
+                *followed = Followed::new(Znodes::new_tree(), Zxid(0));
+                return Err(damaged("it lacks what was copied before, which is dropped"));
+            }
+            (kind, ..) => return Err(unexpected(kind)),
+        };
+        followed.epoch = epoch;
+        while link.step(followed)? != UP_TO_DATE {}
+        match link.proposed.is_empty() {
+            true => Ok((link, sent)),
+            false => Err(damaged("it sends proposals, as to a voter")),
+        }
+    }
+
+    /// Applies transactions until the leader's next ping, so that all that it sent before is read.
+    pub(super) fn until_ping(&mut self, followed: &mut Followed) -> Parsed<()> {
+        while self.step(followed)? != PING {}
+        Ok(())
+    }
+
+    /// A packet is a type, a zxid, data, and a list of identities.
+    fn send(&mut self, kind: i32, zxid: i64, data: Option<&[u8]>) -> io::Result<()> {
+        let length = data.map_or(-1, |data| data.len() as i32);
+        let packet = [
+            &kind.to_be_bytes()[..],
+            &zxid.to_be_bytes(),
+            &length.to_be_bytes(),
+            data.unwrap_or_default(),
+            &[0xff; 4],
+        ];
+        self.input.0.get_mut().write_all(&packet.concat())
+    }
+
+    fn receive(&mut self) -> Parsed<(i32, Zxid, Box<[u8]>)> {
+        let packet = (self.input.int()?, Zxid(self.input.long()?), self.input.buffer()?.unwrap_or_default());
+        for _ in 0..2 * self.input.count()? {
+            self.input.buffer()?;
+        }
+        Ok(packet)
+    }
+
+    /// Reads a packet, does what it asks for, and returns its type.
+    fn step(&mut self, followed: &mut Followed) -> Parsed<i32> {
+        let (kind, zxid, data) = self.receive()?;
+        match kind {
+            PROPOSAL if self.proposed.len() < PROPOSALS_MAX => self.proposed.push_back(Txn::decode(&data)?),
+            COMMIT | COMMIT_AND_ACTIVATE => {
+                followed.apply(
+                    self.proposed
+                        .pop_front()
+                        .filter(|txn| txn.zxid == zxid)
+                        .ok_or_else(|| unexpected(kind))?,
+                )?;
+            }
+            INFORM => followed.apply(Txn::decode(&data)?)?,
+            // The number of the next leader comes first.
+            INFORM_AND_ACTIVATE => followed.apply(Txn::decode(data.get(8..).unwrap_or_default())?)?,
+            NEW_LEADER => self.send(ACK, zxid.0, None)?,
+            UP_TO_DATE => self.send(ACK, followed.epoch << 32, None)?,
+            // If the leader has gone, what it sent before is still to be read.
+            PING => drop(self.send(PING, zxid.0, Some(&[]))),
+            _ => return Err(unexpected(kind)),
+        }
+        Ok(kind)
+    }
+}
+
+fn unexpected(kind: i32) -> FormatError {
+    damaged(format!("it sends a packet of type {kind} out of turn"))
+}

@@ -1,0 +1,208 @@
+//! A running ensemble of Apache ZooKeeper, followed as one of its observers: its leader sends the tree, and then each transaction.
+//!
+//! `link` speaks to the leader, `followed` is what it has sent. The result is a `version-2` like any other, which a node takes over. Invariant: it
+//! is written only at the end.
+mod followed;
+mod link;
+
+use super::digest;
+use super::folder::{CURRENT_EPOCH, FOLDER};
+use super::input::Parsed;
+use super::snapshot::write_snapshot;
+use crate::error::{Result, absolute, failed, refused};
+use crate::files;
+use crate::report::{Report, counted};
+use crate::source::Folders;
+use base::World;
+use followed::Followed;
+use link::{Link, Sent};
+use net::Address;
+use std::io::Write;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// The file in `dataDir` from which the next run goes on.
+const SAVED: &str = ".zoolog_import_tree";
+/// Observers need no line in the servers' files. From here on no server has its number.
+const FIRST_ID: i64 = 1 << 40;
+const PAUSE: Duration = Duration::from_millis(300);
+/// How often the progress is told, and how often the tree is saved.
+const TELL_MS: u64 = 2_000;
+const SAVE_MS: u64 = 60_000;
+/// After how many znodes of a tree the clock is looked at.
+const ZNODES_PER_LOOK: usize = 1_024;
+
+/// An import under way.
+pub struct Observer<'a> {
+    /// Clock and files.
+    pub world: &'a World,
+    /// The first ports of the ensemble's lines `server.N`.
+    pub servers: &'a [Address],
+    /// Where they may have their clients: there one tells the size of its tree, and so the time that is left.
+    pub client_port: Option<u16>,
+    /// Whether the tree is wanted now.
+    pub is_ending: &'a AtomicBool,
+    /// Gets lines about the progress.
+    pub tell: &'a dyn Fn(&str),
+}
+
+impl Observer<'_> {
+    /// Follows the ensemble until the end is asked for; then writes the last tree into a new node's `dataDir`.
+    ///
+    /// # Errors
+    /// Folders that hold data, no leader at first, a tree that isn't the leader's, or a disk that fails.
+    pub fn run(&self, folders: &Folders) -> Result<Report> {
+        let (disk, dir) = (&*self.world.disk, folders.data_dir.as_ref().unwrap_or(&folders.znodes));
+        folders.require_new(disk, "An import needs the new folders of a node that has never run.")?;
+        disk.create_dir_all(dir).map_err(failed("creating", dir))?;
+        let (saved, id) = (dir.join(SAVED), FIRST_ID + (self.world.random.u64() >> 32) as i64);
+        let mut followed = Followed::load(disk, &saved);
+        let (mut has_joined, mut is_following) = (false, false);
+        while !self.is_ending.load(Ordering::Relaxed) {
+            match self.join(id, &mut followed) {
+                Ok(link) => (has_joined, is_following) = (true, self.follow(link, &mut followed, &saved)?),
+                Err(_) if has_joined => std::thread::sleep(PAUSE),
+                Err(reasons) => {
+                    let advice = "Name the first port of each line server.N. A server that is alone has none, and sslQuorum and SASL between servers are not spoken.";
+                    return Err(refused(dir, format!("no leader lets an observer in ({reasons})"), advice));
+                }
+            }
+        }
+        if followed.epoch == 0 {
+            return Err(refused(dir, "no tree was copied", "Run this again."));
+        }
+        let written = self.write(&followed, &dir.join(FOLDER));
+        // Of a tree that is not the leader's nothing is to be kept either.
+        if disk.exists(&saved) {
+            disk.remove_file(&saved).map_err(failed("removing", &saved))?;
+        }
+        let left = is_following.then(|| "what is written from now on: the old servers still run".to_owned());
+        Ok(Report { taken: written?, left: left.into_iter().collect() })
+    }
+
+    /// Catches up with the server that leads; an error says what each has answered.
+    fn join(&self, id: i64, followed: &mut Followed) -> std::result::Result<Link, String> {
+        let mut reasons = Vec::new();
+        for server in self.servers {
+            let had = followed.last;
+            let mut joined = self.join_at(server, id, followed);
+            if joined.is_err() && followed.last < had {
+                joined = self.join_at(server, id, followed);
+            }
+            match joined {
+                Ok(link) => return Ok(link),
+                Err(error) => reasons.push(format!("{server}: {error}")),
+            }
+        }
+        Err(reasons.join("; "))
+    }
+
+    fn join_at(&self, server: &Address, id: i64, followed: &mut Followed) -> Parsed<Link> {
+        let clock = &self.world.clock;
+        let (begun_ms, mut total) = (clock.monotonic_ms(), None);
+        let mut told_ms = begun_ms;
+        let (link, sent) = Link::join(server, id, followed, &mut |count| {
+            if count.is_multiple_of(ZNODES_PER_LOOK) && clock.monotonic_ms() - told_ms >= TELL_MS {
+                let ask =
+                    || link::node_count(&Address { host: server.host.clone(), port: self.client_port? });
+                let total = *total.get_or_insert_with(ask);
+                told_ms = clock.monotonic_ms();
+                (self.tell)(&progress(count, total, told_ms - begun_ms));
+            }
+        })?;
+        match sent {
+            Sent::Transactions(from) if from.0 > 0 => (self.tell)(&format!("went on from zxid {from}")),
+            _ => {
+                (self.tell)(&progress(followed.znodes().node_count(), None, clock.monotonic_ms() - begun_ms))
+            }
+        }
+        Ok(link)
+    }
+
+    /// Applies transactions until the leader has gone, or the end is asked for; whether the leader is still there.
+    fn follow(&self, mut link: Link, followed: &mut Followed, file: &Path) -> Result<bool> {
+        let (disk, clock) = (&*self.world.disk, &self.world.clock);
+        followed.save(disk, file)?;
+        (self.tell)(&format!(
+            "both ends are equal at zxid {}; stop the old servers, then press Ctrl-C",
+            followed.last
+        ));
+        let mut told = (clock.monotonic_ms(), followed.last);
+        let mut saved = told;
+        loop {
+            if let Err(error) = link.until_ping(followed) {
+                let last = followed.last;
+                (self.tell)(&format!(
+                    "the leader is gone at zxid {last} ({error}); if the old servers are stopped, press Ctrl-C"
+                ));
+                return Ok(false);
+            }
+            if self.is_ending.load(Ordering::Relaxed) {
+                return Ok(true);
+            }
+            let now = (clock.monotonic_ms(), followed.last);
+            let is_due = |(then_ms, zxid), every_ms| now.0 - then_ms >= every_ms && zxid != now.1;
+            if is_due(told, TELL_MS) {
+                (self.tell)(&format!("both ends are equal at zxid {}", now.1));
+                told = now;
+            }
+            if is_due(saved, SAVE_MS) {
+                followed.save(disk, file)?;
+                saved = now;
+            }
+        }
+    }
+
+    /// Compares the tree with the leader's digest, and makes a `version-2` of it.
+    fn write(&self, followed: &Followed, target: &Path) -> Result<Vec<String>> {
+        let (disk, znodes, &Followed { epoch, last, digest, .. }) =
+            (&*self.world.disk, followed.znodes(), followed);
+        if znodes.highest_zxid() > last || digest.is_some_and(|digest| !digest::matches(znodes, digest)) {
+            let advice = "Run this again, or copy a stopped server's folders.";
+            return Err(refused(target, format!("the copy at {last} is not the leader's tree"), advice));
+        }
+        files::make_folder(disk, target, |folder| {
+            files::write(disk, &folder.join(CURRENT_EPOCH), |out| write!(out, "{epoch}"))?;
+            files::write(disk, &folder.join(format!("snapshot.{:x}", last.0)), |out| {
+                write_snapshot(out, znodes, last)
+            })
+        })?;
+        let (nodes, sessions) =
+            (counted(znodes.node_count(), "znode"), counted(znodes.sessions.len(), "session"));
+        let proof = match digest {
+            Some(_) => "the tree's digest equals the leader's",
+            None => "no transaction came with a digest to compare",
+        };
+        Ok(vec![
+            format!("{nodes} and {sessions} in {}, up to zxid {last}", absolute(target).display()),
+            proof.to_owned(),
+        ])
+    }
+}
+
+/// How far a tree has come within a time.
+fn progress(count: usize, total: Option<usize>, span_ms: u64) -> String {
+    let rate = count as f64 * 1_000.0 / span_ms.max(1) as f64;
+    match total.filter(|total| *total > count) {
+        Some(total) => format!(
+            "{count} of {total} znodes copied, {rate:.0} a second; about {:.0} s left",
+            ((total - count) as f64 / rate).ceil()
+        ),
+        None => format!("{} copied, {rate:.0} a second", counted(count, "znode")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_tells_the_rate_and_the_time_left() {
+        assert_eq!(
+            progress(4_000, Some(9_000), 2_000),
+            "4000 of 9000 znodes copied, 2000 a second; about 3 s left"
+        );
+        assert!(progress(4_000, None, 2_000).ends_with("znodes copied, 2000 a second"));
+    }
+}

@@ -1,0 +1,125 @@
+//! SQL is a program of its own, `zoolog-sql`, so that no query can harm a node. The verb becomes that program, and a node keeps one
+//! running as its worker.
+//!
+//! Invariants: without the program a node does and says nothing about it; a node's worker has no right that any client of the node lacks,
+//! since anybody who writes a job's znode acts through it; the worker ends with the node, however that ends.
+use admin::{SQL_IS_MISSING, sql_program};
+use controller::config::SecurityProtocol;
+use node::{Places, Settings};
+use std::ffi::OsString;
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::process::{ExitCode, Stdio};
+use std::time::Duration;
+use tokio::process::Command;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The first and the longest pause before a worker that has ended is started again.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How long a worker may take to hand its jobs over.
+const PARTING: Duration = Duration::from_secs(5);
+
+/// The arguments of `sql`, which are that program's to read.
+#[derive(clap::Args, Clone, Debug)]
+#[command(disable_help_flag = true)]
+pub(crate) struct Sql {
+    /// The statement and the flags; `zoolog sql --help` lists them
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
+}
+
+/// Becomes the program, and returns only if it can't.
+pub(crate) fn run(Sql { arguments }: &Sql) -> ExitCode {
+    let Some(program) = sql_program() else {
+        if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
+            println!("Usage: zoolog sql [OPTIONS] [STATEMENT]\n\n{}.", SQL_IS_MISSING.replace(". ", ".\n"));
+            return ExitCode::SUCCESS;
+        }
+        return crate::fail(SQL_IS_MISSING);
+    };
+    let error = std::process::Command::new(&program).args(arguments).exec();
+    crate::fail(&format!("{} cannot be started: {error}", program.display()))
+}
+
+/// Whether all Kafka clients of a node are alike: nobody proves who he is, and no ACL tells them apart.
+pub(crate) fn is_open(settings: &Settings) -> bool {
+    let broker = &settings.broker;
+    let is_plain = |name: &str| broker.listener_protocol(name) == Some(SecurityProtocol::Plaintext);
+    !broker.access.has_authorizer && broker.listeners.iter().all(|listener| is_plain(&listener.name))
+}
+
+/// Keeps a node's worker running. Dropping it lets the worker end by itself.
+pub(crate) struct Supervisor {
+    stop: oneshot::Sender<()>,
+    supervising: JoinHandle<()>,
+}
+
+impl Supervisor {
+    /// Starts the worker, if the program is there and the node [`is_open`] at both doors.
+    pub(crate) fn start(node_id: i32, is_open: bool, places: &Places) -> Option<Supervisor> {
+        let (mut command, kafka) = (Command::new(sql_program()?), places.kafka.first()?);
+        let Some(zookeeper) = places.zookeeper.filter(|_| is_open && places.with_logins.is_empty()) else {
+            tracing::info!(
+                "this node starts no SQL worker, which needs two open ports; for jobs, run `zoolog sql --worker {node_id}` with a login"
+            );
+            return None;
+        };
+        command.args([
+            format!("--worker={node_id}"),
+            format!("--kafka={}", near(*kafka)),
+            format!("--zk={}", near(zookeeper)),
+        ]);
+        for variable in ["ZOOLOG_USER", "ZOOLOG_PASSWORD", "ZOOLOG_COMMAND_CONFIG", "NOTIFY_SOCKET"] {
+            command.env_remove(variable);
+        }
+        // In a group of its own it gets no Ctrl-C of the terminal, and stops when the node says so.
+        command.arg("--attached").stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);
+        let (stop, stopped) = oneshot::channel();
+        Some(Supervisor { stop, supervising: tokio::spawn(supervise(command, stopped)) })
+    }
+
+    /// Lets the worker hand its jobs over while the node still serves it.
+    pub(crate) async fn stop(self) {
+        drop(self.stop);
+        let _ends_by_itself = timeout(PARTING, self.supervising).await;
+    }
+}
+
+/// Where a port is reached from this machine.
+fn near(address: SocketAddr) -> String {
+    if address.ip().is_unspecified() {
+        format!("{}:{}", net::LOCAL_HOST, address.port())
+    } else {
+        address.to_string()
+    }
+}
+
+async fn supervise(mut command: Command, mut stopped: oneshot::Receiver<()>) {
+    let mut pause = PAUSE_MIN;
+    loop {
+        let begun = Instant::now();
+        let end = match command.spawn() {
+            Ok(mut worker) => {
+                let input = worker.stdin.take();
+                tokio::select! {
+                    end = worker.wait() => end.map_or_else(|error| error.to_string(), |status| status.to_string()),
+                    _ = &mut stopped => {
+                        drop(input);
+                        let _however = worker.wait().await;
+                        return;
+                    }
+                }
+            }
+            Err(error) => error.to_string(),
+        };
+        pause = if begun.elapsed() > PAUSE_MAX { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
+        tracing::warn!(end, ?pause, "the SQL worker has ended, and is started again");
+        tokio::select! {
+            () = sleep(pause) => {}
+            _ = &mut stopped => return,
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! `cargo xtask sql`: every check of the workspace in sql/, which `cargo xtask test` never builds.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::{compat, process, toolbox};
+
+/// The arguments of `cargo xtask sql`.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// Measure instead of checking, and print the figures
+    #[arg(long)]
+    measure: bool,
+    /// Chooses the random data and the moments of the kills
+    #[arg(long, default_value_t = 2181)]
+    seed: u64,
+    /// Arguments for pytest; with some, nothing else is checked
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pytest: Vec<String>,
+}
+
+/// Formatting, lints, licences and unit tests; then the suite, against the server and the program.
+pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
+    let folder = root.join("sql");
+    let cargo = |words: &[&str]| {
+        process::run(Command::new("cargo").current_dir(&folder).env_remove("CARGO_TARGET_DIR").args(words))
+    };
+    if !arguments.measure && arguments.pytest.is_empty() {
+        cargo(&["fmt", "--check"])?;
+        cargo(&["clippy", "--locked", "--all-targets", "--", "-D", "warnings"])?;
+        let deny =
+            ["--workspace", "--locked", "check", "--hide-inclusion-graph", "licenses", "bans", "sources"];
+        process::run(Command::new(toolbox::cargo_deny(root)?).current_dir(&folder).args(deny))?;
+        cargo(&["test", "--locked", "--lib"])?;
+    }
+    cargo(&["build", "--locked"])?;
+    compat::build_faced(root)?;
+    toolbox::jars(root)?;
+    let venv = toolbox::python(root)?;
+    let install = [
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "--disable-pip-version-check",
+        "-r",
+        "../sql/tests/requirements.txt",
+    ];
+    process::run(compat::python(root, &venv).args(install))?;
+    let mut python = compat::python(root, &venv);
+    python
+        .current_dir(folder.join("tests"))
+        .env("PYTHONPATH", root.join("compat"))
+        .env("ZOOLOG_SEED", arguments.seed.to_string());
+    match arguments.measure {
+        true => process::run(python.arg("measure.py")),
+        false => process::run(python.args(["-m", "pytest"]).args(&arguments.pytest)),
+    }
+}
