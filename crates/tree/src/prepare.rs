@@ -344,6 +344,7 @@ impl Draft<'_> {
     }
 
     fn raise_counters(&mut self, path: &Arc<str>, version: i32, cversion: i32) -> Result<Planned, TreeError> {
+        self.check_session()?;
         path::validate(path)?;
         let mut node = self.node(path)?;
         self.check_acl(&node.acl, Perms::ADMIN)?;
