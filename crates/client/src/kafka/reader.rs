@@ -21,6 +21,8 @@ const WAIT_MS: i32 = 500;
 /// What one fetch brings at most, of a partition and in all. A larger batch comes alone.
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 const FETCH_BYTES_MAX: i32 = 16 << 20;
+/// The first fetches bring less, twice as much each time, so that who wants few records has them soon.
+const SMALL_FETCHES: usize = 4;
 
 /// What is to be read of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +171,7 @@ impl Reader {
                     shares.entry(leader.clone()).or_default().push(FetchPartition {
                         partition,
                         fetch_offset: cursor.span.from,
-                        partition_max_bytes: PARTITION_BYTES_MAX,
+                        partition_max_bytes: PARTITION_BYTES_MAX >> SMALL_FETCHES.saturating_sub(self.rounds),
                         ..Default::default()
                     });
                 }
