@@ -1,6 +1,6 @@
 //! `cargo xtask sql`: every check of the workspace in sql/, which `cargo xtask test` never builds.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -38,17 +38,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     cargo(&["build", "--locked"])?;
     compat::build_faced(root)?;
     toolbox::jars(root)?;
-    let venv = toolbox::python(root)?;
-    let install = [
-        "-m",
-        "pip",
-        "install",
-        "--quiet",
-        "--disable-pip-version-check",
-        "-r",
-        "../sql/tests/requirements.txt",
-    ];
-    process::run(compat::python(root, &venv).args(install))?;
+    let venv = environment(&folder)?;
     let mut python = compat::python(root, &venv);
     python
         .current_dir(folder.join("tests"))
@@ -58,4 +48,16 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         true => process::run(python.arg("measure.py")),
         false => process::run(python.args(["-m", "pytest"]).args(&arguments.pytest)),
     }
+}
+
+/// A Python environment with the packages of the suite, apart from that of `cargo xtask test`; returns its folder.
+fn environment(folder: &Path) -> Result<PathBuf> {
+    let venv = folder.join("target").join("venv");
+    if !venv.exists() {
+        process::run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
+    }
+    let install =
+        ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r", "tests/requirements.txt"];
+    process::run(Command::new(venv.join("bin").join("python")).current_dir(folder).args(install))?;
+    Ok(venv)
 }

@@ -1,0 +1,45 @@
+"""One node with SQL for most tests, and a user of it."""
+
+import os
+
+import pytest
+from asking import EAGER, HTTP, SMALL, User, installed
+from judging import Judge, orders
+
+from harness.node import Node
+
+
+@pytest.fixture(scope="session")
+def program():
+    """`zoolog` with `zoolog-sql` beside it."""
+    os.environ.update(EAGER)
+    with installed() as path:
+        yield path
+
+
+@pytest.fixture(scope="session")
+def node(program):
+    """A node that has a worker and answers HTTP."""
+    with Node(SMALL | HTTP, binary=program) as running:
+        yield running
+
+
+@pytest.fixture(scope="session")
+def sql(program, node):
+    """Somebody who asks it."""
+    return User(program, node.kafka, node.zk)
+
+
+@pytest.fixture(scope="session")
+def shop(sql):
+    """A topic of orders in small compressed batches, and the judge who has them as `orders`."""
+    records = orders(6000)
+    return sql.topic(records, 3, batch_num_messages=40, compression_type="lz4"), Judge().load("orders", records)
+
+
+@pytest.fixture
+def jobs(sql):
+    """The same user, whose jobs are dropped after the test."""
+    yield sql
+    for row in sql("SHOW JOBS"):
+        sql(f"DROP STREAM {row['job']}")

@@ -1,0 +1,173 @@
+"""Measures SQL on one node, and prints the figures of docs/internals/sql.md. `cargo xtask sql --measure` runs it."""
+
+import os
+import random
+import resource
+import signal
+import statistics
+import threading
+import time
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+
+from asking import EAGER, PATIENCE, SEED, SMALL, Record, User, child, installed
+from kazoo.client import KazooClient
+
+from harness.node import Node
+from harness.waiting import wait_until
+
+BIDS = 2_000_000
+PARTITIONS = 4
+BEGIN = 1_700_000_000_000
+RUNS = 3
+
+# Nexmark's queries without state, in this dialect. Its q14 calls a function of its own that counts a letter.
+NEXMARK = {
+    "q0": "SELECT auction, bidder, price, dateTime, extra FROM {}",
+    "q1": "SELECT auction, bidder, 0.908 * price AS price, dateTime, extra FROM {}",
+    "q2": "SELECT auction, price FROM {} WHERE auction % 123 = 0",
+    "q14": """SELECT auction, bidder, 0.908 * price AS price,
+        CASE WHEN date_part('hour', dateTime) BETWEEN 8 AND 18 THEN 'dayTime'
+             WHEN date_part('hour', dateTime) <= 6 OR date_part('hour', dateTime) >= 20 THEN 'nightTime'
+             ELSE 'otherTime' END AS bidTimeType,
+        dateTime, extra, length(extra) - length(replace(extra, 'c', '')) AS c_counts
+        FROM {} WHERE 0.908 * price > 1000000 AND 0.908 * price < 50000000""",
+    "q21": """SELECT auction, bidder, price, channel,
+        CASE lower(channel) WHEN 'apple' THEN '0' WHEN 'google' THEN '1' WHEN 'facebook' THEN '2' WHEN 'baidu' THEN '3'
+             ELSE regexp_match(url, '(&|^)channel_id=([^&]*)')[2] END AS channel_id
+        FROM {} WHERE lower(channel) IN ('apple', 'google', 'facebook', 'baidu') OR url ~ '(&|^)channel_id=([^&]*)'""",
+    "q22": """SELECT auction, bidder, price, channel,
+        split_part(url, '/', 4) AS dir1, split_part(url, '/', 5) AS dir2, split_part(url, '/', 6) AS dir3 FROM {}""",
+}
+SCANS = {
+    "count(*)": "SELECT count(*) FROM {}",
+    "a filter on two fields": "SELECT count(*) FROM {} WHERE price > 5000 AND channel = 'Apple'",
+    "text in the whole value": "SELECT count(*) FROM {} WHERE _value LIKE '%needle%'",
+    "GROUP BY of 10,000 groups": "SELECT bidder, sum(price) FROM {} GROUP BY bidder",
+}
+
+
+def bids() -> Iterator[Record]:
+    """Bids shaped like Nexmark's, one a millisecond: half from four hot channels, with prices over six powers of ten."""
+    dice = random.Random(SEED)
+    words = ["".join(dice.choices("abcdefghijklmnopqrstuvwxyz", k=5)) for _ in range(1000)]
+    for number in range(BIDS):
+        cold, (one, two, three) = dice.randrange(10_000), dice.choices(words, k=3)
+        channel, query = (
+            (dice.choice(["Google", "Facebook", "Baidu", "Apple"]), "")
+            if number % 2
+            else (f"channel-{cold}", f"&channel_id={cold}")
+        )
+        value = (
+            f'{{"auction":{1000 + number // 15},"bidder":{1000 + cold},"price":{round(100 * 10 ** (6 * dice.random()))},'
+            f'"channel":"{channel}","url":"https://www.nexmark.com/{one}/{two}/{three}/item.htm?query=1{query}",'
+            f'"dateTime":{BEGIN + number},"extra":"{(one + two + three) * 3}"}}'
+        )
+        yield Record(value.encode(), partition=number % PARTITIONS, time=BEGIN + number)
+
+
+def children_seconds() -> float:
+    """The processor time of the processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def scans(sql: User, topic: str) -> None:
+    """Records for each second of processor time, of the whole process."""
+    for name, query in SCANS.items():
+        rates = []
+        for _ in range(RUNS):
+            before = children_seconds()
+            answer = sql.ask(query.format(topic), "--max-seconds", 0)
+            assert answer.code == 0 and answer.end["records"] == BIDS, answer.end
+            rates.append(BIDS / (children_seconds() - before))
+        print(f"scan, {name}: {statistics.median(rates):,.0f} records/s/core; {answer.end['bytes'] // BIDS} bytes each")
+
+
+def first_rows(sql: User, topic: str, label: str) -> None:
+    """From the start of `zoolog sql` to its first row."""
+    middle = datetime.fromtimestamp((BEGIN + BIDS // 2) / 1000, UTC).isoformat()
+    for name, where in [("offset", f"_partition = 1 AND _offset = {BIDS // 8}"), ("time", f"_timestamp >= '{middle}'")]:
+        took = []
+        for _ in range(21):
+            begun = time.perf_counter()
+            with sql.start("sql", "-o", "events", f"SELECT * FROM {topic} WHERE {where} LIMIT 1") as process:
+                assert any(line.startswith(b'{"row"') for line in process.stdout or ())
+                took.append(time.perf_counter() - begun)
+                process.communicate()
+        print(f"first row by {name}, {label}: median {1000 * statistics.median(took):.0f} ms, best {1000 * min(took):.0f} ms")
+
+
+def nexmark(sql: User, node: Node, topic: str) -> None:
+    """Bids for each second of processor time of the job's process, from its start until all is committed."""
+    for name, query in NEXMARK.items():
+        before = node.cpu_seconds()
+        sql(f"CREATE STREAM {name} AS {query.format(topic)}")
+        sql.caught_up(name)
+        worker = child(node.process.pid if node.process else None, "--attached")
+        fields = Path(f"/proc/{child(worker, f'--job={name}')}/stat").read_text().rpartition(")")[2].split()
+        own, of_node = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), node.cpu_seconds() - before
+        (written,) = sql(f"SELECT count(*) AS n FROM {name}")
+        assert [written] == sql(f"SELECT count(*) AS n FROM ({query.format(topic)})")
+        print(f"{name}: {BIDS / own:,.0f} bids/s/core; with the node's time {BIDS / (own + of_node):,.0f}; {written['n']:,} rows")
+        sql(f"DROP STREAM {name}")
+        sql.admin.delete_topics([name])[name].result(PATIENCE)
+
+
+def latencies(sql: User, node: Node, topic: str) -> None:
+    """One request at a time, in short turns with a scan that is stopped and one that runs."""
+    zookeeper, producer, target = KazooClient(node.zk), sql.producer(linger_ms=0), sql.topic()
+    zookeeper.start()
+    zookeeper.create("/probe")
+    probes: dict[str, Callable[[], object]] = {
+        "produce": lambda: sql.write(target, [Record(b"x" * 100)], producer),
+        "znode set": lambda: zookeeper.set("/probe", b"x" * 100),
+        "znode get": lambda: zookeeper.get("/probe"),
+    }
+    took: dict[tuple[str, bool], list[float]] = {(name, scans): [] for name in probes for scans in (False, True)}
+    endless = " UNION ALL ".join([SCANS["a filter on two fields"].format(topic)] * 100)
+    with sql.start("sql", "--nice", 10, "--max-seconds", 0, "--max-read", 0, "-o", "events", endless) as scan:
+        lines = iter(scan.stdout or ())
+        assert any(b"columns" in line for line in lines)
+        threading.Thread(target=list, args=(lines,), daemon=True).start()
+        for turn in range(40):
+            scan.send_signal(signal.SIGCONT if turn % 2 else signal.SIGSTOP)
+            for name, probe in probes.items():
+                for _ in range(150):
+                    time.sleep(0.001)
+                    begun = time.perf_counter()
+                    probe()
+                    took[name, bool(turn % 2)].append(time.perf_counter() - begun)
+        assert scan.poll() is None, "the scan has ended too soon"
+        scan.kill()
+    zookeeper.stop()
+    for name in probes:
+        alone, beside = (statistics.quantiles(took[name, scans], n=100) for scans in (False, True))
+        pairs = {at: (1000 * alone[at - 1], 1000 * beside[at - 1]) for at in (50, 99)}
+        parts = [f"p{at} {one:.2f} -> {other:.2f} ms ({other / one - 1:+.0%})" for at, (one, other) in pairs.items()]
+        print(f"{name} beside a scan: {', '.join(parts)}")
+
+
+def main() -> None:
+    """All of it."""
+    os.environ.update(EAGER)
+    with installed() as program, Node(SMALL, binary=program) as node:
+        sql = User(program, node.kafka, node.zk)
+        # Batches as large as those of Java's producer.
+        topic = sql.topic(bids(), PARTITIONS, batch_size=16384)
+        wait_until(lambda: child(node.process.pid, "--attached"))
+        first_rows(sql, topic, "columns guessed")
+        sql(
+            f"CREATE STREAM {topic} (auction BIGINT, bidder BIGINT, price BIGINT, channel TEXT, url TEXT, "
+            "dateTime TIMESTAMP, extra TEXT)"
+        )
+        first_rows(sql, topic, "columns declared")
+        scans(sql, topic)
+        nexmark(sql, node, topic)
+        latencies(sql, node, topic)
+        print(f"load of the machine: {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,263 @@
+"""Jobs write what the same SELECT gives, and say what they wait for."""
+
+import json
+
+import pytest
+from asking import PATIENCE, Record, child, fresh
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import NewPartitions
+from judging import BEGIN, Judge, assert_same, orders
+
+from harness import java
+from harness.waiting import wait_until
+
+
+def values(sql, topic):
+    return [json.loads(message.value()) for message in sql.read(topic)]
+
+
+def latest(sql, topic):
+    last = {message.key(): message.value() for message in sql.read(topic)}
+    return [json.loads(value) for value in last.values() if value is not None]
+
+
+def numbers(*all_of):
+    return [Record({"n": n}, partition=0) for n in all_of]
+
+
+@pytest.mark.parametrize(
+    ("kind", "query"),
+    [
+        (
+            "STREAM",
+            "SELECT id, upper(customer) AS who, coalesce(amount, 0) * price AS total, tags, ship FROM {} WHERE status <> 'new'",
+        ),
+        (
+            "STREAM",
+            "SELECT id, city FROM (SELECT id, ship.city AS city, paid FROM {}) AS o WHERE paid AND city IN ('Oslo', 'Bern')",
+        ),
+        ("TABLE", "SELECT status, count(*) AS n, count(amount) AS c, sum(amount) AS s, avg(price) AS a FROM {} GROUP BY status"),
+        (
+            "TABLE",
+            "SELECT customer, paid, min(status) AS lo, max(_timestamp) AS hi, "
+            "sum(price) FILTER (WHERE amount > 9) AS s FROM {} GROUP BY 1, 2",
+        ),
+        (
+            "TABLE",
+            "SELECT id % 50 AS k, sum(amount + 1) * 2 AS s FROM {} GROUP BY id % 50 HAVING count(*) FILTER (WHERE paid) < 84",
+        ),
+        ("TABLE", "SELECT count(*) AS n, max(price) AS most FROM {}"),
+    ],
+)
+def test_a_job_writes_what_the_select_gives_and_duckdb(jobs, kind, query):
+    before, after, name = orders(3000), orders(3000, first=3000), fresh()
+    topic = jobs.topic(before, 3)
+    jobs(f"CREATE {kind} {name} AS {query.format(topic)}")
+    jobs.caught_up(name)
+    # What follows meets state that was restored.
+    jobs(f"PAUSE {name}")
+    jobs.until(name, state="paused")
+    jobs.write(topic, after)
+    assert jobs.job(name)["lag"] == len(after)
+    jobs(f"RESUME {name}")
+    jobs.caught_up(name)
+    expected = Judge().load("orders", before + after)(query.format("orders"))
+    assert_same((values if kind == "STREAM" else latest)(jobs, name), expected, "the topic")
+    assert_same(jobs(query.format(topic)), expected, "the SELECT")
+    assert_same(jobs(f"SELECT {', '.join(expected[0])} FROM {name}"), expected, "the job's name")
+
+
+def test_the_latest_value_of_each_key(jobs, shop):
+    (topic, judge), name = shop, fresh()
+    columns = "last_value(amount ORDER BY _timestamp, id) AS a, first_value(id ORDER BY price DESC, id) AS b"
+    jobs(f"CREATE TABLE {name} AS SELECT _key, {columns} FROM {topic} GROUP BY _key")
+    jobs.caught_up(name)
+    assert_same(
+        jobs(f"SELECT _key, a, b FROM {name}"), judge(f"SELECT _key, {columns.replace('_value', '')} FROM orders GROUP BY _key")
+    )
+
+
+def test_a_star_copies_records_as_they_are(jobs):
+    odd = Record(b'{ "n":1, "x": [1.50] }', "k", time=BEGIN, headers=[("h", b"\xff"), ("h", None), ("i", b"")])
+    topic, name = jobs.topic([odd, Record({"n": 2})]), fresh()
+    jobs(f"CREATE STREAM {name} AS SELECT * FROM {topic} WHERE n = 1")
+    jobs.caught_up(name)
+    (copy,) = jobs.read(name)
+    assert (copy.value(), copy.key(), copy.timestamp()[1], copy.headers()) == (odd.value, b"k", BEGIN, odd.headers)
+
+
+def test_a_key_goes_where_javas_producer_puts_it(jobs, shop):
+    name = fresh()
+    jobs(f"CREATE STREAM {name} WITH (key = 'id', partitions = 5) AS SELECT id FROM {shop[0]} WHERE id < 40")
+    theirs = jobs.topic([Record(b"", str(n)) for n in range(40)], 5, partitioner="murmur2")
+    jobs.caught_up(name)
+    assert {it.key(): it.partition() for it in jobs.read(name)} == {it.key(): it.partition() for it in jobs.read(theirs)}
+
+
+@pytest.mark.parametrize("join", ["JOIN", "LEFT JOIN"])
+def test_a_record_meets_the_table_as_it_was_written_before_it(jobs, join):
+    people = jobs.topic([Record({"level": 1}, "ann"), Record({"level": 2}, "bob"), Record({"level": 3}, "ann")], 2)
+    records, name = orders(500), fresh()
+    topic = jobs.topic(records, 3)
+    jobs(f"CREATE TABLE {people}")
+    query = f"SELECT o.id, p.level FROM {topic} o {join} {people} p ON o.customer = p._key WHERE o.paid"
+    jobs(f"CREATE STREAM {name} AS {query}")
+    jobs.caught_up(name)
+    table = "(VALUES ('ann', 3), ('bob', 2)) AS p(_key, level)"
+    expected = Judge().load("orders", records)(query.replace(topic, "orders").replace(f"{people} p", table))
+    assert_same(values(jobs, name), expected)
+    assert_same(jobs(query), expected)
+    jobs.write(people, [Record({"level": 9}, "ann"), Record(None, "bob")])
+    jobs.write(topic, [Record({"id": -1, "customer": "ann", "paid": True}), Record({"id": -2, "customer": "bob", "paid": True})])
+    jobs.caught_up(name)
+    assert {it["id"]: it["level"] for it in values(jobs, name) if it["id"] < 0} == {-1: 9} | (
+        {} if join == "JOIN" else {-2: None}
+    )
+
+
+def test_a_window_is_written_once_when_it_closes_and_late_records_are_counted(jobs):
+    # The fourth partition never has a record, and the third none that passes.
+    records, name = orders(3000), fresh()
+    topic = jobs.topic(records, 4)
+    windows = f"TUMBLE({topic}, at_ms, INTERVAL '1 minute')"
+    query = f"SELECT window_end, status, count(*) AS n FROM {windows} WHERE _partition <> 2 GROUP BY window_end, status"
+    jobs(f"CREATE STREAM {name} WITH (delay = '3 seconds') AS {query} EMIT FINAL")
+    waiting = jobs.until(name, lag=0, waits_for="all partitions are silent")
+    assert "2023-11-14T22:19:03Z" in waiting["waits_for"] and waiting["late"] == 0
+    closed = jobs(f"{query} HAVING window_end < TIMESTAMP '2023-11-14 22:19:00'")
+    assert_same(values(jobs, name), closed)
+    everything = jobs(query)
+    jobs(f"PAUSE {name}")
+    jobs.until(name, state="paused")
+    jobs.write(topic, [Record({"at_ms": BEGIN}, partition=0), Record({"at_ms": BEGIN + 3_600_000}, partition=1)])
+    jobs(f"RESUME {name}")
+    assert jobs.until(name, lag=0, waits_for="2023-11-14T23:14:03Z")["late"] == 1
+    assert_same(values(jobs, name), everything)
+
+
+def test_a_bad_record_stops_a_job_right_before_it_until_somebody_decides(jobs):
+    topic, name = jobs.topic(numbers(1, 2)), fresh()
+    jobs(f"CREATE STREAM {topic} (n BIGINT)")
+    jobs(f"CREATE STREAM {name} AS SELECT 12 / n AS m FROM {topic}")
+    jobs.write(topic, numbers(3, "x", 4, 0, 6))
+    jobs.until(name, state="failed", lag=4, waits_for=f"{topic}-0@3: its field n is no BIGINT")
+    assert [it["m"] for it in values(jobs, name)] == [12, 6, 4]
+    jobs(f"CREATE OR REPLACE STREAM {name} WITH (on_error = 'topic') AS SELECT 12 / n AS m FROM {topic}")
+    assert jobs.caught_up(name)["bad"] == 2
+    assert [it["m"] for it in values(jobs, name)] == [12, 6, 4, 3, 2]
+    unfit, undivided = jobs.read(f"{name}-errors")
+    assert (unfit.value(), undivided.value()) == (b'{"n": "x"}', b'{"n": 0}') and b"Divide by zero" in dict(undivided.headers())[
+        "error"
+    ]
+
+
+@pytest.mark.parametrize(("choice", "written"), [("skip", [1, 3]), ("null", [1, None, 3])])
+def test_bad_records_are_skipped_or_null_and_counted(jobs, choice, written):
+    topic, name = jobs.topic(numbers(1, "x", 3)), fresh()
+    jobs(f"CREATE STREAM {topic} (n BIGINT)")
+    jobs(f"CREATE STREAM {name} WITH (on_error = '{choice}') AS SELECT n FROM {topic}")
+    assert jobs.caught_up(name)["bad"] == 1 and [it["n"] for it in values(jobs, name)] == written
+
+
+def test_a_znode_is_a_job_whoever_writes_it(jobs):
+    topic, name = jobs.topic(numbers(1, 2)), fresh()
+    path = f"/streams/jobs/{name}"
+    wait_until(lambda: jobs.run("create", path, "SELECT nonsense").returncode == 0, PATIENCE, "the worker's znodes")
+    jobs.until(name, state="failed", waits_for=f"a job is CREATE STREAM {name} AS")
+    assert jobs.run("set", path, f"CREATE STREAM {name} AS SELECT n + 1 AS m FROM {topic}").returncode == 0
+    jobs.caught_up(name)
+    job = json.loads(jobs.run("get", path).stdout)
+    assert job["tables"][topic]["fields"] == [{"name": "n", "type": "bigint"}] and values(jobs, name) == [{"m": 2}, {"m": 3}]
+    assert jobs.run("set", path, json.dumps(job | {"state": "paused"})).returncode == 0
+    jobs.until(name, state="paused")
+
+
+def test_kafkas_own_tool_shows_the_lag_and_the_worker(jobs, node):
+    topic, name = jobs.topic(numbers(1)), fresh()
+    jobs(f"CREATE STREAM {name} AS SELECT 1 / n AS m FROM {topic}")
+    jobs.write(topic, numbers(0, 1, 1))
+    jobs.until(name, state="failed", lag=3)
+    tool = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
+    said = java.run("kafka-4.3.1", tool, "--bootstrap-server", node.kafka, "--describe", "--group", f"_sql-{name}").stdout
+    (line,) = [line.split() for line in said.splitlines() if topic in line]
+    assert line[:6] == [f"_sql-{name}", topic, "0", "1", "4", "3"] and line[-1] == "zoolog-sql"
+
+
+def test_new_partitions_are_taken_up(jobs):
+    topic, name = jobs.topic(numbers(1)), fresh()
+    jobs(f"CREATE TABLE {name} AS SELECT sum(n) AS s FROM {topic}")
+    jobs.caught_up(name)
+    jobs.admin.create_partitions([NewPartitions(topic, 2)])[topic].result(PATIENCE)
+    jobs.write(topic, [Record({"n": 2}, partition=1)])
+    jobs.caught_up(name)
+    assert latest(jobs, name) == [{"s": 3}]
+
+
+def test_a_job_that_is_created_anew_inherits_nothing_and_one_that_is_replaced_keeps_its_groups(jobs):
+    topic, name = jobs.topic(numbers(1, 2)), fresh()
+    jobs(f"CREATE TABLE {name} AS SELECT sum(n) AS s FROM {topic}")
+    jobs.caught_up(name)
+    assert "DROP it" in jobs.refused(f"CREATE OR REPLACE TABLE {name} AS SELECT max(n) AS s FROM {topic}")
+    assert jobs.run("rm", f"/streams/jobs/{name}", "--yes").returncode == 0
+    jobs(f"CREATE TABLE {name} AS SELECT max(n) AS s FROM {topic}")
+    jobs.caught_up(name)
+    assert latest(jobs, name) == [{"s": 2}]
+    jobs(f"DROP TABLE {name}")
+    topics = [row["topic"] for row in jobs("SHOW TOPICS")]
+    assert (
+        name in topics
+        and f"_sql-{name}-state" not in topics
+        and not jobs(f"SELECT 1 FROM __groups WHERE group_id = '_sql-{name}'")
+    )
+
+
+@pytest.mark.parametrize("lost", ["offsets", "records"])
+def test_a_job_passes_over_no_loss(jobs, lost):
+    topic, name = jobs.topic(numbers(1)), fresh()
+    jobs(f"CREATE STREAM {name} AS SELECT n FROM {topic}")
+    jobs.caught_up(name)
+    jobs(f"PAUSE {name}")
+    jobs.until(name, state="paused")
+    jobs.write(topic, numbers(2, 3))
+    if lost == "offsets":
+        jobs.admin.delete_consumer_groups([f"_sql-{name}"])[f"_sql-{name}"].result(PATIENCE)
+    else:
+        (deleting,) = jobs.admin.delete_records([TopicPartition(topic, 0, 2)]).values()
+        deleting.result(PATIENCE)
+    jobs(f"RESUME {name}")
+    jobs.until(name, state="failed", waits_for="are gone" if lost == "offsets" else "was deleted before the job read it")
+    assert values(jobs, name) == [{"n": 1}]
+
+
+def test_a_job_that_takes_too_much_memory_harms_no_other(jobs, node):
+    topic, greedy, modest = jobs.topic(numbers(1)), fresh(), fresh()
+    jobs(f"CREATE STREAM {modest} AS SELECT n FROM {topic}")
+    jobs.caught_up(modest)
+    worker = child(node.process.pid, "--attached")
+    before = child(worker, f"--job={modest}")
+    jobs(f"CREATE STREAM {greedy} AS SELECT length(repeat('x', n * 2000000000)) AS m FROM {topic}")
+    jobs.until(greedy, state="failed", waits_for="needs more than 1024 MiB")
+    assert before and child(worker, f"--job={modest}") == before
+
+
+@pytest.mark.parametrize(
+    ("statement", "reason"),
+    [
+        ("STREAM j AS SELECT id FROM {0} ORDER BY id", "cannot have ORDER BY"),
+        ("STREAM j AS SELECT DISTINCT id FROM {0}", "cannot have DISTINCT"),
+        ("STREAM j AS SELECT id FROM {0} WHERE _timestamp > now()", "now() changes"),
+        ("STREAM j AS SELECT id FROM {0} WHERE id IN (SELECT amount FROM {0})", "subquer"),
+        ("STREAM j AS SELECT a.id FROM {0} a JOIN {0} b ON a.id = b.id", "joins tables only"),
+        ("STREAM j AS SELECT status, count(*) FROM {0} GROUP BY status", "use CREATE TABLE"),
+        ("STREAM j AS SELECT status, count(*) FROM {0} GROUP BY status EMIT FINAL", "needs FROM TUMBLE"),
+        ("TABLE j AS SELECT count(DISTINCT id) FROM {0}", "DISTINCT"),
+        ("TABLE j AS SELECT median(id) FROM {0}", "has no median"),
+        ("TABLE j AS SELECT id FROM {0}", "needs aggregates"),
+        ("STREAM j AS SELECT id, _offset FROM {0}", "another name with AS"),
+        ("STREAM j WITH (topic = '{0}') AS SELECT id FROM {0}", "would read what it writes"),
+        ("STREAM j WITH (key = 'nope') AS SELECT id FROM {0}", "none of the selected"),
+    ],
+)
+def test_a_job_that_cannot_run_is_refused(jobs, shop, statement, reason):
+    assert reason in jobs.refused(f"CREATE {statement.format(shop[0])}")
+    assert jobs("SHOW JOBS") == []
