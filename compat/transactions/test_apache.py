@@ -45,7 +45,7 @@ def copier(address):
                  "--transactional-id", "copier", "--consumer-group", "copier", "--transaction-size", 20,
                  "--enable-random-aborts"]
     line = java.command("kafka-4.3.1", f"{TOOLS}.TransactionalMessageCopier", *arguments)
-    return subprocess.Popen(line, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    return subprocess.Popen(line, stdout=subprocess.DEVNULL)
 
 
 @pytest.mark.timeout(600)
@@ -73,3 +73,6 @@ def test_the_copier_copies_each_record_once_while_it_and_the_nodes_are_killed(vi
             finally:
                 process.kill()
                 process.wait()
+            # The next copier asks for its offsets before it takes the id. While those of the dead one are pending, it
+            # would be told to wait, until it gives up.
+            producer(cluster.kafka, "copier")
