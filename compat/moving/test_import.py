@@ -1,7 +1,9 @@
 """Copies of clusters that run."""
 
+import shutil
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -41,6 +43,20 @@ class Import:
         self.process.wait()
 
 
+class Kfake:
+    """A cluster that others wrote from nothing but the protocol."""
+
+    def __init__(self, folder):
+        if not shutil.which("go"):
+            pytest.skip("needs Go")
+        subprocess.run(["go", "build", "-o", folder / "kfake"], cwd=Path(__file__).with_name("kfake"), check=True)
+        self.process = subprocess.Popen([folder / "kfake"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.address = self.process.stdout.readline().strip()
+
+    def close(self):
+        self.process.communicate(timeout=PATIENCE)
+
+
 def committed(servers, group, offset=None):
     consumer = Consumer({"bootstrap.servers": servers, "group.id": group, **QUICK})
     try:
@@ -51,7 +67,7 @@ def committed(servers, group, offset=None):
         consumer.close()
 
 
-@pytest.mark.parametrize("source", ["zoolog", "other", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
+@pytest.mark.parametrize("source", ["zoolog", "other", *(pytest.param(it, marks=pytest.mark.long) for it in ("kafka-4.3.1", "kfake"))])
 def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
     small = SINGLE_NODE | AUTHORIZER | {"transaction.state.log.num.partitions": 3}
     if source == "zoolog":
@@ -60,6 +76,8 @@ def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
         port = ports.block(1)
         old = owned(OtherServer(port)).address
         owned(Node(small | {"listeners": f"PLAINTEXT://127.0.0.1:{port}", "advertised.listeners": f"PLAINTEXT://{old}"})).start()
+    elif source == "kfake":
+        old = owned(Kfake(tmp_path)).address
     else:
         (place,) = map(owned, kraft_places(ports.block(2), 1))
         place.configure(AUTHORIZER)
