@@ -67,7 +67,8 @@ def committed(servers, group, offset=None):
         consumer.close()
 
 
-@pytest.mark.parametrize("source", ["zoolog", "other", *(pytest.param(it, marks=pytest.mark.long) for it in ("kafka-4.3.1", "kfake"))])
+@pytest.mark.parametrize(
+    "source", ["zoolog", "other", *(pytest.param(it, marks=pytest.mark.long) for it in ("kafka-4.3.1", "kfake"))])
 def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
     small = SINGLE_NODE | AUTHORIZER | {"transaction.state.log.num.partitions": 3}
     if source == "zoolog":
