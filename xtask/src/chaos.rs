@@ -1,4 +1,4 @@
-//! `cargo xtask chaos` and `cargo xtask reach`: programs of compat/ that start clusters of the built server.
+//! `cargo xtask chaos`, `reach` and `scale`: programs of compat/ that start clusters of the built server.
 
 use std::path::Path;
 
@@ -16,11 +16,14 @@ pub(crate) fn reach(root: &Path, arguments: &[String]) -> Result<()> {
     program(root, "reach", arguments)
 }
 
+/// Measures how costs grow, and writes bench/results/scale.md.
+pub(crate) fn scale(root: &Path, arguments: &[String]) -> Result<()> {
+    program(root, "scale", arguments)
+}
+
 /// Builds the server unless `ZOOLOG_BIN` names one, and runs one program of compat/.
 fn program(root: &Path, module: &str, arguments: &[String]) -> Result<()> {
-    if std::env::var_os("ZOOLOG_BIN").is_none() {
-        compat::build_server(root)?;
-    }
+    compat::build_faced(root)?;
     let mut command = compat::python(root, &toolbox::python(root)?);
     command.args(["-m", module]).args(arguments);
     process::run(&mut command)

@@ -91,6 +91,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Measure how time and memory grow with sessions, znodes, groups and partitions, and write bench/results/scale.md
+    Scale {
+        /// Arguments for the measuring program, such as --only sessions; --help lists them
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Run the whole of the outside suites against the built server, or of one of them
     Compat {
         /// The suite's folder below compat/; all of them unless told
@@ -123,6 +129,7 @@ fn main() -> ExitCode {
         Command::Guard(arguments) => guard::run(&root, &arguments),
         Command::Chaos { arguments } => chaos::run(&root, &arguments),
         Command::Reach { arguments } => chaos::reach(&root, &arguments),
+        Command::Scale { arguments } => chaos::scale(&root, &arguments),
         Command::Compat { suite: Some(suite), pytest } => compat::run(&root, &suite, &pytest),
         Command::Compat { suite: None, .. } => plan::run_suites(&root),
     };

@@ -1,0 +1,81 @@
+"""`python -m scale`: measures each case at a tenth and at its full size, and writes bench/results/scale.md."""
+
+import argparse
+import os
+import resource
+from collections.abc import Callable, Iterator
+
+from harness.paths import ROOT
+from scale import groups, partitions, sessions, znodes
+from scale.step import Step
+
+RESULTS = ROOT / "bench" / "results" / "scale.md"
+METHOD = """# How costs grow
+
+Written by `cargo xtask scale`. Each case runs on new nodes at a tenth of its size, and then at its full size. A cell has
+both figures. Processor time and memory are those of all nodes together; memory is what they hold after the step, less what
+they held when they were empty. `times` divides the full figure by the tenth: 10 is a straight line. Clients are Python
+programs on the same machine, so they often decide the seconds on the clock.
+"""
+COLUMNS = ["| step | seconds | processor seconds | times | MiB | times |", "|---|---|---|---|---|---|"]
+
+CASES: dict[str, tuple[str, int, Callable[[int], Iterator[Step]]]] = {
+    "sessions": ("sessions", 100_000, sessions.crowd),
+    "watches": ("ephemerals of one session, each with a watch", 50_000, sessions.ephemerals),
+    "children": ("children of one znode", 1_000_000, znodes.children),
+    "znodes": ("znodes of 20 bytes", 10_000_000, znodes.tree),
+    "groups": ("groups with a member and an offset", 10_000, groups.run),
+    "partitions": ("partitions with three copies on three nodes", 100_000, partitions.run),
+}
+
+
+def times(tenth: float, full: float, least: float) -> str:
+    """Nothing where the smaller figure drowns in noise."""
+    return f"{full / tenth:.1f}" if tenth >= least else ""
+
+
+def row(tenth: Step, full: Step) -> str:
+    """One step at both sizes."""
+    cells = [
+        full.name,
+        f"{tenth.seconds:.2f}, {full.seconds:.2f}",
+        f"{tenth.processor:.2f}, {full.processor:.2f}",
+        times(tenth.processor, full.processor, 0.05),
+        f"{tenth.mib:,.0f}, {full.mib:,.0f}",
+        times(tenth.mib, full.mib, 3),
+    ]
+    return f"| {' | '.join(cells)} |"
+
+
+def measure(case: Callable[[int], Iterator[Step]], size: int) -> list[Step]:
+    """Prints the steps as they end."""
+    steps = []
+    for step in case(size):
+        print(f"  {size:,} {step.name}: {step.seconds:.2f} s, {step.processor:.2f} s of CPU, {step.mib:,.0f} MiB", flush=True)
+        steps.append(step)
+    return steps
+
+
+def main() -> None:
+    """The command line."""
+    parser = argparse.ArgumentParser(prog="scale", description=__doc__)
+    parser.add_argument("--only", action="append", choices=list(CASES), help="just this case; its table replaces the earlier one")
+    parser.add_argument("--part", type=int, default=1, help="divides every size, and writes nothing")
+    options = parser.parse_args()
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    earlier = RESULTS.read_text().split("\n## ")[1:] if RESULTS.exists() else []
+    tables = {table.partition("\n")[0]: table for table in earlier}
+    for name in options.only or CASES:
+        what, size, case = CASES[name]
+        size //= options.part
+        print(f"{size:,} {what}", flush=True)
+        rows = map(row, measure(case, size // 10), measure(case, size))
+        tables[f"{size:,} {what}"] = "\n".join([f"{size:,} {what}", "", *COLUMNS, *rows, ""])
+        if options.part == 1:
+            machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {most:,} open files for each process.\n"
+            RESULTS.write_text("\n## ".join([f"{METHOD}\n{machine}", *tables.values()]))
+
+
+if __name__ == "__main__":
+    main()

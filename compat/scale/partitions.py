@@ -1,0 +1,65 @@
+"""Many topics of ten partitions with three copies, on three nodes."""
+
+from collections.abc import Callable, Iterator
+
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata
+
+from harness.cluster import Cluster
+from harness.waiting import wait_until
+from scale.step import PATIENCE, Meter, Step
+
+OF_A_TOPIC, TOPICS_AT_A_TIME = 10, 100
+
+
+def create(cluster: Cluster, size: int) -> None:
+    """A hundred topics with each request."""
+    admin = AdminClient({"bootstrap.servers": cluster.kafka, "socket.timeout.ms": 300_000})
+    names = [f"topic-{number}" for number in range(size // OF_A_TOPIC)]
+    for first in range(0, len(names), TOPICS_AT_A_TIME):
+        lot = [NewTopic(name, OF_A_TOPIC, 3) for name in names[first : first + TOPICS_AT_A_TIME]]
+        for done in admin.create_topics(lot, request_timeout=300, operation_timeout=240).values():
+            done.result()
+
+
+def is_whole(partition: PartitionMetadata) -> bool:
+    """It has a leader, and all its replicas are in sync."""
+    return bool(partition.leader >= 0 and len(partition.isrs) == 3)
+
+
+def wait_for(cluster: Cluster, size: int, holds: Callable[[PartitionMetadata], bool]) -> None:
+    """Until a client sees that of every partition."""
+    running = ",".join(cluster.address(number, "kafka") for number in cluster.processes().values())
+    admin = AdminClient({"bootstrap.servers": running, "log_level": 0})
+
+    def of_all() -> bool:
+        try:
+            topics = admin.list_topics(timeout=60).topics
+        except KafkaException:
+            return False
+        ours = (topic for name, topic in topics.items() if name.startswith("topic-"))
+        return sum(holds(partition) for topic in ours for partition in topic.partitions.values()) == size
+
+    wait_until(of_all, PATIENCE, "all partitions", every=0.2)
+
+
+def run(size: int) -> Iterator[Step]:
+    """The node that is lost leads the quorum."""
+
+    def whole() -> None:
+        wait_for(cluster, size, is_whole)
+
+    def lose() -> None:
+        cluster.kill(victim)
+        wait_for(cluster, size, lambda partition: partition.leader not in (victim, -1) and victim not in partition.isrs)
+
+    with Cluster(3) as cluster:
+        meter = Meter(cluster.nodes.values())
+        yield meter.step("created", lambda: create(cluster, size), whole)
+        yield meter.idle()
+        victim = cluster.wait_leader()
+        yield meter.step("a node is killed, until others lead", lose)
+        yield meter.step("it is back in sync", lambda: cluster.start_node(victim, PATIENCE), whole)
+        for number in cluster.ids:
+            cluster.kill(number)
+        yield meter.step("all restart after kill -9", lambda: cluster.start(PATIENCE), whole)

@@ -1,0 +1,126 @@
+"""Many sessions, and many watches that fire at once."""
+
+import itertools
+import multiprocessing
+import resource
+import socket
+import struct
+from collections.abc import Iterator
+from multiprocessing.connection import Connection
+
+from harness import raw
+from harness.cluster import Cluster
+from harness.node import Node
+from scale.pipe import CLOSE, CREATE, EXISTS, GET_DATA, SESSION_MS, SET_DATA, SETTINGS, Pipe
+from scale.step import PATIENCE, Meter, Step
+
+FULL = 100_000
+# Fewer than a node lets wait to be accepted, and than one address has ports for.
+AT_A_TIME, OF_ONE_NODE = 50, 25_000
+SPARE_FILES = 1000
+EVENT = struct.pack(">i", -1)
+PATH = "/watched"
+
+
+class Share:
+    """The sessions of one process at one node."""
+
+    def __init__(self, address: str, count: int) -> None:
+        self.address, self.count = address, count
+        self.sockets: list[socket.socket] = []
+
+    def _ask(self, sockets: list[socket.socket], opcode: int, body: bytes = b"") -> None:
+        request = raw.frame(struct.pack(">ii", 1, opcode) + body)
+        for one in sockets:
+            one.sendall(request)
+        assert all(raw.receive_frame(one)[12:16] == bytes(4) for one in sockets)
+
+    def open(self) -> None:
+        """Connects them all."""
+        request = raw.frame(struct.pack(">iqiqi16x", 0, 0, SESSION_MS, 0, 16))
+        while left := self.count - len(self.sockets):
+            lot = [raw.connect(self.address, PATIENCE) for _ in range(min(left, AT_A_TIME))]
+            for one in lot:
+                one.sendall(request)
+            assert all(raw.receive_frame(one)[8:16] != bytes(8) for one in lot)
+            self.sockets += lot
+
+    def work(self) -> None:
+        """A tenth of them reads nine times and writes once."""
+        for _ in range(9):
+            self._ask(self.sockets[::10], GET_DATA, raw.get_body(PATH))
+        self._ask(self.sockets[::10], CREATE, raw.create_body("/own-", flags=3))
+
+    def watch(self) -> None:
+        """Half of them watch one znode."""
+        self._ask(self.sockets[::2], GET_DATA, raw.get_body(PATH, watch=True))
+
+    def hear(self) -> None:
+        """Those get their events."""
+        assert all(raw.receive_frame(one)[:4] == EVENT for one in self.sockets[::2])
+
+    def close(self) -> None:
+        """Ends the sessions."""
+        self._ask(self.sockets, CLOSE)
+
+
+def obey(share: Share, orders: Connection) -> None:
+    """Calls the methods that it is told to, and says when each has returned."""
+    while True:
+        orders.send(getattr(share, orders.recv())())
+
+
+def crowd(size: int) -> Iterator[Step]:
+    """On as many nodes and client processes as the limit of open files asks for at the full size."""
+    count = max(3, -(-FULL // min(OF_ONE_NODE, resource.getrlimit(resource.RLIMIT_NOFILE)[1] - SPARE_FILES)))
+    ends: list[Connection] = []
+    processes = []
+
+    def everybody(method: str) -> None:
+        for end in ends:
+            end.send(method)
+        for end in ends:
+            end.recv()
+
+    def fire() -> None:
+        pipe.one(SET_DATA, raw.text(PATH) + struct.pack(">ii", 0, -1))
+        everybody("hear")
+
+    with Cluster(count, SETTINGS) as cluster:
+        meter, pipe = Meter(cluster.nodes.values()), Pipe(cluster.address(1, "zk"))
+        pipe.one(CREATE, raw.create_body(PATH))
+        try:
+            for number, node in enumerate(cluster.ids):
+                ours, theirs = multiprocessing.Pipe()
+                share = Share(cluster.address(node, "zk"), len(range(number, size, count)))
+                processes.append(multiprocessing.Process(target=obey, args=(share, theirs)))
+                processes[-1].start()
+                theirs.close()
+                ends.append(ours)
+            yield meter.step(f"opened, at {count} nodes", lambda: everybody("open"))
+            yield meter.idle()
+            yield meter.step("a tenth of them asks ten times", lambda: everybody("work"))
+            yield meter.step("half of them watch one znode", lambda: everybody("watch"))
+            yield meter.step("those watches fire", fire)
+            yield meter.step("closed", lambda: everybody("close"))
+        finally:
+            for process in processes:
+                process.kill()
+                process.join()
+
+
+def ephemerals(size: int) -> Iterator[Step]:
+    """The end of their session is one transaction."""
+    paths = [f"/ephemeral-{number}" for number in range(size)]
+
+    def fire() -> None:
+        owner.one(CLOSE)
+        with watcher.socket.makefile("rb") as events:
+            frames = (events.read(int.from_bytes(events.read(4))) for _ in itertools.repeat(None, size))
+            assert all(frame[:4] == EVENT for frame in frames)
+
+    with Node(SETTINGS) as node:
+        meter, owner, watcher = Meter([node]), Pipe(node.zk), Pipe(node.zk)
+        yield meter.step("created", lambda: owner.each(CREATE, (raw.create_body(path, flags=1) for path in paths)))
+        yield meter.step("watched", lambda: watcher.each(EXISTS, (raw.get_body(path, watch=True) for path in paths)))
+        yield meter.step("the session ends, and all watches fire", fire)

@@ -1,0 +1,46 @@
+"""What a step of a case costs its nodes."""
+
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from harness.node import Node
+
+PATIENCE = 1800.0
+IDLE_SECONDS = 10
+
+
+@dataclass(frozen=True)
+class Step:
+    """Seconds on the clock, seconds of processors, and the memory that has come since the nodes were empty."""
+
+    name: str
+    seconds: float
+    processor: float
+    mib: float
+
+
+class Meter:
+    """Watches nodes that are empty now."""
+
+    def __init__(self, nodes: Iterable[Node]) -> None:
+        self.nodes = list(nodes)
+        self.empty = {node: node.resident_bytes() for node in self.nodes}
+
+    def _processor(self) -> dict[int, float]:
+        return {node.process.pid: node.cpu_seconds() for node in self.nodes if node.process}
+
+    def step(self, name: str, *works: Callable[[], object]) -> Step:
+        """Does them in turn. A node that they start counts from its start, and one that they end doesn't count."""
+        before, begun = self._processor(), time.monotonic()
+        for work in works:
+            work()
+        seconds = time.monotonic() - begun
+        processor = sum(now - before.get(process, 0) for process, now in self._processor().items())
+        grown = sum(node.resident_bytes() - self.empty[node] for node in self.nodes if node.process)
+        return Step(name, seconds, processor, grown / (1 << 20))
+
+    def idle(self) -> Step:
+        """Nobody asks for anything, once the nodes have had the time to finish what they owe."""
+        time.sleep(IDLE_SECONDS / 2)
+        return self.step(f"idle for {IDLE_SECONDS} s", lambda: time.sleep(IDLE_SECONDS))
