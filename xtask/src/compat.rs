@@ -153,7 +153,18 @@ pub(crate) fn build_faced(root: &Path) -> Result<()> {
         return Ok(());
     }
     // Not the server alone: the guard may turn on features of libraries, and then that would be another build.
-    release::build(root)
+    release::build(root)?;
+    let faced = faced(root);
+    let unfinished = faced.with_extension(std::process::id().to_string());
+    faced.parent().map_or(Ok(()), fs::create_dir_all)?;
+    // Renamed, because an earlier copy may be running.
+    let copied = fs::copy(server(root), &unfinished).and_then(|_| fs::rename(&unfinished, &faced));
+    copied.with_context(|| format!("cannot copy the server to {}", faced.display()))
+}
+
+/// The copy of the server that suites face. Some of their tests make other builds, which take the place of [`server`].
+fn faced(root: &Path) -> PathBuf {
+    toolbox::target(root).join("faced").join("zoolog")
 }
 
 /// The interpreter of `venv` in compat/, told where the server is unless the caller's environment says so.
@@ -161,7 +172,7 @@ pub(crate) fn python(root: &Path, venv: &Path) -> Command {
     let mut command = Command::new(venv.join("bin").join("python"));
     command.current_dir(root.join("compat"));
     if std::env::var_os("ZOOLOG_BIN").is_none() {
-        command.env("ZOOLOG_BIN", server(root));
+        command.env("ZOOLOG_BIN", faced(root));
     }
     command
 }
