@@ -32,7 +32,7 @@ fi
 %defattr(-,root,root)
 %dir %verify(not mode group) /etc/zoolog
 %config(noreplace) /etc/zoolog/zoolog.properties
-/usr/bin/zoolog
+/usr/bin/zoolog*
 /usr/lib/systemd/system/zoolog.service
 /usr/share/bash-completion/completions/zoolog
 /usr/share/fish/vendor_completions.d/zoolog.fish

@@ -1,4 +1,4 @@
-"""Measures SQL on one node, and prints the figures of docs/internals/sql.md. `cargo xtask sql --measure` runs it."""
+"""Measures SQL on one node, and writes bench/results/sql.md. `cargo xtask sql --measure` runs it."""
 
 import os
 import random
@@ -15,12 +15,26 @@ from asking import EAGER, PATIENCE, SEED, SMALL, Record, User, child, installed
 from kazoo.client import KazooClient
 
 from harness.node import Node
+from harness.paths import ROOT
 from harness.waiting import wait_until
 
 BIDS = 2_000_000
 PARTITIONS = 4
 BEGIN = 1_700_000_000_000
 RUNS = 3
+RESULTS = ROOT / "bench" / "results" / "sql.md"
+METHOD = f"""# What SQL costs
+
+Written by `cargo xtask sql --measure`: release builds of one node and of `zoolog-sql`, on one machine with their clients.
+
+The topic has {BIDS:,} JSON bids of about 230 bytes in {PARTITIONS} partitions. They have the shape of Nexmark's, and don't come
+from its generator. A rate is records for each second of processor time of the whole `zoolog-sql` process. The aim for jobs
+is twice what Flink publishes for q0. Latencies are those of one request at a time, in turns with a scan that is stopped and
+one that runs.
+"""
+
+# What was measured, how much, and the aim.
+Figure = tuple[str, str, str]
 
 # Nexmark's queries without state, in this dialect. Its q14 calls a function of its own that counts a letter.
 NEXMARK = {
@@ -73,7 +87,7 @@ def children_seconds() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def scans(sql: User, topic: str) -> None:
+def scans(sql: User, topic: str) -> Iterator[Figure]:
     """Records for each second of processor time, of the whole process."""
     for name, query in SCANS.items():
         rates = []
@@ -82,10 +96,10 @@ def scans(sql: User, topic: str) -> None:
             answer = sql.ask(query.format(topic), "--max-seconds", 0)
             assert answer.code == 0 and answer.end["records"] == BIDS, answer.end
             rates.append(BIDS / (children_seconds() - before))
-        print(f"scan, {name}: {statistics.median(rates):,.0f} records/s/core; {answer.end['bytes'] // BIDS} bytes each")
+        yield f"scan: {name}", f"{round(statistics.median(rates), -4):,.0f}", "1,000,000"
 
 
-def first_rows(sql: User, topic: str, label: str) -> None:
+def first_rows(sql: User, topic: str, label: str) -> Iterator[Figure]:
     """From the start of `zoolog sql` to its first row."""
     middle = datetime.fromtimestamp((BEGIN + BIDS // 2) / 1000, UTC).isoformat()
     for name, where in [("offset", f"_partition = 1 AND _offset = {BIDS // 8}"), ("time", f"_timestamp >= '{middle}'")]:
@@ -96,10 +110,10 @@ def first_rows(sql: User, topic: str, label: str) -> None:
                 assert any(line.startswith(b'{"row"') for line in process.stdout or ())
                 took.append(time.perf_counter() - begun)
                 process.communicate()
-        print(f"first row by {name}, {label}: median {1000 * statistics.median(took):.0f} ms, best {1000 * min(took):.0f} ms")
+        yield f"first row by {name}, {label}: median from the start", f"{1000 * statistics.median(took):.0f} ms", "50 ms"
 
 
-def nexmark(sql: User, node: Node, topic: str) -> None:
+def nexmark(sql: User, node: Node, topic: str) -> Iterator[Figure]:
     """Bids for each second of processor time of the job's process, from its start until all is committed."""
     for name, query in NEXMARK.items():
         before = node.cpu_seconds()
@@ -110,12 +124,13 @@ def nexmark(sql: User, node: Node, topic: str) -> None:
         own, of_node = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), node.cpu_seconds() - before
         (written,) = sql(f"SELECT count(*) AS n FROM {name}")
         assert [written] == sql(f"SELECT count(*) AS n FROM ({query.format(topic)})")
-        print(f"{name}: {BIDS / own:,.0f} bids/s/core; with the node's time {BIDS / (own + of_node):,.0f}; {written['n']:,} rows")
+        rates = f"{round(BIDS / own, -4):,.0f}; with the node's time {round(BIDS / (own + of_node), -4):,.0f}"
+        yield f"job: Nexmark's {name}, {written['n']:,} rows", rates, "310,000"
         sql(f"DROP STREAM {name}")
         sql.admin.delete_topics([name])[name].result(PATIENCE)
 
 
-def latencies(sql: User, node: Node, topic: str) -> None:
+def latencies(sql: User, node: Node, topic: str) -> Iterator[Figure]:
     """One request at a time, in short turns with a scan that is stopped and one that runs."""
     zookeeper, producer, target = KazooClient(node.zk), sql.producer(linger_ms=0), sql.topic()
     zookeeper.start()
@@ -145,28 +160,37 @@ def latencies(sql: User, node: Node, topic: str) -> None:
     for name in probes:
         alone, beside = (statistics.quantiles(took[name, scans], n=100) for scans in (False, True))
         pairs = {at: (1000 * alone[at - 1], 1000 * beside[at - 1]) for at in (50, 99)}
-        parts = [f"p{at} {one:.2f} -> {other:.2f} ms ({other / one - 1:+.0%})" for at, (one, other) in pairs.items()]
-        print(f"{name} beside a scan: {', '.join(parts)}")
+        parts = [f"p{at} {one:.2f} to {other:.2f} ms ({other / one - 1:+.0%})" for at, (one, other) in pairs.items()]
+        yield f"{name} beside a scan", ", ".join(parts), "+10%"
 
 
-def main() -> None:
-    """All of it."""
+def figures() -> Iterator[Figure]:
+    """All of them."""
     os.environ.update(EAGER)
     with installed() as program, Node(SMALL, binary=program) as node:
         sql = User(program, node.kafka, node.zk)
         # Batches as large as those of Java's producer.
         topic = sql.topic(bids(), PARTITIONS, batch_size=16384)
         wait_until(lambda: child(node.process.pid, "--attached"))
-        first_rows(sql, topic, "columns guessed")
+        yield from first_rows(sql, topic, "columns guessed")
         sql(
             f"CREATE STREAM {topic} (auction BIGINT, bidder BIGINT, price BIGINT, channel TEXT, url TEXT, "
             "dateTime TIMESTAMP, extra TEXT)"
         )
-        first_rows(sql, topic, "columns declared")
-        scans(sql, topic)
-        nexmark(sql, node, topic)
-        latencies(sql, node, topic)
-        print(f"load of the machine: {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores")
+        yield from first_rows(sql, topic, "columns declared")
+        yield from scans(sql, topic)
+        yield from nexmark(sql, node, topic)
+        yield from latencies(sql, node, topic)
+
+
+def main() -> None:
+    """Prints the rows as they come, and writes the page."""
+    machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}.\n"
+    lines = [METHOD, machine, "| what | measured | aim |", "|---|---|---|"]
+    for figure in figures():
+        lines.append(f"| {' | '.join(figure)} |")
+        print(lines[-1], flush=True)
+    RESULTS.write_text("\n".join([*lines, ""]))
 
 
 if __name__ == "__main__":

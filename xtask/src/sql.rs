@@ -10,7 +10,7 @@ use crate::{compat, process, toolbox};
 /// The arguments of `cargo xtask sql`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Measure instead of checking, and print the figures
+    /// Measure the release build instead of checking, and write bench/results/sql.md
     #[arg(long)]
     measure: bool,
     /// Chooses the random data and the moments of the kills
@@ -35,7 +35,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         process::run(Command::new(toolbox::cargo_deny(root)?).current_dir(&folder).args(deny))?;
         cargo(&["test", "--locked", "--lib"])?;
     }
-    cargo(&["build", "--locked"])?;
+    cargo(&["build", "--locked", "--profile", if arguments.measure { "release" } else { "dev" }])?;
     compat::build_faced(root)?;
     toolbox::jars(root)?;
     let venv = environment(&folder)?;
@@ -45,9 +45,14 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         .env("PYTHONPATH", root.join("compat"))
         .env("ZOOLOG_SEED", arguments.seed.to_string());
     match arguments.measure {
-        true => process::run(python.arg("measure.py")),
+        true => process::run(python.arg("measure.py").env("ZOOLOG_SQL_BIN", release_program(root))),
         false => process::run(python.args(["-m", "pytest"]).args(&arguments.pytest)),
     }
+}
+
+/// Where a release build puts the program.
+pub(crate) fn release_program(root: &Path) -> PathBuf {
+    root.join("sql/target/release/zoolog-sql")
 }
 
 /// A Python environment with the packages of the suite, apart from that of `cargo xtask test`; returns its folder.

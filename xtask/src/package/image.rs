@@ -51,10 +51,9 @@ pub(super) fn build(shop: &Workshop) -> Result<PathBuf> {
 
 fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
     let tool = |name: &str| on_path(name).with_context(|| format!("{name} is missing"));
-    let busybox = tool("busybox")?;
-    for (program, path) in
-        [(&shop.binary, "usr/bin/zoolog"), (&busybox, "bin/busybox"), (&tool("bash-static")?, "bin/bash")]
-    {
+    let (busybox, bash) = (tool("busybox")?, tool("bash-static")?);
+    let shells = [(busybox.as_path(), "bin/busybox"), (bash.as_path(), "bin/bash")];
+    for (program, path) in shop.programs().into_iter().chain(shells) {
         copy(program, tree, path, 0o755)?;
         for library in libraries(program)? {
             copy(Path::new(&library), tree, &library[1..], 0o755)?;

@@ -29,6 +29,10 @@ pub(crate) struct Arguments {
     /// Package this binary, and build no static one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
+    /// Add the program for SQL: this one, or else a static build of sql/
+    #[arg(long, value_name = "FILE", require_equals = true)]
+    #[expect(clippy::option_option, reason = "clap's type for a flag whose value may be left out")]
+    sql: Option<Option<PathBuf>>,
     /// Where the packages go; target/packages unless told
     #[arg(long, value_name = "FOLDER")]
     into: Option<PathBuf>,
@@ -70,6 +74,8 @@ struct Workshop {
     scratch: PathBuf,
     /// The stripped binary.
     binary: PathBuf,
+    /// `zoolog-sql`, if the packages are to hold it.
+    sql: Option<PathBuf>,
 }
 
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
@@ -87,7 +93,9 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         fs::remove_dir_all(&scratch).with_context(|| format!("cannot remove {}", scratch.display()))?;
     }
     fs::create_dir_all(&scratch).with_context(|| format!("cannot make {}", scratch.display()))?;
-    let shop = Workshop { root: root.to_owned(), binary: scratch.join("zoolog"), into, scratch };
+    let sql =
+        arguments.sql.clone().map(|given| given.map_or_else(|| build_static_sql(root), Ok)).transpose()?;
+    let shop = Workshop { root: root.to_owned(), binary: scratch.join("zoolog"), sql, into, scratch };
     if kinds != [Kind::Chart] {
         shop.strip(&arguments.binary.clone().map_or_else(|| build_static(root, &shop.scratch), Ok)?)?;
     }
@@ -123,7 +131,22 @@ fn build_static(root: &Path, scratch: &Path) -> Result<PathBuf> {
     Ok(built)
 }
 
+/// The same for `zoolog-sql`, which its profile strips.
+fn build_static_sql(root: &Path) -> Result<PathBuf> {
+    let mut cargo = Command::new("cargo");
+    cargo.current_dir(root.join("sql")).env_remove("CARGO_TARGET_DIR");
+    cargo.args(["rustc", "--release", "--locked", "--package", "zoolog-sql", "--bin", "zoolog-sql"]);
+    process::run(cargo.args(["--", "-Ctarget-feature=+crt-static"]))?;
+    Ok(crate::sql::release_program(root))
+}
+
 impl Workshop {
+    /// The programs that packages install, each with its path there.
+    fn programs(&self) -> Vec<(&Path, &'static str)> {
+        let sql = self.sql.as_deref().map(|program| (program, "usr/bin/zoolog-sql"));
+        [(self.binary.as_path(), "usr/bin/zoolog")].into_iter().chain(sql).collect()
+    }
+
     fn symbols(&self) -> PathBuf {
         self.scratch.join(format!("zoolog-{VERSION}-{PROCESSOR}.debug"))
     }
@@ -138,6 +161,10 @@ impl Workshop {
     fn plain(&self) -> Result<PathBuf> {
         let name = format!("zoolog-{VERSION}-{PROCESSOR}");
         copy(&self.symbols(), &self.into, &format!("{name}.debug"), 0o644)?;
+        if let Some(sql) = &self.sql {
+            // `zoolog` looks for this name beside itself.
+            copy(sql, &self.into, "zoolog-sql", 0o755)?;
+        }
         copy(&self.binary, &self.into, &name, 0o755)
     }
 

@@ -14,7 +14,12 @@ pub(super) fn deb(shop: &Workshop) -> Result<PathBuf> {
     let tree = shop.scratch.join("deb");
     fill(shop, &tree, "vendor-completions")?;
     let architecture = process::output(Command::new("dpkg").arg("--print-architecture"))?.trim().to_owned();
-    let needed = if libraries(&shop.binary)?.is_empty() { "" } else { ", libc6, libgcc-s1" };
+    let mut needed = "";
+    for (program, _) in shop.programs() {
+        if !libraries(program)?.is_empty() {
+            needed = ", libc6, libgcc-s1";
+        }
+    }
     for (name, mode) in [("control", 0o644), ("postinst", 0o755), ("prerm", 0o755)] {
         let text = filled_in(shop, &format!("deb/{name}"))?;
         let text = text.replace("@ARCHITECTURE@", &architecture).replace("@LIBRARIES@", needed);
@@ -54,7 +59,9 @@ fn filled_in(shop: &Workshop, name: &str) -> Result<String> {
 
 /// What both install. Systems differ in where zsh looks.
 fn fill(shop: &Workshop, tree: &Path, zsh_folder: &str) -> Result<()> {
-    copy(&shop.binary, tree, "usr/bin/zoolog", 0o755)?;
+    for (program, path) in shop.programs() {
+        copy(program, tree, path, 0o755)?;
+    }
     copy(&shop.root.join("LICENSE"), tree, "usr/share/doc/zoolog/copyright", 0o644)?;
     put(shop.text("system/zoolog.properties")?.as_bytes(), tree, CONFIGURATION, 0o644)?;
     put(

@@ -1,0 +1,15 @@
+"""Packages that are made with `--sql` hold the program where `zoolog` finds it."""
+
+from asking import User
+from packages.tools import needs, run
+
+from harness.paths import server_binary
+
+
+def test_the_deb_answers_a_query(program, node, tmp_path):
+    needs("dpkg-deb", "objcopy")
+    words = ["package", "deb", "--binary", server_binary(), f"--sql={program.with_name('zoolog-sql')}", "--into", tmp_path]
+    deb = run("cargo", "xtask", *words).splitlines()[-1]
+    run("dpkg-deb", "--extract", deb, tmp_path / "root")
+    user = User(tmp_path / "root/usr/bin/zoolog", node.kafka, node.zk)
+    assert user("SELECT count(*) > 0 AS has_changes FROM __znodes") == [{"has_changes": True}]
