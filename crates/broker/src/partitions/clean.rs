@@ -49,52 +49,48 @@ impl Partitions {
         }
     }
 
-    /// Cleans one log after another until none is due.
+    /// Cleans one log after another until none is due. Each round looks at all logs once, and cleans the dirtiest first.
     pub(crate) fn clean_all_due(&self, dedupe_bytes: u64) {
-        while let Some((replica, dirty)) = self.dirtiest() {
-            let name = replica.partition.log().partition().clone();
-            if self.cleaner.busy.lock().insert(name.clone()) {
-                self.clean(&replica, &dirty, dedupe_bytes);
-                self.cleaner.busy.lock().remove(&name);
+        loop {
+            let with_share = |replica: Arc<Replica>| Some((self.due(&replica)?.ratio(), replica));
+            let mut due: Vec<_> = self.replicas().into_iter().filter_map(with_share).collect();
+            if due.is_empty() {
+                return;
+            }
+            due.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+            for (_, replica) in due {
+                // Another cleaner may have been quicker.
+                let Some(dirty) = self.due(&replica) else { continue };
+                let name = replica.partition.log().partition();
+                if self.cleaner.busy.lock().insert(name.clone()) {
+                    self.clean(&replica, &dirty, dedupe_bytes);
+                    self.cleaner.busy.lock().remove(name);
+                }
             }
         }
     }
 
-    /// The log that is due and has the largest share of dirty bytes.
-    fn dirtiest(&self) -> Option<(Arc<Replica>, Cleanable)> {
-        let mut dirtiest: Option<(Arc<Replica>, Cleanable)> = None;
-        for replica in self.replicas() {
-            let log = replica.partition.log();
-            let config = log.config();
-            let key = (log.partition().clone(), replica.partition.topic_id());
-            if !config.cleanup.compact
-                || log.offline_reason().is_some()
-                || self.cleaner.uncleanable.lock().contains(&key)
-                || self.cleaner.busy.lock().contains(&key.0)
-            {
-                continue;
-            }
-            let cleaned_to = replica.folder.cleaned_to(log.partition());
-            let found = log.cleanable(cleaned_to);
-            if let (Some(cleaned_to), Ok(dirty)) = (cleaned_to, &found)
-                && dirty.first_dirty < cleaned_to
-                && let Err(error) = replica.folder.note_cleaned(log, dirty.first_dirty)
-            {
-                // The log was cut below that, which the next start has to know, too.
-                tracing::warn!(%error, "where compaction ended cannot be written down");
-            }
-            match found {
-                Ok(dirty) if self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable) => {}
-                Ok(dirty) if dirty.is_due(&config) => {
-                    if dirtiest.as_ref().is_none_or(|(_, worst)| dirty.ratio() > worst.ratio()) {
-                        dirtiest = Some((replica, dirty));
-                    }
-                }
-                Ok(_) => {}
-                Err(error) => self.give_up(&replica, &error),
-            }
+    /// What is dirty in a log, if it is due.
+    fn due(&self, replica: &Replica) -> Option<Cleanable> {
+        let log = replica.partition.log();
+        let config = log.config();
+        if !config.cleanup.compact || log.offline_reason().is_some() {
+            return None;
         }
-        dirtiest
+        let key = (log.partition().clone(), replica.partition.topic_id());
+        if self.cleaner.uncleanable.lock().contains(&key) || self.cleaner.busy.lock().contains(&key.0) {
+            return None;
+        }
+        let cleaned_to = replica.folder.cleaned_to(log.partition());
+        let dirty = log.cleanable(cleaned_to).inspect_err(|error| self.give_up(replica, error)).ok()?;
+        if cleaned_to.is_some_and(|cleaned_to| dirty.first_dirty < cleaned_to)
+            && let Err(error) = replica.folder.note_cleaned(log, dirty.first_dirty)
+        {
+            // The log was cut below that, which the next start has to know, too.
+            tracing::warn!(%error, "where compaction ended cannot be written down");
+        }
+        let is_unmoved = self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable);
+        (!is_unmoved && dirty.is_due(&config)).then_some(dirty)
     }
 
     fn clean(&self, replica: &Replica, dirty: &Cleanable, dedupe_bytes: u64) {

@@ -1,4 +1,5 @@
 //! Following the view: which partitions this node has, whom they follow, and how they are configured.
+use super::difference::differing;
 use super::folders::{Folder, Wanted};
 use super::{Absence, Hosted, Partitions, Replica, Topic, log_config};
 use crate::partition::{Partition, Role, Terms};
@@ -7,7 +8,9 @@ use base::Workers;
 use controller::view::{ClusterView, PartitionView, TopicView};
 use hashbrown::HashMap;
 use log::TopicPartition;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
@@ -48,10 +51,14 @@ impl Partitions {
         let before = self.view();
         self.neighbours.show(view.clone());
         let mut changes = Vec::new();
-        let has_dropped = self.drop_topics(view, &mut changes);
+        let all = || view.topics.values().map(|topic| &**topic).collect::<Vec<_>>();
+        let changed = differing(view, &before);
+        // What became of a partition without a log may depend on more than its own topic.
+        let due = if first || self.has_absent.load(Ordering::Relaxed) { all() } else { changed.clone() };
+        let has_dropped = self.drop_topics(view, &before, &mut changes);
         let unopened = self.folders.unopened();
-        self.open_all(view, first);
-        self.folders.made.note(self.made_up_to(view));
+        self.open_all(view, &due, first);
+        self.folders.made.note(self.made_up_to(view, &due));
         if first {
             self.folders.set_strays_aside(view);
         }
@@ -64,11 +71,8 @@ impl Partitions {
         let own = |view: &ClusterView| view.brokers.get(&self.neighbours.node_id()).cloned();
         let registered_anew = own(&before) != own(view);
         let settings_changed = first || !Arc::ptr_eq(&before.broker_config, &view.broker_config);
-        for topic in view.topics.values() {
-            let same = before.topics.get(&topic.name).is_some_and(|old| Arc::ptr_eq(old, topic));
-            if !same || settings_changed || registered_anew {
-                self.lead_or_follow(topic, view, &mut changes);
-            }
+        for topic in if settings_changed || registered_anew { all() } else { changed } {
+            self.lead_or_follow(topic, view, &mut changes);
         }
         self.leave_unopened();
         if before.brokers != view.brokers {
@@ -84,47 +88,40 @@ impl Partitions {
     }
 
     /// Ends partitions that the view does not give to this node any more, and says whether there were any.
-    fn drop_topics(&self, view: &ClusterView, changes: &mut Vec<Change>) -> bool {
+    fn drop_topics(&self, view: &ClusterView, before: &ClusterView, changes: &mut Vec<Change>) -> bool {
+        let earlier = differing(before, view);
+        let names: BTreeSet<&Arc<str>> =
+            earlier.iter().map(|topic| &topic.name).chain(&before.unreadable).collect();
         let mut dropped = Vec::new();
         let mut topics = self.topics.write();
-        topics.retain(|name, topic| {
-            if view.unreadable.contains(name) {
-                return true;
-            }
-            let wanted = view.topics.get(name).filter(|wanted| wanted.id == topic.id);
-            topic.partitions.retain(|index, hosted| {
+        for name in names.into_iter().filter(|name| !view.unreadable.contains(*name)) {
+            // A topic that this node held nothing of may still have offsets committed here.
+            let known = topics.get(name).map(|held| held.id).or_else(|| Some(before.topic(name)?.id));
+            let Some(id) = known else { continue };
+            let wanted = view.topic(name).filter(|wanted| wanted.id == id);
+            let leaves = |index: &i32, _: &mut Hosted| {
                 // No topic ever loses a partition. An assignment that leaves one out was written by hand and will be mended.
-                let stays = wanted.is_some_and(|wanted| {
-                    wanted.partition(*index).is_none_or(|partition| self.is_ours(partition))
-                });
-                if !stays {
+                wanted.is_none_or(|wanted| {
+                    wanted.partition(*index).is_some_and(|partition| !self.is_ours(partition))
+                })
+            };
+            if let Some(held) = topics.get_mut(name) {
+                for (index, hosted) in held.partitions.extract_if(leaves) {
                     if matches!(hosted, Hosted::Offline(_)) {
                         // Nobody misses it any more.
-                        self.folders.forget_broken(&TopicPartition::new(&**name, *index));
-                        self.neighbours.propose((name.clone(), *index));
+                        self.folders.forget_broken(&TopicPartition::new(&**name, index));
+                        self.neighbours.propose((name.clone(), index));
                     }
-                    dropped.push(hosted.clone());
-                    changes.push(Change::Resigned { topic: name.clone(), index: *index });
+                    dropped.push(hosted);
+                    changes.push(Change::Resigned { topic: name.clone(), index });
                 }
-                stays
-            });
-            if wanted.is_none() {
-                changes.push(Change::TopicGone(name.clone()));
             }
-            wanted.is_some()
-        });
-        drop(topics);
-        // A topic that this node held nothing of may still have offsets committed here.
-        let before = self.view();
-        for (name, old) in &before.topics {
-            let gone = view.topics.get(name).is_none_or(|topic| topic.id != old.id)
-                && !view.unreadable.contains(name);
-            if gone
-                && !changes.iter().any(|change| matches!(change, Change::TopicGone(topic) if topic == name))
-            {
+            if wanted.is_none() {
+                topics.remove(name);
                 changes.push(Change::TopicGone(name.clone()));
             }
         }
+        drop(topics);
         for hosted in &dropped {
             if let Hosted::Online(replica) = hosted {
                 self.delete(replica);
@@ -163,10 +160,13 @@ impl Partitions {
             && self.folders.made.had(name, partition.created_zxid)
     }
 
-    /// Up to which transaction every partition of this node has got its folder.
-    fn made_up_to(&self, view: &ClusterView) -> i64 {
-        let all = view.topics.values().flat_map(|topic| &topic.partitions);
-        let newest = all.map(|partition| partition.created_zxid).max().unwrap_or(-1);
+    /// Up to which transaction every partition of this node has got its folder, now that those of `due` were opened.
+    fn made_up_to(&self, view: &ClusterView, due: &[&TopicView]) -> i64 {
+        let partitions = due.iter().flat_map(|topic| &topic.partitions);
+        let newest = partitions.map(|partition| partition.created_zxid).max().unwrap_or(-1);
+        if !self.has_absent.load(Ordering::Relaxed) {
+            return newest;
+        }
         let topics = self.topics.read();
         let unmade = topics.iter().flat_map(|(name, topic)| {
             let unmade = topic.partitions.iter();
@@ -201,9 +201,9 @@ impl Partitions {
     }
 
     /// Opens the logs of partitions that are new to this node, several at a time.
-    fn open_all(&self, view: &ClusterView, first: bool) {
+    fn open_all(&self, view: &ClusterView, due: &[&TopicView], first: bool) {
         let (lost, openings): (Vec<_>, _) =
-            self.openings(view).into_iter().partition(|opening| opening.is_lost);
+            self.openings(view, due).into_iter().partition(|opening| opening.is_lost);
         if !lost.is_empty() {
             self.note_lost(view, lost);
         }
@@ -240,21 +240,13 @@ impl Partitions {
     }
 
     /// What is to be opened, new partitions spread over the folders so that each gets the same number.
-    fn openings(&self, view: &ClusterView) -> Vec<Opening> {
+    fn openings(&self, view: &ClusterView, due: &[&TopicView]) -> Vec<Opening> {
         let topics = self.topics.read();
-        let mut load: Vec<usize> = self
-            .folders
-            .all()
-            .iter()
-            .map(|folder| {
-                let hosted = topics.values().flat_map(|topic| topic.partitions.values());
-                hosted.filter(|hosted| matches!(hosted, Hosted::Online(replica) if Arc::ptr_eq(&replica.folder, folder))).count()
-            })
-            .collect();
+        let mut counted = None;
         let mut openings = Vec::new();
         // An old tool makes topics without an id; the controller gives them one at once, and folders are for ids.
-        let is_ready = |topic: &&Arc<TopicView>| &*topic.name != ZNODES_TOPIC && !topic.id.is_nil();
-        for topic in view.topics.values().filter(is_ready) {
+        let is_ready = |topic: &&&TopicView| &*topic.name != ZNODES_TOPIC && !topic.id.is_nil();
+        for topic in due.iter().filter(is_ready) {
             let held = topics.get(&topic.name);
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let is_held = match held.and_then(|held| held.partitions.get(&index)) {
@@ -273,6 +265,7 @@ impl Partitions {
                     topic_id: topic.id,
                     config: log_config(&topic.config, &view.broker_config),
                 };
+                let load = counted.get_or_insert_with(|| self.load_of_folders(&topics));
                 let Some(least) = (0..load.len()).min_by_key(|position| load[*position]) else { continue };
                 if !is_found && !is_lost {
                     load[least] += 1;
@@ -283,6 +276,18 @@ impl Partitions {
             }
         }
         openings
+    }
+
+    /// How many partitions each folder has. Where there is no choice, nothing is counted.
+    fn load_of_folders(&self, topics: &HashMap<Arc<str>, Topic>) -> Vec<usize> {
+        let count = |folder: &Arc<Folder>| {
+            let hosted = topics.values().flat_map(|topic| topic.partitions.values());
+            hosted.filter(|hosted| matches!(hosted, Hosted::Online(replica) if Arc::ptr_eq(&replica.folder, folder))).count()
+        };
+        match self.folders.all() {
+            [_] => vec![0],
+            folders => folders.iter().map(count).collect(),
+        }
     }
 
     fn open(&self, opening: Opening) {
@@ -306,6 +311,7 @@ impl Partitions {
     /// Notes what this node has of a partition. Others are told if it serves again.
     pub(super) fn host(&self, topic: &Arc<str>, index: i32, topic_id: Uuid, hosted: Hosted) {
         let mut topics = self.topics.write();
+        self.has_absent.fetch_or(matches!(hosted, Hosted::Offline(_)), Ordering::Relaxed);
         let entry =
             topics.entry(topic.clone()).or_insert_with(|| Topic { id: topic_id, partitions: HashMap::new() });
         if entry.partitions.insert(index, hosted).is_some() {

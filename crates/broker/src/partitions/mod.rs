@@ -4,6 +4,7 @@
 //! checkpoints; `made` tells a folder that has gone from one that never was. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
 //! the partitions follow it; a partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and no other suffers.
 mod clean;
+mod difference;
 mod folders;
 mod follow;
 mod made;
@@ -27,6 +28,7 @@ use hashbrown::HashMap;
 use log::{Log, LogDir, LogError, TailBudget, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -72,6 +74,8 @@ pub(crate) struct Partitions {
     folders: Folders,
     znodes: Option<Arc<Znodes>>,
     topics: RwLock<HashMap<Arc<str>, Topic>>,
+    /// False if none of them is [`Hosted::Offline`]. It changes under their lock.
+    has_absent: AtomicBool,
     cleaner: clean::CleanerState,
     moves: moving::Moves,
     /// Held by whoever changes the set of partitions; true once it is closed for good.
@@ -100,6 +104,7 @@ impl Partitions {
             folders,
             znodes,
             topics: RwLock::new(HashMap::new()),
+            has_absent: AtomicBool::new(false),
             cleaner: clean::CleanerState::default(),
             moves: moving::Moves::default(),
             changing: Mutex::new(false),
@@ -171,10 +176,19 @@ impl Partitions {
 
     /// Asks that others lead what this node can't serve, and that nobody counts it as in sync.
     pub(crate) fn leave_unopened(&self) {
-        for (name, topic) in &*self.topics.read() {
-            let unopened = topic.partitions.iter().filter(|(_, hosted)| matches!(hosted, Hosted::Offline(_)));
-            unopened.for_each(|(index, _)| self.neighbours.propose((name.clone(), *index)));
+        if !self.has_absent.load(Ordering::Relaxed) {
+            return;
         }
+        let (topics, mut has_absent) = (self.topics.read(), false);
+        for (name, topic) in &*topics {
+            for (index, _) in
+                topic.partitions.iter().filter(|(_, hosted)| matches!(hosted, Hosted::Offline(_)))
+            {
+                has_absent = true;
+                self.neighbours.propose((name.clone(), *index));
+            }
+        }
+        self.has_absent.store(has_absent, Ordering::Relaxed);
     }
 
     /// The change by which this node leaves the in-sync replicas of a partition that it could not open, and the lead with them, if others are
@@ -234,18 +248,17 @@ impl Partitions {
     /// Everything that is open, in an order that no hash decides.
     fn replicas(&self) -> Vec<Arc<Replica>> {
         let topics = self.topics.read();
-        let hosted = topics.values().flat_map(|topic| topic.partitions.values());
-        let mut replicas: Vec<Arc<Replica>> = hosted
-            .filter_map(|hosted| match hosted {
+        let mut named: Vec<_> = topics.iter().collect();
+        named.sort_unstable_by_key(|(name, _)| *name);
+        let mut replicas = Vec::new();
+        for (_, topic) in named {
+            let first = replicas.len();
+            replicas.extend(topic.partitions.values().filter_map(|hosted| match hosted {
                 Hosted::Online(replica) => Some(replica.clone()),
                 Hosted::Offline(_) => None,
-            })
-            .collect();
-        drop(topics);
-        replicas.sort_unstable_by(|left, right| {
-            let (left, right) = (&left.partition, &right.partition);
-            (left.topic(), left.index()).cmp(&(right.topic(), right.index()))
-        });
+            }));
+            replicas[first..].sort_unstable_by_key(|replica| replica.partition.index());
+        }
         replicas
     }
 

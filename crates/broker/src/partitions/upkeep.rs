@@ -82,8 +82,7 @@ impl Partitions {
     /// `flush.ms`: looks as often as the shortest one asks for.
     async fn flush_when_due(self: Arc<Partitions>) {
         loop {
-            let shortest =
-                self.replicas().iter().map(|replica| replica.partition.log().config().flush_ms).min();
+            let shortest = self.view().topics.values().map(|topic| topic.config.flush_ms).min();
             let scheduled = self.view().broker_config.log.flush_scheduler_interval_ms;
             let due = shortest.unwrap_or(i64::MAX).min(scheduled);
             tokio::time::sleep(millis(due.clamp(FLUSH_CHECK_MS_MIN, FLUSH_CHECK_MS_MAX))).await;
