@@ -39,6 +39,9 @@ pub(crate) struct Arguments {
     /// How many nodes there are; by the seed unless told
     #[arg(long, requires = "nodes")]
     count: Option<usize>,
+    /// No faults, but a loss, a rolling restart and a rebalance of so many nodes; prints what each costs
+    #[arg(long, requires = "nodes", value_name = "NODES")]
+    tour: Option<usize>,
     /// Whether the nodes have a broker; by the seed unless told
     #[arg(long, requires = "nodes")]
     brokers: Option<bool>,
@@ -102,6 +105,7 @@ fn nodes(root: &Path, arguments: &Arguments) -> Result<()> {
         ("--seed", arguments.seed),
         ("--jobs", arguments.threads.map(|threads| threads as u64)),
         ("--count", arguments.count.map(|count| count as u64)),
+        ("--tour", arguments.tour.map(|nodes| nodes as u64)),
     ];
     pass_on(arguments, &numbers, &mut command);
     if let Some(brokers) = arguments.brokers {

@@ -22,6 +22,13 @@ fn a_seed_runs_the_same_twice() {
     }
 }
 
+#[test]
+fn a_cluster_with_observers_gets_through_a_loss_a_rolling_restart_and_a_rebalance() {
+    let output = nodes(&["--tour", "6"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(String::from_utf8_lossy(&output.stdout).contains("each partition moves one replica"));
+}
+
 /// The first line that differs.
 fn difference(first: &[u8], second: &[u8]) -> String {
     let (first, second) = (String::from_utf8_lossy(first), String::from_utf8_lossy(second));

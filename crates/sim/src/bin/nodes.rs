@@ -4,7 +4,7 @@
 //! Every seed runs in a process of its own, because hash tables take their order from random keys and runtimes theirs from counters of the
 //! process; this binary answers for the machine's randomness itself (see [`getrandom`]), so that a seed always runs the same.
 use clap::Parser;
-use sim::nodes::{Mutant, Options, panics, run};
+use sim::nodes::{Leg, Mutant, Options, panics, run, tour};
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::process::{Child, Command, ExitCode, Stdio};
@@ -35,6 +35,9 @@ struct Arguments {
     /// Plant every bug in turn, and demand that each is caught
     #[arg(long)]
     mutants: bool,
+    /// No faults, but a loss, a rolling restart and a rebalance of so many nodes; prints what each costs
+    #[arg(long, value_name = "NODES", conflicts_with_all = ["seeds", "count", "brokers", "mutant", "mutants"])]
+    tour: Option<usize>,
     /// How many seeds run at a time; as many as there are cores unless told
     #[arg(long)]
     jobs: Option<usize>,
@@ -53,6 +56,9 @@ fn mutant(name: &str) -> Result<Mutant, String> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if let Some(nodes) = arguments.tour {
+        return run_tour(&arguments, nodes);
+    }
     if arguments.here {
         return run_here(&arguments);
     }
@@ -199,6 +205,27 @@ fn run_here(arguments: &Arguments) -> ExitCode {
                 "seed {seed}: trace {:016x}, {} events, {} writes",
                 clean.trace, clean.events, clean.writes
             );
+            ExitCode::SUCCESS
+        }
+        Err(broken) => {
+            eprintln!("{broken}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run_tour(arguments: &Arguments, nodes: usize) -> ExitCode {
+    let seed = arguments.seed.unwrap_or_default();
+    STREAM.store(seed, Relaxed);
+    panics::keep();
+    match tour(seed, nodes, arguments.loud) {
+        Ok(legs) => {
+            for Leg { name, ms, calls, calls_of_busiest, bytes } in legs {
+                println!(
+                    "{name}: {ms} ms, {calls} calls, {calls_of_busiest} of them to one node, {} KiB",
+                    bytes >> 10
+                );
+            }
             ExitCode::SUCCESS
         }
         Err(broken) => {

@@ -20,4 +20,4 @@ mod trace;
 mod zk;
 
 pub use mutant::Mutant;
-pub use run::{Clean, Options, run};
+pub use run::{Clean, Leg, Options, run, tour};

@@ -3,6 +3,7 @@ use super::mutant::Mutant;
 use super::network::address;
 use super::plan::Settings;
 use base::{Mutex, World};
+use controller::Controller;
 use controller::config::BrokerConfig;
 use ensemble::{ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig};
 use kafka::InProcess;
@@ -34,6 +35,7 @@ pub(super) struct Parts {
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) ensemble: Option<Ensemble>,
+    pub(super) controller: Option<Controller>,
     /// The way in for frames of Kafka's protocol.
     pub(super) door: Option<InProcess>,
     /// The way in for bytes of ZooKeeper's.
@@ -74,6 +76,7 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
         if let (Some(mutant), Some(controller)) = (mutant, node.controller()) {
             mutant.haunt_broker(controller);
         }
+        report.lock().controller = node.controller().cloned();
         report.lock().serving = true;
         Err(node.failed().await)
     };
@@ -152,8 +155,7 @@ fn broker_config(node: usize, nodes: usize, durable: bool) -> BrokerConfig {
 fn ensemble_config(node: usize, nodes: usize, settings: &Settings) -> EnsembleConfig {
     let voters: Vec<ConfiguredVoter> = match nodes {
         1 => Vec::new(),
-        // With an even number the last one is an observer: another voter would add nothing.
-        count => (0..count - (count + 1) % 2)
+        _ => (0..settings.voters)
             .map(|node| ConfiguredVoter { id: node as i32, address: address(node) })
             .collect(),
     };

@@ -24,6 +24,8 @@ pub(super) struct Plan {
 /// Settings of the nodes.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
+    /// How many nodes, from the first on, are configured as voters.
+    pub(super) voters: usize,
     pub(super) tick_ms: u64,
     pub(super) snapshot_every: u64,
     pub(super) segment_bytes: u32,
@@ -97,6 +99,33 @@ const HARSH: [Fault; 6] =
     [Fault::Power, Fault::DieWriting, Fault::WriteFails, Fault::SyncFails, Fault::DiskFull, Fault::BitRot];
 
 impl Plan {
+    /// A cluster as an operator would set it up, to which nothing happens by chance.
+    pub(super) fn calm(nodes: usize) -> Plan {
+        let fair = Weather::fair((1, 2));
+        let settings = Settings {
+            voters: if nodes < 5 { 3 } else { 5 },
+            tick_ms: 200,
+            snapshot_every: 100_000,
+            segment_bytes: 1 << 20,
+            election_ms: 300,
+            drift_per_mille: vec![0; nodes],
+            wall_skew_ms: vec![0; nodes],
+            durable: false,
+        };
+        let (clients, agents, faults) = (2, Some((1, 1)), Vec::new());
+        Plan {
+            nodes,
+            clients,
+            agents,
+            trouble_ms: 0,
+            fault_every_ms: 1,
+            faults,
+            foul: fair.clone(),
+            fair,
+            settings,
+        }
+    }
+
     /// What a seed stands for. `nodes` overrides how many nodes there are, `brokers` whether they have one.
     pub(super) fn of(dice: &mut Dice, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
         let nodes = nodes.unwrap_or_else(|| *dice.pick(&[1, 3, 3, 3, 3, 3, 3, 4, 4, 5]));
@@ -119,6 +148,8 @@ impl Plan {
         let skews = dice.chance(500);
         let signed = |dice: &mut Dice, most: u64| dice.between(0, 2 * most) as i64 - most as i64;
         let settings = Settings {
+            // With an even number the last one is an observer: another voter would add nothing.
+            voters: nodes - (nodes + 1) % 2,
             tick_ms: dice.between(50, 200),
             snapshot_every: dice.between(20, 400),
             segment_bytes: dice.between(8, 128) as u32 * 1024,

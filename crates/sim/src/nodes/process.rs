@@ -175,6 +175,11 @@ impl Process {
         self.report.lock().ensemble.clone()
     }
 
+    /// The controller's handle, once clients are served.
+    pub(super) fn controller(&self) -> Option<controller::Controller> {
+        self.report.lock().controller.clone()
+    }
+
     /// The id of the disk that it found.
     pub(super) fn directory(&self) -> Option<Uuid> {
         self.ensemble().map(|ensemble| ensemble.config().directory_id)

@@ -4,6 +4,7 @@
 //! act. Nothing that one of them does in a step reaches another one in the same step, so that their order decides nothing.
 mod faults;
 mod repair;
+mod tour;
 
 use super::damage;
 use super::dice::Dice;
@@ -24,8 +25,11 @@ use repair::{Frail, Harm};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use tour::Traffic;
 use tree::Digest;
 use uuid::Uuid;
+
+pub use tour::{Leg, tour};
 
 /// One step of the simulation. Nothing travels faster.
 const STEP_MS: u64 = 2;
@@ -95,6 +99,7 @@ struct Simulation {
     agents: Vec<Agent>,
     operator: Operator,
     tally: Tally,
+    traffic: Traffic,
     ledger: Ledger,
     /// The largest zxid of a write that any client was told of.
     floor: i64,
@@ -187,6 +192,7 @@ impl Simulation {
             clients,
             agents,
             tally: Tally::default(),
+            traffic: Traffic::default(),
             ledger: Ledger::default(),
             floor: 0,
             writes: 0,
@@ -374,6 +380,7 @@ impl Simulation {
             self.resume(node)?;
         }
         while let Some(parcel) = self.network.arrived() {
+            self.traffic.count(&parcel);
             self.deliver(parcel)?;
         }
         for node in 0..self.machines.len() {

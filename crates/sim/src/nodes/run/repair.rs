@@ -184,7 +184,7 @@ impl Simulation {
 
     /// Whether a node is configured as a voter.
     fn is_to_vote(&self, node: usize) -> bool {
-        node < self.machines.len() - (self.machines.len() + 1) % 2
+        node < self.plan.settings.voters
     }
 
     /// From now on a node lacks something; its replicas, too, if `with_partitions`.
