@@ -7,6 +7,7 @@ use clap::Parser;
 use sim::nodes::{Leg, Mutant, Options, panics, run, tour};
 use std::collections::VecDeque;
 use std::io::{self, Read};
+use std::panic::UnwindSafe;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -187,19 +188,23 @@ fn words(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> Vec<String
     words
 }
 
-fn run_here(arguments: &Arguments) -> ExitCode {
-    let seed = arguments.seed.unwrap_or_default();
+/// Simulates in this process, whose randomness is the seed's from now on.
+fn with_seed<T>(seed: u64, simulate: impl FnOnce() -> Result<T, String> + UnwindSafe) -> Result<T, String> {
     STREAM.store(seed, Relaxed);
     panics::keep();
+    std::panic::catch_unwind(simulate)
+        .unwrap_or_else(|_| Err(format!("the simulation panicked: {}", panics::taken().unwrap_or_default())))
+}
+
+fn run_here(arguments: &Arguments) -> ExitCode {
+    let seed = arguments.seed.unwrap_or_default();
     let options = Options {
         nodes: arguments.count,
         brokers: arguments.brokers,
         mutant: arguments.mutant,
         loud: arguments.loud,
     };
-    let outcome = std::panic::catch_unwind(|| run(seed, &options))
-        .unwrap_or_else(|_| Err(format!("the simulation panicked: {}", panics::taken().unwrap_or_default())));
-    match outcome {
+    match with_seed(seed, || run(seed, &options)) {
         Ok(clean) => {
             println!(
                 "seed {seed}: trace {:016x}, {} events, {} writes",
@@ -216,9 +221,7 @@ fn run_here(arguments: &Arguments) -> ExitCode {
 
 fn run_tour(arguments: &Arguments, nodes: usize) -> ExitCode {
     let seed = arguments.seed.unwrap_or_default();
-    STREAM.store(seed, Relaxed);
-    panics::keep();
-    match tour(seed, nodes, arguments.loud) {
+    match with_seed(seed, || tour(seed, nodes, arguments.loud)) {
         Ok(legs) => {
             for Leg { name, ms, calls, calls_of_busiest, bytes } in legs {
                 println!(
