@@ -20,7 +20,7 @@ def check_serves(binary):
 def test_the_static_binary_needs_no_library(tmp_path):
     binary = Path(run("cargo", "xtask", "package", "binary", "--into", tmp_path).splitlines()[-1])
     assert "NEEDED" not in run("objdump", "--private-headers", binary)
-    assert ".symtab" in run("objdump", "--section-headers", f"{binary}.debug")
+    assert "zoolog::main" in run("nm", "--demangle", f"{binary}.debug")
     check_serves(binary)
 
 
