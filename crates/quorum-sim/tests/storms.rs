@@ -15,6 +15,12 @@ fn a_storm_breaks_no_promise_and_ends_in_progress() {
     assert_eq!(outcome.missed(), [""; 0], "the storms never brought these about");
 }
 
+#[test]
+fn a_leader_whose_file_leaves_it_out_stays_while_the_others_need_a_damaged_replica() {
+    let broken = sweep(159_714_143_549, 1, 1, None).broken;
+    assert!(broken.is_none(), "{broken:?}");
+}
+
 /// Those that these seeds find; `cargo xtask sim --mutants` plants every one.
 #[test]
 fn planted_bugs_are_found() {

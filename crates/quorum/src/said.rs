@@ -7,7 +7,7 @@
 //! - A voter that the newest file doesn't name leaves once it is silent, so that a new server takes a dead one's place before others restart.
 //! - A voter that is heard of leaves if its own file doesn't name it, or if a majority of those that the newest file names say the same.
 //!
-//! Invariants: one voter at a time; only as long as a majority of the voters that remain is heard of; what a replica says counts while it is heard of.
+//! Invariants: one voter at a time; only as long as a majority of the voters that remain is heard of, and for one to leave, up to date; what a replica says counts while it is heard of.
 
 use std::collections::BTreeSet;
 
@@ -81,6 +81,7 @@ struct Review<'a> {
     local: ReplicaId,
     voters: &'a VoterSet,
     leader: &'a Leader,
+    high_watermark: i64,
     fetch_timeout_ms: u64,
     now: Millis,
 }
@@ -110,8 +111,15 @@ impl Quorum {
 
     fn review(&self, now: Millis) -> Option<Review<'_>> {
         let Role::Leader(leader) = &self.role else { return None };
-        let fetch_timeout_ms = self.config.fetch_timeout_ms;
-        Some(Review { local: self.config.local, voters: self.voters(), leader, fetch_timeout_ms, now })
+        let (high_watermark, fetch_timeout_ms) = (self.high_watermark, self.config.fetch_timeout_ms);
+        Some(Review {
+            local: self.config.local,
+            voters: self.voters(),
+            leader,
+            high_watermark,
+            fetch_timeout_ms,
+            now,
+        })
     }
 
     /// Begins the next change of the voters that the files ask for.
@@ -140,7 +148,7 @@ impl Review<'_> {
         let (_, newest) = newest.max_by_key(|(replica, said)| (said.since_ms, replica.id))?;
         let named = &newest.voters;
         let leaves = self.gone(named).or_else(|| self.leaving(named));
-        let leaves = leaves.filter(|id| self.can_do_with(&self.voters.without(*id))).map(Wanted::Leave);
+        let leaves = leaves.filter(|id| self.can_do_without(*id)).map(Wanted::Leave);
         // A dead voter makes room first: with one more to count, the others might be too few.
         match self.joining(named) {
             Some(voter) if self.gone(named).is_none() => Some(Wanted::Join(voter)),
@@ -162,6 +170,18 @@ impl Review<'_> {
     fn can_do_with(&self, voters: &VoterSet) -> bool {
         let heard = voters.iter().filter(|voter| self.is_heard(voter.replica)).count();
         !voters.is_empty() && heard >= voters.majority()
+    }
+
+    /// Whether a majority of the others is heard of and has all that is committed. One that lacks something may be damaged, and then gives no
+    /// vote: if the leader went now, nobody could be elected to repair it.
+    fn can_do_without(&self, id: i32) -> bool {
+        let is_fit = |replica: ReplicaId| {
+            let end = self.leader.progress(replica).end_offset;
+            replica.names(self.local)
+                || (self.is_heard(replica) && end.is_some_and(|end| end >= self.high_watermark))
+        };
+        let others = self.voters.without(id);
+        !others.is_empty() && others.iter().filter(|voter| is_fit(voter.replica)).count() >= others.majority()
     }
 
     /// A replica that is to become a voter.

@@ -1,6 +1,8 @@
 //! A storm over a cluster: one seed decides who takes part and everything that goes wrong. Then everything heals, progress
 //! is demanded, and one more node comes and goes without anybody else's taking harm.
 
+use std::collections::BTreeSet;
+
 use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request};
 use quorum::{Config, Event, Quorum, ReplicaId, Voter, VoterSet};
 use uuid::Uuid;
@@ -129,7 +131,12 @@ fn change_file(cluster: &mut Cluster, random: &mut Random, id: i32) {
         return;
     }
     let named: Vec<i32> = cluster.ids().into_iter().filter(|_| !random.one_in(3)).collect();
-    if named.len() < 2 {
+    // Lines that name only servers without data found another cluster, and no protocol can tell that from a first start.
+    let has_data = |id: &i32| {
+        let (log, first) = (cluster.log(*id), cluster.committed().first().map(|(entry, _)| entry));
+        log.flushed > 0 && first.is_some() && log.entries.first() == first
+    };
+    if named.len() < 2 || !named.iter().any(has_data) {
         return;
     }
     cluster.config_mut(id).voters = VoterSet::new(
@@ -226,7 +233,8 @@ fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
         .filter(|voter| voter.names(cluster.machine(voter.id).config.local))
         .map(|voter| voter.id)
         .collect();
-    if voters.len() <= set.majority() {
+    // While files differ, the voters rightly change with whose files are heard of.
+    if voters.len() <= set.majority() || files_differ(cluster) {
         return;
     }
     tell_at_once(cluster, leader);
@@ -250,6 +258,13 @@ fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
         let now = (cluster.node(leader).leads, newest);
         assert_eq!(now, (epoch, epoch), "{absent} unseats the leader {leader}; {}", cluster.describe());
     }
+}
+
+fn files_differ(cluster: &Cluster) -> bool {
+    let configs = cluster.ids().into_iter().map(|id| &cluster.machine(id).config);
+    let files = configs.filter(|config| config.follows_files && !config.voters.is_empty());
+    let named = files.map(|config| config.voters.iter().map(|voter| voter.replica.id).collect::<Vec<_>>());
+    named.collect::<BTreeSet<_>>().len() > 1
 }
 
 fn tell_at_once(cluster: &mut Cluster, leader: i32) {
