@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from harness.paths import ROOT
 from scale import groups, partitions, sessions, znodes
-from scale.step import Step
+from scale.step import OPEN_FILES, ROOM, Step
 
 RESULTS = ROOT / "bench" / "results" / "scale.md"
 METHOD = """# How costs grow
@@ -16,16 +16,19 @@ Written by `cargo xtask scale`. Each case runs on new nodes at a tenth of its si
 both figures. Processor time and memory are those of all nodes together; memory is what they hold after the step, less what
 they held when they were empty. `times` divides the full figure by the tenth: 10 is a straight line. Clients are Python
 programs on the same machine, so they often decide the seconds on the clock.
+
+A session and a partition each take an open file. Where a process may have too few, sessions are spread over more nodes, and
+there are fewer than 100,000 partitions.
 """
 COLUMNS = ["| step | seconds | processor seconds | times | MiB | times |", "|---|---|---|---|---|---|"]
 
 CASES: dict[str, tuple[str, int, Callable[[int], Iterator[Step]]]] = {
-    "sessions": ("sessions", 100_000, sessions.crowd),
+    "sessions": ("sessions", sessions.FULL, sessions.crowd),
     "watches": ("ephemerals of one session, each with a watch", 50_000, sessions.ephemerals),
     "children": ("children of one znode", 1_000_000, znodes.children),
     "znodes": ("znodes of 20 bytes", 10_000_000, znodes.tree),
     "groups": ("groups with a member and an offset", 10_000, groups.run),
-    "partitions": ("partitions with three copies on three nodes", 100_000, partitions.run),
+    "partitions": ("partitions with three copies on three nodes", min(100_000, ROOM // 100 * 100), partitions.run),
 }
 
 
@@ -62,8 +65,7 @@ def main() -> None:
     parser.add_argument("--only", action="append", choices=list(CASES), help="just this case; its table replaces the earlier one")
     parser.add_argument("--part", type=int, default=1, help="divides every size, and writes nothing")
     options = parser.parse_args()
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
     earlier = RESULTS.read_text().split("\n## ")[1:] if RESULTS.exists() else []
     tables = {table.partition("\n")[0]: table for table in earlier}
     for name in options.only or CASES:
@@ -73,7 +75,7 @@ def main() -> None:
         rows = map(row, measure(case, size // 10), measure(case, size))
         tables[f"{size:,} {what}"] = "\n".join([f"{size:,} {what}", "", *COLUMNS, *rows, ""])
         if options.part == 1:
-            machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {most:,} open files for each process.\n"
+            machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {OPEN_FILES:,} open files a process.\n"
             RESULTS.write_text("\n## ".join([f"{METHOD}\n{machine}", *tables.values()]))
 
 

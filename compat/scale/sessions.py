@@ -2,7 +2,6 @@
 
 import itertools
 import multiprocessing
-import resource
 import socket
 import struct
 from collections.abc import Iterator
@@ -12,12 +11,11 @@ from harness import raw
 from harness.cluster import Cluster
 from harness.node import Node
 from scale.pipe import CLOSE, CREATE, EXISTS, GET_DATA, SESSION_MS, SET_DATA, SETTINGS, Pipe
-from scale.step import PATIENCE, Meter, Step
+from scale.step import PATIENCE, ROOM, Meter, Step
 
 FULL = 100_000
 # Fewer than a node lets wait to be accepted, and than one address has ports for.
 AT_A_TIME, OF_ONE_NODE = 50, 25_000
-SPARE_FILES = 1000
 EVENT = struct.pack(">i", -1)
 PATH = "/watched"
 
@@ -72,7 +70,7 @@ def obey(share: Share, orders: Connection) -> None:
 
 def crowd(size: int) -> Iterator[Step]:
     """On as many nodes and client processes as the limit of open files asks for at the full size."""
-    count = max(3, -(-FULL // min(OF_ONE_NODE, resource.getrlimit(resource.RLIMIT_NOFILE)[1] - SPARE_FILES)))
+    count = max(3, -(-FULL // min(OF_ONE_NODE, ROOM)))
     ends: list[Connection] = []
     processes = []
 

@@ -1,5 +1,6 @@
 """What a step of a case costs its nodes."""
 
+import resource
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -8,6 +9,9 @@ from harness.node import Node
 
 PATIENCE = 1800.0
 IDLE_SECONDS = 10
+OPEN_FILES = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+# How many sessions or partitions one process has files for.
+ROOM = OPEN_FILES - 1000
 
 
 @dataclass(frozen=True)
