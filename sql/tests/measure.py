@@ -134,7 +134,7 @@ def latencies(sql: User, node: Node, topic: str) -> Iterator[Figure]:
     """One request at a time, in short turns with a scan that is stopped and one that runs."""
     zookeeper, producer, target = KazooClient(node.zk), sql.producer(linger_ms=0), sql.topic()
     zookeeper.start()
-    zookeeper.create("/probe")
+    zookeeper.create("/probe", ephemeral=True)
     probes: dict[str, Callable[[], object]] = {
         "produce": lambda: sql.write(target, [Record(b"x" * 100)], producer),
         "znode set": lambda: zookeeper.set("/probe", b"x" * 100),
