@@ -42,4 +42,4 @@ pub use porch::{Porch, listen};
 pub use ports::{BindError, BoundPort, bind};
 pub use request::served_requests;
 pub use throttle::{ConnectionThrottle, Weights};
-pub use words::{Whitelist, four_letter_words, java_date};
+pub use words::{Whitelist, four_letter_words, java_date, open_files};

@@ -32,6 +32,7 @@ pub(crate) struct Exposition {
 pub(crate) type Label<'a> = (&'a str, &'a str);
 
 /// The labels of a topic or a partition, written once for all its metrics.
+#[derive(Clone)]
 pub(crate) struct Named(String);
 
 impl Named {

@@ -5,7 +5,6 @@ use broker::groups::api::{FetchedOffset, OffsetFetchRequest};
 use broker::{Broker, ErrorCode, PartitionNumbers};
 use controller::ClusterView;
 use futures_util::future::join_all;
-use hashbrown::HashMap;
 use kafka_wire::Response;
 use net::{Lane, Peers};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +53,10 @@ pub(super) async fn put(
         let count = groups.iter().filter(|group| group.state == state).count();
         out.one(Kind::Gauge, &format!("{prefix}{name}"), count);
     }
-    let ends: HashMap<(&str, i32), i64> =
-        numbers.iter().map(|one| ((&*one.topic, one.partition), one.high_watermark)).collect();
+    let end_of = |wanted: (&str, i32)| {
+        let at = numbers.binary_search_by(|one| (&*one.topic, one.partition).cmp(&wanted)).ok()?;
+        Some(numbers[at].high_watermark)
+    };
     let mut committed = Vec::new();
     for group in groups {
         let request =
@@ -63,7 +64,7 @@ pub(super) async fn put(
         let offsets = broker.groups().fetch_offsets(request).await.unwrap_or_default();
         committed.extend(offsets.into_iter().filter(|offset| offset.error == ErrorCode::NONE).map(
             |offset| {
-                let end = ends.get(&(&*offset.topic, offset.partition));
+                let end = end_of((&offset.topic, offset.partition));
                 Committed {
                     group: group.group_id.clone(),
                     partition: offset.partition.to_string(),

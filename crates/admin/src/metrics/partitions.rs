@@ -3,11 +3,11 @@ use super::exposition::{Exposition, Kind, Named};
 use broker::{Broker, ErrorCode, PartitionNumbers, TrafficNumbers};
 use controller::ClusterView;
 use controller::view::PartitionView;
-use hashbrown::HashMap;
+use std::borrow::Cow;
 
 /// A partition that this node leads.
 struct Led<'a> {
-    named: Named,
+    named: Cow<'a, Named>,
     state: &'a PartitionView,
     min_in_sync: usize,
     /// Up to where consumers read, and from where.
@@ -16,7 +16,8 @@ struct Led<'a> {
 
 impl Led<'_> {
     fn is_under_replicated(&self) -> bool {
-        self.state.isr.len() < self.state.target_replicas().len()
+        let staying = self.state.replicas.iter().filter(|id| !self.state.removing.contains(id));
+        self.state.isr.len() < staying.count()
     }
 }
 
@@ -27,7 +28,8 @@ pub(super) fn put(
     broker: &Broker,
     own: i32,
 ) {
-    let led = led(view, numbers, own);
+    let names: Vec<Named> = numbers.iter().map(|one| Named::partition(&one.topic, one.partition)).collect();
+    let led = led(view, numbers, &names, own);
     put_replicas(out, &led);
     let (online, offline) = broker.partition_counts();
     let under_replicated = led.iter().filter(|led| led.is_under_replicated()).count();
@@ -43,23 +45,31 @@ pub(super) fn put(
     let folders = broker.describe_log_dirs(&|_, _| false);
     let failed = folders.iter().filter(|folder| folder.error != ErrorCode::NONE).count();
     out.one(Kind::Gauge, "kafka_log_logmanager_offlinelogdirectorycount", failed);
-    put_logs(out, numbers);
+    put_logs(out, numbers, &names);
     put_traffic(out, numbers);
 }
 
-fn led<'a>(view: &'a ClusterView, numbers: &[PartitionNumbers], own: i32) -> Vec<Led<'a>> {
-    let offsets: HashMap<(&str, i32), (i64, i64)> = numbers
-        .iter()
-        .map(|one| ((&*one.topic, one.partition), (one.high_watermark, one.log_start_offset)))
-        .collect();
+/// The view and the numbers are both in the order of the names, and `names` are those of the numbers.
+fn led<'a>(
+    view: &'a ClusterView,
+    numbers: &[PartitionNumbers],
+    names: &'a [Named],
+    own: i32,
+) -> Vec<Led<'a>> {
+    let mut open = numbers.iter().zip(names).peekable();
     let mut led = Vec::new();
     for topic in view.topics.values() {
         for (number, state) in (0..).zip(&topic.partitions).filter(|(_, state)| state.leader == own) {
+            while open.next_if(|(one, _)| (&one.topic, one.partition) < (&topic.name, number)).is_some() {}
+            let found = open.next_if(|(one, _)| one.partition == number && one.topic == topic.name);
             led.push(Led {
-                named: Named::partition(&topic.name, number),
+                named: found.map_or_else(
+                    || Cow::Owned(Named::partition(&topic.name, number)),
+                    |(_, named)| Cow::Borrowed(named),
+                ),
                 state,
                 min_in_sync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
-                offsets: offsets.get(&(&*topic.name, number)).copied(),
+                offsets: found.map(|(one, _)| (one.high_watermark, one.log_start_offset)),
             });
         }
     }
@@ -68,7 +78,7 @@ fn led<'a>(view: &'a ClusterView, numbers: &[PartitionNumbers], own: i32) -> Vec
 
 fn put_replicas(out: &mut Exposition, led: &[Led<'_>]) {
     let mut put = |name: &str, value: &dyn Fn(&Led<'_>) -> i64| {
-        out.of_each(Kind::Gauge, name, led.iter().map(|led| (&led.named, value(led))));
+        out.of_each(Kind::Gauge, name, led.iter().map(|led| (&*led.named, value(led))));
     };
     let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let under_replicated = |led: &Led<'_>| i64::from(led.is_under_replicated());
@@ -82,15 +92,14 @@ fn put_replicas(out: &mut Exposition, led: &[Led<'_>]) {
     put("kafka_topic_partition_replicas", &replicas);
     put("kafka_topic_partition_in_sync_replica", &|led| count(led.state.isr.len()));
     put("kafka_topic_partition_leader_is_preferred", &is_preferred);
-    let offsets = || led.iter().filter_map(|led| Some((&led.named, led.offsets?)));
+    let offsets = || led.iter().filter_map(|led| Some((&*led.named, led.offsets?)));
     let (ends, starts) = (offsets().map(|(at, it)| (at, it.0)), offsets().map(|(at, it)| (at, it.1)));
     out.of_each(Kind::Gauge, "kafka_topic_partition_current_offset", ends);
     out.of_each(Kind::Gauge, "kafka_topic_partition_oldest_offset", starts);
 }
 
 /// The logs of all replicas on this node.
-fn put_logs(out: &mut Exposition, numbers: &[PartitionNumbers]) {
-    let names: Vec<Named> = numbers.iter().map(|one| Named::partition(&one.topic, one.partition)).collect();
+fn put_logs(out: &mut Exposition, numbers: &[PartitionNumbers], names: &[Named]) {
     let mut put = |name: &str, value: &dyn Fn(&PartitionNumbers) -> i64| {
         out.of_each(Kind::Gauge, name, names.iter().zip(numbers.iter().map(value)));
     };
@@ -100,13 +109,13 @@ fn put_logs(out: &mut Exposition, numbers: &[PartitionNumbers]) {
 }
 
 fn put_traffic(out: &mut Exposition, numbers: &[PartitionNumbers]) {
-    let mut topics: HashMap<&str, TrafficNumbers> = HashMap::new();
-    let mut all = TrafficNumbers::default();
-    for one in numbers {
-        *topics.entry(&one.topic).or_default() += one.traffic;
-        all += one.traffic;
+    let (mut topics, mut all) = (Vec::new(), TrafficNumbers::default());
+    for partitions in numbers.chunk_by(|one, next| one.topic == next.topic) {
+        let mut traffic = TrafficNumbers::default();
+        partitions.iter().for_each(|one| traffic += one.traffic);
+        all += traffic;
+        topics.push((Named::topic(&partitions[0].topic), traffic));
     }
-    let topics: Vec<_> = topics.into_iter().map(|(topic, traffic)| (Named::topic(topic), traffic)).collect();
     let mut put = |name: &str, value: &dyn Fn(&TrafficNumbers) -> u64| {
         let samples = topics.iter().map(|(named, traffic)| (named, value(traffic)));
         out.of_each(Kind::Counter, &format!("kafka_server_brokertopicmetrics_{name}"), samples);

@@ -22,8 +22,7 @@ pub(super) fn put(out: &mut Exposition, world: &World, begun_ms: u64) {
     out.one(Kind::Counter, "process_cpu_seconds_total", seconds);
     let resident = number_behind(&read(disk, "/proc/self/status"), "VmRSS:").unwrap_or(0) * KIB;
     out.one(Kind::Gauge, "process_resident_memory_bytes", resident);
-    let open = disk.read_dir(Path::new("/proc/self/fd")).map_or(0, |entries| entries.len());
-    out.one(Kind::Gauge, "process_open_fds", open);
+    out.one(Kind::Gauge, "process_open_fds", zookeeper::open_files(disk));
     let most = number_behind(&read(disk, "/proc/self/limits"), "Max open files").unwrap_or(0);
     out.one(Kind::Gauge, "process_max_fds", most);
     let up_ms = world.clock.monotonic_ms().saturating_sub(begun_ms);

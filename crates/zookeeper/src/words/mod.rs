@@ -11,6 +11,7 @@ pub(crate) mod text;
 pub(crate) use dump::sessions_by_watcher;
 pub(crate) use environment::{configuration, data_bytes, environment};
 pub(crate) use monitor::metrics as numbers;
+pub use monitor::open_files;
 pub(crate) use server::interest;
 pub use text::java_date;
 

@@ -5,7 +5,7 @@ use super::environment::kernel_file;
 use super::text::{java_double, put};
 use crate::door::{Door, Role, VERSION};
 use crate::opcode::metric_name;
-use base::{Histogram, Tally};
+use base::{Disk, Histogram, OpenMode, Tally};
 use ensemble::{Measures, Status};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -150,10 +150,20 @@ fn put_line(text: &mut String, key: &str, value: impl std::fmt::Display) {
     put!(text, "zk_{key}\t{value}\n");
 }
 
+/// How many files this process has open.
+pub fn open_files(disk: &dyn Disk) -> u64 {
+    let folder = Path::new("/proc/self/fd");
+    // From 6.2 on Linux gives their number as the folder's size. Listing them takes a microsecond for each.
+    match disk.open(folder, OpenMode::Read).and_then(|folder| folder.length()) {
+        Ok(count @ 1..) => count,
+        _ => disk.read_dir(folder).map_or(0, |entries| entries.len() as u64),
+    }
+}
+
 /// How many file descriptors the process has open, and how many it may have.
 fn file_descriptors(door: &Door) -> (u64, u64) {
     let disk = door.world.disk.as_ref();
-    let open = disk.read_dir(Path::new("/proc/self/fd")).map_or(0, |entries| entries.len() as u64);
+    let open = open_files(disk);
     let limits = kernel_file(disk, "/proc/self/limits").unwrap_or_default();
     let max = limits
         .lines()
