@@ -233,8 +233,7 @@ fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
         .filter(|voter| voter.names(cluster.machine(voter.id).config.local))
         .map(|voter| voter.id)
         .collect();
-    // While files differ, the voters rightly change with whose files are heard of.
-    if voters.len() <= set.majority() || files_differ(cluster) {
+    if voters.len() <= set.majority() {
         return;
     }
     tell_at_once(cluster, leader);
@@ -253,7 +252,8 @@ fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
     }
     cluster.join();
     cluster.run_for(QUIET_MS);
-    if absent != leader {
+    // While files differ, the voters rightly change with whose files are heard of.
+    if absent != leader && !files_differ(cluster) {
         let newest = cluster.quorums().map(Quorum::epoch).max();
         let now = (cluster.node(leader).leads, newest);
         assert_eq!(now, (epoch, epoch), "{absent} unseats the leader {leader}; {}", cluster.describe());
