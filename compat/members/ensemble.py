@@ -228,6 +228,15 @@ class Ensemble:
 
         wait_until(in_sync, PATIENCE, "the replicas to be in sync", every=0.1)
 
+    def wait_out_of_sync(self, number: int) -> None:
+        """Waits until no partition counts on a server."""
+        def is_out() -> bool:
+            with suppress(KafkaException):
+                return all(number not in isr for _, isr in self.replicas().values())
+            return False
+
+        wait_until(is_out, PATIENCE, f"server {number} to be out of sync", every=0.1)
+
     def move_partitions(self, brokers: Sequence[int]) -> None:
         """Gives every partition its replicas on these servers, as kafka-reassign-partitions does."""
         wanted = {TopicPartition(*partition): list(brokers) for partition in self.replicas()}

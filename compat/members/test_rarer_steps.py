@@ -12,6 +12,8 @@ pytestmark = pytest.mark.long
 def test_all_servers_get_new_lines_at_once(ensemble: Ensemble, work: Work) -> None:
     first, second, dead = ensemble.voters
     ensemble[dead].kill()
+    # Or the others would leave their partitions to it when they stop, as Kafka's brokers do.
+    ensemble.wait_out_of_sync(dead)
     ensemble.name([first, second, ensemble.add()])
     for number in (first, second):
         ensemble[number].stop()

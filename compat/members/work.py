@@ -77,7 +77,8 @@ class Work:
         self.zk.create(f"{ROOT}/alive", ephemeral=True)
         self.session = self.zk.client_id[0]
         topics.create(ensemble.kafka, TOPIC, copies=ensemble.copies)
-        client = {"bootstrap.servers": ensemble.kafka, "log_level": 0}
+        # In time the first servers are all replaced. A client that fell back on them during restarts would be lost.
+        client = {"bootstrap.servers": ensemble.kafka, "log_level": 0, "metadata.recovery.strategy": "none"}
         self.producer = Producer({**client, "enable.idempotence": True, "linger.ms": 0})
         self.consumer = Consumer({**client, "group.id": TOPIC, "auto.offset.reset": "earliest"})
         self.consumer.subscribe([TOPIC])
