@@ -1,9 +1,12 @@
 """The judge of transactions, shown broken promises one by one."""
 
+import threading
+
 import pytest
+from confluent_kafka import KafkaException
 
 from chaos.history import DOUBT, OK, REFUSED, Sent
-from chaos.transactions import Transaction, judge
+from chaos.transactions import Transaction, judge, unless_forgotten
 
 WHOLE = {0: {5: b"0"}, 1: {7: b"0"}}
 HALF = {0: {5: b"0"}, 1: {}}
@@ -28,3 +31,10 @@ def test_an_honest_history_passes(outcome, held):
 ])
 def test_a_broken_promise_is_found(outcome, held, said):
     assert said in problems(outcome, held)[0]
+
+
+def test_a_call_that_the_client_forgets_fails_as_one_that_timed_out():
+    with pytest.raises(KafkaException, match="_TIMED_OUT"):
+        unless_forgotten(threading.Event().wait, 0.01)
+    with pytest.raises(ZeroDivisionError):
+        unless_forgotten(lambda: 1 / 0, 60)

@@ -1,12 +1,15 @@
 """A transactional producer of the load, and the judge of what a reader of committed data got of it."""
 
 import random
+import threading
 import time
 from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from typing import Any
 
-from confluent_kafka import KafkaException, Producer, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, Producer, TopicPartition
 
 from chaos.actor import Actor
 from chaos.consumers import consumer
@@ -19,6 +22,8 @@ CALL_SECONDS = 5.0
 # How often a call is made whose error says that it may be made again.
 ATTEMPTS = 3
 PAUSE_SECONDS = 0.02
+# All attempts of a call have ended by then, answered or not, unless the client has forgotten it.
+FORGOTTEN_SECONDS = (ATTEMPTS + 2) * CALL_SECONDS
 
 
 @dataclass(slots=True)
@@ -70,7 +75,8 @@ class Transactor(Actor):
         for partition in range(PARTITIONS):
             transaction.records.append(self.send(partition, f"{number}".encode()))
         offsets = [TopicPartition(self.topic, 0, number)]
-        patiently(self.producer.send_offsets_to_transaction, offsets, self.group.consumer_group_metadata())
+        send, group = self.producer.send_offsets_to_transaction, self.group.consumer_group_metadata()
+        unless_forgotten(lambda: patiently(send, offsets, group), FORGOTTEN_SECONDS)
         # Or an abort would find the records still in the client.
         self.producer.flush(CALL_SECONDS)
         if end == "die":
@@ -132,6 +138,24 @@ def patiently(call: Any, *arguments: Any) -> None:
         except KafkaException as error:
             if not left or not error.args[0].retriable():
                 raise
+
+
+def unless_forgotten(call: Callable[[], None], seconds: float) -> None:
+    """Makes a call that librdkafka may never return from (see ../librdkafka/FINDINGS.md), and fails in its place after a time."""
+    outcome: Future[None] = Future()
+
+    def work() -> None:
+        try:
+            call()
+            outcome.set_result(None)
+        except Exception as error:
+            outcome.set_exception(error)
+
+    threading.Thread(target=work, daemon=True).start()
+    try:
+        outcome.result(seconds)
+    except TimeoutError:
+        raise KafkaException(KafkaError(KafkaError._TIMED_OUT)) from None
 
 
 def judge(transactions: list[Transaction], held: dict[int, dict[int, bytes]]) -> Verdict:
