@@ -19,7 +19,7 @@ mod waiting;
 pub use ensemble::Remains;
 pub use folders::{FolderError, number_in};
 pub use moving::{Export, folders_of};
-pub use node::{Node, StartError};
+pub use node::{Node, StartError, Step};
 pub use ports::{Places, Ports};
 pub use recovery::Recovery;
 pub use settings::{Network, Settings};

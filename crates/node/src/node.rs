@@ -23,6 +23,7 @@ use net::{Address, TlsError};
 use security::Principal;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -104,6 +105,9 @@ pub enum StartError {
     Io(#[from] io::Error),
 }
 
+/// A step of a node's life. It is boxed so that this crate compiles it; the body of an `async fn` is compiled anew by every program that awaits it.
+pub type Step<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 /// A node. Dropping it ends it as a crash would; [`Node::stop`] stops it.
 pub struct Node {
     world: World,
@@ -131,7 +135,15 @@ impl Node {
     }
 
     /// The first step of a start: the node has its folders and ports and answers the other nodes.
-    pub async fn open(world: World, network: Network, mut settings: Settings) -> Result<Node, StartError> {
+    pub fn open(
+        world: World,
+        network: Network,
+        settings: Settings,
+    ) -> Step<'static, Result<Node, StartError>> {
+        Box::pin(Node::assemble(world, network, settings))
+    }
+
+    async fn assemble(world: World, network: Network, mut settings: Settings) -> Result<Node, StartError> {
         let logins = kafka::Logins::new(&kafka::LoginSources {
             config: &settings.broker,
             file: settings.jaas.as_ref(),
@@ -212,7 +224,11 @@ impl Node {
 
     /// The second step: waits until the node is a working part of its cluster and lets clients in. A node whose start is given up here, or failed,
     /// can only be stopped.
-    pub async fn serve(&mut self) -> Result<(), StartError> {
+    pub fn serve(&mut self) -> Step<'_, Result<(), StartError>> {
+        Box::pin(self.join_and_serve())
+    }
+
+    async fn join_and_serve(&mut self) -> Result<(), StartError> {
         self.until_serving().await?;
         self.join_cluster(cluster_id(self.ensemble()).as_deref())?;
         self.use_up_permissions();
@@ -378,7 +394,11 @@ impl Node {
 
     /// Stops everything in order. After a success the next start needs no recovery. Returns how many connections of the Kafka protocol
     /// had to be left behind.
-    pub async fn stop(self) -> Result<usize, String> {
+    pub fn stop(self) -> Step<'static, Result<usize, String>> {
+        Box::pin(self.stop_in_order())
+    }
+
+    async fn stop_in_order(self) -> Result<usize, String> {
         if let (Some(controller), Some(ways), Some(broker)) = (self.controller(), &self.ways, &self.broker) {
             parting::hand_over_partitions(controller, broker, &ways.to_brokers).await;
         }
