@@ -12,7 +12,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use crate::toolbox::target;
-use crate::{process, release};
+use crate::{pool, process, release};
 
 /// By how many per cent a count may differ from its baseline: more is an error, less is news.
 const TOLERANCE_PERCENT: u64 = 10;
@@ -68,11 +68,12 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     }
     let is_wanted =
         |name: &str| arguments.paths.is_empty() || arguments.paths.iter().any(|path| path == name);
-    let mut counts = Vec::new();
-    for name in names.iter().copied().filter(|name| is_wanted(name)) {
+    let wanted: Vec<&str> = names.iter().copied().filter(|name| is_wanted(name)).collect();
+    let counted = pool::map(&wanted, std::thread::available_parallelism().map_or(1, usize::from), |&name| {
         let count = count(root, &program, name).with_context(|| format!("counting {name}"))?;
-        counts.push((name.to_owned(), count));
-    }
+        Ok((name.to_owned(), count))
+    });
+    let counts = counted.into_iter().collect::<Result<Vec<_>>>()?;
     let file = root.join("crates").join("guard").join("baseline.txt");
     // Without a baseline every path is new.
     let baseline = Baseline::parse(&fs::read_to_string(&file).unwrap_or_default())?;

@@ -6,10 +6,12 @@
 mod bench;
 mod chaos;
 mod compat;
+mod debug;
 mod guard;
 mod model;
 mod package;
 mod plan;
+mod pool;
 mod process;
 mod programs;
 mod release;

@@ -9,16 +9,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
 use crate::compat::{self, Ending, Extent, Suite};
-use crate::{guard, process, release, scripts, sim, tidy, toolbox, unit};
+use crate::{debug, guard, pool, process, programs, release, scripts, sim, tidy, toolbox, unit};
 
 /// How many suites run at a time.
-const SUITES_AT_A_TIME: usize = 4;
+const SUITES_AT_A_TIME: usize = 5;
 
 /// A step that runs alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,21 +94,15 @@ impl Check {
 
     /// Returns the tests that failed at first and passed alone.
     fn perform(self, root: &Path) -> Result<Vec<String>> {
-        let cargo =
-            |arguments: &[&str]| process::run(Command::new("cargo").current_dir(root).args(arguments));
         let done = match self {
             Check::Unit => return unit::run(root),
-            Check::Format => cargo(&["fmt", "--all", "--", "--check"]),
+            Check::Format => {
+                process::run(Command::new("cargo").current_dir(root).args(["fmt", "--all", "--", "--check"]))
+            }
             Check::Tidy => tidy::run(root),
             Check::Scripts => scripts::run(root),
             Check::Deny => deny(root),
-            Check::Clippy => {
-                let lints = ["--", "-D", "warnings"];
-                cargo(
-                    &[&["clippy", "--workspace", "--all-targets", "--locked", "--quiet"], &lints[..]]
-                        .concat(),
-                )
-            }
+            Check::Clippy => debug::lint(root),
             Check::Nodes => sim::slice(root),
             Check::Server => release::build(root),
             Check::Guard => guard::run(root, &guard::Arguments::default()),
@@ -171,12 +164,16 @@ pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
     let plan = Plan::whole(root)?.only(only)?;
     let mut account: Vec<Entry> = std::thread::scope(|scope| {
         if plan.checks.contains(&Check::Server) {
-            scope.spawn(|| release::build_in_spare_time(root));
+            scope.spawn(|| release::build_meanwhile(root));
+        }
+        // Downloads wait for the network. What fails here is tried again, and told, before the suites begin.
+        if !plan.suites.is_empty() {
+            scope.spawn(|| install(root, &plan.suites));
         }
         plan.checks.iter().map(|check| check.run(root)).collect()
     });
     if !plan.suites.is_empty() {
-        account.extend(side_by_side(root, plan.suites, Extent::Slice)?);
+        account.extend(side_by_side(root, &plan.suites, Extent::Slice)?);
     }
     remember(root, &account)?;
     conclude(&account)
@@ -184,52 +181,41 @@ pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
 
 /// Runs the whole of every suite.
 pub(crate) fn run_suites(root: &Path) -> Result<()> {
-    conclude(&side_by_side(root, Suite::all(root)?, Extent::Whole)?)
+    conclude(&side_by_side(root, &Suite::all(root)?, Extent::Whole)?)
 }
 
-/// Runs suites side by side and then, alone, what failed there.
-fn side_by_side(root: &Path, suites: Vec<Suite>, extent: Extent) -> Result<Vec<Entry>> {
-    compat::build_faced(root)?;
-    // Installs once what all of them need.
-    toolbox::python(root)?;
-    toolbox::jars(root)?;
-    for suite in &suites {
+/// Installs the jars and programs that these suites need.
+fn install(root: &Path, suites: &[Suite]) -> Result<()> {
+    for suite in suites {
         // The suite fails and says what it lacks; the others run all the same.
-        if let Err(error) = crate::programs::for_suite(root, &suite.folder) {
+        if let Err(error) = programs::for_suite(root, &suite.folder) {
             println!("{error:#}");
         }
     }
+    toolbox::jars(root)
+}
+
+/// Runs suites side by side and then, alone, what failed there.
+fn side_by_side(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Entry>> {
+    compat::build_faced(root)?;
+    toolbox::python(root)?;
+    install(root, suites)?;
     let logs = toolbox::target(root).join("suites");
     fs::create_dir_all(&logs).context("cannot create the folder for what the suites print")?;
     let log = |suite: &Suite| logs.join(format!("{}.txt", suite.name()));
-    let waiting = Mutex::new(suites.into_iter().rev().collect::<Vec<_>>());
-    let ended = Mutex::new(Vec::new());
-    let work = || {
-        loop {
-            let Some(suite) = waiting.lock().ok().and_then(|mut waiting| waiting.pop()) else { return };
-            let begun = now();
-            let ending = suite.run_beside_others(root, extent, &log(&suite));
-            let took = begun.elapsed();
-            if let Ok(mut ended) = ended.lock() {
-                let printed = fs::read_to_string(log(&suite)).unwrap_or_default();
-                println!("\n==> {}\n{printed}", suite.name());
-                ended.push((suite, ending, took));
-            }
-        }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..SUITES_AT_A_TIME {
-            scope.spawn(work);
-        }
+    let ended = pool::map(suites, SUITES_AT_A_TIME, |suite| {
+        let begun = now();
+        let ending = suite.run_beside_others(root, extent, &log(suite));
+        println!("\n==> {}\n{}", suite.name(), fs::read_to_string(log(suite)).unwrap_or_default());
+        (ending, begun.elapsed())
     });
-    let ended = ended.into_inner().map_err(|_| anyhow::anyhow!("a suite's thread panicked"))?;
-    let entries = ended.into_iter().map(|(suite, ending, took)| {
+    let entries = suites.iter().zip(ended).map(|(suite, (ending, took))| {
         let begun = now();
         let outcome = match ending {
             Ok(Ending::Passed) => Outcome::Passed,
             Ok(Ending::Failed(error)) => {
                 println!("\n==> {}: once more, alone", suite.name());
-                Outcome::of(suite.run_again(root, extent, &log(&suite), error))
+                Outcome::of(suite.run_again(root, extent, &log(suite), error))
             }
             Err(error) => Outcome::Failed(format!("{error:#}")),
         };

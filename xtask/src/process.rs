@@ -28,39 +28,19 @@ pub(crate) fn run_into(command: &mut Command, path: &Path) -> Result<()> {
     follow(command, open()?, open()?)
 }
 
-/// Why a command failed, with everything that it printed.
-pub(crate) struct Failure {
-    pub(crate) error: anyhow::Error,
+/// How a command ended, with everything that it printed.
+pub(crate) struct Ended {
+    pub(crate) result: Result<()>,
+    /// Its errors, and then its output.
     pub(crate) printed: String,
 }
 
-/// Runs `command` as [`run`] does, and keeps what it prints for whoever wants to know why it failed.
-pub(crate) fn run_and_listen(command: &mut Command) -> Result<(), Failure> {
-    let printed = Mutex::new(Vec::new());
-    let result =
-        follow(command, Tee { to: io::stdout(), kept: &printed }, Tee { to: io::stderr(), kept: &printed });
-    result.map_err(|error| {
-        let printed = printed.into_inner().unwrap_or_else(PoisonError::into_inner);
-        Failure { error, printed: String::from_utf8_lossy(&printed).into_owned() }
-    })
-}
-
-/// Passes on what is written, and keeps it.
-struct Tee<'a, W> {
-    to: W,
-    kept: &'a Mutex<Vec<u8>>,
-}
-
-impl<W: Write> Write for Tee<'_, W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.to.write_all(bytes)?;
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
-    }
+/// Runs `command` in silence and keeps what it prints.
+pub(crate) fn listen(command: &mut Command) -> Ended {
+    let (mut output, mut printed) = (Vec::new(), Vec::new());
+    let result = follow(command, &mut output, &mut printed);
+    printed.append(&mut output);
+    Ended { result, printed: String::from_utf8_lossy(&printed).into_owned() }
 }
 
 /// Runs `command` and passes on what it prints.
@@ -161,10 +141,9 @@ mod tests {
 
     #[test]
     fn whoever_listens_gets_all_that_a_failed_command_printed() {
-        let Err(failure) = run_and_listen(Command::new("git").arg("no-such-command")) else {
-            panic!("git must refuse")
-        };
-        assert!(failure.printed.contains("'no-such-command' is not a git command"), "{}", failure.printed);
+        let Ended { result, printed } = listen(Command::new("git").arg("no-such-command"));
+        assert!(result.is_err());
+        assert!(printed.contains("'no-such-command' is not a git command"), "{printed}");
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(crate) fn build(root: &Path) -> Result<()> {
     process::run(Command::new("cargo").current_dir(root).args(ARGUMENTS))
 }
 
-/// The same in silence, with the processor time that tests leave over while they wait. [`build`] waits for it, and says what went wrong.
-pub(crate) fn build_in_spare_time(root: &Path) {
-    process::succeeds(Command::new("nice").current_dir(root).args(["-n", "19", "cargo"]).args(ARGUMENTS));
+/// The same in silence, beside other steps: alone its last crates would leave a core idle. [`build`] waits for it, and says what went wrong.
+pub(crate) fn build_meanwhile(root: &Path) {
+    process::succeeds(Command::new("cargo").current_dir(root).args(ARGUMENTS));
 }

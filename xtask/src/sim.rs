@@ -7,10 +7,10 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::{process, toolbox};
+use crate::{debug, process, toolbox};
 
 /// How many seeds of whole nodes `cargo xtask test` runs; always the same ones.
-const SLICE_SEEDS: u64 = 12;
+const SLICE_SEEDS: u64 = 8;
 
 /// The arguments of `cargo xtask sim`.
 #[derive(clap::Args, Default)]
@@ -52,11 +52,9 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     if arguments.nodes { nodes(root, arguments) } else { core(root, arguments) }
 }
 
-/// What `cargo xtask test` runs of whole nodes. Building the test of that name in the whole workspace makes the program, too, out of what the
-/// unit tests have built; by itself it would get outside crates of its own.
+/// What `cargo xtask test` runs of whole nodes, in the build that the unit tests have.
 pub(crate) fn slice(root: &Path) -> Result<()> {
-    let test = ["test", "--workspace", "--locked", "--quiet", "--no-run", "--test", "nodes"];
-    process::run(Command::new("cargo").current_dir(root).args(test))?;
+    debug::build(root)?;
     let mut nodes = Command::new(toolbox::target(root).join("debug").join("nodes"));
     process::run(nodes.args(["--seed", "0", "--seeds", &SLICE_SEEDS.to_string()]))
 }

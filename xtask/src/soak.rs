@@ -69,11 +69,7 @@ impl Part {
         match self {
             Part::Storms => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
             Part::Nodes => one(format!("cargo xtask sim --nodes --seeds 200 --seed {seed}")),
-            Part::Properties => one(format!(
-                "env PROPTEST_RNG_SEED={seed} cargo test --package broker --package jute --package kafka-wire --package log@{} --package security --package takeover --package tree",
-                // Another crate of that name is among the dependencies.
-                env!("CARGO_PKG_VERSION")
-            )),
+            Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Sql => one(format!("cargo xtask sql --seed {seed}")),
             Part::Suites => one("cargo xtask compat".to_owned()),

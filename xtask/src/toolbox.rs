@@ -37,7 +37,7 @@ pub(crate) fn python(root: &Path) -> Result<PathBuf> {
     process::run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
     process::run(
         Command::new(venv.join("bin").join("python"))
-            .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"])
+            .args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "-r"])
             .arg(&requirements),
     )?;
     fs::write(&stamp, wanted).context("cannot write the stamp of the Python environment")?;

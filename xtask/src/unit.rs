@@ -6,51 +6,52 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::process::{self, Failure};
+use crate::debug::{self, TestProgram};
+use crate::process::{self, Ended};
+use crate::{plan, pool};
 
-/// What a failed run tells of itself.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Failed {
-    /// Arguments of cargo that select a test program: `-p log --lib`.
-    programs: Vec<String>,
-    /// The names of the tests.
-    tests: Vec<String>,
-}
+/// How many test programs run at a time: many of their tests wait for timers, and the last test of a program leaves a core idle.
+const PROGRAMS_AT_A_TIME: usize = 2;
 
 /// Runs every test; returns the names of those that passed only alone.
 pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
-    let mut all = Command::new("cargo");
-    all.current_dir(root).args(["test", "--workspace", "--locked", "--quiet", "--no-fail-fast"]);
-    let Err(Failure { error, printed }) = process::run_and_listen(&mut all) else { return Ok(Vec::new()) };
-    let failed = Failed::read(&printed);
-    // Without them it failed to compile, or a program died.
-    if failed.programs.is_empty() || failed.tests.is_empty() {
-        return Err(error);
+    let programs = debug::build(root)?.tests;
+    let name =
+        |program: &TestProgram| program.source.strip_prefix(root).unwrap_or(&program.source).to_owned();
+    let ended = pool::map(&programs, PROGRAMS_AT_A_TIME, |program| {
+        let begun = plan::now();
+        let ended = process::listen(&mut command(program));
+        let (seconds, printed) = (begun.elapsed().as_secs_f64(), ended.printed.trim());
+        let said = if ended.result.is_ok() { printed.lines().last().unwrap_or_default() } else { printed };
+        println!("{} ({seconds:.1} s): {said}", name(program).display());
+        ended
+    });
+    let mut unsteady = Vec::new();
+    for (program, Ended { result, printed }) in programs.iter().zip(ended) {
+        let Err(error) = result else { continue };
+        let failed = failed_tests(&printed);
+        // The program died.
+        if failed.is_empty() {
+            return Err(error);
+        }
+        println!("\n==> unit: once more, alone: {}", name(program).display());
+        process::run(command(program).args(["--exact", "--test-threads", "1"]).args(&failed))?;
+        unsteady.extend(failed);
     }
-    for program in &failed.programs {
-        println!("\n==> unit: once more, alone: {program}");
-        let mut again = Command::new("cargo");
-        again.current_dir(root).args(["test", "--locked", "--quiet"]).args(program.split(' '));
-        process::run(again.args(["--", "--exact", "--test-threads", "1"]).args(&failed.tests))?;
-    }
-    Ok(failed.tests)
+    Ok(unsteady)
 }
 
-impl Failed {
-    fn read(printed: &str) -> Failed {
-        let mut failed = Failed::default();
-        for line in printed.lines() {
-            let program = line.trim().strip_prefix("`-p ").and_then(|rest| rest.strip_suffix('`'));
-            if let Some(program) = program {
-                failed.programs.push(format!("-p {program}"));
-            }
-            let test = line.strip_prefix("---- ").and_then(|rest| rest.strip_suffix(" stdout ----"));
-            if let Some(test) = test {
-                failed.tests.push(test.to_owned());
-            }
-        }
-        failed
-    }
+/// The program, in the folder in which `cargo test` would start it.
+fn command(program: &TestProgram) -> Command {
+    let mut command = Command::new(&program.executable);
+    command.current_dir(&program.folder).env("CARGO_MANIFEST_DIR", &program.folder).arg("--quiet");
+    command
+}
+
+/// The names of the tests that a program calls failed.
+fn failed_tests(printed: &str) -> Vec<String> {
+    let listed = printed.rsplit_once("\nfailures:\n").map_or("", |(_, listed)| listed);
+    listed.lines().map_while(|line| line.strip_prefix("    ")).map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -58,24 +59,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_run_names_its_programs_and_tests() {
+    fn a_failed_program_names_its_tests_also_those_that_printed_nothing() {
         let printed = "
 failures:
 
 ---- tests::one stdout ----
 thread 'tests::one' panicked
+
 failures:
     tests::one
+    tests::two
 
-test result: FAILED. 2 passed; 1 failed
-
-error: 2 targets failed:
-    `-p broker --lib`
-    `-p zoolog --test docs`
+test result: FAILED. 2 passed; 2 failed
 ";
-        let failed = Failed::read(printed);
-        assert_eq!(failed.programs, ["-p broker --lib", "-p zoolog --test docs"]);
-        assert_eq!(failed.tests, ["tests::one"]);
-        assert_eq!(Failed::read("error: could not compile `broker`"), Failed::default());
+        assert_eq!(failed_tests(printed), ["tests::one", "tests::two"]);
+        assert_eq!(failed_tests("fatal runtime error: stack overflow"), Vec::<String>::new());
     }
 }

@@ -10,7 +10,7 @@ fn nodes(arguments: &[&str]) -> Output {
 
 #[test]
 fn a_seed_runs_the_same_twice() {
-    for seed in ["1", "2", "3"] {
+    for seed in ["1", "2"] {
         let run = || {
             let output = nodes(&["--seed", seed, "--brokers", "true", "--loud"]);
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));

@@ -50,6 +50,12 @@ pub(super) fn check(files: &[File]) -> Vec<Violation> {
                 }
             }
         }
+        for line in examples(&file.text) {
+            report(
+                line,
+                "nothing runs examples in comments: make it a test, or mark it as `text`".to_owned(),
+            );
+        }
         if file.path.starts_with("crates/") && file.path.contains("/src/") {
             for (index, line) in code_outside_tests(file).lines().enumerate() {
                 if line.contains(".unwrap()") {
@@ -62,6 +68,15 @@ pub(super) fn check(files: &[File]) -> Vec<Violation> {
         }
     }
     violations
+}
+
+/// The lines at which doc comments open a block that rustdoc would take for Rust.
+fn examples(text: &str) -> impl Iterator<Item = usize> {
+    let fences = text.lines().zip(1..).filter_map(|(line, number)| {
+        let comment = ["///", "//!"].iter().find_map(|mark| line.trim_start().strip_prefix(mark))?;
+        Some((comment.trim().strip_prefix("```")?, number))
+    });
+    fences.step_by(2).filter(|(language, _)| *language != "text").map(|(_, number)| number)
 }
 
 /// True if `line` holds `mark` with no letter, digit or underscore before or after it.
@@ -129,6 +144,13 @@ mod tests {
                 Vec::<String>::new()
             );
         }
+    }
+
+    #[test]
+    fn an_example_that_nothing_would_run_is_caught() {
+        let block = |language: &str| format!("//! A header.\n//! ```{language}\n//! f();\n//! ```\n");
+        caught("crates/log/src/a.rs", &block(""), "a.rs:2: nothing runs examples");
+        assert_eq!(found("crates/log/src/a.rs", &block("text")), Vec::<String>::new());
     }
 
     #[test]

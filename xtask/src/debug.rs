@@ -1,0 +1,106 @@
+//! The debug build that the checks need: every target of the workspace, compiled once, with clippy as the compiler of our own crates.
+//!
+//! Clippy is rustc with more lints. `cargo clippy` beside `cargo test` would read every crate twice, the outside ones included.
+//! Cargo repeats the warnings of a crate that it need not build again, so a warm checkout fails as a fresh one does.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+
+/// What the build made and said.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Build {
+    pub(crate) tests: Vec<TestProgram>,
+    /// Warnings and errors. A file that is compiled with and without its tests gets each of them twice.
+    remarks: BTreeSet<String>,
+}
+
+/// The compiled tests of one target.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct TestProgram {
+    pub(crate) executable: PathBuf,
+    /// The folder of its crate.
+    pub(crate) folder: PathBuf,
+    /// The first file of its source.
+    pub(crate) source: PathBuf,
+}
+
+/// Builds what has changed; an error with the compiler's words if that fails.
+pub(crate) fn build(root: &Path) -> Result<Build> {
+    let output = Command::new("cargo")
+        .current_dir(root)
+        .args(["build", "--workspace", "--all-targets", "--locked", "--quiet", "--keep-going"])
+        .args(["--message-format", "json"])
+        .env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver")
+        .stdin(Stdio::null())
+        .output()
+        .context("cannot start cargo")?;
+    let build = Build::read(&String::from_utf8_lossy(&output.stdout));
+    if !output.status.success() {
+        bail!("the debug build failed:\n{}{}", build.said(), String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(build)
+}
+
+/// Builds; an error if rustc or clippy warn of anything.
+pub(crate) fn lint(root: &Path) -> Result<()> {
+    let build = build(root)?;
+    if !build.remarks.is_empty() {
+        bail!("warnings count as errors:\n{}", build.said());
+    }
+    Ok(())
+}
+
+impl Build {
+    /// Reads cargo's messages, one to a line.
+    fn read(messages: &str) -> Build {
+        let mut build = Build::default();
+        for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+            build.remarks.extend(message["message"]["rendered"].as_str().map(str::to_owned));
+            build.tests.extend(TestProgram::of(&message));
+        }
+        build
+    }
+
+    fn said(&self) -> String {
+        self.remarks.iter().map(String::as_str).collect()
+    }
+}
+
+impl TestProgram {
+    /// The program that a message of cargo announces, if it is one of tests.
+    fn of(message: &Value) -> Option<TestProgram> {
+        let path = |value: &Value| value.as_str().map(PathBuf::from);
+        let program = TestProgram {
+            executable: path(&message["executable"])?,
+            folder: path(&message["manifest_path"])?.parent()?.to_owned(),
+            source: path(&message["target"]["src_path"])?,
+        };
+        (message["profile"]["test"] == true).then_some(program)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_names_its_test_programs_and_each_warning_once() {
+        let messages = r#"
+{"reason":"compiler-message","message":{"rendered":"warning: unused variable\n"}}
+{"reason":"compiler-artifact","manifest_path":"log/Cargo.toml","target":{"src_path":"log/src/lib.rs"},"profile":{"test":false},"executable":null}
+{"reason":"compiler-message","message":{"rendered":"warning: unused variable\n"}}
+{"reason":"compiler-artifact","manifest_path":"log/Cargo.toml","target":{"src_path":"log/src/lib.rs"},"profile":{"test":true},"executable":"log-1"}
+{"reason":"compiler-artifact","manifest_path":"log/Cargo.toml","target":{"src_path":"log/examples/a.rs"},"profile":{"test":false},"executable":"a"}
+{"reason":"build-finished","success":true}
+"#;
+        let build = Build::read(messages);
+        let program =
+            TestProgram { executable: "log-1".into(), folder: "log".into(), source: "log/src/lib.rs".into() };
+        assert_eq!(build.tests, [program]);
+        assert_eq!(build.said(), "warning: unused variable\n");
+    }
+}
