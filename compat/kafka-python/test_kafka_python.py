@@ -19,8 +19,9 @@ def admin(kafka_address):
 
 @pytest.fixture
 def topic(admin, name):
-    """A topic with three partitions."""
-    admin.create_topics({name: {"num_partitions": 3, "replication_factor": topics.replicas()}}, wait_for_metadata=True)
+    """A topic with three partitions, which keeps also the records that tests date years back."""
+    wanted = {"num_partitions": 3, "replication_factor": topics.replicas(), "configs": {"retention.ms": "-1"}}
+    admin.create_topics({name: wanted}, wait_for_metadata=True)
     return name
 
 

@@ -126,7 +126,8 @@ def test_large_records_pass(kafka_address, name):
 
 
 def test_positions_by_offset_and_time(kafka_address, name):
-    topics.create(kafka_address, name)
+    # Its records are years old: the next check of retention would take them.
+    topics.create(kafka_address, name, retention_ms=-1)
     sender = producer(kafka_address)
     for number in range(10):
         sender.produce(name, str(number), timestamp=1_700_000_000_000 + number * 1000)
