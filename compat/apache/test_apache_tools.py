@@ -104,6 +104,7 @@ def test_config_command(tool, kafka_address, name):
     assert "num.partitions=" in brokers
 
 
+@pytest.mark.long
 def test_client_quotas(tool, name):
     command = "kafka.admin.ConfigCommand"
     both = ["--entity-type", "users", "--entity-name", name, "--entity-type", "clients", "--entity-name", "app"]

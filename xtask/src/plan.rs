@@ -19,7 +19,7 @@ use crate::{debug, guard, pool, process, programs, release, scripts, sim, tidy, 
 /// How many suites run at a time.
 const SUITES_AT_A_TIME: usize = 5;
 
-/// A step that runs alone.
+/// A step before the suites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     Format,
@@ -63,10 +63,15 @@ impl Check {
         Check::Deny,
         Check::Clippy,
         Check::Unit,
-        Check::Nodes,
         Check::Server,
         Check::Guard,
+        Check::Nodes,
     ];
+
+    /// The checks run in two lanes side by side, one behind each build, so that no core is idle while a build or a test comes to its end.
+    const fn is_in_first_lane(self) -> bool {
+        !matches!(self, Check::Server | Check::Guard | Check::Nodes)
+    }
 
     const fn name(self) -> &'static str {
         match self {
@@ -162,15 +167,15 @@ impl Entry {
 /// Runs the plan; an error if any step failed.
 pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
     let plan = Plan::whole(root)?.only(only)?;
+    let lanes: [Vec<Check>; 2] =
+        plan.checks.iter().copied().partition(|check| check.is_in_first_lane()).into();
     let mut account: Vec<Entry> = std::thread::scope(|scope| {
-        if plan.checks.contains(&Check::Server) {
-            scope.spawn(|| release::build_meanwhile(root));
-        }
         // Downloads wait for the network. What fails here is tried again, and told, before the suites begin.
         if !plan.suites.is_empty() {
             scope.spawn(|| install(root, &plan.suites));
         }
-        plan.checks.iter().map(|check| check.run(root)).collect()
+        let run = |lane: &Vec<Check>| lane.iter().map(|check| check.run(root)).collect::<Vec<_>>();
+        pool::map(&lanes, lanes.len(), run).into_iter().flatten().collect()
     });
     if !plan.suites.is_empty() {
         account.extend(side_by_side(root, &plan.suites, Extent::Slice)?);

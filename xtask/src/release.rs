@@ -15,8 +15,3 @@ const ARGUMENTS: [&str; 7] = ["build", "--release", "--locked", "--package", "zo
 pub(crate) fn build(root: &Path) -> Result<()> {
     process::run(Command::new("cargo").current_dir(root).args(ARGUMENTS))
 }
-
-/// The same in silence, beside other steps: alone its last crates would leave a core idle. [`build`] waits for it, and says what went wrong.
-pub(crate) fn build_meanwhile(root: &Path) {
-    process::succeeds(Command::new("cargo").current_dir(root).args(ARGUMENTS));
-}

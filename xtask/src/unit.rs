@@ -11,7 +11,7 @@ use crate::process::{self, Ended};
 use crate::{plan, pool};
 
 /// How many test programs run at a time: many of their tests wait for timers, and the last test of a program leaves a core idle.
-const PROGRAMS_AT_A_TIME: usize = 2;
+const PROGRAMS_AT_A_TIME: usize = 3;
 
 /// Runs every test; returns the names of those that passed only alone.
 pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
