@@ -9,10 +9,11 @@ from harness.node import from_environment
 from manual import pages
 
 PAGES = ["README.md", "docs/start.md", "docs/using/command-line.md", "docs/operating/cluster.md", "docs/operating/secured.md"]
+LONG_PAGES = ["docs/using/zookeeper.md", "docs/using/kafka.md", "docs/using/znodes-topic.md"]
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize("page", [*PAGES, *(pytest.param(page, marks=pytest.mark.long) for page in LONG_PAGES)])
 def test_every_command_of_a_page_does_what_it_says(page: str) -> None:
     if from_environment():
         pytest.skip("the pages start their own servers")
