@@ -1,6 +1,6 @@
 //! `cargo xtask bench` and `cargo xtask cost`: build the server as users run it and let bench/ measure it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -10,7 +10,7 @@ use crate::{compat, process, toolbox};
 /// The profiles of bench/pom.xml: Apache's servers.
 const JAR_SETS: [&str; 2] = ["zookeeper-3.9.5", "kafka-4.3.1"];
 
-/// Measures the server beside Apache's and writes bench/results and the figures of docs/internals/performance.md.
+/// Measures the server beside its peers and writes bench/results and the figures of docs/internals/performance.md.
 pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     let jars = root.join("target").join("bench").join("jars");
     toolbox::copy_jars(&root.join("bench").join("pom.xml"), &JAR_SETS, &jars)?;
@@ -21,7 +21,22 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     }
     let mut command = bench(root, "peers");
     command.arg("--binary").arg(compat::server(root)).arg("--jars").arg(jars);
+    if let Some(etcd) = build_etcd(root)? {
+        command.arg("--etcd").arg(etcd);
+    }
     process::run(report_paths(root, &mut command).args(arguments))
+}
+
+/// Builds bench/etcd and returns the program; none on a machine without Go.
+fn build_etcd(root: &Path) -> Result<Option<PathBuf>> {
+    if !process::succeeds(Command::new("go").arg("version")) {
+        return Ok(None);
+    }
+    let program = root.join("target").join("bench").join("etcd");
+    process::run(
+        Command::new("go").current_dir(root.join("bench").join("etcd")).args(["build", "-o"]).arg(&program),
+    )?;
+    Ok(Some(program))
 }
 
 /// A profile names functions, which the stripped release binary can't.

@@ -1,7 +1,7 @@
 //! Runs workloads turn by turn: ours, the peer's, ours, the peer's.
 //!
 //! Workloads that follow each other and want the same warm clusters share them. Both sides are warmed up by the workload itself before
-//! its turns count, the peer for longer, because its code is compiled while it runs. A workload that fails is reported and left out;
+//! its turns count, a peer in Java for longer, because its code is compiled while it runs. A workload that fails is reported and left out;
 //! the clusters that it may have spoiled are not used again.
 use super::figures::{Figure, PER_CPU_SECOND, PER_SECOND};
 use super::server::{Cluster, Context, Kind, Variant};
@@ -159,7 +159,9 @@ impl<'a> Alternation<'a> {
             None => Pair::start(self.context, workload)?,
         };
         self.turn(workload, &mut pair.ours, lengths.ours, rate).context("warming up ours")?;
-        if let Some(theirs) = &mut pair.theirs {
+        if let Some(theirs) = pair.theirs.as_mut().filter(|theirs| !theirs.kind().is_compiled_late()) {
+            self.turn(workload, theirs, lengths.ours, rate).context("warming up the peer")?;
+        } else if let Some(theirs) = &mut pair.theirs {
             // The nodes share the processors, and each has to compile its code. One turn as long as all would outlast sessions that are silent.
             let (length, turns) =
                 if pair.warmed { (lengths.peer_later, 1) } else { (lengths.peer_first, workload.nodes) };

@@ -13,6 +13,8 @@ use std::process::{Command, Stdio};
 /// The folders of `Context::jars`, which are profiles of bench/pom.xml.
 pub(crate) const ZOOKEEPER: &str = "zookeeper-3.9.5";
 pub(crate) const KAFKA: &str = "kafka-4.3.1";
+/// What bench/etcd/go.mod asks for.
+pub(crate) const ETCD: &str = "etcd-3.7.4";
 /// zkServer.sh's and zkEnv.sh's.
 pub(crate) const ZOOKEEPER_JVM: &str = "-Xmx1000m -XX:+HeapDumpOnOutOfMemoryError -Dcom.sun.management.jmxremote \
      -Dcom.sun.management.jmxremote.local.only=false";
@@ -36,7 +38,7 @@ pub(crate) struct Layout {
     pub(crate) kafka: Vec<SocketAddr>,
     /// Where they connect with TLS, if there is a certificate.
     pub(crate) secured: Vec<SocketAddr>,
-    /// Where Apache's servers reach each other.
+    /// Where the peers' servers reach each other.
     pub(crate) quorum: Vec<SocketAddr>,
     /// Where ZooKeeper's servers elect their leader.
     pub(crate) election: Vec<SocketAddr>,
@@ -80,6 +82,8 @@ impl Launch {
             Kind::Zoolog => self.zoolog(node),
             Kind::ZooKeeper => self.zookeeper(node),
             Kind::Kafka => self.kafka(node),
+            // It is told everything by flags.
+            Kind::Etcd => return Ok(()),
         };
         let text = settings.iter().fold(String::new(), |mut text, (key, value)| {
             let _infallible = writeln!(text, "{key}={value}");
@@ -88,14 +92,14 @@ impl Launch {
         let file = self.file(node);
         fs::write(&file, text).with_context(|| format!("writing {}", file.display()))?;
         match self.kind {
-            Kind::Zoolog => Ok(()),
+            Kind::Zoolog | Kind::Etcd => Ok(()),
             Kind::ZooKeeper => Ok(fs::write(data.join("myid"), (node + 1).to_string())?),
             Kind::Kafka => self.format(node),
         }
     }
 
     /// The command that starts a node.
-    pub(crate) fn command(&self, node: usize) -> Command {
+    pub(crate) fn command(&self, node: usize) -> Result<Command> {
         let mut command = match self.kind {
             Kind::Zoolog => {
                 let mut command = Command::new(&self.context.binary);
@@ -106,9 +110,27 @@ impl Launch {
                 self.java(ZOOKEEPER, ZOOKEEPER_JVM, "org.apache.zookeeper.server.quorum.QuorumPeerMain")
             }
             Kind::Kafka => self.java(KAFKA, KAFKA_JVM, "kafka.Kafka"),
+            Kind::Etcd => return self.etcd(node),
         };
         command.arg(self.file(node)).current_dir(&self.folder);
-        command
+        Ok(command)
+    }
+
+    fn etcd(&self, node: usize) -> Result<Command> {
+        let members = self.layout.quorum.iter().enumerate();
+        let members: Vec<String> =
+            members.map(|(node, address)| format!("node{node}=http://{address}")).collect();
+        let (clients, peers) = (self.layout.zookeeper[node], self.layout.quorum[node]);
+        let mut command = Command::new(self.context.etcd()?);
+        command.args(["serve", "--log-level=error", "--data-dir"]).arg(self.data(node)).args([
+            format!("--name=node{node}"),
+            format!("--listen-client-urls=http://{clients}"),
+            format!("--advertise-client-urls=http://{clients}"),
+            format!("--listen-peer-urls=http://{peers}"),
+            format!("--initial-advertise-peer-urls=http://{peers}"),
+            format!("--initial-cluster={}", members.join(",")),
+        ]);
+        Ok(command)
     }
 
     fn java(&self, jars: &str, options: &str, class: &str) -> Command {

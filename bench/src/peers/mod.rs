@@ -1,9 +1,10 @@
-//! The server beside Apache ZooKeeper and Apache Kafka, measured side by side in one run on one machine.
+//! The server beside Apache ZooKeeper, Apache Kafka and etcd, measured side by side in one run on one machine.
 //!
 //! `server` starts clusters of all three, `workload` says what a measurement is, `alternate` runs them turn by turn, `store` keeps
 //! the raw figures; from them `report` writes every table, `plots` draws, and `summary` renews the few figures of the manual. `limits`
-//! measures the machine. `zk` and `kafka` are the workloads with their load generators.
+//! measures the machine. `zk`, `kafka` and `etcd` are the workloads with their load generators.
 mod alternate;
+mod etcd;
 mod figures;
 mod flames;
 mod integration;
@@ -41,6 +42,9 @@ pub(crate) struct Arguments {
     /// The folder with the jars of Apache's servers, a folder for each
     #[arg(long)]
     jars: PathBuf,
+    /// The program of bench/etcd; the workloads beside etcd fail without it
+    #[arg(long)]
+    etcd: Option<PathBuf>,
     /// The folder in which the servers' data folders are made; it decides which disk is measured
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
@@ -85,6 +89,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let context = Context {
         binary: std::path::absolute(&arguments.binary)?,
         jars: std::path::absolute(&arguments.jars)?,
+        etcd: arguments.etcd.as_ref().map(std::path::absolute).transpose()?,
         folder: std::path::absolute(&arguments.folder)?,
         clock: Arc::new(SystemClock::new()),
     };
@@ -151,6 +156,7 @@ fn workloads(quick: bool) -> Vec<Workload> {
     let mut workloads = zk::workloads(quick);
     workloads.extend(integration::workloads(quick));
     workloads.extend(kafka::workloads(quick));
+    workloads.extend(etcd::workloads(quick));
     workloads
 }
 

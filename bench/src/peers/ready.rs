@@ -1,4 +1,5 @@
-//! When a node serves: it gives a ZooKeeper client a session, and tells a Kafka client of all brokers.
+//! When a node serves: it gives a ZooKeeper client a session, and tells a Kafka client of all brokers; etcd takes a write.
+use super::etcd::gateway;
 use super::server::{Cluster, Kind};
 use super::zk::session::Session;
 use crate::connection::Connection;
@@ -23,6 +24,7 @@ pub(super) fn wait(cluster: &mut Cluster, node: usize, running: usize) -> Result
             Kind::Zoolog => zookeeper_serves(zookeeper).and_then(|()| kafka_serves(kafka, running)),
             Kind::ZooKeeper => zookeeper_serves(zookeeper),
             Kind::Kafka => kafka_serves(kafka, running),
+            Kind::Etcd => gateway::put(zookeeper),
         };
         match serves {
             Ok(()) => return Ok(()),

@@ -1,10 +1,9 @@
 //! bench/results/peers.md: what is wanted and what was measured, then every figure. Everything in it comes from the store.
 use super::figures::{Better, FLOOR_P99_US, P99_US};
-use super::launch::{KAFKA, KAFKA_JVM, ZOOKEEPER, ZOOKEEPER_JVM};
+use super::launch::{ETCD, KAFKA, KAFKA_JVM, ZOOKEEPER, ZOOKEEPER_JVM};
 use super::limits::Limit;
 use super::plots;
 use super::ratios::{Comparison, Judged, Ratio, comparisons, judged};
-use super::server::Kind;
 use super::store::{Record, Store, median, values};
 use std::fmt::Write as _;
 
@@ -27,7 +26,7 @@ looking at any request. p99 in microseconds, under the same load, right after ou
 /// The whole page.
 pub(crate) fn text(store: &Store) -> String {
     let mut text = String::from(
-        "# Zoolog beside Apache ZooKeeper and Apache Kafka: every figure\n\n\
+        "# Zoolog beside Apache ZooKeeper, Apache Kafka and etcd: every figure\n\n\
          Written by `cargo xtask bench`. [Performance](../../docs/internals/performance.md) has the most important figures, \
          and says how all of them are measured.\n\n",
     );
@@ -84,7 +83,7 @@ fn goals(text: &mut String, judged: &[Judged<'_>]) {
                     "| {row} | `{}` | {} | {} | {} | {} | {} |\n",
                     judged.record.name,
                     judged.goal.figure,
-                    peer(judged.record.peer),
+                    judged.record.peer.name(),
                     goal(judged),
                     ratio(Some(judged.ratio)),
                     if judged.reached() { "yes" } else { "**no**" }
@@ -113,7 +112,7 @@ fn how(text: &mut String, store: &Store) {
             "- {ZOOKEEPER}: `java {ZOOKEEPER_JVM} org.apache.zookeeper.server.quorum.QuorumPeerMain`\n"
         ),
     );
-    put(text, format_args!("- {KAFKA}: `java {KAFKA_JVM} kafka.Kafka`\n\n"));
+    put(text, format_args!("- {KAFKA}: `java {KAFKA_JVM} kafka.Kafka`\n- {ETCD}, with its Go client\n\n"));
     let quick = store.records.iter().filter(|record| record.quick).count();
     let days = store.records.iter().map(|record| day(record.measured_ms));
     if let (Some(first), Some(last)) = (days.clone().min(), days.max()) {
@@ -253,14 +252,6 @@ pub(crate) fn number(value: f64) -> String {
     grouped
 }
 
-fn peer(kind: Kind) -> &'static str {
-    match kind {
-        Kind::Zoolog => "-",
-        Kind::ZooKeeper => "ZooKeeper",
-        Kind::Kafka => "Kafka",
-    }
-}
-
 /// The day of a time in milliseconds since 1970, in UTC: year-month-day.
 fn day(ms: i64) -> String {
     const MS_PER_DAY: i64 = 86_400_000;
@@ -281,6 +272,7 @@ fn day(ms: i64) -> String {
 mod tests {
     use super::*;
     use crate::peers::figures::Figure;
+    use crate::peers::server::Kind;
     use crate::peers::workload::Workload;
 
     #[test]

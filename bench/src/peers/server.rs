@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -30,6 +30,25 @@ pub(crate) enum Kind {
     ZooKeeper,
     /// Apache Kafka, each node broker and controller.
     Kafka,
+    /// etcd, whose clients connect where ZooKeeper's would.
+    Etcd,
+}
+
+impl Kind {
+    /// What its makers call it.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Kind::Zoolog => "Zoolog",
+            Kind::ZooKeeper => "ZooKeeper",
+            Kind::Kafka => "Kafka",
+            Kind::Etcd => "etcd",
+        }
+    }
+
+    /// Whether its code is compiled while it runs, so that it needs a long warm-up.
+    pub(crate) const fn is_compiled_late(self) -> bool {
+        matches!(self, Kind::ZooKeeper | Kind::Kafka)
+    }
 }
 
 /// Settings that a comparison may vary.
@@ -49,9 +68,18 @@ pub(crate) struct Context {
     pub(crate) binary: PathBuf,
     /// The folder with a folder of jars for each of Apache's servers.
     pub(crate) jars: PathBuf,
+    /// The program of bench/etcd, where Go could build it.
+    pub(crate) etcd: Option<PathBuf>,
     /// The folder in which clusters make theirs; it decides which disk is measured.
     pub(crate) folder: PathBuf,
     pub(crate) clock: Arc<SystemClock>,
+}
+
+impl Context {
+    /// The program of bench/etcd.
+    pub(crate) fn etcd(&self) -> Result<&Path> {
+        self.etcd.as_deref().context("etcd is not built; install Go")
+    }
 }
 
 /// One cluster.
@@ -127,6 +155,10 @@ impl Cluster {
         self.launch.kind
     }
 
+    pub(crate) fn context(&self) -> &Context {
+        &self.launch.context
+    }
+
     pub(crate) fn clock(&self) -> &SystemClock {
         &self.launch.context.clock
     }
@@ -192,7 +224,7 @@ impl Cluster {
     /// Starts a node that was killed, or never started, without waiting for it.
     pub(crate) fn restart(&mut self, node: usize) -> Result<()> {
         ensure!(self.nodes[node].is_none(), "node {} runs already", node + 1);
-        let process = Process::spawn(&mut self.launch.command(node), &self.launch.output(node))?;
+        let process = Process::spawn(&mut self.launch.command(node)?, &self.launch.output(node))?;
         self.nodes[node] = Some(process);
         Ok(())
     }

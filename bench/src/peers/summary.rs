@@ -4,6 +4,7 @@ use super::plots;
 use super::ratios::comparisons;
 use super::report::number;
 use super::store::{Record, Store};
+use super::zk::RESTART_MS;
 use anyhow::{Context as _, Result};
 use std::path::Path;
 
@@ -13,7 +14,7 @@ const BEGIN: &str = "<!-- figures: written by `cargo xtask bench --report` -->\n
 const END: &str = "<!-- figures: end -->\n";
 
 /// What a row says, and the workload and figure that it shows.
-const ROWS: [(&str, &str, &str); 16] = [
+const ROWS: [(&str, &str, &str); 19] = [
     ("znodes created a second, one node", "zk/create/100B/32x32/1node", PER_SECOND),
     ("the same, three nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
     ("znodes read a second, three nodes", "zk/get/100B/32x32/3nodes", PER_SECOND),
@@ -46,6 +47,13 @@ const ROWS: [(&str, &str, &str); 16] = [
     ("2,000 partitions created", "kafka/partitions/2000/1node", "ms to create"),
     ("memory under load", "kafka/memory/under-load/1node", RSS_MIB),
     ("no records after a partition's leader was killed", "kafka/recovery/partition-leader/3nodes", TOOK_MS),
+    (
+        "keys created on three nodes, per second of processor time",
+        "etcd/create/100B/32x32/3nodes",
+        PER_CPU_SECOND,
+    ),
+    ("a lone write, median, three nodes", "etcd/create/100B/1x1/3nodes", P50_US),
+    ("a start with a million keys, after a kill", "etcd/znodes-1000000/100B/1node", RESTART_MS),
 ];
 
 /// Renews the section in the page.
@@ -66,7 +74,7 @@ pub(crate) fn renewed(page: &str, store: &Store) -> Option<String> {
 
 fn section(store: &Store) -> String {
     let mut text = format!(
-        "![How many times better than the peer](../../{}/{})\n\n| what | Zoolog | ZooKeeper or Kafka | times better |\n|---|---|---|---|\n",
+        "![How many times better than the peer](../../{}/{})\n\n| what | Zoolog | the peer | times better |\n|---|---|---|---|\n",
         plots::FOLDER,
         plots::HEADLINE
     );
@@ -85,8 +93,8 @@ fn row(what: &str, record: &Record, figure: &str) -> Option<String> {
     let found = comparisons.iter().find(|comparison| comparison.figure == figure)?;
     let better = found.ratio.map_or("-".to_owned(), |ratio| format!("{:.1}", ratio.advantage(found.better)));
     let theirs = found.theirs.map_or("-".to_owned(), |value| with_unit(figure, value));
-    let (peer, ours) = (record.peer, with_unit(figure, found.ours));
-    Some(format!("| {peer:?}: {what} | {ours} | {theirs} | {better} |\n"))
+    let (peer, ours) = (record.peer.name(), with_unit(figure, found.ours));
+    Some(format!("| {peer}: {what} | {ours} | {theirs} | {better} |\n"))
 }
 
 /// A value as people say it.

@@ -10,6 +10,10 @@ mod size;
 mod throughput;
 mod watches;
 
+pub(crate) use script::MULTI_OPS;
+pub(crate) use size::{REST, RESTART_MS, ZNODES, memory};
+pub(crate) use watches::WATCHERS;
+
 use super::workload::{State, Workload};
 
 /// All of them, or those of the short run.

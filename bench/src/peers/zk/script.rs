@@ -12,7 +12,7 @@ const STAT_BYTES: usize = 68;
 const MULTI_HEADER_BYTES: usize = 9;
 const LENGTH_BYTES: usize = 4;
 /// The operations of a multi.
-pub(super) const MULTI_OPS: usize = 10;
+pub(crate) const MULTI_OPS: usize = 10;
 /// One in so many of a mixed load is a write.
 const MIXED_WRITE_EVERY: u64 = 10;
 /// Znodes that gets and sets go to.

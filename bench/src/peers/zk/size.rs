@@ -11,16 +11,16 @@ use jute::{PathRequest, Request, Response};
 use std::time::Duration;
 
 const SESSIONS: usize = 10_000;
-const ZNODES: usize = 1_000_000;
+pub(crate) const ZNODES: usize = 1_000_000;
 const ZNODE_BYTES: usize = 100;
 const CONNECTIONS: usize = 32;
 const WINDOW: usize = 32;
 /// How long a server is left alone before its memory is read.
-const REST: Duration = Duration::from_secs(3);
+pub(crate) const REST: Duration = Duration::from_secs(3);
 /// How long its processor time is watched while nobody asks for anything.
 const IDLE: Duration = Duration::from_secs(5);
 const IDLE_CPU: &str = "idle CPU ms per second";
-const RESTART_MS: &str = "restart ms";
+pub(crate) const RESTART_MS: &str = "restart ms";
 const PATIENCE_US: u64 = 120_000_000;
 const PAUSE: Duration = Duration::from_millis(1);
 const ROOT: &str = "/million";
@@ -74,7 +74,8 @@ fn memory_and_idle_cpu(cluster: &Cluster) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-fn memory(cluster: &Cluster) -> Result<Vec<Figure>> {
+/// What all nodes have resident, now and at most.
+pub(crate) fn memory(cluster: &Cluster) -> Result<Vec<Figure>> {
     const MIB: f64 = 1_048_576.0;
     let usage = cluster.usage()?;
     Ok(vec![

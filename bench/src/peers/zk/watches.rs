@@ -11,7 +11,7 @@ use base::SystemClock;
 use hdrhistogram::Histogram;
 use jute::{PathWatchRequest, Request, xid};
 
-const WATCHERS: usize = 1_000;
+pub(crate) const WATCHERS: usize = 1_000;
 /// An answer or an event has far less.
 const INPUT_BYTES: usize = 4 << 10;
 const PATIENCE_US: u64 = 30_000_000;

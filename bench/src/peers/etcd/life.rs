@@ -1,0 +1,63 @@
+//! etcd's life: its start, a start with a million keys, and how long clients wait when its leader is killed.
+use super::gateway;
+use super::load::{End, Load};
+use crate::peers::figures::{Figure, PER_SECOND, TOOK_MS};
+use crate::peers::server::Cluster;
+use crate::peers::workload::Plan;
+use crate::peers::zk::{MULTI_OPS, REST, RESTART_MS, ZNODES, memory};
+use anyhow::{Context as _, Result, ensure};
+use std::time::Duration;
+
+/// Between two attempts of a client that waits for a server.
+const PAUSE: Duration = Duration::from_millis(1);
+const PATIENCE_US: u64 = 120_000_000;
+const ROOT: &str = "/million";
+
+/// From the start of the process to the first acknowledged write.
+pub(super) fn start(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
+    cluster.spawn()?;
+    let address = cluster.zookeeper()[0];
+    let ((), took) = until(cluster, cluster.spawned_us(), || gateway::put(address))?;
+    Ok(vec![Figure::lower(TOOK_MS, took)])
+}
+
+/// Memory with many keys, and the start after a kill with them.
+pub(super) fn million(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
+    let outcome = Load::busy("create10").run(cluster, &End::Filled(ROOT, ZNODES / MULTI_OPS))?;
+    std::thread::sleep(REST);
+    let mut figures = memory(cluster)?;
+    figures.push(Figure::higher(PER_SECOND, ZNODES as f64 * 1e6 / outcome.elapsed_us));
+    cluster.kill(0)?;
+    let (begun, address) = (crate::now_us(cluster.clock()), cluster.zookeeper()[0]);
+    cluster.restart(0)?;
+    let (found, took) = until(cluster, begun, || gateway::count(address, ROOT))?;
+    ensure!(found == ZNODES, "{found} keys are there after the restart");
+    figures.push(Figure::lower(RESTART_MS, took));
+    Ok(figures)
+}
+
+/// From the kill of the leader until each survivor has acknowledged a write.
+pub(super) fn recovery(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
+    let mut survivors = cluster.zookeeper().to_vec();
+    let leader = survivors.iter().position(|address| gateway::leads(*address).unwrap_or(false));
+    let leader = leader.context("no node says that it leads")?;
+    survivors.remove(leader);
+    let killed = crate::now_us(cluster.clock());
+    cluster.kill(leader)?;
+    let ((), took) = until(cluster, killed, || survivors.iter().copied().try_for_each(gateway::put))?;
+    Ok(vec![Figure::lower(TOOK_MS, took)])
+}
+
+/// Tries until it works; what it returned, and the milliseconds since `begun_us`.
+fn until<T>(cluster: &mut Cluster, begun_us: u64, attempt: impl Fn() -> Result<T>) -> Result<(T, f64)> {
+    loop {
+        let result = attempt();
+        let took_us = crate::now_us(cluster.clock()) - begun_us;
+        match result {
+            Ok(value) => return Ok((value, took_us as f64 / 1e3)),
+            Err(error) if took_us > PATIENCE_US => return Err(error),
+            Err(_) => std::thread::sleep(PAUSE),
+        }
+        cluster.check()?;
+    }
+}
