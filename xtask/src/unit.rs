@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::debug::{self, TestProgram};
 use crate::process::{self, Ended};
@@ -16,6 +16,7 @@ const PROGRAMS_AT_A_TIME: usize = 3;
 /// Runs every test; returns the names of those that passed only alone.
 pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
     let programs = debug::build(root)?.tests;
+    ensure!(!programs.is_empty(), "cargo names no program of tests; has the form of its messages changed?");
     let name =
         |program: &TestProgram| program.source.strip_prefix(root).unwrap_or(&program.source).to_owned();
     let ended = pool::map(&programs, PROGRAMS_AT_A_TIME, |program| {
