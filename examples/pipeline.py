@@ -20,7 +20,9 @@ settings = {}
 
 @zk.DataWatch(SETTINGS)
 def follow(data, stat):
-    settings.update(json.loads(data))
+    # A znode that is deleted has no data; the last settings stay.
+    if data is not None:
+        settings.update(json.loads(data))
 
 
 producer = KafkaProducer(bootstrap_servers=KAFKA, acks="all")
