@@ -21,6 +21,12 @@ fn a_leader_whose_file_leaves_it_out_stays_while_the_others_need_a_damaged_repli
     assert!(broken.is_none(), "{broken:?}");
 }
 
+#[test]
+fn no_progress_is_demanded_of_two_voters_one_of_which_lost_its_disk_before_the_leader_could_know() {
+    let broken = sweep(58_878_156_696, 1, 1, None).broken;
+    assert!(broken.is_none(), "{broken:?}");
+}
+
 /// Those that these seeds find; `cargo xtask sim --mutants` plants every one.
 #[test]
 fn planted_bugs_are_found() {

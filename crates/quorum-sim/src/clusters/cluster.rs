@@ -8,6 +8,7 @@ use quorum::{Config, Event, LogOffset, LogView, Quorum, ReplicaId};
 use uuid::Uuid;
 
 use super::clock::Clock;
+use super::loss::Loss;
 use super::place::{Item, Place};
 use super::traffic::{Asker, Traffic, Weather};
 use crate::log::{Entry, Payload, VirtualLog};
@@ -252,6 +253,12 @@ impl Cluster {
         self.traffic.break_connections(id);
     }
 
+    fn crash_with_loss(&mut self, id: i32) {
+        self.crash(id);
+        let Machine { config, generation, .. } = self.machine(id);
+        self.traffic.loss = Some(Loss::new(config, *generation, self.traffic.now));
+    }
+
     /// Starts a node after a while.
     pub fn restart_later(&mut self, id: i32, delay: u64) {
         self.traffic.push(delay, Item::Restart { node: id });
@@ -259,7 +266,7 @@ impl Cluster {
 
     /// The disk is gone: the node comes back empty, under another directory id.
     pub fn wipe(&mut self, id: i32, directory: Uuid) {
-        self.crash(id);
+        self.crash_with_loss(id);
         let machine = self.machine_mut(id);
         let lost = machine.config.local;
         machine.node.disk = Disk::default();
@@ -278,7 +285,7 @@ impl Cluster {
 
     /// The last flushed entries can't be read any more.
     pub fn damage(&mut self, id: i32, entries: i64) {
-        self.crash(id);
+        self.crash_with_loss(id);
         let machine = self.machine_mut(id);
         let log = &mut machine.node.disk.log;
         let mut end = (log.end_offset() - entries).max(log.start);
@@ -387,6 +394,12 @@ impl Cluster {
         match item {
             Item::Request { from, generation, to, peer, number, request } => {
                 let asker = Asker::Node { id: from, generation, peer, number };
+                if matches!(request, Request::Fetch(_)) && self.leaders().contains(&to) {
+                    let (is_damaged, now) = (self.node(from).disk.damaged, self.traffic.now);
+                    let loss = self.traffic.loss.take();
+                    self.traffic.loss =
+                        loss.and_then(|loss| loss.after_fetch(from, generation, is_damaged, now));
+                }
                 // Nobody listens where a voter was named who hasn't come yet.
                 match self.ids().contains(&to) && self.machine(to).is_up {
                     true => self.take_request(asker, to, request),

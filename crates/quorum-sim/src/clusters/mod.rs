@@ -2,6 +2,7 @@
 
 mod clock;
 mod cluster;
+mod loss;
 mod outage;
 mod place;
 mod random;

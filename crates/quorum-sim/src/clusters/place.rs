@@ -4,6 +4,7 @@ use quorum::message::{Request, Response};
 use quorum::{Action, Failure, LogOffset, LogView, Millis, Peer, ReplicaId, VoterSet};
 
 use super::clock::Clock;
+use super::loss::Loss;
 use super::traffic::{Asker, Traffic};
 use crate::laws::{History, Law, Violation};
 use crate::log::{Entry, Payload};
@@ -106,7 +107,11 @@ impl Around for Place<'_> {
             promise(committed, Law::Contract, || {
                 format!("{} changes the voters before anything of epoch {epoch} is committed", node.id())
             })?;
-            let ids: Vec<i32> = log.voters(from).iter().flat_map(|(_, set)| ids(set)).collect();
+            let sets = log.voters(from);
+            let is_overtaken =
+                |loss: &Loss| sets.iter().any(|(_, set)| loss.overtakes(set, self.traffic.now));
+            self.traffic.is_overtaken |= self.traffic.loss.as_ref().is_some_and(is_overtaken);
+            let ids: Vec<i32> = sets.iter().flat_map(|(_, set)| ids(set)).collect();
             self.traffic.report(|| format!("{} makes {} the voters", node.id(), listed(&ids)));
         }
         self.traffic.written.appended(log, from, is_own)

@@ -171,8 +171,11 @@ pub(super) fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
     let mut cluster = build(seed, mutant, is_loud);
     let mut random = Random(seed ^ 0x5EED);
     storm(&mut cluster, &mut random);
-    heal(&mut cluster);
-    come_and_go(&mut cluster, &mut random);
+    calm(&mut cluster);
+    if !cluster.traffic.is_overtaken {
+        heal(&mut cluster);
+        come_and_go(&mut cluster, &mut random);
+    }
     cluster
 }
 
@@ -189,8 +192,8 @@ fn storm(cluster: &mut Cluster, random: &mut Random) {
     }
 }
 
-/// Everything runs and reaches everything: one leader, and each replica holds what is written from now on.
-fn heal(cluster: &mut Cluster) {
+/// Everything runs and reaches everything, until every leader can know what was lost.
+fn calm(cluster: &mut Cluster) {
     cluster.set_weather(Weather::default());
     cluster.join();
     for id in cluster.ids() {
@@ -201,6 +204,13 @@ fn heal(cluster: &mut Cluster) {
         }
         cluster.start(id);
     }
+    cluster.run_until_holds(HEAL_MS, "a loss is known", |cluster| {
+        cluster.traffic.loss.as_ref().is_none_or(|loss| loss.known_at() <= cluster.now())
+    });
+}
+
+/// One leader, and each replica holds what is written from now on.
+fn heal(cluster: &mut Cluster) {
     cluster.run_until_holds(HEAL_MS, "one leader that everybody follows", |cluster| {
         let leader = cluster.leader();
         leader.is_some()

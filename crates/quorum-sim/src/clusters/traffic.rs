@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorum::message::{ErrorCode, Request, Response};
 use quorum::{Failure, Peer, ReplicaId};
 
+use super::loss::Loss;
 use super::place::Item;
 use super::random::Random;
 use super::written::Written;
@@ -64,6 +65,9 @@ pub(super) struct Traffic {
     pub(super) operator_answers: Vec<Response>,
     /// Replicas whose disk is gone.
     pub(super) wiped: BTreeSet<ReplicaId>,
+    pub(super) loss: Option<Loss>,
+    /// Whether a leader has made voters that need a disk which it couldn't know to be lost.
+    pub(super) is_overtaken: bool,
     pub(super) history: History,
     pub(super) written: Written,
     pub(super) next_entry: u64,
@@ -89,6 +93,8 @@ impl Traffic {
             cut: BTreeSet::new(),
             operator_answers: Vec::new(),
             wiped: BTreeSet::new(),
+            loss: None,
+            is_overtaken: false,
             history: History::default(),
             written: Written::default(),
             next_entry: 0,
