@@ -1,6 +1,6 @@
 //! Who belongs to the ensemble, as `/zookeeper/config` says it.
+use crate::cluster::{connect, data};
 use crate::network::{Cluster, eventually};
-use crate::{connect, data};
 use ensemble::{Ensemble, EnsembleConfig, Member, Membership, Mode, ReconfigError, WatchKind};
 use jute::{ErrorCode as ZooKeeperError, ReconfigRequest};
 use kafka_wire::messages::RemoveRaftVoterRequest;

@@ -1,7 +1,5 @@
 //! Stories of several nodes in one process, joined by a network of queues: what one node took, all have, whoever leads.
-mod members;
-mod network;
-
+use crate::network::{Cluster, eventually};
 use bytes::Bytes;
 use ensemble::{
     Closed, ConnectError, ConnectParams, Connected, Coordinator, EmbeddedClient, Ensemble, EnsembleConfig,
@@ -11,7 +9,6 @@ use ensemble::{
 use kafka_wire::messages::EnvelopeRequest;
 use kafka_wire::messages::forwarded::{ForwardedAsk, ForwardedAsks, ForwardedVerdicts};
 use kafka_wire::{ErrorCode, Response};
-use network::{Cluster, eventually};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,8 +16,8 @@ use tokio::sync::oneshot;
 use tree::{AclList, Create, CreateMode, Op, Request, SessionId, TreeError, Zxid};
 
 #[derive(Default)]
-struct Seen {
-    events: Mutex<Vec<WatchEvent>>,
+pub(crate) struct Seen {
+    pub(crate) events: Mutex<Vec<WatchEvent>>,
     closed: Mutex<Vec<Closed>>,
 }
 
@@ -50,7 +47,7 @@ async fn try_connect(
 }
 
 /// Opens a session as clients do: they try again while there is no leader.
-async fn connect(node: &Ensemble) -> (Connected, Arc<Seen>) {
+pub(crate) async fn connect(node: &Ensemble) -> (Connected, Arc<Seen>) {
     for _ in 0..600 {
         match try_connect(node, SessionId(0), [0; 16], Zxid(0)).await {
             Err(ConnectError::NotServing) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
@@ -92,7 +89,7 @@ async fn sync(session: &Session) {
     synced.await.expect("it is answered").result.expect("there is a leader");
 }
 
-fn data(node: &Ensemble, path: &str) -> Option<String> {
+pub(crate) fn data(node: &Ensemble, path: &str) -> Option<String> {
     node.read(|view| {
         let data = view.tree().get(path)?.data()?.to_vec();
         Some(String::from_utf8(data).expect("the test wrote text"))

@@ -1,0 +1,9 @@
+//! The tests of the crate `ensemble` from the outside, in one binary.
+mod cluster;
+mod damage;
+mod faults;
+mod members;
+mod network;
+mod node;
+mod survivor;
+mod view;

@@ -1,0 +1,4 @@
+//! The tests of the crate `net` from the outside, in one binary.
+mod certificates;
+mod tcp;
+mod tls;
