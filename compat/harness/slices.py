@@ -1,12 +1,13 @@
 """What `cargo xtask test` leaves out: it sets ZOOLOG_SLICE, and then tests marked `long` wait for `cargo xtask soak`."""
 
+import math
 import os
 from collections.abc import Iterable
 
 import pytest
 
-# About so many tests of a ledger are part of the slice: at even distances in the sorted list, so that each file has its share.
-LEDGER_SLICE = 60
+# At most so many tests of a ledger are part of the slice: at even distances in the sorted list, so that each file has its share.
+LEDGER_SLICE = 30
 
 
 def is_slice() -> bool:
@@ -15,9 +16,11 @@ def is_slice() -> bool:
 
 
 def of_ledger(listed: Iterable[str]) -> set[str]:
-    """The listed tests that run."""
+    """The listed tests that run. A cluster gets those that lie between the ones of a single node."""
     tests = sorted(set(listed))
-    return set(tests[:: max(len(tests) // LEDGER_SLICE, 1)]) if is_slice() else set(tests)
+    distance = max(math.ceil(len(tests) / LEDGER_SLICE), 1) if is_slice() else 1
+    is_clustered = os.environ.get("ZOOLOG_NODES", "1") != "1"
+    return set(tests[distance // 2 if is_clustered else 0 :: distance])
 
 
 def pytest_configure(config: pytest.Config) -> None:

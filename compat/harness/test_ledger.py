@@ -72,7 +72,10 @@ def test_listed_tests_that_failed_run_again_and_no_others(run, tmp_path, monkeyp
 def test_the_slice_of_a_list_is_an_even_part_of_it(monkeypatch):
     listed = [f"test_{number:03}" for number in range(240)]
     monkeypatch.setenv("ZOOLOG_SLICE", "1")
-    assert slices.of_ledger(listed) == set(listed[::4])
-    assert slices.of_ledger(listed[:50]) == set(listed[:50])
+    monkeypatch.delenv("ZOOLOG_NODES", raising=False)
+    assert slices.of_ledger(listed) == set(listed[::8])
+    monkeypatch.setenv("ZOOLOG_NODES", "3")
+    assert slices.of_ledger(listed) == set(listed[4::8])
+    assert slices.of_ledger(listed[:30]) == set(listed[:30])
     monkeypatch.delenv("ZOOLOG_SLICE")
     assert slices.of_ledger(listed) == set(listed)

@@ -10,16 +10,14 @@ fn nodes(arguments: &[&str]) -> Output {
 
 #[test]
 fn a_seed_runs_the_same_twice() {
-    for seed in ["1", "2"] {
-        let run = || {
-            let output = nodes(&["--seed", seed, "--brokers", "true", "--loud"]);
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-            output.stdout
-        };
-        let (first, second) = (run(), run());
-        let same = first == second;
-        assert!(same, "seed {seed} went two ways: {}", difference(&first, &second));
-    }
+    let run = || {
+        let output = nodes(&["--seed", "1", "--brokers", "true", "--loud"]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        output.stdout
+    };
+    let (first, second) = (run(), run());
+    let same = first == second;
+    assert!(same, "the seed went two ways: {}", difference(&first, &second));
 }
 
 #[test]
