@@ -10,9 +10,11 @@ from chaos.actor import Actor
 from chaos.consumers import consumer
 from groups import word_count
 from harness import java, topics
+from harness.waiting import wait_until
 
 COUNTS = "chaos-counts"
 INSTANCES = 2
+COUNT_SECONDS = 120.0
 
 
 class Streams(Actor):
@@ -23,6 +25,7 @@ class Streams(Actor):
     def __init__(self, bootstrap: str, topic: str, replicas: int, folder: Path, counts_twice: bool = False) -> None:
         super().__init__("streams")
         self.topic = topic
+        self.counts_twice = counts_twice
         self.folder = folder / "streams"
         self.folder.mkdir(parents=True)
         word_count.compile_into(self.folder)
@@ -59,7 +62,18 @@ class Streams(Actor):
 
     def kill_one(self) -> None:
         """SIGKILL, whatever it is in the middle of."""
-        self.instances[self.started % INSTANCES].kill()
+        if not self.counts_twice:
+            self.instances[self.started % INSTANCES].kill()
+            return
+        # The planted bug shows only if an instance dies that has counted something.
+        counted = self.counted()
+        wait_until(lambda: self.counted() > counted, COUNT_SECONDS, "new counts")
+        for instance in self.instances:
+            instance.kill()
+
+    def counted(self) -> int:
+        """How many counts were read."""
+        return sum(map(len, list(self.counts.values())))
 
     def uncounted(self, values: Counter[bytes]) -> int:
         """Of how many values not every record is counted yet."""
