@@ -7,9 +7,11 @@ from harness.librdkafka import Runner
 
 pytestmark = pytest.mark.timeout(1800)
 SLICE = ["0056", "0153"]
+# Not 0118: it fails whenever the second of its two consumers happens to join first, because it takes the revocation that follows for the one of a
+# consumer that closes.
 OTHERS = [
     "0018", "0026", "0029", "0030", "0033", "0050", "0069", "0089", "0091",
-    "0102", "0112", "0113", "0118", "0120", "0122", "0130",
+    "0102", "0112", "0113", "0120", "0122", "0130",
 ]
 CONSUMER = {"TEST_CONSUMER_GROUP_PROTOCOL": "consumer"}
 # Nodes that share a machine with the tests need more time than librdkafka's authors give.
