@@ -7,8 +7,8 @@ from harness.librdkafka import Runner
 
 pytestmark = pytest.mark.timeout(1800)
 SLICE = ["0056", "0153"]
-# Not 0118: it fails whenever the second of its two consumers happens to join first, because it takes the revocation that follows for the one of a
-# consumer that closes.
+# Not 0118: it fails whenever the second of its two consumers happens to join first, because it takes the revocation
+# that follows for the one of a consumer that closes.
 OTHERS = [
     "0018", "0026", "0029", "0030", "0033", "0050", "0069", "0089", "0091",
     "0102", "0112", "0113", "0120", "0122", "0130",

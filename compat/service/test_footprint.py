@@ -31,5 +31,5 @@ def test_an_idle_node_is_small(new_node, tmp_path):
         sizes.append(node.resident_bytes() / 2**20)
         node.kill()
     print(f"\nfirst start {statistics.median(took):.0f} ms, {min(sizes):.1f} to {max(sizes):.1f} MiB")
-    # Linux maps the neighbours of each page that is touched, so the addresses of a start change its size by some hundred KiB.
+    # Linux maps the neighbours of each page that is touched, so starts at other addresses differ by some hundred KiB.
     assert statistics.median(sizes) < 15
