@@ -2,7 +2,7 @@
 use std::fs;
 use std::path::Path;
 
-/// One paragraph: processor, memory, kernel, file system.
+/// Processor, memory, kernel, file system.
 pub(crate) fn describe(folder: &Path) -> String {
     let cpu = value("/proc/cpuinfo", "model name").unwrap_or_else(|| std::env::consts::ARCH.to_owned());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -11,7 +11,7 @@ pub(crate) fn describe(folder: &Path) -> String {
         .unwrap_or_default();
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     format!(
-        "Machine: {cpu}, {cores} cores, {} GiB of memory, Linux {}, data on {}. Client and server share the cores.",
+        "{cpu}, {cores} cores, {} GiB of memory, Linux {}, data on {}",
         memory_kib >> 20,
         kernel.trim(),
         file_system(folder)

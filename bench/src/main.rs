@@ -1,6 +1,6 @@
 //! Measures the server from outside, as its users meet it.
 //!
-//! `cost` is what one node costs (bench/results/node.md); `peers` puts it beside Apache ZooKeeper, Apache Kafka and etcd in one run on one
+//! `cost` is what one node costs (bench/results/node.md); `peers` puts it beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi in one run on one
 //! machine (bench/results/peers.md); `report` writes that page again from the figures of earlier runs. Invariants: every figure is of
 //! release binaries; nothing here fails because a figure is bad, it only says what was measured beside what is asked for.
 mod connection;
@@ -26,7 +26,7 @@ struct Arguments {
 enum Command {
     /// What a node costs: start, memory, writes per flush, a million znodes
     Cost(cost::Arguments),
-    /// The server beside Apache ZooKeeper, Apache Kafka and etcd
+    /// The server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi
     Peers(peers::Arguments),
     /// Write the pages and plots again from the figures of earlier runs
     Report(peers::ReportArguments),

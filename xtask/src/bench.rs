@@ -9,6 +9,7 @@ use crate::{compat, process, toolbox};
 
 /// The profiles of bench/pom.xml: Apache's servers.
 const JAR_SETS: [&str; 2] = ["zookeeper-3.9.5", "kafka-4.3.1"];
+const NISSHI: &str = "nisshi@0.8.1";
 
 /// Measures the server beside its peers and writes bench/results and the figures of docs/internals/performance.md.
 pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
@@ -24,6 +25,9 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     if let Some(etcd) = build_etcd(root)? {
         command.arg("--etcd").arg(etcd);
     }
+    if let Some(nisshi) = build_nisshi(root, arguments)? {
+        command.arg("--nisshi").arg(nisshi);
+    }
     process::run(report_paths(root, &mut command).args(arguments))
 }
 
@@ -37,6 +41,24 @@ fn build_etcd(root: &Path) -> Result<Option<PathBuf>> {
         Command::new("go").current_dir(root.join("bench").join("etcd")).args(["build", "-o"]).arg(&program),
     )?;
     Ok(Some(program))
+}
+
+/// Builds Nisshi with its default store and returns the program. That takes long, so a run that doesn't ask for it gets it only if it is there.
+fn build_nisshi(root: &Path, arguments: &[String]) -> Result<Option<PathBuf>> {
+    let folder = root.join("target").join("bench").join(NISSHI);
+    let program = folder.join("bin").join("nisshi");
+    if !program.exists() && asks_for_nisshi(arguments) {
+        let mut cargo = Command::new("cargo");
+        // One of its libraries asks for a newer compiler than ours, and does without.
+        cargo.args(["install", NISSHI, "--locked", "--ignore-rust-version", "--root"]).arg(folder);
+        process::run(cargo.args(["--no-default-features", "--features", "dynostore"]))?;
+    }
+    Ok(program.exists().then_some(program))
+}
+
+fn asks_for_nisshi(arguments: &[String]) -> bool {
+    let has = |part: &str| arguments.iter().any(|argument| argument.contains(part));
+    !["--quick", "--list", "--flames", "--help"].into_iter().any(has) && (!has("--only") || has("nisshi"))
 }
 
 /// A profile names functions, which the stripped release binary can't.
@@ -67,4 +89,16 @@ fn bench(root: &Path, subcommand: &str) -> Command {
 /// The raw figures lie beside the tables, to be committed with it: a run of a few workloads then renews those and keeps the others.
 fn report_paths<'a>(root: &Path, command: &'a mut Command) -> &'a mut Command {
     command.arg("--figures").arg(root.join("bench/results/figures.jsonl")).arg("--root").arg(root)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nisshi_is_built_for_a_whole_run_and_for_its_own_workloads() {
+        let asks = |line: &str| asks_for_nisshi(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        assert!(asks("") && asks("--resume") && asks("--only zk/ --only=nisshi/start"));
+        assert!(!asks("--quick") && !asks("--only zk/") && !asks("--list --only nisshi/"));
+    }
 }

@@ -56,7 +56,7 @@ enum Command {
     Package(package::Arguments),
     /// Check the rules on source files that compilers don't know
     Tidy,
-    /// Measure the server beside Apache ZooKeeper, Apache Kafka and etcd, and write bench/results/peers.md and its plots
+    /// Measure the server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi, and write bench/results/peers.md and its plots
     Bench {
         /// Write them again from the figures of earlier runs, without measuring
         #[arg(long)]

@@ -21,7 +21,9 @@ impl Report {
              Written by `cargo xtask cost`, which builds the server as a user does (`cargo build --release`) and measures it with a\n\
              client in the same machine. Nothing fails if a goal is missed.\n\n",
         );
-        text += &format!("{machine}\n\n| what | measured | goal |\n|---|---|---|\n");
+        text += &format!(
+            "Machine: {machine}. Client and server share the cores.\n\n| what | measured | goal |\n|---|---|---|\n"
+        );
         for [what, figure, goal] in &self.rows {
             text += &format!("| {what} | {figure} | {goal} |\n");
         }

@@ -15,6 +15,8 @@ pub(crate) const ZOOKEEPER: &str = "zookeeper-3.9.5";
 pub(crate) const KAFKA: &str = "kafka-4.3.1";
 /// What bench/etcd/go.mod asks for.
 pub(crate) const ETCD: &str = "etcd-3.7.4";
+/// What xtask installs.
+pub(crate) const NISSHI: &str = "nisshi-0.8.1";
 /// zkServer.sh's and zkEnv.sh's.
 pub(crate) const ZOOKEEPER_JVM: &str = "-Xmx1000m -XX:+HeapDumpOnOutOfMemoryError -Dcom.sun.management.jmxremote \
      -Dcom.sun.management.jmxremote.local.only=false";
@@ -82,8 +84,8 @@ impl Launch {
             Kind::Zoolog => self.zoolog(node),
             Kind::ZooKeeper => self.zookeeper(node),
             Kind::Kafka => self.kafka(node),
-            // It is told everything by flags.
-            Kind::Etcd => return Ok(()),
+            // They are told everything by flags.
+            Kind::Etcd | Kind::Nisshi => return Ok(()),
         };
         let text = settings.iter().fold(String::new(), |mut text, (key, value)| {
             let _infallible = writeln!(text, "{key}={value}");
@@ -92,7 +94,7 @@ impl Launch {
         let file = self.file(node);
         fs::write(&file, text).with_context(|| format!("writing {}", file.display()))?;
         match self.kind {
-            Kind::Zoolog | Kind::Etcd => Ok(()),
+            Kind::Zoolog | Kind::Etcd | Kind::Nisshi => Ok(()),
             Kind::ZooKeeper => Ok(fs::write(data.join("myid"), (node + 1).to_string())?),
             Kind::Kafka => self.format(node),
         }
@@ -111,6 +113,7 @@ impl Launch {
             }
             Kind::Kafka => self.java(KAFKA, KAFKA_JVM, "kafka.Kafka"),
             Kind::Etcd => return self.etcd(node),
+            Kind::Nisshi => return self.nisshi(node),
         };
         command.arg(self.file(node)).current_dir(&self.folder);
         Ok(command)
@@ -130,6 +133,15 @@ impl Launch {
             format!("--initial-advertise-peer-urls=http://{peers}"),
             format!("--initial-cluster={}", members.join(",")),
         ]);
+        Ok(command)
+    }
+
+    fn nisshi(&self, node: usize) -> Result<Command> {
+        let program = self.context.nisshi.as_ref();
+        let program = program.context("Nisshi is not built; `cargo xtask bench --only nisshi/` builds it")?;
+        let url = format!("tcp://{}", self.layout.kafka[node]);
+        let mut command = Command::new(program);
+        command.args(["--listener-url", &url, "--advertised-listener-url", &url]).current_dir(&self.folder);
         Ok(command)
     }
 

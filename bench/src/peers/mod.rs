@@ -1,8 +1,8 @@
-//! The server beside Apache ZooKeeper, Apache Kafka and etcd, measured side by side in one run on one machine.
+//! The server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi, measured side by side in one run on one machine.
 //!
-//! `server` starts clusters of all three, `workload` says what a measurement is, `alternate` runs them turn by turn, `store` keeps
+//! `server` starts clusters of each, `workload` says what a measurement is, `alternate` runs them turn by turn, `store` keeps
 //! the raw figures; from them `report` writes every table, `plots` draws, and `summary` renews the few figures of the manual. `limits`
-//! measures the machine. `zk`, `kafka` and `etcd` are the workloads with their load generators.
+//! measures the machine. `zk`, `kafka`, `etcd` and `nisshi` are the workloads with their load generators.
 mod alternate;
 mod etcd;
 mod figures;
@@ -11,6 +11,7 @@ mod integration;
 mod kafka;
 mod launch;
 mod limits;
+mod nisshi;
 mod plots;
 mod process;
 mod ratios;
@@ -45,6 +46,9 @@ pub(crate) struct Arguments {
     /// The program of bench/etcd; the workloads beside etcd fail without it
     #[arg(long)]
     etcd: Option<PathBuf>,
+    /// Nisshi's program; the workloads beside it fail without it
+    #[arg(long)]
+    nisshi: Option<PathBuf>,
     /// The folder in which the servers' data folders are made; it decides which disk is measured
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
@@ -90,12 +94,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         binary: std::path::absolute(&arguments.binary)?,
         jars: std::path::absolute(&arguments.jars)?,
         etcd: arguments.etcd.as_ref().map(std::path::absolute).transpose()?,
+        nisshi: arguments.nisshi.as_ref().map(std::path::absolute).transpose()?,
         folder: std::path::absolute(&arguments.folder)?,
         clock: Arc::new(SystemClock::new()),
     };
     let mut store = Store::read(&arguments.out.figures)?;
     store.machine = crate::machine::describe(&arguments.folder);
-    store.set_versions(versions(arguments)?);
+    store.versions = versions(arguments)?;
     let mut chosen = choose(&workloads, &arguments.only, &store);
     ensure!(!chosen.is_empty(), "no workload has one of {:?} in its name", arguments.only);
     chosen.retain(|workload| !arguments.resume || !store.is_current(&workload.name, arguments.quick));
@@ -157,6 +162,7 @@ fn workloads(quick: bool) -> Vec<Workload> {
     workloads.extend(integration::workloads(quick));
     workloads.extend(kafka::workloads(quick));
     workloads.extend(etcd::workloads(quick));
+    workloads.extend(nisshi::workloads(quick));
     workloads
 }
 

@@ -23,7 +23,7 @@ pub(super) fn wait(cluster: &mut Cluster, node: usize, running: usize) -> Result
         let serves = match cluster.kind() {
             Kind::Zoolog => zookeeper_serves(zookeeper).and_then(|()| kafka_serves(kafka, running)),
             Kind::ZooKeeper => zookeeper_serves(zookeeper),
-            Kind::Kafka => kafka_serves(kafka, running),
+            Kind::Kafka | Kind::Nisshi => kafka_serves(kafka, running),
             Kind::Etcd => gateway::put(zookeeper),
         };
         match serves {

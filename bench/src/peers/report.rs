@@ -1,6 +1,6 @@
 //! bench/results/peers.md: what is wanted and what was measured, then every figure. Everything in it comes from the store.
 use super::figures::{Better, FLOOR_P99_US, P99_US};
-use super::launch::{ETCD, KAFKA, KAFKA_JVM, ZOOKEEPER, ZOOKEEPER_JVM};
+use super::launch::{ETCD, KAFKA, KAFKA_JVM, NISSHI, ZOOKEEPER, ZOOKEEPER_JVM};
 use super::limits::Limit;
 use super::plots;
 use super::ratios::{Comparison, Judged, Ratio, comparisons, judged};
@@ -26,7 +26,7 @@ looking at any request. p99 in microseconds, under the same load, right after ou
 /// The whole page.
 pub(crate) fn text(store: &Store) -> String {
     let mut text = String::from(
-        "# Zoolog beside Apache ZooKeeper, Apache Kafka and etcd: every figure\n\n\
+        "# Zoolog beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi: every figure\n\n\
          Written by `cargo xtask bench`. [Performance](../../docs/internals/performance.md) has the most important figures, \
          and says how all of them are measured.\n\n",
     );
@@ -102,7 +102,13 @@ fn goal(judged: &Judged<'_>) -> String {
 }
 
 fn how(text: &mut String, store: &Store) {
-    put(text, format_args!("## What was measured\n\n{}\n\n", store.machine));
+    put(
+        text,
+        format_args!(
+            "## What was measured\n\nMachine of the newest run: {}. Client and server share the cores.\n\n",
+            store.machine
+        ),
+    );
     for version in &store.versions {
         put(text, format_args!("- {version}\n"));
     }
@@ -112,7 +118,8 @@ fn how(text: &mut String, store: &Store) {
             "- {ZOOKEEPER}: `java {ZOOKEEPER_JVM} org.apache.zookeeper.server.quorum.QuorumPeerMain`\n"
         ),
     );
-    put(text, format_args!("- {KAFKA}: `java {KAFKA_JVM} kafka.Kafka`\n- {ETCD}, with its Go client\n\n"));
+    put(text, format_args!("- {KAFKA}: `java {KAFKA_JVM} kafka.Kafka`\n- {ETCD}, with its Go client\n"));
+    put(text, format_args!("- {NISSHI}, with its records in memory\n\n"));
     let quick = store.records.iter().filter(|record| record.quick).count();
     let days = store.records.iter().map(|record| day(record.measured_ms));
     if let (Some(first), Some(last)) = (days.clone().min(), days.max()) {
@@ -134,17 +141,21 @@ fn how(text: &mut String, store: &Store) {
         let (count, names) = (missing.len(), missing.join(", "));
         put(text, format_args!("{count} workloads failed or were not measured: {names}.\n\n"));
     }
-    let newest = store.versions.first().map_or("", String::as_str);
-    let mut earlier: Vec<&str> = store.records.iter().map(|record| record.version.as_str()).collect();
-    earlier.retain(|version| !version.is_empty() && *version != newest);
+    let newest = (store.versions.first().map_or("", String::as_str), store.machine.as_str());
+    let mut earlier: Vec<(&str, &str)> = store.records.iter().map(Record::run).collect();
+    earlier.retain(|run| *run != newest);
     earlier.sort_unstable();
     earlier.dedup();
-    for version in earlier {
-        let measured = store.records.iter().filter(|record| record.version == version);
+    for (version, machine) in earlier {
+        let measured = store.records.iter().filter(|record| record.run() == (version, machine));
         let names: Vec<String> = measured.map(|record| format!("`{}`", record.name)).collect();
         put(
             text,
-            format_args!("{} of them were measured with {version}: {}.\n\n", names.len(), names.join(", ")),
+            format_args!(
+                "{} of them were measured with {version} on {machine}: {}.\n\n",
+                names.len(),
+                names.join(", ")
+            ),
         );
     }
 }

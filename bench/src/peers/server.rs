@@ -20,6 +20,9 @@ const PORT_FIRST: u16 = 20_000;
 const PORT_LAST: u16 = 32_000;
 /// The end of a node's output that an error shows.
 const OUTPUT_SHOWN: usize = 3_000;
+/// Between two attempts of a client that waits for a server, and for how long it tries.
+const PAUSE: Duration = Duration::from_millis(1);
+const PATIENCE_US: u64 = 120_000_000;
 
 /// Which server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -32,6 +35,8 @@ pub(crate) enum Kind {
     Kafka,
     /// etcd, whose clients connect where ZooKeeper's would.
     Etcd,
+    /// Nisshi, a broker for Kafka's clients.
+    Nisshi,
 }
 
 impl Kind {
@@ -42,6 +47,7 @@ impl Kind {
             Kind::ZooKeeper => "ZooKeeper",
             Kind::Kafka => "Kafka",
             Kind::Etcd => "etcd",
+            Kind::Nisshi => "Nisshi",
         }
     }
 
@@ -70,6 +76,8 @@ pub(crate) struct Context {
     pub(crate) jars: PathBuf,
     /// The program of bench/etcd, where Go could build it.
     pub(crate) etcd: Option<PathBuf>,
+    /// Nisshi's program, if it was built.
+    pub(crate) nisshi: Option<PathBuf>,
     /// The folder in which clusters make theirs; it decides which disk is measured.
     pub(crate) folder: PathBuf,
     pub(crate) clock: Arc<SystemClock>,
@@ -196,6 +204,24 @@ impl Cluster {
     /// Fails if a node that should run has ended.
     pub(crate) fn check(&mut self) -> Result<()> {
         self.nodes.iter_mut().flatten().try_for_each(Process::check)
+    }
+
+    /// Tries until it works; what it returned, and the milliseconds since `begun_us`.
+    pub(crate) fn until<T>(
+        &mut self,
+        begun_us: u64,
+        attempt: impl Fn(&Cluster) -> Result<T>,
+    ) -> Result<(T, f64)> {
+        loop {
+            let result = attempt(self);
+            let took_us = crate::now_us(self.clock()) - begun_us;
+            match result {
+                Ok(value) => return Ok((value, took_us as f64 / 1e3)),
+                Err(error) if took_us > PATIENCE_US => return Err(error),
+                Err(_) => std::thread::sleep(PAUSE),
+            }
+            self.check()?;
+        }
     }
 
     /// The ids of the processes that run.

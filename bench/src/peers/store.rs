@@ -21,8 +21,9 @@ pub(crate) struct Record {
     /// Whether it was measured in a short run.
     pub(crate) quick: bool,
     /// Which server of ours was measured: the first of the store's versions then.
-    #[serde(default)]
     pub(crate) version: String,
+    /// The store's machine then.
+    pub(crate) machine: String,
     /// Milliseconds since 1970.
     pub(crate) measured_ms: i64,
     /// The turns of ours, each with its figures.
@@ -42,17 +43,23 @@ impl Record {
             goals: workload.goals.clone(),
             quick,
             version: String::new(),
+            machine: String::new(),
             measured_ms,
             ours: Vec::new(),
             theirs: Vec::new(),
         }
+    }
+
+    /// With which version it was measured, and on which machine.
+    pub(crate) fn run(&self) -> (&str, &str) {
+        (&self.version, &self.machine)
     }
 }
 
 /// All records, in the order in which they were first measured, and what they were measured on.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Store {
-    /// The machine, in a sentence.
+    /// The machine of the last run.
     pub(crate) machine: String,
     /// The versions of everything, a line each.
     pub(crate) versions: Vec<String>,
@@ -93,17 +100,10 @@ impl Store {
         fs::write(path, text).with_context(|| format!("writing {}", path.display()))
     }
 
-    /// Measures other versions from now on; records that don't say what they were measured with were so with those before.
-    pub(crate) fn set_versions(&mut self, versions: Vec<String>) {
-        let before = std::mem::replace(&mut self.versions, versions);
-        for record in self.records.iter_mut().filter(|record| record.version.is_empty()) {
-            record.version = before.first().cloned().unwrap_or_default();
-        }
-    }
-
     /// Puts a record in the place of an earlier one of the same workload.
     pub(crate) fn put(&mut self, mut record: Record) {
         record.version = self.versions.first().cloned().unwrap_or_default();
+        record.machine.clone_from(&self.machine);
         match self.records.iter_mut().find(|earlier| earlier.name == record.name) {
             Some(earlier) => *earlier = record,
             None => self.records.push(record),
@@ -180,22 +180,22 @@ mod tests {
         store.put(Record::new(&workload, false, 1));
         assert!(store.is_current("zk/a", false));
         assert!(!store.is_current("zk/a", true), "a short run is another one");
-        store.set_versions(vec!["new".to_owned()]);
+        store.versions = vec!["new".to_owned()];
         assert!(!store.is_current("zk/a", false));
     }
 
     #[test]
-    fn records_say_which_version_was_measured() {
+    fn records_say_which_version_was_measured_and_where() {
         let record = |name: &str| {
             Record::new(&Workload::new(name, Kind::ZooKeeper, 1, |_, _| Ok(Vec::new())), false, 1)
         };
-        let mut store = Store { versions: vec!["old".to_owned()], ..Store::default() };
-        // As a file from before records said so.
-        store.records.push(record("zk/a"));
-        store.records.push(record("zk/b"));
-        store.set_versions(vec!["new".to_owned()]);
+        let mut store =
+            Store { versions: vec!["old".to_owned()], machine: "slow".to_owned(), ..Store::default() };
+        store.put(record("zk/a"));
         store.put(record("zk/b"));
-        let versions: Vec<&str> = store.records.iter().map(|record| record.version.as_str()).collect();
-        assert_eq!(versions, ["old", "new"]);
+        (store.versions, store.machine) = (vec!["new".to_owned()], "fast".to_owned());
+        store.put(record("zk/b"));
+        let runs: Vec<(&str, &str)> = store.records.iter().map(Record::run).collect();
+        assert_eq!(runs, [("old", "slow"), ("new", "fast")]);
     }
 }

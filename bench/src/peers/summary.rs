@@ -14,7 +14,7 @@ const BEGIN: &str = "<!-- figures: written by `cargo xtask bench --report` -->\n
 const END: &str = "<!-- figures: end -->\n";
 
 /// What a row says, and the workload and figure that it shows.
-const ROWS: [(&str, &str, &str); 19] = [
+const ROWS: [(&str, &str, &str); 21] = [
     ("znodes created a second, one node", "zk/create/100B/32x32/1node", PER_SECOND),
     ("the same, three nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
     ("znodes read a second, three nodes", "zk/get/100B/32x32/3nodes", PER_SECOND),
@@ -54,6 +54,12 @@ const ROWS: [(&str, &str, &str); 19] = [
     ),
     ("a lone write, median, three nodes", "etcd/create/100B/1x1/3nodes", P50_US),
     ("a start with a million keys, after a kill", "etcd/znodes-1000000/100B/1node", RESTART_MS),
+    (
+        "records of 1 KiB produced, per second of processor time",
+        "nisshi/produce/1KiB/none/acks=all/1p/1node",
+        PER_CPU_SECOND,
+    ),
+    ("2,000 partitions created", "nisshi/partitions/2000/1node", "ms to create"),
 ];
 
 /// Renews the section in the page.
@@ -81,11 +87,17 @@ fn section(store: &Store) -> String {
     for (what, workload, figure) in ROWS {
         text.extend(store.get(workload).and_then(|record| row(what, record, figure)));
     }
-    text += &format!("\n{}\n\n", store.machine);
-    for version in &store.versions {
-        text += &format!("- {version}\n");
-    }
-    text
+    text + "\n| rows beside | ours | machine |\n|---|---|---|\n" + &runs(store)
+}
+
+/// A line for each peer and each run that its rows come from.
+fn runs(store: &Store) -> String {
+    let records = ROWS.iter().filter_map(|(_, workload, _)| store.get(workload));
+    let line =
+        |record: &Record| format!("| {} | {} | {} |\n", record.peer.name(), record.version, record.machine);
+    let mut lines: Vec<String> = records.map(line).collect();
+    lines.dedup();
+    lines.concat()
 }
 
 fn row(what: &str, record: &Record, figure: &str) -> Option<String> {
@@ -121,11 +133,12 @@ mod tests {
         let mut record = Record::new(&workload, false, 0);
         record.ours = vec![vec![Figure::lower(TOOK_MS, 50.0)]];
         record.theirs = vec![vec![Figure::lower(TOOK_MS, 500.0)]];
-        let store =
-            Store { records: vec![record], machine: "Machine: a small one.".to_owned(), ..Store::default() };
+        (record.version, record.machine) = ("0.1".to_owned(), "a small one".to_owned());
+        let store = Store { records: vec![record], ..Store::default() };
         let page = format!("# Speed\n\n{BEGIN}old\n{END}\nThe method.\n");
         let page = renewed(&page, &store).expect("the marks are there");
-        let row = "| ZooKeeper: no writes after the leader was killed | 50.0 ms | 500 ms | 10.0 |\n\nMachine: a small one.\n";
+        let row = "| ZooKeeper: no writes after the leader was killed | 50.0 ms | 500 ms | 10.0 |\n";
+        assert!(page.contains("| ZooKeeper | 0.1 | a small one |\n"), "{page}");
         assert!(page.starts_with("# Speed\n") && page.ends_with(&format!("{END}\nThe method.\n")), "{page}");
         assert!(page.contains(row) && !page.contains("old"), "{page}");
         assert_eq!(renewed(&page, &store).as_deref(), Some(page.as_str()));

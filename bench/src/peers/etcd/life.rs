@@ -6,18 +6,14 @@ use crate::peers::server::Cluster;
 use crate::peers::workload::Plan;
 use crate::peers::zk::{MULTI_OPS, REST, RESTART_MS, ZNODES, memory};
 use anyhow::{Context as _, Result, ensure};
-use std::time::Duration;
 
-/// Between two attempts of a client that waits for a server.
-const PAUSE: Duration = Duration::from_millis(1);
-const PATIENCE_US: u64 = 120_000_000;
 const ROOT: &str = "/million";
 
 /// From the start of the process to the first acknowledged write.
 pub(super) fn start(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     cluster.spawn()?;
     let address = cluster.zookeeper()[0];
-    let ((), took) = until(cluster, cluster.spawned_us(), || gateway::put(address))?;
+    let ((), took) = cluster.until(cluster.spawned_us(), |_| gateway::put(address))?;
     Ok(vec![Figure::lower(TOOK_MS, took)])
 }
 
@@ -30,7 +26,7 @@ pub(super) fn million(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>
     cluster.kill(0)?;
     let (begun, address) = (crate::now_us(cluster.clock()), cluster.zookeeper()[0]);
     cluster.restart(0)?;
-    let (found, took) = until(cluster, begun, || gateway::count(address, ROOT))?;
+    let (found, took) = cluster.until(begun, |_| gateway::count(address, ROOT))?;
     ensure!(found == ZNODES, "{found} keys are there after the restart");
     figures.push(Figure::lower(RESTART_MS, took));
     Ok(figures)
@@ -44,20 +40,6 @@ pub(super) fn recovery(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure
     survivors.remove(leader);
     let killed = crate::now_us(cluster.clock());
     cluster.kill(leader)?;
-    let ((), took) = until(cluster, killed, || survivors.iter().copied().try_for_each(gateway::put))?;
+    let ((), took) = cluster.until(killed, |_| survivors.iter().copied().try_for_each(gateway::put))?;
     Ok(vec![Figure::lower(TOOK_MS, took)])
-}
-
-/// Tries until it works; what it returned, and the milliseconds since `begun_us`.
-fn until<T>(cluster: &mut Cluster, begun_us: u64, attempt: impl Fn() -> Result<T>) -> Result<(T, f64)> {
-    loop {
-        let result = attempt();
-        let took_us = crate::now_us(cluster.clock()) - begun_us;
-        match result {
-            Ok(value) => return Ok((value, took_us as f64 / 1e3)),
-            Err(error) if took_us > PATIENCE_US => return Err(error),
-            Err(_) => std::thread::sleep(PAUSE),
-        }
-        cluster.check()?;
-    }
 }

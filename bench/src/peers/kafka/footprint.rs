@@ -16,8 +16,6 @@ pub(super) const CREATE_MS: &str = "ms to create";
 pub(super) const IDLE_CPU: &str = "idle CPU %";
 
 const MIB: f64 = 1_048_576.0;
-const PAUSE: Duration = Duration::from_millis(2);
-const START_PATIENCE_US: u64 = 90_000_000;
 /// What a server does behind a start or a creation has ended after this.
 const SETTLE: Duration = Duration::from_secs(3);
 /// Processor time is counted in ticks of 10 ms, so that an idle server is watched for longer than a turn takes.
@@ -28,17 +26,8 @@ const LOAD_TURNS: u32 = 5;
 /// From the start of the processes to the first acknowledged write, to a topic that is created for it.
 pub(super) fn start(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     cluster.spawn()?;
-    loop {
-        let now = crate::now_us(cluster.clock());
-        match first_write(cluster) {
-            Ok(()) => break,
-            Err(error) if now - cluster.spawned_us() > START_PATIENCE_US => return Err(error),
-            Err(_) => std::thread::sleep(PAUSE),
-        }
-        cluster.check()?;
-    }
-    let took = crate::now_us(cluster.clock()) - cluster.spawned_us();
-    Ok(vec![Figure::lower(TOOK_MS, took as f64 / 1e3)])
+    let ((), took) = cluster.until(cluster.spawned_us(), first_write)?;
+    Ok(vec![Figure::lower(TOOK_MS, took)])
 }
 
 fn first_write(cluster: &Cluster) -> Result<()> {

@@ -14,7 +14,9 @@ use kafka_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicP
 use kafka_wire::{ApiKey, Bytes, Decoder, ErrorCode, Message, RequestHeader};
 use std::collections::VecDeque;
 
-/// The first version whose topics have ids instead of names; the answers of older ones look different.
+/// The first version with compact fields; the answers of older ones look different.
+const PRODUCE_COMPACT: i16 = 9;
+/// The first version whose topics have ids instead of names.
 const PRODUCE_WITH_IDS: i16 = 13;
 const TIMEOUT_MS: i32 = 30_000;
 /// Requests on their way at the same time, as Kafka's producer has it.
@@ -69,6 +71,7 @@ struct Progress {
 /// A producer.
 pub(super) struct Producer {
     pub(super) link: Link,
+    version: i16,
     manner: Manner,
     records_per_batch: usize,
     requests: Vec<Request>,
@@ -98,7 +101,7 @@ impl Producer {
     ) -> Result<Producer> {
         let mut client = Client::open(cluster.kafka()[node])?;
         let version = client.version::<ProduceRequest>(ApiKey::Produce)?;
-        ensure!(version >= PRODUCE_WITH_IDS, "the server has no Produce {PRODUCE_WITH_IDS}");
+        ensure!(version >= PRODUCE_COMPACT, "the server has no Produce {PRODUCE_COMPACT}");
         let mut batch = template.batch.to_bytes();
         if manner.idempotent {
             batch = identified(&mut client, &batch)?;
@@ -112,6 +115,7 @@ impl Producer {
             .map(|(number, group)| Request::new(version, number, topic, group, &batch, manner.acks));
         Ok(Producer {
             link: Link::open(cluster, node)?,
+            version,
             manner,
             records_per_batch: template.records,
             requests: requests.collect::<Result<_>>()?,
@@ -184,7 +188,7 @@ impl Producer {
             let records = self.records_per_batch as u64;
             let (partitions, alone) = (&mut self.partitions, self.manner.alone);
             let mut count = 0;
-            walk(self.link.answer(at), number, |partition, error, base_offset| {
+            walk(self.link.answer(at), self.version, number, |partition, error, base_offset| {
                 ensure!(error == 0, "producing: {:?}", ErrorCode(error));
                 let progress = usize::try_from(partition).ok().and_then(|index| partitions.get_mut(index));
                 let progress = progress.context("an answer for a partition that does not exist")?;
@@ -289,15 +293,20 @@ fn seal(batch: &mut [u8]) {
     put(batch, CRC_AT, &crc.to_be_bytes());
 }
 
-/// Walks over an answer to a produce request from version 13 on: partition, error and base offset of each.
-fn walk(answer: &[u8], number: usize, mut each: impl FnMut(i32, i16, i64) -> Result<()>) -> Result<()> {
+/// Walks over an answer to a produce request from version 9 on: partition, error and base offset of each.
+fn walk(
+    answer: &[u8],
+    version: i16,
+    number: usize,
+    mut each: impl FnMut(i32, i16, i64) -> Result<()>,
+) -> Result<()> {
     const UUID_BYTES: usize = 16;
     let mut cursor = Cursor::new(answer);
     let answered = cursor.i32()?;
     ensure!(usize::try_from(answered) == Ok(number), "the answer to request {answered} instead of {number}");
     cursor.tags()?;
     for _ in 0..cursor.length()? {
-        cursor.take(UUID_BYTES)?;
+        let _topic = if version >= PRODUCE_WITH_IDS { cursor.take(UUID_BYTES)? } else { cursor.bytes()? };
         for _ in 0..cursor.length()? {
             let (partition, error, base_offset) = (cursor.i32()?, cursor.i16()?, cursor.i64()?);
             let _append_time = cursor.i64()?;
@@ -350,14 +359,17 @@ mod tests {
         });
         let topic = TopicProduceResponse { partition_responses: partitions.to_vec(), ..Default::default() };
         let response = ProduceResponse { responses: vec![topic], ..ProduceResponse::default() };
-        let frame = kafka_wire::encode_response(ApiKey::Produce, 13, 6, &response).expect("fits").concat();
-        let mut seen = Vec::new();
-        let mut note = |partition, error, base_offset| {
-            seen.push((partition, error, base_offset));
-            Ok(())
-        };
-        walk(&frame[PREFIX_BYTES..], 6, &mut note).expect("a whole answer");
-        assert!(walk(&frame[PREFIX_BYTES..], 7, &mut note).is_err(), "the answer to another request");
-        assert_eq!(seen, [(4, 0, 70), (2, 0, 9)]);
+        for version in [PRODUCE_COMPACT, PRODUCE_WITH_IDS] {
+            let frame =
+                kafka_wire::encode_response(ApiKey::Produce, version, 6, &response).expect("fits").concat();
+            let (answer, mut seen) = (&frame[PREFIX_BYTES..], Vec::new());
+            let mut note = |partition, error, base_offset| {
+                seen.push((partition, error, base_offset));
+                Ok(())
+            };
+            walk(answer, version, 6, &mut note).expect("a whole answer");
+            assert!(walk(answer, version, 7, &mut note).is_err(), "the answer to another request");
+            assert_eq!(seen, [(4, 0, 70), (2, 0, 9)]);
+        }
     }
 }

@@ -40,16 +40,9 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
 fn start(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     cluster.spawn()?;
     let address = cluster.zookeeper()[0];
-    loop {
-        let written = Session::try_open(address).and_then(|mut session| session.create("/first", b"x"));
-        let took_us = crate::now_us(cluster.clock()) - cluster.spawned_us();
-        match written {
-            Ok(()) => return Ok(vec![Figure::lower(TOOK_MS, took_us as f64 / 1e3)]),
-            Err(error) if took_us > PATIENCE_US => return Err(error),
-            Err(_) => std::thread::sleep(PAUSE),
-        }
-        cluster.check()?;
-    }
+    let write = |_: &Cluster| Session::try_open(address)?.create("/first", b"x");
+    let ((), took) = cluster.until(cluster.spawned_us(), write)?;
+    Ok(vec![Figure::lower(TOOK_MS, took)])
 }
 
 /// A client on each surviving node writes all the time; from the kill to its first acknowledged write that it sent after the kill.

@@ -21,8 +21,6 @@ pub(crate) const REST: Duration = Duration::from_secs(3);
 const IDLE: Duration = Duration::from_secs(5);
 const IDLE_CPU: &str = "idle CPU ms per second";
 pub(crate) const RESTART_MS: &str = "restart ms";
-const PATIENCE_US: u64 = 120_000_000;
-const PAUSE: Duration = Duration::from_millis(1);
 const ROOT: &str = "/million";
 const ZNODES_ROW: &str = "memory with 1 million znodes";
 const SESSIONS_ROW: &str = "memory with 10,000 sessions";
@@ -104,20 +102,9 @@ fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     cluster.kill(0)?;
     let begun = crate::now_us(cluster.clock());
     cluster.restart(0)?;
-    let took_us = loop {
-        cluster.check()?;
-        let found = Session::try_open(address).and_then(|mut session| below(&mut session, ROOT));
-        let took_us = crate::now_us(cluster.clock()) - begun;
-        match found {
-            Ok(found) => {
-                ensure!(found == ZNODES + CONNECTIONS, "{found} znodes are there after the restart");
-                break took_us;
-            }
-            Err(error) if took_us > PATIENCE_US => return Err(error),
-            Err(_) => std::thread::sleep(PAUSE),
-        }
-    };
-    figures.push(Figure::lower(RESTART_MS, took_us as f64 / 1e3));
+    let (found, took) = cluster.until(begun, |_| below(&mut Session::try_open(address)?, ROOT))?;
+    ensure!(found == ZNODES + CONNECTIONS, "{found} znodes are there after the restart");
+    figures.push(Figure::lower(RESTART_MS, took));
     Ok(figures)
 }
 
