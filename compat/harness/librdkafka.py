@@ -78,5 +78,7 @@ class Runner:
             stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
         said = re.sub(r"\x1b\[[0-9;]*m", "", done.stdout)
         ends = re.findall(rf"^\| {number}_\w+ +\| +(\w+)", said, re.MULTILINE)
-        assert done.returncode == 0 and set(ends) == {"PASSED"}, said[-8000:]
+        # The library tells why a client is beyond use long before a test stumbles over it.
+        fatal = "".join(re.findall(r"^.*\|FATAL\|.*\n", said, re.MULTILINE)[-10:])
+        assert done.returncode == 0 and set(ends) == {"PASSED"}, fatal + said[-8000:]
         assert parts is None or re.search(rf"{re.escape(parts)}.*: PASS", said), said[-8000:]
