@@ -21,7 +21,7 @@ struct Arguments {
     /// Run the small configurations that the tests of this crate run
     #[arg(long, conflicts_with = "large")]
     slice: bool,
-    /// Run large configurations too, each of which takes a minute or two
+    /// Run large configurations too, which takes about twice as long
     #[arg(long)]
     large: bool,
     /// Plant bugs instead, and demand that each is caught

@@ -67,7 +67,7 @@ pub fn slice() -> Vec<Bounds> {
     slice.into_iter().map(|bounds| Bounds { audit: true, ..bounds }).collect()
 }
 
-/// What `cargo xtask model` exhausts, in a few minutes on two cores.
+/// What `cargo xtask model` exhausts, in about five minutes on two cores.
 pub fn full() -> Vec<Bounds> {
     let mut plan = few_voters();
     plan.extend(three_voters());
@@ -75,7 +75,7 @@ pub fn full() -> Vec<Bounds> {
     plan
 }
 
-/// What `cargo xtask model --large` exhausts besides: each of these takes a minute or two.
+/// What `cargo xtask model --large` exhausts besides, in about as long again.
 pub fn large() -> Vec<Bounds> {
     vec![
         Bounds {
@@ -98,6 +98,7 @@ pub fn large() -> Vec<Bounds> {
             observers: 1,
             voters: 2,
             changes: &[Change::Add(3), Change::Remove(1)],
+            timeouts: Some(2),
             expects: CHANGES,
             ..three("the leader is replaced")
         },
@@ -137,20 +138,27 @@ fn few_voters() -> Vec<Bounds> {
 
 fn three_voters() -> Vec<Bounds> {
     vec![
+        // Nothing is cut here: an election among voters that only files name needs them all, the one with the longest log included.
         Bounds {
             begin: Begin::Empty,
             pre_votes: PreVotes::Sent,
             timeouts: Some(3),
-            expects: TRUNCATIONS,
+            expects: ELECTIONS,
             ..three("three voters from nothing with pre-votes")
         },
         Bounds {
             pre_votes: PreVotes::Sent,
             timeouts: Some(2),
             writes: 1,
-            crashes: 1,
             expects: TRUNCATIONS,
-            ..three("three voters with pre-votes")
+            ..three("three voters with pre-votes and a write")
+        },
+        Bounds {
+            pre_votes: PreVotes::Sent,
+            timeouts: Some(2),
+            crashes: 1,
+            expects: ELECTIONS,
+            ..three("three voters with pre-votes and a crash")
         },
         Bounds {
             epochs: 3,
