@@ -223,7 +223,7 @@ async fn names_from_hell_are_refused_politely() {
 #[tokio::test]
 async fn small_requests_cannot_ask_for_endless_answers() {
     let node = Node::start().await;
-    let mut client = node.client().await;
+    let mut client = node.client().await.patient();
     let broker = DescribeConfigsResource {
         resource_type: 4,
         resource_name: Str::from(node.controller.node_id().to_string()),

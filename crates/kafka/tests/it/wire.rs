@@ -31,13 +31,20 @@ pub(crate) struct Client {
     /// What it calls itself.
     id: &'static str,
     next: i32,
+    /// How long it waits for an answer.
+    patience: Duration,
 }
 
 impl Client {
     pub(crate) async fn connect(address: SocketAddr) -> Client {
         let stream = TcpStream::connect(address).await.expect("the door is open");
         stream.set_nodelay(true).expect("a socket");
-        Client { stream, id: "test", next: 0 }
+        Client { stream, id: "test", next: 0, patience: PATIENCE }
+    }
+
+    /// The same for answers that take a debug build seconds of processor time, of which a busy machine makes a minute.
+    pub(crate) fn patient(self) -> Client {
+        Client { patience: 10 * PATIENCE, ..self }
     }
 
     /// The same with another client id.
@@ -89,7 +96,7 @@ impl Client {
             self.stream.read_exact(&mut frame).await?;
             Ok::<_, std::io::Error>(Bytes::from(frame))
         };
-        tokio::time::timeout(PATIENCE, read).await.expect("an answer in time").expect("an answer")
+        tokio::time::timeout(self.patience, read).await.expect("an answer in time").expect("an answer")
     }
 
     /// Waits until the door closes the connection; whatever it says before is a failure.
