@@ -1,5 +1,6 @@
 //! Stories of several nodes in one process, joined by a network of queues: what one node took, all have, whoever leads.
 use crate::network::{Cluster, eventually};
+use crate::seen::Seen;
 use bytes::Bytes;
 use ensemble::{
     Closed, ConnectError, ConnectParams, Connected, Coordinator, EmbeddedClient, Ensemble, EnsembleConfig,
@@ -10,30 +11,10 @@ use kafka_wire::messages::EnvelopeRequest;
 use kafka_wire::messages::forwarded::{ForwardedAsk, ForwardedAsks, ForwardedVerdicts};
 use kafka_wire::{ErrorCode, Response};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 use tree::{AclList, Create, CreateMode, Op, Request, SessionId, TreeError, Zxid};
-
-#[derive(Default)]
-pub(crate) struct Seen {
-    pub(crate) events: Mutex<Vec<WatchEvent>>,
-    closed: Mutex<Vec<Closed>>,
-}
-
-impl Subscriber for Seen {
-    fn identities(&self) -> Identities {
-        Identities::default()
-    }
-
-    fn event(&self, event: &WatchEvent) {
-        self.events.lock().unwrap().push(event.clone());
-    }
-
-    fn closed(&self, reason: Closed) {
-        self.closed.lock().unwrap().push(reason);
-    }
-}
 
 async fn try_connect(
     node: &Ensemble,

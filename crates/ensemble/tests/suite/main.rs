@@ -5,5 +5,6 @@ mod faults;
 mod members;
 mod network;
 mod node;
+mod seen;
 mod survivor;
 mod view;

@@ -1,10 +1,11 @@
 //! Stories of one node: what is written is there, in order, after every kind of stop.
+use crate::seen::Seen;
 use base::World;
 use bytes::Bytes;
 use ensemble::{
     Closed, ConfiguredVoter, ConnectError, ConnectParams, Connected, Coordinator, CoordinatorError,
-    EmbeddedClient, Ensemble, EnsembleConfig, Identities, Outcome, ReadView, RunningEnsemble, Subscriber,
-    WatchEvent, WatchKind, Write, Written, ZnodeProduceError, ZnodeTopic,
+    EmbeddedClient, Ensemble, EnsembleConfig, Outcome, ReadView, RunningEnsemble, WatchKind, Write, Written,
+    ZnodeProduceError, ZnodeTopic,
 };
 use kafka_wire::Response;
 use kafka_wire::messages::VoteRequest;
@@ -13,7 +14,7 @@ use log::{Batch, Scratch};
 use net::Address;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tree::{CreateMode, Op, Request, SessionId, TreeError, Zxid};
 
@@ -28,26 +29,6 @@ async fn start(config: EnsembleConfig) -> RunningEnsemble {
     let node = RunningEnsemble::start(World::system(), config, None).expect("the node starts");
     node.ensemble().serving().await.expect("the node serves");
     node
-}
-
-#[derive(Default)]
-struct Seen {
-    events: Mutex<Vec<WatchEvent>>,
-    closed: Mutex<Vec<Closed>>,
-}
-
-impl Subscriber for Seen {
-    fn identities(&self) -> Identities {
-        Identities::default()
-    }
-
-    fn event(&self, event: &WatchEvent) {
-        self.events.lock().unwrap().push(event.clone());
-    }
-
-    fn closed(&self, reason: Closed) {
-        self.closed.lock().unwrap().push(reason);
-    }
 }
 
 fn new_session(timeout_ms: i32) -> ConnectParams {
