@@ -2,7 +2,7 @@
 
 `--ledger FILE` names the list, one `file.py::Class::test` a line, sorted. A listed test that fails or is gone fails the run.
 `--ledger-all` also runs the tests that are not listed; their failures are forgiven, and those that pass are printed, to be
-added. The list only grows; FINDINGS.md beside it explains the tests that are not in it.
+added. FINDINGS.md beside the list explains the tests that are not in it.
 """
 
 from pathlib import Path
