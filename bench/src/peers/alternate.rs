@@ -79,10 +79,10 @@ struct Pair {
 }
 
 impl Pair {
-    fn start(context: &Context, workload: &Workload) -> Result<Pair> {
+    fn start(context: &Context, rival: Option<Rival<'_>>, workload: &Workload) -> Result<Pair> {
         let ours = Cluster::start(context, Kind::Zoolog, workload.nodes, workload.variant)?;
-        let theirs = has_peer(workload)
-            .then(|| Cluster::start(context, workload.peer, workload.nodes, workload.variant))
+        let theirs = rival
+            .map(|(context, kind)| Cluster::start(context, kind, workload.nodes, workload.variant))
             .transpose()?;
         Ok(Pair { key: key(workload), ours, theirs, warmed: false })
     }
@@ -104,13 +104,14 @@ fn key(workload: &Workload) -> (Kind, usize, Variant) {
     (workload.peer, workload.nodes, workload.variant)
 }
 
-fn has_peer(workload: &Workload) -> bool {
-    workload.peer != Kind::Zoolog
-}
+/// Whom ours is compared with, and where its program is.
+type Rival<'a> = (&'a Context, Kind);
 
-/// Runs workloads and keeps their figures.
+/// Runs workloads.
 pub(crate) struct Alternation<'a> {
     context: &'a Context,
+    /// An earlier build of ours, which stands for every peer.
+    earlier: Option<&'a Context>,
     /// Of a short run.
     schedule: Option<Schedule>,
     pair: Option<Pair>,
@@ -121,7 +122,17 @@ impl<'a> Alternation<'a> {
     /// For a full run, or a short one of so many workloads.
     pub(crate) fn new(context: &'a Context, quick: Option<usize>) -> Alternation<'a> {
         let schedule = quick.map(|workloads| Schedule::new(crate::now_us(&context.clock), workloads));
-        Alternation { context, schedule, pair: None, turns: 0 }
+        Alternation { context, earlier: None, schedule, pair: None, turns: 0 }
+    }
+
+    /// For a comparison with an earlier build.
+    pub(crate) fn beside(context: &'a Context, earlier: &'a Context) -> Alternation<'a> {
+        Alternation { earlier: Some(earlier), ..Alternation::new(context, None) }
+    }
+
+    fn rival(&self, workload: &Workload) -> Option<Rival<'a>> {
+        let peer = (workload.peer != Kind::Zoolog).then_some((self.context, workload.peer));
+        self.earlier.map(|earlier| (earlier, Kind::Zoolog)).or(peer)
     }
 
     fn lengths(&self) -> &'static Lengths {
@@ -135,8 +146,8 @@ impl<'a> Alternation<'a> {
         turns == 0 || turns < workload.rounds && !is_behind
     }
 
-    /// Measures one workload and puts its figures into the store.
-    pub(crate) fn measure(&mut self, workload: &Workload, store: &mut Store) -> Result<()> {
+    /// Measures one workload. The store has those that it depends on.
+    pub(crate) fn measure(&mut self, workload: &Workload, store: &Store) -> Result<Record> {
         let rate = rate(workload, store)?;
         if let Some(schedule) = &mut self.schedule {
             schedule.begun += 1;
@@ -146,8 +157,7 @@ impl<'a> Alternation<'a> {
             State::Warm => self.warm(workload, rate, &mut record)?,
             State::Fresh | State::Prepared => self.fresh(workload, rate, &mut record)?,
         }
-        store.put(record);
-        Ok(())
+        Ok(record)
     }
 
     fn warm(&mut self, workload: &Workload, rate: Option<f64>, record: &mut Record) -> Result<()> {
@@ -156,7 +166,7 @@ impl<'a> Alternation<'a> {
         let pair = self.pair.take().filter(|pair| pair.key == key(workload));
         let mut pair = match pair {
             Some(pair) => pair,
-            None => Pair::start(self.context, workload)?,
+            None => Pair::start(self.context, self.rival(workload), workload)?,
         };
         self.turn(workload, &mut pair.ours, lengths.ours, rate).context("warming up ours")?;
         if let Some(theirs) = pair.theirs.as_mut().filter(|theirs| !theirs.kind().is_compiled_late()) {
@@ -211,17 +221,17 @@ impl<'a> Alternation<'a> {
         // Other clusters would share memory and processors with those that are looked at.
         self.pair = None;
         while self.goes_on(workload, record.ours.len()) {
-            record.ours.push(self.fresh_turn(workload, Kind::Zoolog, rate)?);
-            if has_peer(workload) {
-                record.theirs.push(self.fresh_turn(workload, workload.peer, rate)?);
+            record.ours.push(self.fresh_turn(workload, (self.context, Kind::Zoolog), rate)?);
+            if let Some(rival) = self.rival(workload) {
+                record.theirs.push(self.fresh_turn(workload, rival, rate)?);
             }
         }
         Ok(())
     }
 
-    fn fresh_turn(&mut self, workload: &Workload, kind: Kind, rate: Option<f64>) -> Result<Vec<Figure>> {
+    fn fresh_turn(&mut self, workload: &Workload, (context, kind): Rival<'_>, rate: Option<f64>) -> Result<Vec<Figure>> {
         let start = if workload.state == State::Fresh { Cluster::start } else { Cluster::prepare };
-        let mut cluster = start(self.context, kind, workload.nodes, workload.variant)?;
+        let mut cluster = start(context, kind, workload.nodes, workload.variant)?;
         self.shown_turn(workload, &mut cluster, rate)
     }
 

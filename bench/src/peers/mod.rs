@@ -2,8 +2,9 @@
 //!
 //! `server` starts clusters of each, `workload` says what a measurement is, `alternate` runs them turn by turn, `store` keeps
 //! the raw figures; from them `report` writes every table, `plots` draws, and `summary` renews the few figures of the manual. `limits`
-//! measures the machine. `zk`, `kafka`, `etcd` and `nisshi` are the workloads with their load generators.
+//! measures the machine, `before` a change of ours. `zk`, `kafka`, `etcd` and `nisshi` are the workloads with their load generators.
 mod alternate;
+mod before;
 mod etcd;
 mod figures;
 mod flames;
@@ -67,6 +68,9 @@ pub(crate) struct Arguments {
     /// Measure nothing, but sample our server's stacks with `perf` in one turn of each workload and draw them in bench/results/flames
     #[arg(long)]
     flames: bool,
+    /// An earlier build of ours, to take the peer's place: prints what has changed since, and writes nothing
+    #[arg(long, value_name = "BINARY", conflicts_with_all = ["flames", "resume"])]
+    before: Option<PathBuf>,
     #[command(flatten)]
     out: ReportArguments,
 }
@@ -107,6 +111,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if arguments.flames {
         return flames::run(&context, &chosen, &store, &arguments.out.root);
     }
+    if let Some(earlier) = &arguments.before {
+        return before::run(&context, earlier, &chosen, &store);
+    }
     eprintln!("limits of the machine");
     store.limits = limits::measure(&context.folder, &context.clock, arguments.quick)?;
     let mut alternation = Alternation::new(&context, arguments.quick.then_some(chosen.len()));
@@ -114,10 +121,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for (number, workload) in chosen.iter().enumerate() {
         eprintln!("{}/{} {}", number + 1, chosen.len(), workload.name);
         let begun = crate::now_us(&context.clock);
-        if let Err(error) = alternation.measure(workload, &mut store) {
-            eprintln!("  failed: {error:#}");
-            store.remove(&workload.name);
-            failed.push(workload.name.as_str());
+        match alternation.measure(workload, &store) {
+            Ok(record) => store.put(record),
+            Err(error) => {
+                eprintln!("  failed: {error:#}");
+                store.remove(&workload.name);
+                failed.push(workload.name.as_str());
+            }
         }
         eprintln!("  {:.1} s", (crate::now_us(&context.clock) - begun) as f64 / 1e6);
         store.write(&arguments.out.figures)?;
@@ -131,7 +141,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
 /// Writes the pages and the plots from the figures that are there; without any, the earlier ones stay.
 pub(crate) fn report_again(arguments: &ReportArguments) -> Result<()> {
-    let store = Store::read(&arguments.figures)?;
+    let store = Store::read(&arguments.figures)?.with_goals_of(&workloads(false));
     ensure!(!store.records.is_empty(), "{} has no figures: measure first", arguments.figures.display());
     plots::draw(&store, &arguments.root)?;
     let page = arguments.root.join(report::PAGE);
@@ -200,6 +210,7 @@ mod tests {
     fn the_pages_in_the_repository_are_those_of_their_figures() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the checkout");
         let store = Store::read(&root.join(plots::FOLDER).join("figures.jsonl")).expect("the figures");
+        let store = store.with_goals_of(&workloads(false));
         let read = |page: &str| std::fs::read_to_string(root.join(page)).expect("the page");
         assert!(read(report::PAGE) == report::text(&store), "{} is stale", report::PAGE);
         let summary = read(summary::PAGE);

@@ -230,7 +230,7 @@ fn row(text: &mut String, workload: &str, comparison: &Comparison<'_>) {
     );
 }
 
-fn ratio(ratio: Option<Ratio>) -> String {
+pub(super) fn ratio(ratio: Option<Ratio>) -> String {
     match ratio {
         None => "-".to_owned(),
         Some(Ratio { median, least, most }) => {
