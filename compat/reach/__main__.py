@@ -21,7 +21,7 @@ class Report:
     goals = {
         "kill -9 of the node that leads everything": "< 1000 ms",
         "SIGTERM of the node that leads everything": "< 200 ms",
-        "writes": ">= 60 % of one node",
+        "writes": ">= 80 % of one node",
         "rejoin": "seconds, and writes not slowed by more than a third",
         "idle": "< 5 % of a core",
         "move": "< 2 s",

@@ -229,7 +229,12 @@ impl<'a> Alternation<'a> {
         Ok(())
     }
 
-    fn fresh_turn(&mut self, workload: &Workload, (context, kind): Rival<'_>, rate: Option<f64>) -> Result<Vec<Figure>> {
+    fn fresh_turn(
+        &mut self,
+        workload: &Workload,
+        (context, kind): Rival<'_>,
+        rate: Option<f64>,
+    ) -> Result<Vec<Figure>> {
         let start = if workload.state == State::Fresh { Cluster::start } else { Cluster::prepare };
         let mut cluster = start(context, kind, workload.nodes, workload.variant)?;
         self.shown_turn(workload, &mut cluster, rate)

@@ -48,6 +48,13 @@ pub(crate) fn measure(folder: &Path, clock: &SystemClock, quick: bool) -> Result
     Ok(limits)
 }
 
+/// How many bytes `sendfile` brings from the page cache to a reader on this machine, for each second of the sender's processor time.
+pub(crate) fn sendfile_bytes_per_cpu_second(folder: &Path, clock: &SystemClock) -> Result<f64> {
+    let file = tempfile::tempfile_in(folder).context("a file to send")?;
+    written_per_cpu_second(&file)?;
+    Ok(sent_per_cpu_second(&file, clock)? * MIB)
+}
+
 fn round(folder: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64)>> {
     let file = tempfile::tempfile_in(folder).context("a file to measure the disk with")?;
     let written = written_per_cpu_second(&file)?;

@@ -85,11 +85,11 @@ pub(crate) fn draw(store: &Store, root: &Path) -> Result<()> {
     plots.iter().try_for_each(|((name, title), rows)| bars(&folder.join(name), title, rows, Form::Pairs))
 }
 
-/// The weakest workload of every row of the reach.
+/// The weakest workload of every row of the reach that is measured against a peer.
 fn headline(store: &Store) -> Vec<Row> {
     let judged = judged(&store.records);
     let mut weakest: Vec<&super::ratios::Judged<'_>> = Vec::new();
-    for one in &judged {
+    for one in judged.iter().filter(|one| one.goal.yardstick.is_none()) {
         match weakest
             .iter_mut()
             .find(|other| other.goal.row == one.goal.row && other.record.peer == one.record.peer)

@@ -1,6 +1,6 @@
 //! Ours against the peer's: ratios turn by turn, and whether they reach a goal.
 use super::figures::Better;
-use super::store::{Record, median};
+use super::store::{Record, median, values};
 use super::workload::Goal;
 
 /// One figure of one workload over all turns.
@@ -43,7 +43,6 @@ impl Ratio {
 /// All figures of a workload, in the order in which it gives them.
 pub(crate) fn comparisons(record: &Record) -> Vec<Comparison<'_>> {
     let Some(first) = record.ours.first() else { return Vec::new() };
-    let values = super::store::values;
     first
         .iter()
         .filter_map(|figure| {
@@ -77,6 +76,11 @@ impl Judged<'_> {
         self.ratio.advantage(self.better) / self.wanted()
     }
 
+    /// Whom or what ours is compared with.
+    pub(crate) fn against(&self) -> &'static str {
+        self.goal.yardstick.map_or(self.record.peer.name(), |yardstick| yardstick.name)
+    }
+
     /// How many times better ours should be.
     pub(crate) fn wanted(&self) -> f64 {
         if self.better == Better::Higher { self.goal.ratio } else { 1.0 / self.goal.ratio }
@@ -85,17 +89,17 @@ impl Judged<'_> {
 
 /// Every goal that something was measured for.
 pub(crate) fn judged(records: &[Record]) -> Vec<Judged<'_>> {
-    let mut judged = Vec::new();
-    for record in records {
-        let comparisons = comparisons(record);
-        for goal in &record.goals {
-            let found = comparisons.iter().find(|comparison| comparison.figure == goal.figure);
-            if let Some((better, ratio)) = found.and_then(|found| Some((found.better, found.ratio?))) {
-                judged.push(Judged { record, goal, better, ratio });
-            }
-        }
-    }
-    judged
+    let goals = records.iter().flat_map(|record| record.goals.iter().map(move |goal| (record, goal)));
+    goals.filter_map(|(record, goal)| judge(record, goal)).collect()
+}
+
+fn judge<'a>(record: &'a Record, goal: &'a Goal) -> Option<Judged<'a>> {
+    let better = record.ours.first()?.iter().find(|figure| figure.name == goal.figure)?.better;
+    let other = match goal.yardstick {
+        Some(yardstick) => values(&record.ours, yardstick.figure),
+        None => values(&record.theirs, goal.figure),
+    };
+    Some(Judged { record, goal, better, ratio: Ratio::of(&values(&record.ours, goal.figure), &other)? })
 }
 
 #[cfg(test)]
@@ -103,7 +107,7 @@ mod tests {
     use super::*;
     use crate::peers::figures::Figure;
     use crate::peers::server::Kind;
-    use crate::peers::workload::Workload;
+    use crate::peers::workload::{Workload, Yardstick};
 
     fn record() -> Record {
         let workload = Workload::new("zk/a", Kind::ZooKeeper, 1, |_, _| Ok(Vec::new()))
@@ -131,6 +135,16 @@ mod tests {
         assert!(judged[0].reached(), "2.5 of 2");
         assert!(!judged[1].reached(), "half instead of a third");
         assert!((judged[1].wanted() - 3.0).abs() < 1e-9);
+    }
+
+    #[test]
+    fn a_yardstick_is_of_our_own_turn_and_judges_only_where_it_was_measured() {
+        let mut records = [record()];
+        records[0].goals[1].yardstick = Some(Yardstick { name: "the least", figure: "least" });
+        assert_eq!(judged(&records).len(), 1);
+        records[0].ours.iter_mut().for_each(|turn| turn.push(Figure::lower("least", 4.0)));
+        let found = &judged(&records)[1];
+        assert_eq!((found.against(), found.ratio.median, found.reached()), ("the least", 0.25, true));
     }
 
     #[test]

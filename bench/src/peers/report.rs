@@ -71,8 +71,8 @@ fn goals(text: &mut String, judged: &[Judged<'_>]) {
     text.push_str("| what | workload | figure | against | goal | median (least - most) | reached |\n|---|---|---|---|---|---|---|\n");
     let mut rows: Vec<&str> = Vec::new();
     for judged in judged {
-        if !rows.contains(&judged.goal.row.as_ref()) {
-            rows.push(&judged.goal.row);
+        if !rows.contains(&judged.goal.row) {
+            rows.push(judged.goal.row);
         }
     }
     for row in rows {
@@ -83,7 +83,7 @@ fn goals(text: &mut String, judged: &[Judged<'_>]) {
                     "| {row} | `{}` | {} | {} | {} | {} | {} |\n",
                     judged.record.name,
                     judged.goal.figure,
-                    judged.record.peer.name(),
+                    judged.against(),
                     goal(judged),
                     ratio(Some(judged.ratio)),
                     if judged.reached() { "yes" } else { "**no**" }
@@ -94,11 +94,14 @@ fn goals(text: &mut String, judged: &[Judged<'_>]) {
     text.push('\n');
 }
 
-/// As the reach has it: `at least 3`, `at most 1/3`.
+/// As the reach has it: `at least 3`, `at most 1/3`, `at most 1.3`.
 fn goal(judged: &Judged<'_>) -> String {
-    let wanted = format!("{:.1}", judged.wanted());
-    let wanted = wanted.trim_end_matches(".0");
-    if judged.better == Better::Higher { format!("at least {wanted}") } else { format!("at most 1/{wanted}") }
+    let plain = |value: f64| format!("{value:.1}").trim_end_matches(".0").to_owned();
+    match (judged.better, judged.goal.ratio) {
+        (Better::Higher, ratio) => format!("at least {}", plain(ratio)),
+        (Better::Lower, ratio) if ratio < 1.0 => format!("at most 1/{}", plain(judged.wanted())),
+        (Better::Lower, ratio) => format!("at most {}", plain(ratio)),
+    }
 }
 
 fn how(text: &mut String, store: &Store) {

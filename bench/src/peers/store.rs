@@ -17,6 +17,8 @@ pub(crate) struct Record {
     pub(crate) peer: Kind,
     pub(crate) nodes: usize,
     pub(crate) variant: Variant,
+    /// Not in the file: a goal that is raised holds for earlier figures, too.
+    #[serde(skip)]
     pub(crate) goals: Vec<Goal>,
     /// Whether it was measured in a short run.
     pub(crate) quick: bool,
@@ -85,6 +87,15 @@ impl Store {
         let mut store: Store = serde_json::from_str(lines.next().unwrap_or_default())?;
         store.records = lines.map(serde_json::from_str).collect::<Result<_, _>>()?;
         Ok(store)
+    }
+
+    /// Gives the records the goals that their workloads have.
+    pub(crate) fn with_goals_of(mut self, workloads: &[Workload]) -> Store {
+        for record in &mut self.records {
+            let workload = workloads.iter().find(|workload| workload.name == record.name);
+            record.goals = workload.map(|workload| workload.goals.clone()).unwrap_or_default();
+        }
+        self
     }
 
     pub(crate) fn write(&self, path: &Path) -> Result<()> {
@@ -165,9 +176,9 @@ mod tests {
         record.theirs = vec![vec![Figure::higher("x", 1.0)], vec![Figure::higher("x", 3.0)]];
         store.put(record);
         store.write(&path).expect("written");
-        let store = Store::read(&path).expect("read");
+        let store = Store::read(&path).expect("read").with_goals_of(&[workload.goal("row", "y", 3.0)]);
         assert_eq!(store.records.len(), 1);
-        assert_eq!(store.records[0].goals[0].ratio, 2.0);
+        assert_eq!(store.records[0].goals.iter().map(|goal| goal.ratio).collect::<Vec<_>>(), [2.0, 3.0]);
         assert_eq!(store.peer_median("zk/a", "x"), Some(2.0));
         assert_eq!(store.peer_median("zk/a", "y"), None);
     }

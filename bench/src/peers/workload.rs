@@ -5,8 +5,6 @@
 use super::figures::Figure;
 use super::server::{Cluster, Kind, Variant};
 use anyhow::Result;
-use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
 use std::time::Duration;
 
 /// Turns of each side, unless the workload says otherwise.
@@ -34,15 +32,25 @@ pub(crate) enum State {
     Prepared,
 }
 
-/// What the project wants of a figure: the ratio of ours to the peer's.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// What the project wants of a figure: the ratio of ours to the peer's, or to a yardstick.
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Goal {
     /// The row of the reach that it belongs to.
-    pub(crate) row: Cow<'static, str>,
+    pub(crate) row: &'static str,
     /// The name of the figure.
-    pub(crate) figure: Cow<'static, str>,
+    pub(crate) figure: &'static str,
     /// At least this for a figure of which more is better, at most this for the others.
     pub(crate) ratio: f64,
+    /// What the figure is compared with in the peer's place.
+    pub(crate) yardstick: Option<Yardstick>,
+}
+
+/// What no server is expected to beat. Our turns bring it along as one more figure.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Yardstick {
+    /// What the report calls it.
+    pub(crate) name: &'static str,
+    pub(crate) figure: &'static str,
 }
 
 /// Drives one cluster for one turn.
@@ -107,7 +115,19 @@ impl Workload {
 
     /// Adds a goal: see [`Goal`].
     pub(crate) fn goal(mut self, row: &'static str, figure: &'static str, ratio: f64) -> Workload {
-        self.goals.push(Goal { row: Cow::Borrowed(row), figure: Cow::Borrowed(figure), ratio });
+        self.goals.push(Goal { row, figure, ratio, yardstick: None });
+        self
+    }
+
+    /// The same against a yardstick.
+    pub(crate) fn goal_by(
+        mut self,
+        yardstick: Yardstick,
+        row: &'static str,
+        figure: &'static str,
+        ratio: f64,
+    ) -> Workload {
+        self.goals.push(Goal { row, figure, ratio, yardstick: Some(yardstick) });
         self
     }
 }

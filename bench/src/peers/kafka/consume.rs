@@ -10,11 +10,14 @@ use super::produce::{PATIENCE, Produce, begin, pump};
 use super::topic::Topic;
 use super::traffic::{Traffic, Watch};
 use crate::peers::figures::Figure;
-use crate::peers::server::Cluster;
+use crate::peers::limits;
+use crate::peers::server::{Cluster, Kind};
 use crate::peers::workload::Plan;
 use anyhow::{Context as _, Result, ensure};
 use std::time::Duration;
 
+/// How many of the same records the shortest program sends from a file.
+pub(super) const SENDFILE_PER_CPU_SECOND: &str = "per CPU-second of bare sendfile";
 /// What is there to catch up with, on all nodes together.
 const FILLED: u64 = 384 << 20;
 /// How far producers may be ahead of the slowest reader at the tail.
@@ -51,7 +54,14 @@ impl Consume {
         while meter.elapsed(cluster) < plan.seconds {
             traffic.turn(PATIENCE, &mut Nothing)?;
         }
-        meter.throughput(cluster, traffic.consumed())
+        let mut figures = meter.throughput(cluster, traffic.consumed())?;
+        drop(traffic);
+        if cluster.kind() == Kind::Zoolog && cluster.secured(0).is_none() && partitions == 1 {
+            let bytes = limits::sendfile_bytes_per_cpu_second(&cluster.context().folder, cluster.clock())?;
+            let records = bytes / template.batch.size() as f64 * template.records as f64;
+            figures.push(Figure::higher(SENDFILE_PER_CPU_SECOND, records));
+        }
+        Ok(figures)
     }
 
     /// Writes what is there to catch up with.

@@ -1,7 +1,8 @@
 //! End-to-end latency: from the moment at which a record should be sent until a consumer at the tail has it.
 //!
 //! An open loop: every millisecond a batch is due, whether or not the server has answered the ones before, and its time is the moment at
-//! which it was due. So small are the batches of producers without linger.
+//! which it was due. So small are the batches of producers without linger. With one, a batch is due at its end, and its time is that of its
+//! oldest record.
 use super::consumer::Consumer;
 use super::meter::{self, Meter};
 use super::payload::{Payload, Template};
@@ -17,7 +18,9 @@ use hdrhistogram::Histogram;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Between two batches.
+/// The linger as a figure.
+pub(super) const LINGER_US: &str = "linger us";
+/// Between two batches without linger.
 const CADENCE_US: u64 = 1_000;
 /// The beginning of a turn, which is not recorded: connections and fetch sessions are new.
 const SETTLE_US: u64 = 500_000;
@@ -31,6 +34,8 @@ const PATIENCE_US: u64 = 30_000_000;
 pub(super) struct Latency {
     pub(super) payload: Payload,
     pub(super) per_second: u64,
+    /// How long records are gathered for a batch; 0 for not at all.
+    pub(super) linger_us: u64,
     /// Partitions, each with a producer of its own; batches are due at one after the other.
     pub(super) partitions: usize,
     /// 1, or -1 for all.
@@ -41,7 +46,9 @@ impl Latency {
     /// One turn.
     pub(super) fn run(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let topic = Topic::create(cluster, &format!("latency-{}", plan.turn), self.partitions)?;
-        let records = usize::try_from(self.per_second * CADENCE_US / 1_000_000)?;
+        // Each partition's batches follow each other at the distance of the linger.
+        let cadence_us = CADENCE_US.max(self.linger_us / self.partitions as u64);
+        let records = usize::try_from(self.per_second * cadence_us / 1_000_000)?;
         let template = Template::with_records(cluster.clock(), self.payload, records)?;
         let mut traffic = self.traffic(cluster, &topic, &template)?;
         let meter = Meter::start(cluster)?;
@@ -49,15 +56,18 @@ impl Latency {
         let mut arrivals = Arrivals {
             clock: cluster.clock(),
             from: begun + SETTLE_US,
+            linger_us: self.linger_us,
             batch_records: records as i64,
             due: vec![Vec::new(); self.partitions],
             latencies: meter::histogram()?,
         };
-        let mut schedule = Schedule { next: begun, end: begun + SETTLE_US + plan.seconds.as_micros() as u64 };
+        let mut schedule =
+            Schedule { next: begun, cadence_us, end: begun + SETTLE_US + plan.seconds.as_micros() as u64 };
         self.drive(cluster, &mut traffic, &mut schedule, &mut arrivals)?;
         let latencies = arrivals.latencies;
         let mut figures = meter::percentiles(&latencies)?;
         figures.extend(meter.throughput(cluster, traffic.consumed())?);
+        figures.extend((self.linger_us > 0).then(|| Figure::lower(LINGER_US, self.linger_us as f64)));
         drop(traffic);
         topic.delete(cluster)?;
         Ok(figures)
@@ -121,6 +131,7 @@ impl Latency {
 /// When batches are due.
 struct Schedule {
     next: u64,
+    cadence_us: u64,
     end: u64,
 }
 
@@ -128,7 +139,7 @@ impl Schedule {
     /// The time of the next batch, if it is due.
     fn take(&mut self, now: u64) -> Option<u64> {
         let due = (self.next <= now && !self.is_over()).then_some(self.next)?;
-        self.next += CADENCE_US;
+        self.next += self.cadence_us;
         Some(due)
     }
 
@@ -142,6 +153,7 @@ struct Arrivals<'a> {
     clock: &'a SystemClock,
     /// Only batches that were due from here on are recorded.
     from: u64,
+    linger_us: u64,
     batch_records: i64,
     /// By partition and number of the batch in it.
     due: Vec<Vec<u64>>,
@@ -155,7 +167,7 @@ impl Watch for Arrivals<'_> {
         let number = usize::try_from(offset / self.batch_records).ok();
         let due = number.and_then(|number| self.due.get(partition)?.get(number));
         if let Some(due) = due.filter(|due| **due >= self.from) {
-            self.latencies.saturating_record(crate::now_us(self.clock) - due);
+            self.latencies.saturating_record(crate::now_us(self.clock) - due + self.linger_us);
         }
     }
 }

@@ -25,10 +25,10 @@ mod write;
 
 use super::figures::{P99_US, PER_CPU_SECOND, RSS_MIB, TOOK_MS};
 use super::server::{Kind, Variant};
-use super::workload::{ROUNDS, State, Workload};
-use consume::Consume;
+use super::workload::{ROUNDS, State, Workload, Yardstick};
+use consume::{Consume, SENDFILE_PER_CPU_SECOND};
 use footprint::{CREATE_MS, IDLE_CPU};
-use latency::Latency;
+use latency::{LINGER_US, Latency};
 use log::Codec;
 use payload::{BATCH_BYTES, LARGE, Payload, SMALL};
 use produce::Produce;
@@ -36,6 +36,10 @@ use recovery::Victim;
 
 /// Rows of the reach.
 const RECORDS: &str = "records per broker CPU-second, produce and consume, acks=1 and all, each codec";
+const ZSTD: &str = "records per broker CPU-second, produce with zstd and acks=all";
+const SPREAD: &str = "records of 1 KiB per broker CPU-second, produce to 100 partitions";
+const CATCH_UP: &str = "catch-up of a long topic, per broker CPU-second";
+const LINGERING: &str = "end-to-end p99 with a linger of 5 ms";
 const OVER_TLS: &str = "records of 1 KiB per broker CPU-second with TLS 1.3, produce and consume";
 const LATENCY: &str = "end-to-end p99 at 20k and 100k records/s";
 const MEMORY: &str = "memory idle and under load";
@@ -45,8 +49,14 @@ const RECOVERY: &str = "recovery after kill -9 of the leader, 3 nodes";
 const TRANSACTIONS: &str = "100 transactions a second: transactions per broker CPU-second; p99";
 const REBALANCE: &str = "rebalance of 100 members of the consumer protocol";
 
+const SENDFILE: Yardstick = Yardstick { name: "bare `sendfile`", figure: SENDFILE_PER_CPU_SECOND };
+const LINGER: Yardstick = Yardstick { name: "the linger", figure: LINGER_US };
+/// The default of Kafka's producers since version 4.0.
+const USUAL_LINGER_US: u64 = 5_000;
+
 const HALF: f64 = 1.0 / 2.0;
 const TWICE: f64 = 2.0;
+const THRICE: f64 = 3.0;
 const THIRD: f64 = 1.0 / 3.0;
 const TENTH: f64 = 1.0 / 10.0;
 const TWENTIETH: f64 = 1.0 / 20.0;
@@ -72,7 +82,7 @@ const CODECS: [Codec; 3] = [Codec::None, Codec::Lz4, Codec::Zstd];
 /// Turns of what takes its time on the peer's side: clusters that are started anew in the short run, many partitions.
 const SLOW_ROUNDS: usize = 1;
 
-/// All of them, or those of the short run, which has each row of the reach.
+/// All of them, or those of the short run, which has each kind of goal.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let nodes: &[usize] = if quick { &[SINGLE] } else { &[SINGLE, CLUSTER] };
     let mut workloads = Vec::new();
@@ -80,7 +90,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
         // The load of many readers comes first, because it warms up every path of the peer before the figures of single paths are taken.
         workloads.extend(consume(*nodes, quick));
         workloads.extend(if quick { short_produce() } else { produce(*nodes) });
-        workloads.extend(latency(*nodes));
+        workloads.extend(latency(*nodes, quick));
         workloads.extend(shared(*nodes, quick));
         workloads.extend((!quick).then(|| coordinated(*nodes)).into_iter().flatten());
         // They leave their topic to the cluster, which serves nobody behind them.
@@ -158,10 +168,15 @@ fn short_produce() -> Vec<Workload> {
 fn produces(nodes: usize, produce: Produce) -> Workload {
     let kind = if produce.idempotent { "produce-idempotent" } else { "produce" };
     let name = name(kind, &produce, nodes);
+    let (row, ratio) = match produce.payload {
+        Payload { codec: Codec::Zstd, .. } if produce.acks == ALL => (ZSTD, THRICE),
+        Payload { record_bytes: LARGE, .. } if produce.partitions == SOME => (SPREAD, THRICE),
+        _ => (RECORDS, TWICE),
+    };
     Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| produce.run(cluster, plan)).goal(
-        RECORDS,
+        row,
         PER_CPU_SECOND,
-        TWICE,
+        ratio,
     )
 }
 
@@ -203,21 +218,27 @@ fn consumes(way: Way, nodes: usize, produce: Produce) -> Workload {
             Way::Tail | Way::FanOut => consume.tail(cluster, plan),
         });
     match way {
-        Way::CatchUp | Way::Tail => workload.goal(RECORDS, PER_CPU_SECOND, TWICE),
+        Way::CatchUp => {
+            workload.goal(RECORDS, PER_CPU_SECOND, TWICE).goal_by(SENDFILE, CATCH_UP, PER_CPU_SECOND, 0.9)
+        }
+        Way::Tail => workload.goal(RECORDS, PER_CPU_SECOND, TWICE),
         // It is the first load of a cluster, so that the peer's code is still being compiled: a ratio proves nothing.
         Way::FanOut => workload,
     }
 }
 
-fn latency(nodes: usize) -> Vec<Workload> {
-    let all = RATES.into_iter().map(|per_second| {
+fn latency(nodes: usize, quick: bool) -> Vec<Workload> {
+    let workload = |kind: &str, per_second: u64, linger_us| {
         let payload = Payload { record_bytes: SMALL, codec: Codec::None };
-        let latency = Latency { payload, per_second, partitions: nodes, acks: ALL };
-        let name = format!("kafka/end-to-end/{}k-per-s/100B/acks=all/{}", per_second / 1_000, on(nodes));
+        let latency = Latency { payload, per_second, linger_us, partitions: nodes, acks: ALL };
+        let name = format!("kafka/{kind}/{}k-per-s/100B/acks=all/{}", per_second / 1_000, on(nodes));
         Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| latency.run(cluster, plan))
-            .goal(LATENCY, P99_US, THIRD)
-    });
-    all.collect()
+    };
+    let at_once = RATES.map(|rate| workload("end-to-end", rate, 0).goal(LATENCY, P99_US, THIRD));
+    // A millisecond more than the linger.
+    let lingering = RATES
+        .map(|rate| workload("linger-5ms", rate, USUAL_LINGER_US).goal_by(LINGER, LINGERING, P99_US, 1.2));
+    at_once.into_iter().chain(lingering.into_iter().filter(|_| !quick)).collect()
 }
 
 /// Turns with many partitions: three nodes of the peer on one machine need minutes for one.
@@ -349,7 +370,7 @@ mod tests {
     use std::collections::HashSet;
 
     #[test]
-    fn every_row_of_the_reach_is_in_both_runs_and_no_name_twice() {
+    fn every_kind_of_goal_is_in_both_runs_and_no_name_twice() {
         for quick in [true, false] {
             let workloads = workloads(quick);
             let names: HashSet<&str> = workloads.iter().map(|workload| workload.name.as_str()).collect();
@@ -357,7 +378,7 @@ mod tests {
             let goals: HashSet<(&str, &str)> = workloads
                 .iter()
                 .flat_map(|workload| &workload.goals)
-                .map(|goal| (goal.row.as_ref(), goal.figure.as_ref()))
+                .map(|goal| (goal.row, goal.figure))
                 .collect();
             for row in [RECORDS, LATENCY, MEMORY, START, RECOVERY] {
                 assert!(goals.iter().any(|(of, _)| *of == row), "{row}, quick: {quick}");

@@ -6,7 +6,7 @@ use super::session::Session;
 use crate::peers::figures::{FLOOR_P99_US, Figure, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::peers::process::own_cpu;
 use crate::peers::server::{Cluster, Kind};
-use crate::peers::workload::{Plan, Workload};
+use crate::peers::workload::{Plan, Workload, Yardstick};
 use anyhow::{Context as _, Result};
 use jute::{PathRequest, Request};
 use std::time::Duration;
@@ -23,10 +23,13 @@ const SETUP_WINDOW: usize = 64;
 const EPHEMERAL: i32 = 1;
 /// What the load generator spends; it shows that the server is the bottleneck.
 const GENERATOR_US: &str = "generator CPU us per operation";
-const WRITES_PER_CPU_ROW: &str = "ZooKeeper writes with fsync, per server CPU-second";
+const SMALL_WRITES_ROW: &str = "ZooKeeper writes of 100 B with fsync, per server CPU-second";
+const LARGE_WRITES_ROW: &str = "ZooKeeper writes of 1 KiB with fsync, per server CPU-second";
 const WRITES_ROW: &str = "ZooKeeper writes with fsync, per second";
 const READS_ROW: &str = "ZooKeeper reads, per server CPU-second";
 const WRITE_P99_ROW: &str = "ZooKeeper write p99, open loop at half of the peer's maximum";
+const FLOOR_ROW: &str = "ZooKeeper write p99, open loop, beside the shortest program that flushes";
+const FLOOR: Yardstick = Yardstick { name: "the shortest program", figure: FLOOR_P99_US };
 
 /// The whole matrix, or a part of it that has something of every goal.
 pub(super) fn workloads(quick: bool) -> Vec<Workload> {
@@ -128,7 +131,9 @@ impl Case {
         }
         match self.op {
             Op::Create | Op::Set | Op::Multi => {
-                workload.goal(WRITES_PER_CPU_ROW, PER_CPU_SECOND, 3.0).goal(WRITES_ROW, PER_SECOND, 2.0)
+                let (row, ratio) =
+                    if self.bytes == SMALL { (SMALL_WRITES_ROW, 6.0) } else { (LARGE_WRITES_ROW, 4.0) };
+                workload.goal(row, PER_CPU_SECOND, ratio).goal(WRITES_ROW, PER_SECOND, 2.0)
             }
             Op::Get => workload.goal(READS_ROW, PER_CPU_SECOND, 5.0),
             Op::Ephemeral | Op::Mixed => workload,
@@ -144,7 +149,9 @@ impl Case {
         let name = format!("zk/{}/{}/open/{}", self.op.name(), size_name(self.bytes), nodes_name(self.nodes));
         let workload = Workload::new(name, Kind::ZooKeeper, self.nodes, run).half_of(self.closed_name());
         match self.op {
-            Op::Create | Op::Set | Op::Multi => workload.goal(WRITE_P99_ROW, P99_US, 1.0 / 3.0),
+            Op::Create | Op::Set | Op::Multi => {
+                workload.goal(WRITE_P99_ROW, P99_US, 1.0 / 3.0).goal_by(FLOOR, FLOOR_ROW, P99_US, 1.3)
+            }
             Op::Get | Op::Ephemeral | Op::Mixed => workload,
         }
     }
