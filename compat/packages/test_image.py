@@ -48,6 +48,11 @@ def test_confluents_zookeeper_and_two_brokers(bundle):
         start()
         assert compose.healthy("kafka2", "zoolog read t --kafka kafka2:29092") == "kept\n"
         assert (compose.folder / "zookeeper/var/lib/zookeeper/log/__znodes-0").is_dir()
+        # A server that a broker follows calls itself a leader, and still has no list of servers.
+        assert compose.stop("kafka1") == 0
+        compose.healthy("zookeeper", "echo srvr | nc localhost 2181 | grep 'Mode: leader'")
+        compose.up("kafka1", broker(1))
+        compose.healthy("kafka1", "cub kafka-ready -b kafka1:29092 2 30")
 
 
 def test_an_ensemble_of_three_and_a_broker(bundle):

@@ -3,8 +3,8 @@
 //! Invariants: a broker never runs by itself in place of joining, since several would then be clusters apart; its number is its own unless a
 //! server there has the same.
 use crate::config::{Given, LONE_PEER_PORT, Variable, is_unspecified};
-use client::Access;
 use client::zookeeper::{Ensemble, ZooKeeper, four_letters};
+use client::{Access, ZooKeeperLogin};
 use net::Address;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,6 +14,8 @@ const KEY: &str = "zookeeper.connect";
 /// How long the other containers may take to serve.
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(250);
+/// How long the leader of a new ensemble gets to write down its servers.
+const LINES_PATIENCE: Duration = Duration::from_secs(1);
 /// What is added to a number that is taken. Kafka makes numbers up from 1001 on, too.
 const NUMBER_SHIFT: i32 = 1000;
 
@@ -75,17 +77,28 @@ async fn ask(server: &Address) -> Result<Servers, client::Error> {
             "this is Apache's ZooKeeper, which a node cannot join; give that container this image, too";
         return Err(client::Error::Unfit { to: server.clone(), reason: reason.to_owned() });
     }
-    let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
-    let mut session = ZooKeeper::connect(&alone, &access).await?;
-    let (lines, number) = (session.get("/zookeeper/config").await, session.server_number());
-    session.close().await;
-    if said.lines().any(|line| line == "Mode: standalone") {
+    let is = |mode: &str| said.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
+    let (mut lines, number) = members(server, &access).await?;
+    if lines.is_empty() && is("leader") {
+        // A new ensemble writes its lines a moment after it has begun to serve. A lone server never does, and leads once a broker has joined.
+        tokio::time::sleep(LINES_PATIENCE).await;
+        (lines, _) = members(server, &access).await?;
+    }
+    if is("standalone") || lines.is_empty() && is("leader") {
         let address = Address { host: server.host.clone(), port: LONE_PEER_PORT };
         return Ok(Servers { numbers: vec![number], addresses: vec![address] });
     }
-    let servers = servers_of(&String::from_utf8_lossy(&lines?.0.unwrap_or_default()), number, &server.host);
-    // A new ensemble writes its lines a moment after it has begun to serve.
+    let servers = servers_of(&lines, number, &server.host);
     if servers.addresses.is_empty() { Err(not_yet()) } else { Ok(servers) }
+}
+
+/// What a server shows in `/zookeeper/config`, and its number. The start of the session comes behind every write that is under way.
+async fn members(server: &Address, access: &Access<ZooKeeperLogin>) -> Result<(String, i32), client::Error> {
+    let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
+    let mut session = ZooKeeper::connect(&alone, access).await?;
+    let (lines, number) = (session.get("/zookeeper/config").await, session.server_number());
+    session.close().await;
+    Ok((String::from_utf8_lossy(&lines?.0.unwrap_or_default()).into_owned(), number))
 }
 
 /// What the lines of `/zookeeper/config` say, which a server with this number and host has shown.
