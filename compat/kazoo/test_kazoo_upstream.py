@@ -18,7 +18,7 @@ HERE = Path(__file__).resolve().parent
 def test_the_suite_of_kazoo():
     if from_environment():
         pytest.skip("the suite starts its own server")
-    upstream.run(HERE, ["--pyargs", "kazoo.tests"], {
+    upstream.run(HERE, ["-p", "harness.same_server", "--pyargs", "kazoo.tests"], {
         "PATH": f"{HERE}{os.pathsep}{os.environ['PATH']}",
         "ZOOLOG_BIN": str(server_binary()),
         "ZOOKEEPER_CLASSPATH": "not-used",
