@@ -241,6 +241,18 @@ pub(crate) struct ScannedRecord {
     pub(crate) null_key: bool,
 }
 
+impl ScannedRecord {
+    /// Of what [`read_record`] gave.
+    #[inline(always)]
+    fn of(record: &RecordView<'_>) -> ScannedRecord {
+        ScannedRecord {
+            offset_delta: record.offset as i32,
+            timestamp_delta: record.timestamp,
+            null_key: record.key.is_none(),
+        }
+    }
+}
+
 /// Walks the records of a batch in order and checks their whole structure without keeping them: uncompressed records
 /// where they lie, compressed ones through a window, so that memory does not depend on what a payload expands to.
 pub(crate) fn scan(
@@ -257,15 +269,7 @@ pub(crate) fn scan(
             }
             let mut input = body;
             for index in 0..count {
-                let record = read_record(&mut input)?;
-                visit(
-                    index,
-                    ScannedRecord {
-                        offset_delta: record.offset as i32,
-                        timestamp_delta: record.timestamp,
-                        null_key: record.key.is_none(),
-                    },
-                );
+                visit(index, ScannedRecord::of(&read_record(&mut input)?));
             }
             if input.is_empty() { Ok(()) } else { Err(RecordFault::Trailing) }
         }
@@ -388,7 +392,17 @@ impl<'a> Window<'a> {
         Ok(true)
     }
 
+    /// The next record. Most lie whole in the window and are read like uncompressed ones.
+    #[inline]
     fn record(&mut self) -> Result<ScannedRecord, RecordFault> {
+        let mut rest = &self.buffer[self.start..self.end];
+        let Ok(record) = read_record(&mut rest) else { return self.record_in_steps() };
+        self.start = self.end - rest.len();
+        Ok(ScannedRecord::of(&record))
+    }
+
+    /// The next record wherever it ends, or what is wrong with it.
+    fn record_in_steps(&mut self) -> Result<ScannedRecord, RecordFault> {
         self.left = u64::MAX;
         if self.at_end()? {
             return Err(RecordFault::Missing);
