@@ -53,8 +53,7 @@ impl Tally {
     pub fn add(&self, value: u64) {
         self.count.fetch_add(1, Relaxed);
         self.sum.fetch_add(value, Relaxed);
-        self.min.fetch_min(value, Relaxed);
-        self.max.fetch_max(value, Relaxed);
+        widen(&self.min, &self.max, value);
     }
 
     /// Forgets everything.
@@ -97,6 +96,16 @@ impl Tally {
     }
 }
 
+/// Has a range take in a value. Most values are neither the smallest nor the largest, and looking is cheaper than comparing and storing at once.
+fn widen(min: &AtomicU64, max: &AtomicU64, value: u64) {
+    if value < min.load(Relaxed) {
+        min.fetch_min(value, Relaxed);
+    }
+    if value > max.load(Relaxed) {
+        max.fetch_max(value, Relaxed);
+    }
+}
+
 /// The last, smallest and largest of many sizes.
 #[derive(Debug)]
 pub struct Sizes {
@@ -114,13 +123,7 @@ impl Default for Sizes {
 impl Sizes {
     /// Notes a size.
     pub fn note(&self, size: u64) {
-        // Most sizes are neither the smallest nor the largest, and looking is cheaper than comparing and storing at once.
-        if size < self.min.load(Relaxed) {
-            self.min.fetch_min(size, Relaxed);
-        }
-        if size > self.max.load(Relaxed) {
-            self.max.fetch_max(size, Relaxed);
-        }
+        widen(&self.min, &self.max, size);
         self.last.store(size, Relaxed);
     }
 

@@ -3,7 +3,8 @@ use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::measures::Measures;
 use crate::state::{
-    Completion, LeftBehind, OpResult, Outcome, ReadView, Refusal, SessionIds, Subscriber, WatcherId, Watches,
+    Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Refusal, SessionIds, Subscriber,
+    WatcherId, Watches,
 };
 use base::World;
 use sha2::{Digest, Sha256};
@@ -463,11 +464,17 @@ impl Session {
 
     /// Submits a write. `done` is called in the order of submission, under the tree's lock.
     pub fn submit(&self, auth: &[AuthId], request: Request, done: Completion) {
+        self.submit_all(&Arc::new(auth.to_vec()), vec![(request, done)]);
+    }
+
+    /// The same for writes that follow each other, which costs less than one by one. Each is a transaction of its own.
+    pub fn submit_all(&self, auth: &Identities, writes: Vec<(Request, Completion)>) {
         let core = &self.core;
-        if core.config.upgrades_local_sessions && creates_ephemeral(&request) {
+        if core.config.upgrades_local_sessions && writes.iter().any(|(request, _)| creates_ephemeral(request))
+        {
             core.upgrade(self.id, self.watcher);
         }
-        core.go_on(core.order.submit_from(&core.state, (self.id, self.watcher), auth, request, done));
+        core.go_on(core.order.submit_from(&core.state, (self.id, self.watcher), auth, writes));
     }
 
     /// Submits several operations as one transaction.

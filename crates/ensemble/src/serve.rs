@@ -2,7 +2,7 @@
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members;
-use crate::order::{Ask, Forwarded, Unjudged, Verdict, decode_ask, encode_verdict};
+use crate::order::{Forwarded, Unjudged, Verdict, decode_asks, encode_verdict};
 use crate::replica::{Asked, Refuser};
 use crate::state::Owner;
 use kafka_wire::messages::forwarded::{ForwardedAsks, ForwardedVerdicts};
@@ -152,14 +152,13 @@ async fn judge_surely(core: &Arc<Core>, message: ForwardedAsks) -> Result<Vec<Ve
 
 /// Judges everything in an envelope, in its order.
 fn judge_all(core: &Arc<Core>, message: ForwardedAsks) -> Result<Vec<Verdict>, ErrorCode> {
-    let asks: Option<Vec<Ask>> = message.asks.into_iter().map(decode_ask).collect();
     let forwarded = Forwarded {
         owner: Owner { node: message.node_id, incarnation: message.incarnation },
         leader_epoch: message.leader_epoch,
         after: message.after_seq,
         first: message.first_seq,
         heard_of: message.heard_of.into_iter().map(SessionId).collect(),
-        asks: asks.ok_or(ErrorCode::INVALID_REQUEST)?,
+        asks: decode_asks(message.asks).ok_or(ErrorCode::INVALID_REQUEST)?,
     };
     match core.order.judge_forwarded(&core.state, forwarded) {
         Ok(verdicts) => {

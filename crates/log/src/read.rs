@@ -156,7 +156,7 @@ impl Log {
         }
         let portion = (limits.max_bytes, limits.at_least_one);
         {
-            let tail = self.tail.lock();
+            let mut tail = self.tail.lock();
             if let Some(run) = tail.read(offset, until, portion, copies_max) {
                 // Before a truncation cuts the file, it empties the cache under this lock.
                 let file = if run.size > copies_max { run.segment.lend() } else { None };

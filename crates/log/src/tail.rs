@@ -3,6 +3,7 @@
 //!
 //! Invariants: the entries are a gapless suffix of the log; within a segment they lie one behind the other. A large batch is not kept,
 //! because what is large is sent from the page cache; a small one is kept as a copy, so that a few bytes don't keep a whole network frame alive.
+//! A cache that has overflowed without anybody reading stays empty until somebody does: nobody reads most followers.
 use crate::batch::Batch;
 use crate::segment::Segment;
 use bytes::Bytes;
@@ -74,15 +75,20 @@ pub(crate) struct TailCache {
     /// The first offset that the cache holds everything from.
     start: i64,
     used: u64,
+    /// What was cached since the last read.
+    unread: u64,
 }
 
 impl TailCache {
     pub(crate) fn new(budget: Arc<TailBudget>, log_end: i64) -> TailCache {
-        TailCache { budget, entries: VecDeque::new(), start: log_end, used: 0 }
+        TailCache { budget, entries: VecDeque::new(), start: log_end, used: 0, unread: 0 }
     }
 
     /// Caches a batch that was just appended at `position` of `segment`.
     pub(crate) fn push(&mut self, batch: &Batch, segment: &Arc<Segment>, position: u64, now_ms: u64) {
+        if self.unread > self.budget.per_log {
+            return self.reset(batch.header().next_offset());
+        }
         let entry = Entry {
             last_offset: batch.header().last_offset(),
             segment: segment.clone(),
@@ -92,6 +98,7 @@ impl TailCache {
             cached_at_ms: now_ms,
         };
         let cost = entry.cost();
+        self.unread += cost;
         while !self.fits(cost) {
             if !self.pop() {
                 self.start = entry.last_offset + 1;
@@ -143,12 +150,13 @@ impl TailCache {
     /// Whole batches from the one that holds `offset` on, below `until`, of one segment. `None` if the cache starts later or there are
     /// none; a run of size 0 if the first is larger than `max_bytes`, which it may only be if `at_least_one` is set.
     pub(crate) fn read(
-        &self,
+        &mut self,
         offset: i64,
         until: i64,
         (max_bytes, at_least_one): (usize, bool),
         copies_max: usize,
     ) -> Option<Run> {
+        self.unread = 0;
         if offset < self.start {
             return None;
         }

@@ -89,7 +89,7 @@ fn main() {
         next_offset: 1,
     };
     let changes = Tree::bootstrap_changes();
-    run.in_flight.push(Txn { zxid: Zxid(0), time_ms: 0, session: None, changes });
+    run.in_flight.push(Txn { zxid: Zxid(0), time_ms: 0, session: None, changes: changes.into() });
     run.apply();
     run.next_offset = 10;
 

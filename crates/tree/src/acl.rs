@@ -138,21 +138,21 @@ impl Acl {
     }
 }
 
-static OPEN: LazyLock<AclList> =
-    LazyLock::new(|| AclList::from(vec![Acl::new(Perms::ALL, "world", "anyone")]));
+static OPEN: LazyLock<[Acl; 1]> = LazyLock::new(|| [Acl::new(Perms::ALL, "world", "anyone")]);
 static READ_ONLY: LazyLock<AclList> =
     LazyLock::new(|| AclList::from(vec![Acl::new(Perms::READ, "world", "anyone")]));
 
 /// An access control list. Cloning shares it.
+///
+/// The open list, however it was made, is `None`: every write passes it on several times, and all threads would count that in one place.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct AclList(Arc<[Acl]>);
+pub struct AclList(Option<Arc<[Acl]>>);
 
 impl AclList {
-    /// `world:anyone:cdrwa`, what nearly every znode has. Callers that build lists from outside input should use it
-    /// for this value, to share one list.
+    /// `world:anyone:cdrwa`, what nearly every znode has.
     #[inline]
-    pub fn open() -> AclList {
-        OPEN.clone()
+    pub const fn open() -> AclList {
+        AclList(None)
     }
 
     /// `world:anyone:r`.
@@ -169,22 +169,18 @@ impl AclList {
     /// Whether it is `world:anyone:cdrwa`.
     #[inline]
     pub fn is_open(&self) -> bool {
-        self.ptr_eq(&OPEN) || *self == *OPEN
+        self.0.is_none()
     }
 
     /// The entries.
     pub fn entries(&self) -> &[Acl] {
-        &self.0
-    }
-
-    pub(crate) fn ptr_eq(&self, other: &AclList) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        self.0.as_deref().unwrap_or_else(|| &*OPEN)
     }
 }
 
 impl From<Vec<Acl>> for AclList {
     fn from(entries: Vec<Acl>) -> AclList {
-        AclList(entries.into())
+        AclList((entries != *OPEN).then(|| entries.into()))
     }
 }
 

@@ -51,13 +51,11 @@ impl AclTable {
 
     /// Notes one use of `acl` and gives its number.
     pub(crate) fn acquire(&mut self, acl: &AclList) -> AclId {
-        if acl.ptr_eq(&self.entries[0].acl) {
+        if acl.is_open() {
             return OPEN;
         }
         if let Some(&id) = self.numbers.get(acl) {
-            if id != OPEN {
-                self.entries[id.0 as usize].uses += 1;
-            }
+            self.entries[id.0 as usize].uses += 1;
             return id;
         }
         let is_private = !auth::is_public(acl);

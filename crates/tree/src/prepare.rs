@@ -14,10 +14,10 @@ use crate::owner::{Owner, TTL_MS_MAX};
 use crate::path;
 use crate::pending::{DataState, NodeState, Pending};
 use crate::quota::{self, Usage};
-use crate::request::{ANY_VERSION, Context, Create, Op, Planned, Prepared, Request};
+use crate::request::{ANY_VERSION, Context, Create, Op, Plan, Planned, Prepared, Request};
 use crate::stat::next_version;
 use crate::tree::{Tree, is_due};
-use crate::txn::{Change, Txn};
+use crate::txn::{Change, Changes, Txn};
 
 /// The version that `/zookeeper/config` has whenever the server itself has written it, as in ZooKeeper.
 pub const CONFIG_VERSION: i32 = -1;
@@ -38,8 +38,8 @@ pub fn prepare(
         tree,
         pending,
         context,
-        changes: Vec::new(),
-        plan: Vec::new(),
+        changes: Changes::new(),
+        plan: Plan::new(),
         acls: Vec::new(),
         usage: Vec::new(),
         acl_room: auth::GROWTH_BYTES_MAX,
@@ -64,8 +64,8 @@ struct Draft<'a> {
     tree: &'a Tree,
     pending: &'a mut Pending,
     context: &'a Context<'a>,
-    changes: Vec<Change>,
-    plan: Vec<Planned>,
+    changes: Changes,
+    plan: Plan,
     /// See [`Prepared::acls`].
     acls: Vec<(usize, AclList)>,
     /// What the transaction adds to subtrees with quotas so far.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::acl::{AclList, AuthId};
 use crate::ids::{SessionId, Zxid};
@@ -202,11 +203,14 @@ pub struct Prepared {
     /// The transaction.
     pub txn: Txn,
     /// One per op of the request, in order (one for a request that is no multi; none for sessions).
-    pub plan: Vec<Planned>,
+    pub plan: Plan,
     /// Under which ACLs changes are made that don't carry them, by their index: for each `SetAcl` the ACL before it, for other changes only
     /// that of a znode that not everybody may read. Applying them doesn't take it, but who reads the log must not learn more than the tree tells.
     pub acls: Vec<(usize, AclList)>,
 }
+
+/// What became of each op of a request.
+pub type Plan = SmallVec<[Planned; 1]>;
 
 /// What became of an op: which change of the transaction (an index into `txn.changes`, and so into
 /// [`crate::Applied::results`]) answers it.

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::acl::AclList;
 use crate::ids::{SessionId, Zxid};
@@ -13,6 +14,9 @@ use crate::stat::Stat;
 
 /// SHA-256 of a session's password.
 pub type PasswordDigest = [u8; 32];
+
+/// The changes of a transaction. A single one needs no memory of its own, which one thread would take and another give back.
+pub type Changes = SmallVec<[Change; 1]>;
 
 /// A resolved transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +28,7 @@ pub struct Txn {
     /// The session that asked for it; none for the server's own.
     pub session: Option<SessionId>,
     /// What it changes, in order. Empty only for a multi of nothing but checks, which is not logged.
-    pub changes: Vec<Change>,
+    pub changes: Changes,
 }
 
 impl Txn {

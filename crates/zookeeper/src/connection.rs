@@ -315,10 +315,8 @@ impl Connection {
 
     /// Notes that there is an answer. Whether the connection's task sleeps and nobody has undertaken yet to see to it: then the
     /// caller must, by one of the ways of [`Recipient`].
-    pub(crate) fn note_answer(&self) -> bool {
-        let mut outbox = self.outbox.lock();
-        let work = outbox.work();
-        !std::mem::replace(&mut work.woken, true) && work.waker.is_some()
+    fn note_answer(&self) -> bool {
+        self.outbox.lock().work().note_answer()
     }
 
     /// Lets answers leave through this socket while the connection's task sleeps.
@@ -438,15 +436,19 @@ impl Connection {
         self.outbox.lock().work().throttled = throttled;
     }
 
-    /// Notes that a frame arrived, which is a request if it has `bytes` to hold until it is answered.
-    pub(crate) fn received(&self, request_bytes: Option<usize>) {
+    /// Notes that a frame arrived that is no request.
+    pub(crate) fn received(&self) {
         self.door.stats.received.fetch_add(1, Relaxed);
+        self.outbox.lock().stats.received += 1;
+    }
+
+    /// Notes that requests arrived, which hold so many bytes until they are answered.
+    pub(crate) fn requests_arrived(&self, count: usize, bytes: usize) {
+        self.door.stats.received.fetch_add(count as u64, Relaxed);
+        self.door.requests_arrived(count, bytes);
         let mut outbox = self.outbox.lock();
-        outbox.stats.received += 1;
-        if let Some(bytes) = request_bytes {
-            outbox.work().outstanding += 1;
-            self.door.request_arrived(bytes);
-        }
+        outbox.stats.received += count as u64;
+        outbox.work().outstanding += count;
     }
 
     /// Notes that a request will never be answered, because the connection ends.
@@ -455,19 +457,20 @@ impl Connection {
         self.door.request_done(asked.bytes);
     }
 
-    /// Puts a write in line, which is then to be submitted with the identities returned; `ends_session` if it is closeSession.
-    /// `None` if it has to wait, or if the connection ends and it comes too late.
-    pub(crate) fn line_up_write(&self, ends_session: bool) -> Option<Identities> {
+    /// Puts up to so many writes in line. As many as are returned are then to be submitted, with the identities returned. `None` if the first
+    /// has to wait, or if the connection ends and it comes too late.
+    pub(crate) fn line_up_writes(&self, wanted: usize) -> Option<(usize, Identities)> {
         let mut outbox = self.outbox.lock();
         let is_open = outbox.ending == Ending::Open;
-        let work = outbox.work();
-        if !is_open || work.line.len() >= LINE_MAX || !work.may_pass_reads() {
-            return None;
-        }
-        work.line.push_back(InLine::Write);
-        work.submitted += 1;
-        work.closing_session |= ends_session;
-        Some(outbox.identities.clone())
+        let count = if is_open { outbox.work().line_up_writes(wanted) } else { 0 };
+        (count > 0).then(|| (count, outbox.identities.clone()))
+    }
+
+    /// The same for closeSession; whether it is in line.
+    pub(crate) fn line_up_close(&self) -> bool {
+        let is_in_line = self.line_up_writes(1).is_some();
+        self.outbox.lock().work().closing_session |= is_in_line;
+        is_in_line
     }
 
     /// The same for a write that nothing may pass and that passes nothing; `None` unless everything before it is answered.
@@ -475,7 +478,7 @@ impl Connection {
         if !self.is_line_empty() {
             return None;
         }
-        let identities = self.line_up_write(false)?;
+        let (_, identities) = self.line_up_writes(1)?;
         self.outbox.lock().work().alone = true;
         Some(identities)
     }
@@ -531,10 +534,20 @@ impl Connection {
         }
     }
 
-    /// Notes that the write at the head of the line got its outcome. [`Connection::answer`] or [`Connection::abandoned`] has
-    /// accounted for it. The caller answers the reads behind it, with [`Connection::next_read`].
-    pub(crate) fn write_done(&self) {
-        self.outbox.lock().work().write_done();
+    /// Notes that the write at the head of the line got its outcome. [`Connection::answer`] or [`Connection::abandoned`] has accounted for it.
+    /// `drain` answers the reads behind it with [`Connection::next_read`], if there are any. Returns as [`Connection::note_answer`].
+    pub(crate) fn write_done(&self, drain: impl FnOnce()) -> bool {
+        let mut outbox = self.outbox.lock();
+        let work = outbox.work();
+        work.write_done();
+        // Who doesn't read his answers is looked at by `next_read`.
+        if !matches!(work.line.front(), Some(InLine::Read(..))) && work.unwritten() <= OUTPUT_PAUSE_BYTES {
+            work.draining = false;
+            return work.note_answer();
+        }
+        drop(outbox);
+        drain();
+        self.note_answer()
     }
 
     /// Forgets the reads in line, because the connection ends; writes are still answered, to nobody.
@@ -664,6 +677,16 @@ impl Work {
         }
     }
 
+    /// Puts up to so many writes in line; how many.
+    fn line_up_writes(&mut self, wanted: usize) -> usize {
+        // What lets the first pass lets those behind it.
+        let count =
+            if self.may_pass_reads() { wanted.min(LINE_MAX.saturating_sub(self.line.len())) } else { 0 };
+        self.line.extend(std::iter::repeat_with(|| InLine::Write).take(count));
+        self.submitted += count;
+        count
+    }
+
     /// Takes out the write that is first in line. Whoever completed it answers the reads behind it, and nobody else begins with them
     /// meanwhile: two would mix up the answers.
     fn write_done(&mut self) {
@@ -675,6 +698,11 @@ impl Work {
         self.submitted -= 1;
         self.alone = false;
         self.draining = true;
+    }
+
+    /// See [`Connection::note_answer`].
+    fn note_answer(&mut self) -> bool {
+        !std::mem::replace(&mut self.woken, true) && self.waker.is_some()
     }
 
     /// Whether a read is first in line and nobody is at it.

@@ -453,13 +453,13 @@ impl Door {
         }
     }
 
-    /// Notes that a request of so many bytes has arrived.
-    pub(crate) fn request_arrived(&self, bytes: usize) {
-        self.outstanding.fetch_add(1, Relaxed);
+    /// Notes that requests have arrived, of so many bytes together.
+    pub(crate) fn requests_arrived(&self, count: usize, bytes: usize) {
+        self.outstanding.fetch_add(count, Relaxed);
         self.request_bytes.fetch_add(bytes, Relaxed);
     }
 
-    /// Notes that it was answered, or never will be.
+    /// Notes that one was answered, or never will be.
     pub(crate) fn request_done(&self, bytes: usize) {
         self.outstanding.fetch_sub(1, Relaxed);
         self.request_bytes.fetch_sub(bytes, Relaxed);
@@ -493,9 +493,9 @@ impl Door {
         self.outstanding_max.store(share.max(1), Relaxed);
     }
 
-    /// Whether a connection that has unanswered requests should not be read any further.
-    pub(crate) fn is_crowded(&self) -> bool {
-        self.outstanding() > self.outstanding_max.load(Relaxed)
-            || self.request_bytes.load(Relaxed) > REQUEST_BYTES_MAX
+    /// Whether a connection that has unanswered requests should not be read any further; `count` requests of `bytes` are not noted yet.
+    pub(crate) fn is_crowded(&self, count: usize, bytes: usize) -> bool {
+        self.outstanding() + count > self.outstanding_max.load(Relaxed)
+            || self.request_bytes.load(Relaxed) + bytes > REQUEST_BYTES_MAX
     }
 }

@@ -112,16 +112,16 @@ async fn first(connection: &Connection, stream: &Stream, frames: &mut Frames) ->
         if let Some(word) = frames.first_four().and_then(Word::of_bytes) {
             // The mask is waited for only if it is of use.
             if word != Word::Stmk || !connection.door().config.four_letter_words.contains(word) {
-                connection.received(None);
+                connection.received();
                 return Ok(First::Word(word, 0));
             }
             let mask = frames.buffered().get(4..).and_then(|rest| rest.first_chunk::<TRACE_MASK_BYTES>());
             if let Some(mask) = mask {
-                connection.received(None);
+                connection.received();
                 return Ok(First::Word(word, u64::from_be_bytes(*mask)));
             }
         } else if let Some(mut frame) = frames.next_frame().map_err(|error| invalid(&error))? {
-            connection.received(None);
+            connection.received();
             return ConnectRequest::decode(&mut frame).map(First::Connect).map_err(|error| invalid(&error));
         }
         stream.readable().await?;

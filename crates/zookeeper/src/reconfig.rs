@@ -4,9 +4,9 @@
 //! sent behind it begins before its answer.
 use crate::audit::{self, Asker};
 use crate::connection::Connection;
-use crate::reads;
 use crate::reply::put_stat;
 use crate::request::Asked;
+use crate::writes;
 use ensemble::{ReadView, ReconfigError};
 use jute::{ErrorCode, ReconfigRequest, put_buffer};
 use std::sync::Arc;
@@ -27,11 +27,7 @@ pub(crate) fn start(connection: &Arc<Connection>, asked: Asked, wanted: &Reconfi
         }
         ensemble.read(|view| {
             answer(&connection, &asked, done, view);
-            connection.write_done();
-            reads::drain(&connection, view);
-            if connection.note_answer() {
-                view.tell(connection.clone());
-            }
+            writes::conclude(connection.clone(), view);
         });
     });
     true

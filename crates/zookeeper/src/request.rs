@@ -396,7 +396,7 @@ fn watcher_type(code: i32) -> Option<WatcherType> {
 /// An ACL as the tree knows it. An entry without a scheme is no valid ACL; one without an id can't be judged, but for `auth`,
 /// which has no use for an id: kazoo sends it as null.
 fn acl_list(entries: &[jute::Acl]) -> Result<AclList, ErrorCode> {
-    // Nearly every znode has this one, and all of them share it.
+    // Nearly every znode has this one, which takes no memory.
     if let [jute::Acl { perms, id }] = entries
         && (Perms(*perms), id.scheme.as_deref(), id.id.as_deref())
             == (Perms::ALL, Some("world"), Some("anyone"))

@@ -3,7 +3,6 @@
 //! Invariants: requests of a connection take effect in the order in which they were sent (reference 3.6): a read that has nothing
 //! before it is answered at once, everything else goes in line; a connection is not read while it has enough on its hands; an
 //! idle one holds no buffer, and after a while its task ends until something arrives for it.
-use crate::audit::{Asker, Trail};
 use crate::connection::{Connection, Ending};
 use crate::frames::Frames;
 use crate::gate::Gate;
@@ -364,23 +363,38 @@ impl Serving {
 
     /// Whether another request may be taken on.
     fn has_room(&self) -> bool {
-        !self.said_last
-            && self.calls.len() < CALLS_MAX
-            && self.call_bytes < CALL_BYTES_MAX
-            && !(self.connection.door().is_crowded() && self.connection.outstanding() > 0)
+        self.has_room_for_calls()
+            && !(self.connection.door().is_crowded(0, 0) && self.connection.outstanding() > 0)
             && !self.connection.is_output_full()
     }
 
-    /// Parses the frames that have arrived.
+    fn has_room_for_calls(&self) -> bool {
+        !self.said_last && self.calls.len() < CALLS_MAX && self.call_bytes < CALL_BYTES_MAX
+    }
+
+    /// Parses the frames that have arrived, and notes them all at once.
     fn parse(&mut self) -> io::Result<Progress> {
-        let mut progress = Progress::None;
-        let door = self.connection.door().clone();
+        if self.frames.buffered().is_empty() || !self.has_room() {
+            return Ok(Progress::None);
+        }
+        let (calls, bytes) = (self.calls.len(), self.call_bytes);
+        let parsed = self.parse_calls();
+        let count = self.calls.len() - calls;
+        if count == 0 {
+            return parsed.map(|()| Progress::None);
+        }
+        // Also before a frame that is refused: whoever ends the connection takes back what was noted.
+        self.connection.requests_arrived(count, self.call_bytes - bytes);
+        parsed.map(|()| Progress::Some)
+    }
+
+    /// Parses one frame, and more as long as there is room.
+    fn parse_calls(&mut self) -> io::Result<()> {
+        let (door, calls, bytes) = (self.connection.door(), self.calls.len(), self.call_bytes);
         let now_ms = door.now_ms();
-        while self.has_room() {
-            let Some(frame) = self.frames.next_frame().map_err(invalid)? else { break };
-            let call = request::parse(frame, &mut self.gate, self.connection.remote(), &door, now_ms)
+        while let Some(frame) = self.frames.next_frame().map_err(invalid)? {
+            let call = request::parse(frame, &mut self.gate, self.connection.remote(), door, now_ms)
                 .map_err(invalid)?;
-            self.connection.received(Some(call.asked.bytes));
             self.call_bytes += call.asked.bytes;
             let call = if self.reads_only { call.without_writes() } else { call };
             self.said_last = call.ends_connection();
@@ -388,9 +402,13 @@ impl Serving {
                 self.connection.note_busy();
             }
             self.calls.push_back(call);
-            progress = Progress::Some;
+            if !self.has_room_for_calls()
+                || door.is_crowded(self.calls.len() - calls, self.call_bytes - bytes)
+            {
+                break;
+            }
         }
-        Ok(progress)
+        Ok(())
     }
 
     /// Starts the requests whose turn it is.
@@ -462,43 +480,36 @@ impl Serving {
             }
             return self.start_read();
         }
-        if let Write::Reconfig(wanted) = next {
-            return reconfig::start(&self.connection, *asked, wanted) && self.pop_call().is_some();
+        let plainly =
+            |shape| writes::completion(self.connection.clone(), *asked, shape, Vec::new(), ends_session);
+        match next {
+            Write::Change(..) => return self.start_changes(),
+            Write::Reconfig(wanted) if reconfig::start(&self.connection, *asked, wanted) => {}
+            Write::Sync(path) if self.connection.line_up_writes(1).is_some() => {
+                self.session.sync(plainly(Shape::Echo(path.clone())))
+            }
+            Write::Close if self.connection.line_up_close() => self.session.close(plainly(Shape::Header)),
+            Write::Reconfig(_) | Write::Sync(_) | Write::Close => return false,
         }
-        let Some(identities) = self.connection.line_up_write(ends_session) else { return false };
-        let Some(Call { asked, action: Action::Write(write) }) = self.pop_call() else { return false };
-        let connection = self.connection.clone();
-        match write {
-            Write::Change(request, shape) => {
-                let counts_quotas = connection.door().ensemble.config().tree.enforce_quota;
-                let paths = if counts_quotas { writes::quota_paths(&request) } else { Vec::new() };
-                let trail = connection
-                    .door()
-                    .config
-                    .audits
-                    .then(|| Trail::new(Asker::new(&connection, &identities), &request));
-                let done = writes::completion(connection, asked, shape, paths, false);
-                let done = match trail {
-                    Some(trail) => trail.follow(done),
-                    None => done,
-                };
-                self.session.submit(&identities, request, done);
-            }
-            Write::Sync(path) => {
-                self.session.sync(writes::completion(
-                    connection,
-                    asked,
-                    Shape::Echo(path),
-                    Vec::new(),
-                    false,
-                ));
-            }
-            // It has begun above.
-            Write::Reconfig(_) => {}
-            Write::Close => {
-                self.session.close(writes::completion(connection, asked, Shape::Header, Vec::new(), true));
+        self.pop_call().is_some()
+    }
+
+    /// Submits the changes at the head of the queue together; false if they have to wait.
+    fn start_changes(&mut self) -> bool {
+        let is_change = |call: &&Call| matches!(call.action, Action::Write(Write::Change(..)));
+        // A throttle is asked before each write.
+        let most = if self.connection.door().config.request_throttle_max > 0 { 1 } else { CALLS_MAX };
+        let wanted = self.calls.iter().take_while(is_change).take(most).count();
+        let Some((count, identities)) = self.connection.line_up_writes(wanted) else { return false };
+        let mut changes = Vec::with_capacity(count);
+        for Call { asked, action } in self.calls.drain(..count) {
+            self.call_bytes -= asked.bytes;
+            if let Action::Write(Write::Change(request, shape)) = action {
+                let done = writes::completion_of(&self.connection, &identities, asked, &request, shape);
+                changes.push((request, done));
             }
         }
+        self.session.submit_all(&identities, changes);
         true
     }
 

@@ -2,15 +2,33 @@
 //!
 //! Invariant: a completion runs under the tree's lock, so it only encodes into the connection's outbox: the write's own answer, then those
 //! of the reads behind it.
+use crate::audit::{Asker, Trail};
 use crate::connection::Connection;
 use crate::reads;
 use crate::reply::{Shape, put_multi_end, put_multi_error};
 use crate::request::Asked;
-use ensemble::{Completion, Outcome, Refusal};
+use ensemble::{Completion, Identities, Outcome, ReadView, Refusal};
 use jute::ErrorCode;
 use std::cmp::Ordering;
 use std::sync::Arc;
 use tree::{Op, Refused, Request, TreeError};
+
+/// What to do with the outcome of a change of the tree, for quotas and the audit log, too.
+pub(crate) fn completion_of(
+    connection: &Arc<Connection>,
+    identities: &Identities,
+    asked: Asked,
+    request: &Request,
+    shape: Shape,
+) -> Completion {
+    let door = connection.door();
+    let paths = if door.ensemble.config().tree.enforce_quota { quota_paths(request) } else { Vec::new() };
+    let done = completion(connection.clone(), asked, shape, paths, false);
+    match door.config.audits {
+        true => Trail::new(Asker::new(connection, identities), request).follow(done),
+        false => done,
+    }
+}
 
 /// What to do with the outcome of a write. `ends_session` is for closeSession, whose answer is the connection's last.
 pub(crate) fn completion(
@@ -22,19 +40,22 @@ pub(crate) fn completion(
 ) -> Completion {
     Box::new(move |outcome, view| {
         answer(&connection, &asked, &shape, &quota_paths, outcome);
-        connection.write_done();
         if ends_session {
             connection.finish();
         }
-        reads::drain(&connection, view);
-        if connection.note_answer() {
-            view.tell(connection);
-        }
+        conclude(connection, view);
     })
 }
 
+/// Behind the answer to a write: answers the reads that waited for it, and has all of it sent.
+pub(crate) fn conclude(connection: Arc<Connection>, view: &ReadView<'_>) {
+    if connection.write_done(|| reads::drain(&connection, view)) {
+        view.tell(connection);
+    }
+}
+
 /// The paths that a refusal by quota is counted for, by operation (reference 3.44).
-pub(crate) fn quota_paths(request: &Request) -> Vec<Arc<str>> {
+fn quota_paths(request: &Request) -> Vec<Arc<str>> {
     let path = |op: &Op| op.path().clone();
     match request {
         Request::Op(op) => vec![path(op)],

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 use std::sync::Arc;
 use tree::{
-    Acl, AclList, Change, NodeImage, NodeView, Owner, PasswordDigest, Perms, RawStat, SessionId,
+    Acl, AclList, Change, Changes, NodeImage, NodeView, Owner, PasswordDigest, Perms, RawStat, SessionId,
     SessionImage, Txn, Zxid,
 };
 
@@ -256,7 +256,7 @@ pub(crate) fn decode_txn(batch: &Batch, scratch: &mut Scratch) -> Result<Option<
         zxid: Zxid(header.base_offset),
         time_ms: header.base_timestamp,
         session: None,
-        changes: Vec::with_capacity(header.record_count.clamp(0, CHANGES_AHEAD_MAX) as usize),
+        changes: Changes::with_capacity(header.record_count.clamp(0, CHANGES_AHEAD_MAX) as usize),
     };
     let (mut origin, mut acls_told) = (None, 0);
     // What is compressed lies in the scratch memory, which is used again.
@@ -596,7 +596,7 @@ mod tests {
 
     fn round_trip(changes: Vec<Change>) {
         let session = Some(SessionId(0x0100_0000_0000_0007));
-        let txn = Txn { zxid: Zxid(41), time_ms: 1_700_000_000_123, session, changes };
+        let txn = Txn { zxid: Zxid(41), time_ms: 1_700_000_000_123, session, changes: changes.into() };
         let origin = Some(Origin { node: 2, incarnation: 0x9f_3a21, number: 17 });
         let private = AclList::from(vec![Acl::new(Perms::ALL, "digest", "a:1")]);
         let carries_acl =

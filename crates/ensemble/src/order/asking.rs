@@ -4,8 +4,8 @@
 use crate::order::Order;
 use crate::order::asks::Ask;
 use crate::order::sequencer::{Asker, Sequencer, Submitted};
-use crate::state::{Completion, OpResult, Reading, Refusal, State, WatcherId, complete};
-use base::lock::MutexGuard;
+use crate::state::{Completion, Identities, OpResult, Reading, Refusal, State, WatcherId, complete};
+use std::sync::Arc;
 use tree::{AuthId, PasswordDigest, Refused, Request, SessionId, TreeError};
 
 /// The answer to whoever wants a session that is not there.
@@ -23,28 +23,51 @@ impl Order {
         request: Request,
         done: Completion,
     ) -> Result<bool, String> {
-        self.submit_next(self.sequencer.lock(), state, session, auth, request, done)
+        let mut sequencer = self.sequencer.lock();
+        if sequencer.epoch().is_some() {
+            return self.judge(&mut sequencer, state, session, auth, &request, done);
+        }
+        let ask = Ask::Write { session, auth: Arc::new(auth.to_vec()), request };
+        self.ask_leader(&mut sequencer, state, ask, done);
+        Ok(false)
     }
 
-    /// Takes a write that came through a connection of the session.
+    /// Takes writes that came through a connection of the session, one right behind the other. They share the locks and the time: what the
+    /// locks guard would go from processor to processor with each write otherwise.
     pub(crate) fn submit_from(
         &self,
         state: &State,
         (session, connection): (SessionId, WatcherId),
-        auth: &[AuthId],
-        request: Request,
-        done: Completion,
+        auth: &Identities,
+        writes: Vec<(Request, Completion)>,
     ) -> Result<bool, String> {
         // Under the lock that orders writes: nothing may come behind a lost write, or behind the session's move.
-        let sequencer = self.sequencer.lock();
-        match state.writer(session, connection) {
-            Ok(writer) => self.submit_next(sequencer, state, writer, auth, request, done),
-            Err(refusal) => {
-                drop(sequencer);
-                complete(done, &state.read().view(), Err(refusal));
-                Ok(false)
+        let mut sequencer = self.sequencer.lock();
+        let writer = || state.writer(session, connection);
+        if sequencer.epoch().is_some() {
+            let asker = writer().map(|session| self.asker(session, auth));
+            let (reading, mut has_queued) = (state.read(), false);
+            for (request, done) in writes {
+                match &asker {
+                    Ok(asker) => {
+                        has_queued |= self.judge_at(&mut sequencer, &reading, asker, &request, done)?
+                    }
+                    Err(refusal) => complete(done, &reading.view(), Err(*refusal)),
+                }
+            }
+            return Ok(has_queued);
+        }
+        // Any of these may get lost, which ends the connection for those behind it.
+        for (request, done) in writes {
+            match writer() {
+                Ok(session) => {
+                    let ask = Ask::Write { session, auth: auth.clone(), request };
+                    self.ask_leader(&mut sequencer, state, ask, done);
+                }
+                Err(refusal) => complete(done, &state.read().view(), Err(refusal)),
             }
         }
+        Ok(false)
     }
 
     /// Takes what this node has decided as the leader of `epoch`. It is dropped once that is over, and not forwarded: the next leader judges for
@@ -63,26 +86,6 @@ impl Order {
         self.judge(&mut sequencer, state, None, &[], request, done)
     }
 
-    fn submit_next(
-        &self,
-        mut sequencer: MutexGuard<'_, Sequencer>,
-        state: &State,
-        session: Option<SessionId>,
-        auth: &[AuthId],
-        request: Request,
-        done: Completion,
-    ) -> Result<bool, String> {
-        if sequencer.epoch().is_none() {
-            let ask = Ask::Write { session, auth: auth.to_vec(), request };
-            self.ask_leader(&mut sequencer, state, ask, done);
-            return Ok(false);
-        }
-        let queued = self.judge(&mut sequencer, state, session, auth, &request, done);
-        // Others wait for it, and the request is still to be let go of.
-        drop(sequencer);
-        queued
-    }
-
     /// Judges a write, as the leader.
     pub(in crate::order) fn judge(
         &self,
@@ -93,13 +96,26 @@ impl Order {
         request: &Request,
         done: Completion,
     ) -> Result<bool, String> {
-        let time_ms = self.clock.wall_ms();
-        let asker = Asker { session, auth, time_ms, options: &self.place.options };
-        let reading = state.read();
-        match sequencer.submit(&reading.tree, &asker, request, done) {
+        self.judge_at(sequencer, &state.read(), &self.asker(session, auth), request, done)
+    }
+
+    /// Somebody who asks now.
+    pub(in crate::order) fn asker<'a>(&'a self, session: Option<SessionId>, auth: &'a [AuthId]) -> Asker<'a> {
+        Asker { session, auth, time_ms: self.clock.wall_ms(), options: &self.place.options }
+    }
+
+    fn judge_at(
+        &self,
+        sequencer: &mut Sequencer,
+        reading: &Reading<'_>,
+        asker: &Asker<'_>,
+        request: &Request,
+        done: Completion,
+    ) -> Result<bool, String> {
+        match sequencer.submit(&reading.tree, asker, request, done) {
             Submitted::Queued => Ok(true),
             Submitted::Answer(result, done) => {
-                self.answer_at(sequencer, &reading, result, done);
+                self.answer_at(sequencer, reading, result, done);
                 Ok(false)
             }
             Submitted::Fatal(reason) => Err(reason),

@@ -2,14 +2,14 @@
 //!
 //! Invariants: an ask and its verdict survive the way over the wire unchanged; what can't be read is refused as a whole, so that a
 //! verdict always belongs to its ask.
-use crate::state::{OpResult, Refusal};
-use bytes::Bytes;
+use crate::state::{Identities, OpResult, Refusal};
+use bytes::{Bytes, BytesMut};
 use kafka_wire::messages::forwarded::{
     ForwardedAcl, ForwardedAsk, ForwardedId, ForwardedOp, ForwardedPlan, ForwardedVerdict,
 };
 use std::sync::Arc;
 use tree::{
-    Acl, AclList, AuthId, Create, CreateMode, Op, PasswordDigest, Perms, Planned, Refused, Request,
+    Acl, AclList, AuthId, Create, CreateMode, Op, PasswordDigest, Perms, Plan, Planned, Refused, Request,
     SessionId, TreeError, Zxid,
 };
 
@@ -21,7 +21,7 @@ pub(crate) enum Ask {
         /// Whose write it is; none for the server's own.
         session: Option<SessionId>,
         /// With which rights.
-        auth: Vec<AuthId>,
+        auth: Identities,
         /// The change.
         request: Request,
     },
@@ -77,7 +77,7 @@ pub(crate) enum Verdict {
         /// The transaction.
         zxid: Zxid,
         /// One entry per operation.
-        plan: Vec<Planned>,
+        plan: Plan,
     },
     /// There is nothing to log. The answer may be given once everything below the position is applied.
     Answer {
@@ -122,8 +122,16 @@ const GRANTED: i32 = 0;
 const MOVED: i32 = -118;
 const NOT_SERVING: i32 = 1;
 
-/// An ask as it is written.
-pub(crate) fn encode_ask(ask: &Ask) -> ForwardedAsk {
+/// The texts of asks that are written together share blocks of this size.
+const TEXTS_BYTES: usize = 1 << 10;
+
+/// Asks as they are written.
+pub(crate) fn encode_asks(asks: &[Ask]) -> Vec<ForwardedAsk> {
+    let mut texts = BytesMut::new();
+    asks.iter().map(|ask| encode_ask(ask, &mut texts)).collect()
+}
+
+fn encode_ask(ask: &Ask, texts: &mut BytesMut) -> ForwardedAsk {
     match ask {
         Ask::Sync => ForwardedAsk { kind: SYNC, ..Default::default() },
         Ask::Attach { session, password_sha256 } => ForwardedAsk {
@@ -133,7 +141,10 @@ pub(crate) fn encode_ask(ask: &Ask) -> ForwardedAsk {
             ..Default::default()
         },
         Ask::Write { session, auth, request } => {
-            let id = |id: &AuthId| ForwardedId { scheme: wire_text(&id.scheme), id: wire_text(&id.id) };
+            let id = |id: &AuthId| ForwardedId {
+                scheme: wire_text(&id.scheme, texts),
+                id: wire_text(&id.id, texts),
+            };
             let mut wire = ForwardedAsk {
                 session: session.map_or(NO_SESSION, |session| session.0),
                 auth: auth.iter().map(id).collect(),
@@ -142,11 +153,11 @@ pub(crate) fn encode_ask(ask: &Ask) -> ForwardedAsk {
             match request {
                 Request::Op(op) => {
                     wire.kind = WRITE_OP;
-                    wire.ops.push(encode_op(op));
+                    wire.ops = vec![encode_op(op, texts)];
                 }
                 Request::Multi(ops) => {
                     wire.kind = WRITE_MULTI;
-                    wire.ops = ops.iter().map(encode_op).collect();
+                    wire.ops = ops.iter().map(|op| encode_op(op, texts)).collect();
                 }
                 Request::OpenSession { id, timeout_ms, password_sha256 } => {
                     wire.kind = OPEN_SESSION;
@@ -162,14 +173,14 @@ pub(crate) fn encode_ask(ask: &Ask) -> ForwardedAsk {
                 // Only the leader reaps, so that this is never forwarded; as a removal it would mean the same.
                 Request::Reap { path } => {
                     wire.kind = WRITE_OP;
-                    wire.ops.push(encode_op(&Op::DeleteContainer { path: path.clone() }));
+                    wire.ops.push(encode_op(&Op::DeleteContainer { path: path.clone() }, texts));
                 }
                 // The same is true of this.
                 Request::Configure { members } => {
                     let (path, data) =
                         (tree::CONFIG.into(), Some(Bytes::copy_from_slice(members.as_bytes())));
                     wire.kind = WRITE_OP;
-                    wire.ops.push(encode_op(&Op::SetData { path, data, version: tree::ANY_VERSION }));
+                    wire.ops.push(encode_op(&Op::SetData { path, data, version: tree::ANY_VERSION }, texts));
                 }
                 Request::CloseSession { id } => {
                     wire.kind = CLOSE_SESSION;
@@ -183,12 +194,29 @@ pub(crate) fn encode_ask(ask: &Ask) -> ForwardedAsk {
     }
 }
 
-/// Reads an ask; `None` if it makes no sense.
-pub(crate) fn decode_ask(wire: ForwardedAsk) -> Option<Ask> {
+/// Reads asks; `None` if one makes no sense.
+pub(crate) fn decode_asks(wire: Vec<ForwardedAsk>) -> Option<Vec<Ask>> {
+    let mut auth = Identities::default();
+    let mut asks = Vec::with_capacity(wire.len());
+    for ask in wire {
+        // Asks of one connection mostly follow each other.
+        if !are_the_same(&ask.auth, &auth) {
+            let id = |id: &ForwardedId| Some(AuthId::new(text(&id.scheme)?, text(&id.id)?));
+            auth = Arc::new(ask.auth.iter().map(id).collect::<Option<_>>()?);
+        }
+        asks.push(decode_ask(ask, &auth)?);
+    }
+    Some(asks)
+}
+
+fn are_the_same(wire: &[ForwardedId], ids: &[AuthId]) -> bool {
+    let wire = wire.iter().map(|id| (&id.scheme[..], &id.id[..]));
+    wire.eq(ids.iter().map(|id| (id.scheme.as_bytes(), id.id.as_bytes())))
+}
+
+fn decode_ask(wire: ForwardedAsk, auth: &Identities) -> Option<Ask> {
     let session = (wire.session != NO_SESSION).then_some(SessionId(wire.session));
     let digest = |bytes: &Bytes| PasswordDigest::try_from(&bytes[..]).ok();
-    let id = |id: &ForwardedId| Some(AuthId::new(text(&id.scheme)?, text(&id.id)?));
-    let auth: Option<Vec<AuthId>> = wire.auth.iter().map(id).collect();
     let (session, request) = match wire.kind {
         SYNC => return Some(Ask::Sync),
         ATTACH => {
@@ -214,41 +242,46 @@ pub(crate) fn decode_ask(wire: ForwardedAsk) -> Option<Ask> {
         }
         _ => return None,
     };
-    Some(Ask::Write { session, auth: auth?, request })
+    Some(Ask::Write { session, auth: auth.clone(), request })
 }
 
-fn wire_text(text: &str) -> Bytes {
-    Bytes::copy_from_slice(text.as_bytes())
+fn wire_text(text: &str, texts: &mut BytesMut) -> Bytes {
+    if texts.capacity() < text.len() {
+        *texts = BytesMut::with_capacity(text.len().max(TEXTS_BYTES));
+    }
+    texts.extend_from_slice(text.as_bytes());
+    texts.split().freeze()
 }
 
 fn text(wire: &[u8]) -> Option<&str> {
     std::str::from_utf8(wire).ok()
 }
 
-fn encode_op(op: &Op) -> ForwardedOp {
-    let at = |kind: i8, path: &Arc<str>| ForwardedOp { kind, path: wire_text(path), ..Default::default() };
+fn encode_op(op: &Op, texts: &mut BytesMut) -> ForwardedOp {
+    let wire = ForwardedOp { path: wire_text(op.path(), texts), ..Default::default() };
     match op {
         Op::Create(create) => ForwardedOp {
+            kind: CREATE,
             data: create.data.clone(),
             mode: create.mode.to_flag(),
             has_ttl: create.ttl_ms.is_some(),
             ttl_ms: create.ttl_ms.unwrap_or_default(),
-            acl: encode_acl(&create.acl),
-            ..at(CREATE, &create.path)
+            acl: encode_acl(&create.acl, texts),
+            ..wire
         },
-        Op::Delete { path, version } => ForwardedOp { version: *version, ..at(DELETE, path) },
-        Op::DeleteContainer { path } => at(DELETE_CONTAINER, path),
-        Op::SetData { path, data, version } => {
-            ForwardedOp { data: data.clone(), version: *version, ..at(SET_DATA, path) }
+        Op::Delete { version, .. } => ForwardedOp { kind: DELETE, version: *version, ..wire },
+        Op::DeleteContainer { .. } => ForwardedOp { kind: DELETE_CONTAINER, ..wire },
+        Op::SetData { data, version, .. } => {
+            ForwardedOp { kind: SET_DATA, data: data.clone(), version: *version, ..wire }
         }
-        Op::SetAcl { path, acl, version } => {
-            ForwardedOp { acl: encode_acl(acl), version: *version, ..at(SET_ACL, path) }
+        Op::SetAcl { acl, version, .. } => {
+            ForwardedOp { kind: SET_ACL, acl: encode_acl(acl, texts), version: *version, ..wire }
         }
-        Op::Check { path, version } => ForwardedOp { version: *version, ..at(CHECK, path) },
-        Op::Put { path, data } => ForwardedOp { data: data.clone(), ..at(PUT, path) },
-        Op::Remove { path } => at(REMOVE, path),
-        Op::RaiseCounters { path, version, cversion } => {
-            ForwardedOp { version: *version, cversion: *cversion, ..at(RAISE_COUNTERS, path) }
+        Op::Check { version, .. } => ForwardedOp { kind: CHECK, version: *version, ..wire },
+        Op::Put { data, .. } => ForwardedOp { kind: PUT, data: data.clone(), ..wire },
+        Op::Remove { .. } => ForwardedOp { kind: REMOVE, ..wire },
+        Op::RaiseCounters { version, cversion, .. } => {
+            ForwardedOp { kind: RAISE_COUNTERS, version: *version, cversion: *cversion, ..wire }
         }
     }
 }
@@ -276,20 +309,23 @@ fn decode_op(wire: ForwardedOp) -> Option<Op> {
     })
 }
 
-fn encode_acl(acl: &AclList) -> Vec<ForwardedAcl> {
+fn encode_acl(acl: &AclList, texts: &mut BytesMut) -> Vec<ForwardedAcl> {
     let entry = |acl: &Acl| ForwardedAcl {
         perms: acl.perms.0,
-        scheme: wire_text(&acl.id.scheme),
-        id: wire_text(&acl.id.id),
+        scheme: wire_text(&acl.id.scheme, texts),
+        id: wire_text(&acl.id.id, texts),
     };
     acl.entries().iter().map(entry).collect()
 }
 
 fn decode_acl(wire: &[ForwardedAcl]) -> Option<AclList> {
+    if let [ForwardedAcl { perms, scheme, id }] = wire
+        && (Perms(*perms), &scheme[..], &id[..]) == (Perms::ALL, b"world", b"anyone")
+    {
+        return Some(AclList::open());
+    }
     let entry = |wire: &ForwardedAcl| Some(Acl::new(Perms(wire.perms), text(&wire.scheme)?, text(&wire.id)?));
-    let entries = wire.iter().map(entry).collect::<Option<Vec<Acl>>>()?;
-    let open = AclList::open();
-    Some(if entries.as_slice() == open.entries() { open } else { AclList::from(entries) })
+    wire.iter().map(entry).collect::<Option<Vec<Acl>>>().map(AclList::from)
 }
 
 /// A verdict as it is written. Answers without an error have at most results of checks, which their number tells.
@@ -329,7 +365,7 @@ pub(crate) fn decode_verdict(wire: &ForwardedVerdict) -> Option<Verdict> {
     let position = wire.position;
     match wire.kind {
         SEQUENCED => {
-            let plan: Option<Vec<Planned>> = wire.plan.iter().map(decode_plan).collect();
+            let plan: Option<Plan> = wire.plan.iter().map(decode_plan).collect();
             Some(Verdict::Sequenced { zxid: Zxid(position), plan: plan? })
         }
         SEEN => Some(Verdict::Seen { position }),
@@ -375,6 +411,7 @@ fn decode_plan(wire: &ForwardedPlan) -> Option<Planned> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kafka_wire::messages::forwarded::ForwardedAsks;
 
     fn op(kind: u8) -> Op {
         let path: Arc<str> = Arc::from("/a/b");
@@ -400,7 +437,8 @@ mod tests {
     #[test]
     fn every_ask_survives_the_wire() {
         let session = Some(SessionId(77));
-        let write = |session, request| Ask::Write { session, auth: vec![AuthId::superuser()], request };
+        let write =
+            |session, request| Ask::Write { session, auth: Arc::new(vec![AuthId::superuser()]), request };
         let digest = [9; 32];
         let asks = [
             Ask::Sync,
@@ -412,17 +450,32 @@ mod tests {
             write(None, Request::CloseSession { id: SessionId(6) }),
             write(session, Request::CloseSession { id: SessionId(77) }),
         ];
-        for ask in asks {
-            let bytes = kafka_wire::encode_prefixed(&encode_ask_alone(&ask), 0).unwrap();
-            let (_, read) =
-                kafka_wire::decode_prefixed::<kafka_wire::messages::forwarded::ForwardedAsks>(bytes).unwrap();
-            let [read]: [ForwardedAsk; 1] = read.asks.try_into().unwrap();
-            assert_eq!(decode_ask(read), Some(ask));
-        }
+        assert_eq!(over_the_wire(&asks), asks);
     }
 
-    fn encode_ask_alone(ask: &Ask) -> kafka_wire::messages::forwarded::ForwardedAsks {
-        kafka_wire::messages::forwarded::ForwardedAsks { asks: vec![encode_ask(ask)], ..Default::default() }
+    #[test]
+    fn no_ask_gets_the_identities_of_the_one_before() {
+        let (ann, bob) = (AuthId::new("digest", "ann"), AuthId::new("digest", "bob"));
+        let long = AuthId::new("x509", &"x".repeat(2 * TEXTS_BYTES));
+        let lists = [
+            vec![ann.clone()],
+            vec![ann.clone()],
+            vec![ann.clone(), bob.clone()],
+            vec![ann],
+            vec![bob],
+            vec![AuthId::new("sasl", "bob")],
+            vec![],
+            vec![long],
+        ];
+        let asks =
+            lists.map(|auth| Ask::Write { session: None, auth: Arc::new(auth), request: Request::Op(op(1)) });
+        assert_eq!(over_the_wire(&asks), asks);
+    }
+
+    fn over_the_wire(asks: &[Ask]) -> Vec<Ask> {
+        let sent = ForwardedAsks { asks: encode_asks(asks), ..Default::default() };
+        let bytes = kafka_wire::encode_prefixed(&sent, 0).unwrap();
+        decode_asks(kafka_wire::decode_prefixed::<ForwardedAsks>(bytes).unwrap().1.asks).unwrap()
     }
 
     #[test]
@@ -430,8 +483,8 @@ mod tests {
         let refused = |error| Err(Refusal::Tree(Refused { error, index: 2 }));
         let answer = |result| Verdict::Answer { position: 12, result };
         let verdicts = [
-            Verdict::Sequenced { zxid: Zxid(9), plan: vec![Planned::Create(0), Planned::Check] },
-            Verdict::Sequenced { zxid: Zxid(9), plan: vec![Planned::SetAcl(4), Planned::Delete(5)] },
+            Verdict::Sequenced { zxid: Zxid(9), plan: vec![Planned::Create(0), Planned::Check].into() },
+            Verdict::Sequenced { zxid: Zxid(9), plan: vec![Planned::SetAcl(4), Planned::Delete(5)].into() },
             Verdict::Seen { position: 44 },
             answer(Ok(vec![OpResult::Checked, OpResult::Checked])),
             answer(refused(TreeError::NoNode)),

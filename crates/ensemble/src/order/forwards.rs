@@ -9,7 +9,7 @@
 use crate::order::asks::{Ask, Verdict};
 use crate::state::{Completion, OpResult, Refusal};
 use std::collections::VecDeque;
-use tree::Planned;
+use tree::Plan;
 
 /// How many asks may wait on a node; beyond that they are refused.
 const WAITING_MAX: usize = 200_000;
@@ -61,7 +61,7 @@ pub(crate) enum Matched {
     /// Nobody waits for it.
     Nobody,
     /// The answers that come before its own, and its own: the plan by which the results are found, unless that was lost with a leader.
-    Waiting(Vec<Due>, Completion, Option<Vec<Planned>>),
+    Waiting(Vec<Due>, Completion, Option<Plan>),
 }
 
 impl Forwards {
@@ -255,7 +255,7 @@ impl Forwards {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tree::Zxid;
+    use tree::{Planned, Zxid};
 
     fn forwards(count: usize) -> Forwards {
         let mut forwards = Forwards::new();
@@ -266,7 +266,7 @@ mod tests {
     }
 
     fn sequenced(zxid: i64) -> Verdict {
-        Verdict::Sequenced { zxid: Zxid(zxid), plan: vec![Planned::Check] }
+        Verdict::Sequenced { zxid: Zxid(zxid), plan: [Planned::Check].into() }
     }
 
     fn answer(position: i64) -> Verdict {
@@ -314,7 +314,7 @@ mod tests {
         assert!(forwards.decide(1, 1, vec![answer(10)]), "the tree waits for it");
         assert!(forwards.pop_due(9).is_none(), "what it rests on is not applied");
         let Matched::Waiting(due, _, plan) = forwards.matched(2) else { panic!("both are decided") };
-        assert_eq!((due.len(), plan), (1, Some(vec![Planned::Check])));
+        assert_eq!((due.len(), plan), (1, Some([Planned::Check].into())));
         assert_eq!(forwards.len(), 0);
         assert!(matches!(forwards.matched(2), Matched::Nobody), "it is answered once");
     }
@@ -375,7 +375,7 @@ mod tests {
             let data = Some(bytes::Bytes::from(vec![0; size]));
             let op = tree::Op::SetData { path: "/a".into(), data, version: -1 };
             let request = tree::Request::Op(op);
-            let ask = Ask::Write { session: None, auth: Vec::new(), request };
+            let ask = Ask::Write { session: None, auth: Default::default(), request };
             assert!(forwards.push(ask, Box::new(|_, _| {})).is_ok());
         }
         forwards.resume(1);

@@ -5,7 +5,7 @@ use crate::log::Origin;
 use crate::order::Order;
 use crate::order::asking::expired;
 use crate::order::asks::{Ask, Verdict};
-use crate::order::sequencer::{Asker, Sequencer};
+use crate::order::sequencer::Sequencer;
 use crate::state::{OpResult, Owner, Refusal, State};
 use tree::{PasswordDigest, Request, SessionId};
 
@@ -92,9 +92,7 @@ impl Order {
                 if let Request::CloseSession { id } = &request {
                     state.mark_closing(*id);
                 }
-                let time_ms = self.clock.wall_ms();
-                let asker = Asker { session, auth: &auth, time_ms, options: &self.place.options };
-                sequencer.submit_forwarded(&state.read().tree, &asker, &request, origin)
+                sequencer.submit_forwarded(&state.read().tree, &self.asker(session, &auth), &request, origin)
             }
         }
     }

@@ -11,7 +11,8 @@ use crate::state::{Completion, OpResult, Refusal};
 use log::Batch;
 use std::collections::{HashMap, VecDeque};
 use tree::{
-    AuthId, Change, Context, Options, Pending, Planned, Prepared, Request, SessionId, Stat, Tree, Txn, Zxid,
+    AuthId, Change, Context, Options, Pending, Plan, Planned, Prepared, Request, SessionId, Stat, Tree, Txn,
+    Zxid,
 };
 
 /// How many runs of other nodes are remembered; each takes a few bytes, and nodes rarely restart while one leads.
@@ -58,7 +59,7 @@ pub(crate) struct Waiting {
 /// What a waiting request stands for.
 pub(crate) enum Work {
     /// A logged transaction and which change answers which operation.
-    Txn(Txn, Vec<Planned>),
+    Txn(Txn, Plan),
     /// Nothing to log: a refusal, a multi of checks only, or a sync. With the moment at which nobody else may have led, unless that was sure at once.
     Answer(Result<Vec<OpResult>, Refusal>, Option<u64>),
 }
@@ -232,8 +233,8 @@ impl Sequencer {
         done: Completion,
     ) -> Result<(), String> {
         let Some(epoch) = self.epoch else { return Ok(()) };
-        let txn = Txn { zxid: Zxid(self.next_offset), time_ms, session: None, changes };
-        self.queue_txn(epoch, Prepared { txn, plan: Vec::new(), acls: Vec::new() }, Some(done), None)
+        let txn = Txn { zxid: Zxid(self.next_offset), time_ms, session: None, changes: changes.into() };
+        self.queue_txn(epoch, Prepared { txn, plan: Plan::new(), acls: Vec::new() }, Some(done), None)
     }
 
     fn queue_txn(

@@ -271,6 +271,7 @@ fn the_tail_cache_keeps_to_its_budget() {
     let log = bench.open();
     for value in 0..100 {
         log.append(batch(&[&value.to_string()]), 0, Origin::Client).expect("append");
+        assert_eq!(contents(&log, value).len(), 1);
         assert!(bench.tail.used() <= 1500);
     }
     assert!(bench.tail.used() > 1000);
@@ -284,6 +285,21 @@ fn the_tail_cache_keeps_to_its_budget() {
     assert!(bench.tail.used() > 0);
     drop(log);
     assert_eq!(bench.tail.used(), 0);
+}
+
+#[test]
+fn the_tail_cache_holds_nothing_for_a_log_that_nobody_reads() {
+    let bench = Bench { tail: log::TailBudget::new(2000, 1500), ..Bench::new() };
+    let log = bench.open();
+    let append = || log.append(batch(&["value"]), 0, Origin::Client).expect("append");
+    for _ in 0..100 {
+        append();
+    }
+    assert_eq!(bench.tail.used(), 0);
+    assert_eq!(contents(&log, 99).len(), 1);
+    append();
+    assert!(bench.tail.used() > 0, "it has a reader again");
+    assert_eq!((contents(&log, 99).len(), contents(&log, 100).len()), (2, 1));
 }
 
 #[test]

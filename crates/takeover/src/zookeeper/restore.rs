@@ -160,7 +160,8 @@ mod tests {
 
     fn tree_of(ops: Vec<Op>) -> Tree {
         let mut tree = Tree::new();
-        let first = Txn { zxid: Zxid(1), time_ms: 1, session: None, changes: Tree::bootstrap_changes() };
+        let first =
+            Txn { zxid: Zxid(1), time_ms: 1, session: None, changes: Tree::bootstrap_changes().into() };
         tree.apply(&first, &mut Applied::default()).expect("it fits");
         assert!(write(
             &mut tree,

@@ -31,7 +31,7 @@ impl Bench {
     pub(crate) fn new() -> Bench {
         let mut bench = Bench::empty();
         let changes = Tree::bootstrap_changes();
-        let txn = Txn { zxid: Zxid(FIRST_ZXID), time_ms: 0, session: None, changes };
+        let txn = Txn { zxid: Zxid(FIRST_ZXID), time_ms: 0, session: None, changes: changes.into() };
         bench.next_offset = txn.last_offset() + 1;
         bench.in_flight.push(txn);
         bench.apply_all();

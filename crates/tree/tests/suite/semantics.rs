@@ -88,7 +88,7 @@ fn zk_3_3_a_multi_of_checks_changes_nothing() {
     let mut bench = Bench::new();
     let (prepared, _) = bench.run(Request::Multi(vec![check("/", -1)])).expect("accepted");
     assert!(prepared.txn.changes.is_empty() && bench.pending.is_empty());
-    assert_eq!(prepared.plan, [Planned::Check]);
+    assert_eq!(*prepared.plan, [Planned::Check]);
     bench.run(Request::Multi(Vec::new())).expect("an empty multi is one too");
 }
 
@@ -806,11 +806,11 @@ fn a_log_that_does_not_fit_is_an_error_and_no_panic() {
     bench.open(7);
     bench.run_as(Some(7), &[], op(create_mode("/a", CreateMode::Ephemeral))).expect("created");
     for (change, reason) in cases {
-        let txn = Txn { zxid: Zxid(bench.next_offset), time_ms: 0, session: None, changes: vec![change] };
+        let txn = Txn { zxid: Zxid(bench.next_offset), time_ms: 0, session: None, changes: [change].into() };
         let misfit = bench.tree.apply(&txn, &mut Applied::default()).expect_err("it doesn't fit");
         assert_eq!(misfit.reason, reason);
     }
-    let late = Txn { zxid: bench.tree.last_zxid(), time_ms: 0, session: None, changes: vec![plain("/z")] };
+    let late = Txn { zxid: bench.tree.last_zxid(), time_ms: 0, session: None, changes: [plain("/z")].into() };
     let misfit = bench.tree.apply(&late, &mut Applied::default()).expect_err("too late");
     assert_eq!(misfit.reason, MisfitReason::OutOfOrder(late.zxid));
 }
