@@ -80,24 +80,24 @@ pub(crate) fn renewed(page: &str, store: &Store) -> Option<String> {
 
 fn section(store: &Store) -> String {
     let mut text = format!(
-        "![How many times better than the peer](../../{}/{})\n\n| what | Zoolog | the peer | times better |\n|---|---|---|---|\n",
+        "![How many times better than the peer](../../{}/{})\n\n| what | Zoolog | the peer | times better | run |\n|---|---|---|---|---|\n",
         plots::FOLDER,
         plots::HEADLINE
     );
+    let mut runs = Vec::new();
     for (what, workload, figure) in ROWS {
-        text.extend(store.get(workload).and_then(|record| row(what, record, figure)));
+        let Some(record) = store.get(workload) else { continue };
+        if !runs.contains(&record.run()) {
+            runs.push(record.run());
+        }
+        let run = runs.iter().take_while(|run| **run != record.run()).count() + 1;
+        text.extend(row(what, record, figure).map(|row| format!("{row} {run} |\n")));
     }
-    text + "\n| rows beside | ours | machine |\n|---|---|---|\n" + &runs(store)
-}
-
-/// A line for each peer and each run that its rows come from.
-fn runs(store: &Store) -> String {
-    let records = ROWS.iter().filter_map(|(_, workload, _)| store.get(workload));
-    let line =
-        |record: &Record| format!("| {} | {} | {} |\n", record.peer.name(), record.version, record.machine);
-    let mut lines: Vec<String> = records.map(line).collect();
-    lines.dedup();
-    lines.concat()
+    text += "\n| run | ours | machine |\n|---|---|---|\n";
+    text.extend(
+        (1..).zip(runs).map(|(run, (version, machine))| format!("| {run} | {version} | {machine} |\n")),
+    );
+    text
 }
 
 fn row(what: &str, record: &Record, figure: &str) -> Option<String> {
@@ -106,7 +106,7 @@ fn row(what: &str, record: &Record, figure: &str) -> Option<String> {
     let better = found.ratio.map_or("-".to_owned(), |ratio| format!("{:.1}", ratio.advantage(found.better)));
     let theirs = found.theirs.map_or("-".to_owned(), |value| with_unit(figure, value));
     let (peer, ours) = (record.peer.name(), with_unit(figure, found.ours));
-    Some(format!("| {peer}: {what} | {ours} | {theirs} | {better} |\n"))
+    Some(format!("| {peer}: {what} | {ours} | {theirs} | {better} |"))
 }
 
 /// A value as people say it.
@@ -137,8 +137,8 @@ mod tests {
         let store = Store { records: vec![record], ..Store::default() };
         let page = format!("# Speed\n\n{BEGIN}old\n{END}\nThe method.\n");
         let page = renewed(&page, &store).expect("the marks are there");
-        let row = "| ZooKeeper: no writes after the leader was killed | 50.0 ms | 500 ms | 10.0 |\n";
-        assert!(page.contains("| ZooKeeper | 0.1 | a small one |\n"), "{page}");
+        let row = "| ZooKeeper: no writes after the leader was killed | 50.0 ms | 500 ms | 10.0 | 1 |\n";
+        assert!(page.contains("| 1 | 0.1 | a small one |\n"), "{page}");
         assert!(page.starts_with("# Speed\n") && page.ends_with(&format!("{END}\nThe method.\n")), "{page}");
         assert!(page.contains(row) && !page.contains("old"), "{page}");
         assert_eq!(renewed(&page, &store).as_deref(), Some(page.as_str()));
