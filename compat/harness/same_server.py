@@ -1,6 +1,6 @@
 """A pytest plugin for kazoo's own suite: all clients of a test try the servers in one order, which the test's name decides.
 
-Its tests write through one client and read through another without a `sync`. ZooKeeper promises that only of clients of one server.
+Its tests write through one client and read through another without a `sync`. ZooKeeper promises that only on one server.
 """
 
 import random

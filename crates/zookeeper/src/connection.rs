@@ -6,24 +6,26 @@
 //! watches; whatever arrives for it calls it back. Requests that are started and not answered are in `line`, in the order in which
 //! they were sent (reference 3.6): a write is answered by its completion, which then answers the reads behind it, so that they see
 //! the tree right after that write and before the connection's next.
+mod work;
+
 use crate::door::Door;
 use crate::reply;
 use crate::request::{Asked, Read};
 use crate::resting::Resting;
 use crate::stats::{Answered, ConnectionStats};
 use base::lock::{Mutex, MutexGuard};
-use bytes::{Buf as _, BytesMut};
+use bytes::BytesMut;
 use ensemble::{Closed, Identities, Recipient, Session, Subscriber, WatchEvent};
 use jute::ErrorCode;
 use net::Writer;
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::task::{Poll, Waker};
+use std::task::Poll;
 use tree::{AuthId, SessionId};
+use work::{InLine, Work};
 
 /// Unwritten output beyond which no further request of the connection is executed.
 pub(crate) const OUTPUT_PAUSE_BYTES: usize = 256 << 10;
@@ -32,8 +34,6 @@ pub(crate) const OUTPUT_PAUSE_BYTES: usize = 256 << 10;
 const OUTPUT_BYTES_MAX: usize = 16 << 20;
 /// The same for reads that can't wait for the client, because a later write of it may be applied any moment.
 const FORCED_OUTPUT_BYTES_MAX: usize = 64 << 20;
-/// More output than this is always written by the connection's task, because nothing can be put out meanwhile.
-const UNATTENDED_BYTES_MAX: usize = 8 << 10;
 /// Requests of one connection that are started and not answered.
 pub(crate) const LINE_MAX: usize = 1000;
 /// The identities that a connection may have proven, in bytes: a follower sends them to the leader with each write.
@@ -103,44 +103,6 @@ impl Stage {
             Stage::Resting(resting) => Some(resting.session_info()),
         }
     }
-}
-
-/// What a connection has on hand; one that rests has nothing.
-#[derive(Default)]
-struct Work {
-    buffer: BytesMut,
-    /// Bytes that the connection's task has taken out and not yet written.
-    taken: usize,
-    line: VecDeque<InLine>,
-    /// How many writes are in line.
-    submitted: usize,
-    outstanding: usize,
-    /// Whether somebody is answering the reads at the head of the line, or about to begin with them.
-    draining: bool,
-    /// Whether a read in line must be answered before the next write is judged (auth).
-    barrier: bool,
-    /// Whether answers to reads between writes have once outrun the socket; from then on no write is submitted past a read.
-    cautious: bool,
-    /// Whether the write in line takes a while, and nothing may pass it.
-    alone: bool,
-    /// Whether a write in line ends the session.
-    closing_session: bool,
-    throttled: bool,
-    /// Whether there is something to do that the connection's task has not seen.
-    woken: bool,
-    waker: Option<Waker>,
-    /// Whether the connection's task sleeps with nothing to do but to write what is answered.
-    unattended: bool,
-    /// The socket's other holder is the connection's task.
-    socket: Option<Arc<Writer>>,
-}
-
-/// A request that is started and not answered.
-enum InLine {
-    /// A write, which the ensemble will answer.
-    Write,
-    /// A read, which is answered when it comes first.
-    Read(Asked, Read),
 }
 
 /// The shared half of a connection.
@@ -648,92 +610,6 @@ impl Outbox {
     }
 }
 
-impl Work {
-    fn unwritten(&self) -> usize {
-        self.buffer.len() + self.taken
-    }
-
-    /// Writes what is in the buffer in the place of the connection's task; false if that has to see to it, or to something else.
-    fn write_unattended(&mut self) -> bool {
-        let is_read_due = matches!(self.line.front(), Some(InLine::Read(..)));
-        let Some(socket) = self.socket.as_ref().filter(|_| self.unattended && !is_read_due) else {
-            return false;
-        };
-        if self.buffer.len() > UNATTENDED_BYTES_MAX {
-            return false;
-        }
-        match socket.try_write(&self.buffer) {
-            Ok(count) if count == self.buffer.len() => {
-                self.buffer.clear();
-                self.woken = false;
-                true
-            }
-            Ok(count) => {
-                self.buffer.advance(count);
-                false
-            }
-            // The task meets the same and knows what it means.
-            Err(_) => false,
-        }
-    }
-
-    /// Puts up to so many writes in line; how many.
-    fn line_up_writes(&mut self, wanted: usize) -> usize {
-        // What lets the first pass lets those behind it.
-        let count =
-            if self.may_pass_reads() { wanted.min(LINE_MAX.saturating_sub(self.line.len())) } else { 0 };
-        self.line.extend(std::iter::repeat_with(|| InLine::Write).take(count));
-        self.submitted += count;
-        count
-    }
-
-    /// Takes out the write that is first in line. Whoever completed it answers the reads behind it, and nobody else begins with them
-    /// meanwhile: two would mix up the answers.
-    fn write_done(&mut self) {
-        // Reads are before it only if the connection has ended; they are left to be abandoned.
-        let first = self.line.iter().position(|waiting| matches!(waiting, InLine::Write));
-        if let Some(first) = first {
-            self.line.remove(first);
-        }
-        self.submitted -= 1;
-        self.alone = false;
-        self.draining = true;
-    }
-
-    /// See [`Connection::note_answer`].
-    fn note_answer(&mut self) -> bool {
-        !std::mem::replace(&mut self.woken, true) && self.waker.is_some()
-    }
-
-    /// Whether a read is first in line and nobody is at it.
-    fn has_read_to_begin(&self) -> bool {
-        !self.draining && matches!(self.line.front(), Some(InLine::Read(..)))
-    }
-
-    /// Whether a write may be submitted while there may be reads in line. Somebody must be sure to answer these before the write
-    /// is applied: the completion of a write before them, or who is at it already.
-    fn may_pass_reads(&self) -> bool {
-        if self.alone {
-            return false;
-        }
-        if self.line.len() == self.submitted && !self.draining {
-            return true;
-        }
-        let will_be_drained = self.draining || matches!(self.line.front(), Some(InLine::Write));
-        will_be_drained && !self.cautious && !self.barrier
-    }
-
-    /// Whether nothing is left to do, be it by the connection's task or by a write that is under way.
-    fn is_done(&self) -> bool {
-        self.unwritten() == 0
-            && self.line.is_empty()
-            && self.outstanding == 0
-            && !self.draining
-            && !self.closing_session
-            && !self.woken
-    }
-}
-
 impl Recipient for Connection {
     fn wake(&self) {
         let waker = self.outbox.lock().work().waker.take();
@@ -800,6 +676,3 @@ impl Subscriber for Connection {
         tracing::debug!(remote = %self.remote(), ?reason, "a session left its connection");
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -36,7 +36,7 @@ fn zk_3_3_ops_of_a_multi_share_a_zxid_and_see_each_other() {
     let (prepared, applied) = bench.run(multi).expect("accepted");
     let zxid = prepared.txn.zxid;
     assert_eq!(
-        prepared.plan,
+        *prepared.plan,
         [
             Planned::Create(0),
             Planned::Create(1),
@@ -77,7 +77,7 @@ fn zk_3_3_a_failed_multi_rolls_the_sequential_counter_back() {
     assert_eq!(bench.stat("/q").version, 0);
     let (prepared, _) = bench.run(close(7)).expect("closes");
     assert_eq!(
-        prepared.txn.changes,
+        *prepared.txn.changes,
         [Change::CloseSession { id: SessionId(7) }],
         "no ephemeral was left behind"
     );
@@ -210,7 +210,7 @@ fn zk_3_16_versions_skip_minus_one() {
         zxid: Zxid(bench.next_offset),
         time_ms: 1,
         session: None,
-        changes: vec![Change::SetData { path: path("/a"), data: None, version: -2 }],
+        changes: vec![Change::SetData { path: path("/a"), data: None, version: -2 }].into(),
     };
     bench.next_offset += 1;
     bench.tree.apply(&txn, &mut Applied::default()).expect("fits");
@@ -266,7 +266,7 @@ fn zk_3_24_closing_deletes_all_ephemerals_in_one_transaction_pending_ones_too() 
     let closing = bench.prepare(None, &[], &close(7)).expect("closes");
     let deleted = |name: &str| Change::Delete { path: path(name) };
     assert_eq!(
-        closing.txn.changes,
+        *closing.txn.changes,
         [deleted("/dir/applied"), deleted("/dir/pending"), Change::CloseSession { id: SessionId(7) }]
     );
     let applied = bench.apply_all().pop().expect("applied");
@@ -321,7 +321,7 @@ fn zk_3_25_and_3_43_containers_go_when_their_last_child_is_gone() {
     bench.prepare(None, &[], &op(delete("/c/child", -1))).expect("accepted");
     let (prepared, _) = bench.run(reap()).expect("reaped");
     assert_eq!(
-        (prepared.plan, prepared.txn.changes),
+        (prepared.plan.to_vec(), prepared.txn.changes.to_vec()),
         (vec![Planned::Delete(0)], vec![Change::Delete { path: path("/c") }])
     );
     assert!(bench.tree.get("/c").is_none() && bench.tree.reap_candidates(0, &bench.options).is_empty());
@@ -670,7 +670,7 @@ fn zk_3_38_the_last_zxid_moves_after_a_whole_multi() {
         zxid: Zxid(bench.next_offset),
         time_ms: 0,
         session: None,
-        changes: vec![Change::Delete { path: path("/a") }, Change::Delete { path: path("/a") }],
+        changes: vec![Change::Delete { path: path("/a") }, Change::Delete { path: path("/a") }].into(),
     };
     assert!(before < prepared.txn.zxid);
     let misfit = bench.tree.apply(&misfitting, &mut Applied::default());
@@ -695,7 +695,7 @@ fn set_acl_moves_the_last_offset_and_not_the_mzxid() {
         data: bytes("new"),
         mzxid,
     };
-    assert_eq!(prepared.txn.changes, [wanted], "the record repeats the data");
+    assert_eq!(*prepared.txn.changes, [wanted], "the record repeats the data");
     let stat = applied.results[0].expect("a stat");
     assert_eq!((stat.aversion, stat.mzxid, stat.czxid), (1, mzxid, created.czxid));
     assert_eq!(bench.tree.get("/a").map(|node| node.last_offset()), Some(prepared.txn.zxid.0));
@@ -742,7 +742,7 @@ fn producers_put_and_remove() {
         Request::Multi(vec![put("/a", "1"), put("/a/b", "2"), put("/a", "3"), put("/c", "4"), remove("/c")]);
     let (prepared, _) = bench.run(batch).expect("accepted");
     assert_eq!(
-        prepared.plan,
+        *prepared.plan,
         [Planned::Create(0), Planned::Create(1), Planned::SetData(2), Planned::Create(3), Planned::Delete(4)]
     );
     assert_eq!((bench.data("/a"), bench.stat("/a").version), (Some(&b"3"[..]), 1));
