@@ -17,7 +17,7 @@
 //!
 //! A file may import from its own row and those above it, and from `config.rs`. Each lock belongs to one folder; the lower its row, the earlier it is taken.
 //!
-//! The walk of a write: [`Session::submit`] -> `order` (judge it, the next zxid, one batch) -> `tasks::writer` (one write, one flush) ->
+//! The walk of a write: [`Session::submit_all`] -> `order` (judge it, the next zxid, one batch) -> `tasks::writer` (one write, one flush) ->
 //! `replica` (high watermark) -> `order` and `state` (apply, watch events, the answer).
 //!
 //! This crate knows no topic but `__znodes` and no socket. Whoever serves a protocol hands in a [`Subscriber`] and gets events and

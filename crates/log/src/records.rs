@@ -90,6 +90,7 @@ pub struct Headers<'a> {
 impl<'a> Iterator for Headers<'a> {
     type Item = RecordHeader<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<RecordHeader<'a>> {
         if self.left == 0 {
             return None;
@@ -178,7 +179,7 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_header<'a>(input: &mut &'a [u8]) -> Result<RecordHeader<'a>, RecordFault> {
     let key_length = varint::read_i32(input).ok_or(RecordFault::Malformed("header key length"))?;
     let key = take(input, key_length)?.ok_or(RecordFault::Malformed("null header key"))?;

@@ -2,10 +2,11 @@
 //! Invariants: every node but the root is in the index under (parent, name) and in its parent's children exactly once;
 //! a session's `ephemerals` are exactly the nodes it owns; `last_zxid` moves only after a whole transaction.
 
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
 use hashbrown::{DefaultHashBuilder, HashSet, HashTable};
+use smallvec::SmallVec;
 
 use crate::acl::AclList;
 use crate::acl_table::AclTable;
@@ -20,6 +21,9 @@ use crate::slab::Slab;
 use crate::snapshot::PreImages;
 use crate::stat::{RawStat, Stat};
 use crate::txn::PasswordDigest;
+
+/// A path of so many names is put together without memory of its own.
+const USUAL_DEPTH: usize = 8;
 
 /// An open session as the log knows it.
 #[derive(Debug)]
@@ -78,9 +82,9 @@ struct IndexEntry {
     id: NodeId,
 }
 
-/// Spreads the kept half of a hash over the 64 bits that the table looks at.
+/// The 64 bits that the table looks at: the lower ones say where an entry lies, the highest tell it from those beside it.
 fn spread(hash: u32) -> u64 {
-    u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    u64::from(hash.wrapping_mul(0x9e37_79b9)) << u32::BITS | u64::from(hash)
 }
 
 /// The znodes and sessions as of [`Tree::last_zxid`].
@@ -246,8 +250,14 @@ impl Tree {
             .map(|entry| entry.id)
     }
 
+    /// Numbered znodes come and go one after another. Siblings that differ in their last byte only lie side by side in the index, so that
+    /// the first of ten brings the others into the processor's cache.
     fn hash(&self, parent: NodeId, name: &str) -> u32 {
-        self.hasher.hash_one((parent, name)) as u32
+        let (last, stem) = name.as_bytes().split_last().unwrap_or((&0, &[]));
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write_u64(u64::from(parent) << u32::BITS | stem.len() as u64);
+        hasher.write(stem);
+        (hasher.finish() as u32).wrapping_add(u32::from(*last))
     }
 
     /// Puts a new node into the tree and into whatever counts it but the sessions.
@@ -336,7 +346,7 @@ impl Tree {
     /// Puts the path of a node in the place of what `path` holds.
     pub(crate) fn write_path(&self, mut id: NodeId, path: &mut String) {
         path.clear();
-        let mut names = Vec::new();
+        let mut names = SmallVec::<[&str; USUAL_DEPTH]>::new();
         loop {
             let parent = self.slab.get(id).parent;
             if parent == NO_NODE {

@@ -318,7 +318,8 @@ fn parent_of(path: &str) -> Option<&str> {
     if path.len() <= 1 {
         return None;
     }
-    match path.rfind('/') {
+    // Names are short: a plain loop finds their beginning sooner than `rfind`.
+    match path.bytes().rposition(|byte| byte == b'/') {
         Some(0) => Some("/"),
         Some(cut) => Some(&path[..cut]),
         None => None,
