@@ -1,5 +1,8 @@
 """The services of compose files for apache/kafka, confluentinc/cp-kafka and zookeeper, with our image in their place."""
 
+import base64
+import hashlib
+
 import pytest
 from packages.compose import Compose
 
@@ -53,6 +56,18 @@ def test_confluents_zookeeper_and_two_brokers(bundle):
         compose.healthy("zookeeper", "echo srvr | nc localhost 2181 | grep 'Mode: leader'")
         compose.up("kafka1", broker(1))
         compose.healthy("kafka1", "cub kafka-ready -b kafka1:29092 2 30")
+
+
+def test_a_broker_joins_a_standalone_server_whose_config_is_closed(bundle):
+    with Compose(bundle, ["zookeeper", "kafka"]) as compose:
+        digest = base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
+        compose.up("zookeeper", {
+            "ZOOKEEPER_CLIENT_PORT": 2181, "KAFKA_OPTS": f"-Dzookeeper.DigestAuthenticationProvider.superDigest=super:{digest}"})
+        compose.healthy("zookeeper", "ZOOLOG_PASSWORD=secret zoolog set /zookeeper/config --acl ip:10.9.9.9:r --user super")
+        compose.healthy("zookeeper", "zoolog ls / && ! zoolog get /zookeeper/config")
+        compose.up("kafka", {"KAFKA_BROKER_ID": 1, "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181",
+                             "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:9092"})
+        compose.healthy("kafka", "zoolog ls /brokers/ids --zk zookeeper | grep -x 1")
 
 
 def test_an_ensemble_of_three_and_a_broker(bundle):

@@ -3,14 +3,15 @@
 //! Invariants: a broker never runs by itself in place of joining, since several would then be clusters apart; its number is its own unless a
 //! server there has the same.
 use crate::config::{Given, LONE_PEER_PORT, Variable, is_unspecified};
+use client::Access;
 use client::zookeeper::{Ensemble, ZooKeeper, four_letters};
-use client::{Access, ZooKeeperLogin};
 use net::Address;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const VARIABLE: &str = "KAFKA_ZOOKEEPER_CONNECT";
 const KEY: &str = "zookeeper.connect";
+const CONFIG: &str = "/zookeeper/config";
 /// How long the other containers may take to serve.
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(250);
@@ -78,12 +79,13 @@ async fn ask(server: &Address) -> Result<Servers, client::Error> {
         return Err(client::Error::Unfit { to: server.clone(), reason: reason.to_owned() });
     }
     let is = |mode: &str| said.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
-    let (mut lines, number) = members(server, &access).await?;
-    if lines.is_empty() && is("leader") {
-        // A new ensemble writes its lines a moment after it has begun to serve. A lone server never does, and leads once a broker has joined.
-        tokio::time::sleep(LINES_PATIENCE).await;
-        (lines, _) = members(server, &access).await?;
-    }
+    let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
+    let mut session = ZooKeeper::connect(&alone, &access).await?;
+    // A standalone server has no lines, and need not let anybody look for them.
+    let lines = if is("standalone") { Ok(String::new()) } else { members(&mut session, is("leader")).await };
+    let number = session.server_number();
+    session.close().await;
+    let lines = lines?;
     if is("standalone") || lines.is_empty() && is("leader") {
         let address = Address { host: server.host.clone(), port: LONE_PEER_PORT };
         return Ok(Servers { numbers: vec![number], addresses: vec![address] });
@@ -92,13 +94,15 @@ async fn ask(server: &Address) -> Result<Servers, client::Error> {
     if servers.addresses.is_empty() { Err(not_yet()) } else { Ok(servers) }
 }
 
-/// What a server shows in `/zookeeper/config`, and its number. The start of the session comes behind every write that is under way.
-async fn members(server: &Address, access: &Access<ZooKeeperLogin>) -> Result<(String, i32), client::Error> {
-    let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
-    let mut session = ZooKeeper::connect(&alone, access).await?;
-    let (lines, number) = (session.get("/zookeeper/config").await, session.server_number());
-    session.close().await;
-    Ok((String::from_utf8_lossy(&lines?.0.unwrap_or_default()).into_owned(), number))
+/// What a server shows in `/zookeeper/config`.
+async fn members(session: &mut ZooKeeper, leads: bool) -> Result<String, client::Error> {
+    let mut lines = session.get(CONFIG).await?.0.unwrap_or_default();
+    if lines.is_empty() && leads {
+        // A new ensemble writes its lines a moment after it has begun to serve. A lone server never does, and leads once a broker has joined.
+        tokio::time::sleep(LINES_PATIENCE).await;
+        lines = session.get(CONFIG).await?.0.unwrap_or_default();
+    }
+    Ok(String::from_utf8_lossy(&lines).into_owned())
 }
 
 /// What the lines of `/zookeeper/config` say, which a server with this number and host has shown.
