@@ -12,7 +12,7 @@ use base::Clock;
 use std::time::Duration;
 
 /// Background work of the last turn (a snapshot, a collection of garbage) shouldn't count for the next.
-const SETTLE: Duration = Duration::from_millis(200);
+pub(super) const SETTLE: Duration = Duration::from_millis(200);
 
 /// A peer that does better by more than this from one turn to the next isn't warm.
 const STILL_RISING: f64 = 1.1;

@@ -4,6 +4,7 @@ use super::link::{Link, Readiness};
 use super::load::{End, Load, Outcome, Pace};
 use super::script::Script;
 use super::session::{TIMEOUT_MS, read_frame};
+use crate::peers::alternate::SETTLE;
 use anyhow::{Context as _, Result};
 use base::SystemClock;
 use bytes::{Bytes, BytesMut};
@@ -55,6 +56,9 @@ fn full_file(folder: &Path) -> Result<File> {
         file.write_all_at(&piece, position)?;
     }
     file.sync_all()?;
+    // The disk is busy with that for a while yet, as it is with what a server's turn has left.
+    thread::sleep(SETTLE);
+    file.sync_data()?;
     Ok(file)
 }
 
