@@ -55,7 +55,7 @@ struct Slot {
     source: Result<Source, ErrorCode>,
     /// Its place in the line of those that are read; who brought records goes to the end.
     place: u64,
-    /// Whether the follower has said anew where it stands and nobody has read it since.
+    /// Whether the follower has said anew where it stands and no read has succeeded since.
     fresh: bool,
     /// The high watermark and the log start that the follower was told; -1 for what it must be told.
     told: (i64, i64),
@@ -304,9 +304,10 @@ impl Session {
             let mark = slot.source.as_ref().ok().map(|source| source.waiters(&self.limits.reader).mark());
             let left = self.limits.max_bytes.saturating_sub(answer.size);
             let budget = (left, answer.size == 0);
-            let fresh = std::mem::replace(&mut slot.fresh, false);
             let Outcome { result, complete, cut, at_end } =
-                read_one(&slot.request, &slot.source, budget, &self.limits, fresh);
+                read_one(&slot.request, &slot.source, budget, &self.limits, slot.fresh);
+            // A follower whose pause is over before its next request says nothing again, so a refused read must not use up what it said.
+            slot.fresh &= result.error != ErrorCode::NONE;
             // A replica is to go on copying at once.
             let complete = complete || cut;
             let now = (result.high_watermark, result.log_start_offset);

@@ -1,7 +1,7 @@
 //! Followers copy, leaders commit: positions, the high watermark, in-sync replicas, truncation, deletion.
 use super::cluster::{Keeping, TestCluster, consumer_fetch, record};
 use crate::ErrorCode;
-use crate::requests::{Acks, DeleteRecords};
+use crate::requests::{Acks, DeleteRecords, Replica};
 use net::Address;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -338,6 +338,26 @@ async fn a_follower_comes_back_after_a_restart() {
     cluster.until("2 joins", || cluster.isr() == [1, 2]).await;
     cluster.until_same(1, 2).await;
     assert_eq!(cluster.produce(1, Acks::All, record("c")).await.error, ErrorCode::NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_follower_said_before_the_leader_knew_its_epoch_counts_afterwards() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    cluster.stop_node(2).await;
+    cluster.elect(1, &[1]).await;
+    let view = cluster.broker(1).applied().borrow().clone();
+    let mut request = consumer_fetch(0, "", true);
+    request.replica = Some(Replica { id: 2, epoch: view.brokers[&2].epoch });
+    request.session_epoch = 0;
+    request.partitions[0].current_leader_epoch =
+        view.partition("t", 0).expect("it is there").leader_epoch + 1;
+    let early = cluster.broker(1).fetch(request.clone()).await;
+    assert_eq!(early.partitions[0].error, ErrorCode::UNKNOWN_LEADER_EPOCH);
+    cluster.elect(1, &[1]).await;
+    (request.session_id, request.session_epoch, request.partitions) = (early.session_id, 1, Vec::new());
+    assert_eq!(cluster.broker(1).fetch(request).await.partitions[0].error, ErrorCode::NONE);
+    cluster.until("2 joins", || cluster.isr() == [1, 2]).await;
 }
 
 #[tokio::test(start_paused = true)]
