@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from harness.paths import ROOT
 from scale import groups, partitions, sessions, znodes
-from scale.step import OPEN_FILES, ROOM, Step
+from scale.step import OPEN_FILES, Step
 
 RESULTS = ROOT / "bench" / "results" / "scale.md"
 METHOD = """# How costs grow
@@ -17,8 +17,7 @@ both figures. Processor time and memory are those of all nodes together; memory 
 they held when they were empty. `times` divides the full figure by the tenth: 10 is a straight line. Clients are Python
 programs on the same machine, so they often decide the seconds on the clock.
 
-A session and a partition each take an open file. Where a process may have too few, sessions are spread over more nodes, and
-there are fewer than 100,000 partitions.
+A session takes an open file. Where a process may have too few, sessions are spread over more nodes.
 """
 COLUMNS = ["| step | seconds | processor seconds | times | MiB | times |", "|---|---|---|---|---|---|"]
 
@@ -28,7 +27,7 @@ CASES: dict[str, tuple[str, int, Callable[[int], Iterator[Step]]]] = {
     "children": ("children of one znode", 1_000_000, znodes.children),
     "znodes": ("znodes of 20 bytes", 10_000_000, znodes.tree),
     "groups": ("groups with a member and an offset", 10_000, groups.run),
-    "partitions": ("partitions with three copies on three nodes", min(100_000, ROOM // 100 * 100), partitions.run),
+    "partitions": ("partitions with three copies on three nodes", 100_000, partitions.run),
 }
 
 

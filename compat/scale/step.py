@@ -10,7 +10,7 @@ from harness.node import Node
 PATIENCE = 1800.0
 IDLE_SECONDS = 10
 OPEN_FILES = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-# How many sessions or partitions one process has files for.
+# How many sessions one process has files for.
 ROOM = OPEN_FILES - 1000
 
 

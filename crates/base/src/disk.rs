@@ -57,8 +57,8 @@ pub trait File: Send + Sync {
     fn set_len(&self, length: u64) -> io::Result<()>;
     /// The length in bytes.
     fn length(&self) -> io::Result<u64>;
-    /// The file of the machine that this is, if it is one: for system calls that move its bytes elsewhere.
-    fn system_file(&self) -> Option<&Arc<fs::File>> {
+    /// The file of the machine that this is, for system calls that move its bytes elsewhere. Who gets none reads them.
+    fn system_file(&self) -> Option<Arc<fs::File>> {
         None
     }
 
@@ -161,14 +161,38 @@ pub trait Disk: Send + Sync {
 #[derive(Debug)]
 pub struct SystemDisk;
 
-struct SystemFile {
+pub(crate) struct SystemFile {
     file: Arc<fs::File>,
     unflushed: Unflushed,
 }
 
 impl SystemFile {
-    fn new(file: fs::File) -> SystemFile {
+    pub(crate) fn new(file: fs::File) -> SystemFile {
         SystemFile { file: Arc::new(file), unflushed: Unflushed::default() }
+    }
+
+    pub(crate) fn open(path: &Path, mode: OpenMode) -> io::Result<SystemFile> {
+        let mut options = fs::OpenOptions::new();
+        options.read(true);
+        match mode {
+            OpenMode::Read => {}
+            OpenMode::ReadWrite => {
+                options.write(true).create(true).truncate(false);
+            }
+            OpenMode::Truncate => {
+                options.write(true).create(true).truncate(true);
+            }
+        }
+        options.open(path).map(SystemFile::new)
+    }
+
+    /// Whether somebody holds what [`File::system_file`] gave.
+    pub(crate) fn is_lent(&self) -> bool {
+        Arc::strong_count(&self.file) > 1
+    }
+
+    pub(crate) fn metadata(&self) -> io::Result<fs::Metadata> {
+        self.file.metadata()
     }
 }
 
@@ -345,28 +369,17 @@ impl File for SystemFile {
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        Ok(self.metadata()?.len())
     }
 
-    fn system_file(&self) -> Option<&Arc<fs::File>> {
-        Some(&self.file)
+    fn system_file(&self) -> Option<Arc<fs::File>> {
+        Some(self.file.clone())
     }
 }
 
 impl Disk for SystemDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let mut options = fs::OpenOptions::new();
-        options.read(true);
-        match mode {
-            OpenMode::Read => {}
-            OpenMode::ReadWrite => {
-                options.write(true).create(true).truncate(false);
-            }
-            OpenMode::Truncate => {
-                options.write(true).create(true).truncate(true);
-            }
-        }
-        Ok(Arc::new(SystemFile::new(options.open(path)?)))
+        Ok(Arc::new(SystemFile::open(path, mode)?))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

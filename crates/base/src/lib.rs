@@ -10,6 +10,7 @@ pub mod lock;
 mod meters;
 pub mod properties;
 pub mod random;
+mod sparing;
 mod unflushed;
 pub mod worker;
 
@@ -21,6 +22,7 @@ pub use histogram::Histogram;
 pub use lock::{Mutex, RwLock};
 pub use meters::{Counter, Sizes, Tally};
 pub use random::{Random, SystemRandom};
+pub use sparing::SparingDisk;
 pub use worker::Workers;
 
 /// The outside world of one node. Cheap to clone; every part is shared.

@@ -192,7 +192,7 @@ impl Segment {
     /// finds in it lends it before he looks.
     pub(crate) fn lend(&self) -> Option<LentFile> {
         Some(LentFile {
-            file: self.file.system_file()?.clone(),
+            file: self.file.system_file()?,
             cuts: self.cuts.clone(),
             cuts_then: self.cuts.load(Ordering::Acquire),
         })

@@ -41,7 +41,7 @@ pub(crate) struct Export {
 
 /// Runs the command.
 pub(crate) fn run(export: &Export) -> ExitCode {
-    let world = World::system();
+    let world = crate::machine::world();
     match configured(&world, &export.files, &export.overrides, &[]) {
         Ok(config) => write(world, &wiring::settings(config), export)
             .map_or_else(|reason| fail(&reason), |()| ExitCode::SUCCESS),

@@ -77,7 +77,7 @@ type Outcome = Result<ExitCode, Box<dyn Error>>;
 
 /// Runs the command. An error means that signals can't be received.
 pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
-    let world = World::system();
+    let world = crate::machine::world();
     let settings = || configured(&world, &import.files, &import.overrides, &[]).map(wiring::settings);
     let outcome = match (&import.from_kafka, &import.from_zookeeper) {
         (None, None) => rehearse(&world, &import.check),
@@ -116,9 +116,6 @@ async fn from_kafka(
             .read_file(file, FILE_BYTES_MAX)
             .map_err(|error| format!("{}: {error}", file.display()))?;
         properties = Properties::parse(&content).map_err(|error| format!("{} {error}", file.display()))?;
-    }
-    if let Err(error) = crate::machine::raise_open_files() {
-        tracing::warn!(%error, "the limit of open files cannot be raised; many partitions may reach it");
     }
     let kafka = Kafka::new(parse_servers(servers, PORT_DEFAULT)?, Access::for_kafka(&properties)?);
     let mut mirror =

@@ -1,6 +1,8 @@
 //! What the process asks of the machine itself: its name and addresses, more open files, which signals it was started to ignore.
+use base::{SparingDisk, World};
 use std::ffi::{CStr, CString};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::sync::Arc;
 use std::{io, ptr};
 
 /// The longest host name that systems have, and its end mark.
@@ -69,9 +71,22 @@ fn host_name() -> io::Result<CString> {
     CString::new(&buffer[..length]).map_err(io::Error::other)
 }
 
-/// Lets the process open as many files as the machine's administrator allows: each connection and each segment takes one. Returns
-/// the limit.
-pub(crate) fn raise_open_files() -> io::Result<u64> {
+/// The machine, for a process that may have any number of partitions. A quarter of its descriptors is left to connections.
+pub(crate) fn world() -> World {
+    match raise_open_files() {
+        Ok(limit) => {
+            let disk = SparingDisk::new(usize::try_from(limit - limit / 4).unwrap_or(usize::MAX));
+            World { disk: Arc::new(disk), ..World::system() }
+        }
+        Err(error) => {
+            tracing::warn!(%error, "the limit of open files cannot be raised; many connections or partitions may reach it");
+            World::system()
+        }
+    }
+}
+
+/// Lets the process open as many files as the machine's administrator allows. Returns the limit.
+fn raise_open_files() -> io::Result<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: the struct is writable and of the type that the call fills.
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {

@@ -154,7 +154,7 @@ fn not_ready(request: &signals::StopRequest) -> ExitCode {
 }
 
 async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
-    let world = World::system();
+    let world = machine::world();
     let config = tokio::select! {
         config = prepared(&world, serve) => config,
         request = signals.next() => return not_ready(&request),
@@ -163,9 +163,6 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
         Ok(config) => config,
         Err(code) => return code,
     };
-    if let Err(error) = machine::raise_open_files() {
-        tracing::warn!(%error, "the limit of open files cannot be raised; many connections or partitions may reach it");
-    }
     systemd::starting();
     let begun_ms = world.clock.monotonic_ms();
     let settings = wiring::settings(config);

@@ -1,0 +1,127 @@
+//! Which files there are, which of them are open, and which is closed next.
+//!
+//! Invariant: the ledger's lock is the last one taken. No file is asked anything under it, or let go of.
+use super::closable::ClosableFile;
+use crate::lock::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Once, Weak};
+
+/// Tells files apart; several may have one path.
+pub(super) type FileId = u64;
+
+pub(super) struct Ledger {
+    open_max: usize,
+    next_id: AtomicU64,
+    lists: Mutex<Lists>,
+    warning: Once,
+}
+
+#[derive(Default)]
+struct Lists {
+    /// In this order, what is below a folder follows it.
+    by_path: BTreeMap<(Arc<Path>, FileId), Weak<ClosableFile>>,
+    /// Those that are open and can be closed.
+    open: BTreeMap<FileId, Weak<ClosableFile>>,
+    /// Where the search for an idle file goes on; it goes round like the hand of a clock.
+    hand: FileId,
+}
+
+impl Ledger {
+    pub(super) fn new(open_max: usize) -> Ledger {
+        Ledger { open_max, next_id: AtomicU64::new(0), lists: Mutex::default(), warning: Once::new() }
+    }
+
+    pub(super) fn new_id(&self) -> FileId {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(super) fn note_name(&self, id: FileId, path: Arc<Path>, file: Weak<ClosableFile>) {
+        self.lists.lock().by_path.insert((path, id), file);
+    }
+
+    pub(super) fn forget_name(&self, id: FileId, path: Arc<Path>) {
+        self.lists.lock().by_path.remove(&(path, id));
+    }
+
+    pub(super) fn note_open(&self, id: FileId, file: Weak<ClosableFile>) {
+        self.lists.lock().open.insert(id, file);
+    }
+
+    pub(super) fn forget_open(&self, id: FileId) {
+        self.lists.lock().open.remove(&id);
+    }
+
+    /// The files at or below a path, in the order of their ids.
+    pub(super) fn below(&self, top: &Path) -> Vec<Arc<ClosableFile>> {
+        let found: BTreeMap<FileId, Weak<ClosableFile>> = {
+            let lists = self.lists.lock();
+            let from_top = lists.by_path.range((Arc::from(top), 0)..);
+            let below = from_top.take_while(|((path, _), _)| path.starts_with(top));
+            below.map(|((_, id), file)| (*id, file.clone())).collect()
+        };
+        found.values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Closes idle files until there is room for one more.
+    pub(super) fn make_room(&self) {
+        while self.open_count() >= self.open_max && self.close_one() {}
+    }
+
+    /// Opens a file again, in the place of an idle one if the system has no descriptor to give. New files get no such place: most are
+    /// closed soon, and a flood of connections would take one after the other.
+    pub(super) fn reopen<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        self.make_room();
+        loop {
+            match open() {
+                Err(error) if is_about_descriptors(&error) && self.close_one() => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Whether more files are open than should be, because none could be closed.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.open_count() > self.open_max
+    }
+
+    fn open_count(&self) -> usize {
+        self.lists.lock().open.len()
+    }
+
+    /// False if all are in use. A file that was used since the hand last came by is passed over, so the hand may go round twice.
+    fn close_one(&self) -> bool {
+        let open = self.open_count();
+        let has_closed = (0..2 * open).any(|_| self.next_open().is_some_and(|file| file.close_if_idle()));
+        if has_closed {
+            self.warning.call_once(|| {
+                tracing::warn!(
+                    open,
+                    "there are more files than this process may keep open, so it closes the idle ones. Writing to more than these at once \
+                     is slow: raise the limit (ulimit -n, LimitNOFILE)"
+                );
+            });
+        }
+        has_closed
+    }
+
+    fn next_open(&self) -> Option<Arc<ClosableFile>> {
+        let mut lists = self.lists.lock();
+        let (id, file) = lists.open.range(lists.hand..).next().or_else(|| lists.open.first_key_value())?;
+        let (id, file) = (*id, file.upgrade());
+        lists.hand = id + 1;
+        file
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        let lists = self.lists.lock();
+        lists.by_path.is_empty() && lists.open.is_empty()
+    }
+}
+
+fn is_about_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+}
