@@ -22,7 +22,7 @@ pub(super) struct ClosableFile {
 }
 
 struct State {
-    path: Arc<Path>,
+    path: PathBuf,
     held: Held,
     /// Since it was last asked to close.
     is_used: bool,
@@ -68,14 +68,14 @@ impl ClosableFile {
     pub(super) fn open(ledger: &Arc<Ledger>, path: &Path, mode: OpenMode) -> io::Result<Arc<ClosableFile>> {
         ledger.make_room();
         let held = Held::Open(Descriptor::of(SystemFile::open(path, mode)?));
-        let (id, path) = (ledger.new_id(), Arc::<Path>::from(path));
+        let id = ledger.new_id();
         let file = Arc::new_cyclic(|itself| ClosableFile {
             ledger: ledger.clone(),
             id,
             itself: itself.clone(),
             is_writable: mode != OpenMode::Read,
             state: Mutex::new(State {
-                path: path.clone(),
+                path: path.to_owned(),
                 held,
                 is_used: true,
                 is_abandoned: false,
@@ -157,9 +157,10 @@ impl ClosableFile {
         for (file, mut state) in files.iter().zip(states) {
             // Another rename may have come first.
             let Ok(rest) = state.path.strip_prefix(from) else { continue };
-            let path = Arc::<Path>::from(to.iter().chain(rest).collect::<PathBuf>());
-            file.ledger.forget_name(file.id, std::mem::replace(&mut state.path, path.clone()));
-            file.ledger.note_name(file.id, path, file.itself.clone());
+            let path: PathBuf = to.iter().chain(rest).collect();
+            file.ledger.forget_name(file.id, &state.path);
+            file.ledger.note_name(file.id, &path, file.itself.clone());
+            state.path = path;
         }
         Ok(())
     }
@@ -175,7 +176,7 @@ impl ClosableFile {
 impl Drop for ClosableFile {
     fn drop(&mut self) {
         self.ledger.forget_open(self.id);
-        self.ledger.forget_name(self.id, self.state.get_mut().path.clone());
+        self.ledger.forget_name(self.id, &self.state.get_mut().path);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::lock::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Once, Weak};
 
 /// Tells files apart; several may have one path.
@@ -16,13 +16,15 @@ pub(super) struct Ledger {
     open_max: usize,
     next_id: AtomicU64,
     lists: Mutex<Lists>,
+    /// How many are in the list of open ones; every fetch from a file asks.
+    open_count: AtomicUsize,
     warning: Once,
 }
 
 #[derive(Default)]
 struct Lists {
-    /// In this order, what is below a folder follows it.
-    by_path: BTreeMap<(Arc<Path>, FileId), Weak<ClosableFile>>,
+    /// By [`spelling`]; so all that is below a folder lies side by side.
+    by_path: BTreeMap<(Box<[u8]>, FileId), Weak<ClosableFile>>,
     /// Those that are open and can be closed.
     open: BTreeMap<FileId, Weak<ClosableFile>>,
     /// Where the search for an idle file goes on; it goes round like the hand of a clock.
@@ -31,35 +33,48 @@ struct Lists {
 
 impl Ledger {
     pub(super) fn new(open_max: usize) -> Ledger {
-        Ledger { open_max, next_id: AtomicU64::new(0), lists: Mutex::default(), warning: Once::new() }
+        Ledger {
+            open_max,
+            next_id: AtomicU64::new(0),
+            lists: Mutex::default(),
+            open_count: AtomicUsize::new(0),
+            warning: Once::new(),
+        }
     }
 
     pub(super) fn new_id(&self) -> FileId {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(super) fn note_name(&self, id: FileId, path: Arc<Path>, file: Weak<ClosableFile>) {
-        self.lists.lock().by_path.insert((path, id), file);
+    pub(super) fn note_name(&self, id: FileId, path: &Path, file: Weak<ClosableFile>) {
+        let key = (spelling(path), id);
+        self.lists.lock().by_path.insert(key, file);
     }
 
-    pub(super) fn forget_name(&self, id: FileId, path: Arc<Path>) {
-        self.lists.lock().by_path.remove(&(path, id));
+    pub(super) fn forget_name(&self, id: FileId, path: &Path) {
+        let key = (spelling(path), id);
+        self.lists.lock().by_path.remove(&key);
     }
 
     pub(super) fn note_open(&self, id: FileId, file: Weak<ClosableFile>) {
-        self.lists.lock().open.insert(id, file);
+        let open = &mut self.lists.lock().open;
+        open.insert(id, file);
+        self.open_count.store(open.len(), Ordering::Relaxed);
     }
 
     pub(super) fn forget_open(&self, id: FileId) {
-        self.lists.lock().open.remove(&id);
+        let open = &mut self.lists.lock().open;
+        open.remove(&id);
+        self.open_count.store(open.len(), Ordering::Relaxed);
     }
 
     /// The files at or below a path, in the order of their ids.
     pub(super) fn below(&self, top: &Path) -> Vec<Arc<ClosableFile>> {
+        let top = spelling(top);
         let found: BTreeMap<FileId, Weak<ClosableFile>> = {
             let lists = self.lists.lock();
-            let from_top = lists.by_path.range((Arc::from(top), 0)..);
-            let below = from_top.take_while(|((path, _), _)| path.starts_with(top));
+            let from_top = lists.by_path.range((top.clone(), 0)..);
+            let below = from_top.take_while(|((path, _), _)| path.starts_with(&top));
             below.map(|((_, id), file)| (*id, file.clone())).collect()
         };
         found.values().filter_map(Weak::upgrade).collect()
@@ -88,7 +103,7 @@ impl Ledger {
     }
 
     fn open_count(&self) -> usize {
-        self.lists.lock().open.len()
+        self.open_count.load(Ordering::Relaxed)
     }
 
     /// False if all are in use. A file that was used since the hand last came by is passed over, so the hand may go round twice.
@@ -120,6 +135,16 @@ impl Ledger {
         let lists = self.lists.lock();
         lists.by_path.is_empty() && lists.open.is_empty()
     }
+}
+
+/// A path's parts, each with a slash behind it. Bytes are compared several times sooner than paths are.
+fn spelling(path: &Path) -> Box<[u8]> {
+    let mut bytes = Vec::with_capacity(path.as_os_str().len() + 2);
+    for part in path {
+        bytes.extend_from_slice(part.as_encoded_bytes());
+        bytes.push(b'/');
+    }
+    bytes.into()
 }
 
 fn is_about_descriptors(error: &io::Error) -> bool {
