@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
+use tree::ZnodePath;
 
 /// Where a client's paths begin; the root unless something else is said.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +35,7 @@ impl Chroot {
     }
 
     /// A path of the tree, here or below, as the client knows it.
-    pub(crate) fn own(&self, full: &Arc<str>) -> Arc<str> {
+    pub(crate) fn own(&self, full: &ZnodePath) -> ZnodePath {
         match full.strip_prefix(&*self.prefix) {
             _ if self.is_root() => full.clone(),
             None | Some("") => "/".into(),

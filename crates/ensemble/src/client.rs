@@ -15,7 +15,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tree::{Acl, AclList, AuthId, Create, CreateMode, Op, Request, SessionId, Stat, TreeError, Zxid};
+use tree::{
+    Acl, AclList, AuthId, Create, CreateMode, Op, Request, SessionId, Stat, TreeError, ZnodePath, Zxid,
+};
 
 /// A client of the ensemble in the same process.
 pub struct EmbeddedClient {
@@ -130,7 +132,7 @@ impl EmbeddedClient {
                 Some((narrowed(node.acl(), &wanted)?, node.stat().aversion))
             });
             if let Some((acl, version)) = change {
-                closing.push((Op::SetAcl { path: Arc::from(full), acl, version }, path));
+                closing.push((Op::SetAcl { path: ZnodePath::from(full), acl, version }, path));
             }
             if closing.len() >= ACLS_TOGETHER || waiting.is_empty() {
                 self.set_acls(std::mem::take(&mut closing)).await?;
@@ -258,7 +260,7 @@ async fn keep_alive(id: SessionId, ensemble: Ensemble, timeout_ms: i32) {
 
 /// The operation that a write stands for, and the client's own path of it.
 fn op_of(write: Write, chroot: &Chroot, acl_of: fn(&str) -> AclList) -> (Op, String) {
-    let full = |path: &str| Arc::from(chroot.full(path));
+    let full = |path: &str| ZnodePath::from(chroot.full(path));
     match write {
         Write::Create { path, data, mode, acl } => {
             let create = Create {

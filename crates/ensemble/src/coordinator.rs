@@ -6,9 +6,8 @@ use crate::state::WatchEvent;
 use bytes::Bytes;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use tokio::sync::mpsc;
-use tree::{AclList, CreateMode, SessionId, Stat, TreeError, Zxid};
+use tree::{AclList, CreateMode, SessionId, Stat, TreeError, ZnodePath, Zxid};
 
 /// A boxed future, so that the seam is one object-safe trait.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, CoordinatorError>> + Send + 'a>>;
@@ -96,7 +95,7 @@ pub enum Write {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Written {
     /// The path (with its suffix, if sequential) and stat of the created znode.
-    Created(Arc<str>, Stat),
+    Created(ZnodePath, Stat),
     /// The stat after the data or the ACL was set.
     Set(Stat),
     /// The znode is gone.

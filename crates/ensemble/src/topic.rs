@@ -186,8 +186,8 @@ impl ZnodeTopic {
         let ops = records
             .into_iter()
             .map(|(path, value)| match value {
-                Some(data) => Op::Put { path, data: Some(data) },
-                None => Op::Remove { path },
+                Some(data) => Op::Put { path: (*path).into(), data: Some(data) },
+                None => Op::Remove { path: (*path).into() },
             })
             .collect();
         let answer: Result<(Zxid, Vec<OpResult>), Refusal> =

@@ -1,6 +1,7 @@
 //! How each type of a message table reads and writes itself.
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::{DecodeError, Decoder, EncodeError, Encoder, ErrorCode, Records, Str};
@@ -107,11 +108,7 @@ impl<T: Field> Field for Vec<T> {
 
     fn read_nullable(d: &mut Decoder) -> Result<Option<Self>, DecodeError> {
         let Some(count) = d.length()? else { return Ok(None) };
-        let mut items = d.vec_for(count)?;
-        for _ in 0..count {
-            items.push(T::read(d, false)?);
-        }
-        Ok(Some(items))
+        read_items(d, count).map(Some)
     }
 
     fn write_nullable(value: Option<&Self>, e: &mut Encoder) -> Result<(), EncodeError> {
@@ -126,6 +123,43 @@ impl<T: Field> Field for Vec<T> {
     fn sample(s: &mut crate::sample::Sampler, _: bool) -> Self {
         (0..s.array_len()).map(|_| T::sample(s, false)).collect()
     }
+}
+
+/// An array that is never null and mostly has one element, which then needs no memory of its own.
+pub type Few<T> = SmallVec<[T; 1]>;
+
+impl<T: Field> Field for Few<T> {
+    fn min_size(shape: Shape) -> usize {
+        Vec::<T>::min_size(shape)
+    }
+
+    #[inline]
+    fn read(d: &mut Decoder, _: bool) -> Result<Self, DecodeError> {
+        match d.length()?.ok_or_else(|| d.null_error())? {
+            0 => Ok(Few::new()),
+            1 => Ok(Few::from_buf([T::read(d, false)?])),
+            count => read_items(d, count).map(Few::from_vec),
+        }
+    }
+
+    fn write(&self, e: &mut Encoder, _: bool) -> Result<(), EncodeError> {
+        e.length(Some(self.len()))?;
+        self.iter().try_for_each(|item| item.write(e, false))
+    }
+
+    #[cfg(test)]
+    fn sample(s: &mut crate::sample::Sampler, _: bool) -> Self {
+        Vec::sample(s, false).into()
+    }
+}
+
+#[inline]
+fn read_items<T: Field>(d: &mut Decoder, count: usize) -> Result<Vec<T>, DecodeError> {
+    let mut items = d.vec_for(count)?;
+    for _ in 0..count {
+        items.push(T::read(d, false)?);
+    }
+    Ok(items)
 }
 
 /// Implements [`Field`] for the numbers, which are big-endian on the wire.

@@ -37,7 +37,7 @@ pub use decoder::Decoder;
 pub use encoder::Encoder;
 pub use error::{DecodeError, EncodeError};
 pub use error_code::ErrorCode;
-pub use field::{Field, Shape};
+pub use field::{Few, Field, Shape};
 pub use frame::{
     decode_prefixed, decode_request, decode_response, encode_body, encode_prefixed, encode_request,
     encode_response, read_request,

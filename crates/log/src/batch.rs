@@ -7,7 +7,7 @@ use crate::header::{
     LENGTH_OVERHEAD, LOG_APPEND_TIME_BIT, MAX_TIMESTAMP_AT,
 };
 use crate::records::{RecordFault, Records, Scratch};
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
 use thiserror::Error;
 
@@ -47,6 +47,7 @@ impl Eq for Batch {}
 
 impl Batch {
     /// Takes the batch at the start of `bytes`; what follows it is ignored. Checks lengths and magic, nothing else.
+    #[inline]
     pub fn parse_one(bytes: &Bytes) -> Result<Batch, ParseFault> {
         let Some(head) = bytes.first_chunk::<HEADER_SIZE>() else {
             return Err(HeaderFault::Truncated(bytes.len()).into());
@@ -182,13 +183,14 @@ pub struct BatchIter {
 impl Iterator for BatchIter {
     type Item = Result<Batch, ParseFault>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
             return None;
         }
         match Batch::parse_one(&self.rest) {
             Ok(batch) => {
-                self.rest = self.rest.slice(batch.size()..);
+                self.rest.advance(batch.size());
                 Some(Ok(batch))
             }
             Err(fault) => {

@@ -49,7 +49,7 @@ impl EncodedHeaders {
     }
 
     /// Adds a header. One that is too large for the format is refused with the record.
-    #[inline]
+    #[inline(always)]
     pub fn add(&mut self, key: &str, value: &str) {
         let (Ok(key_length), Ok(value_length)) = (i32::try_from(key.len()), i32::try_from(value.len()))
         else {

@@ -20,6 +20,7 @@ use crate::header::{BatchHeader, CONTROL_BIT, LOG_APPEND_TIME_BIT, TRANSACTIONAL
 use crate::marker::Verdict;
 use crate::offset_map::OffsetMap;
 use crate::partition_log::{Log, Writer};
+use crate::piece::Piece;
 use crate::records::{RecordView, Scratch};
 use crate::replay::read_snapshot;
 use crate::scan::{BatchScan, Step};
@@ -292,14 +293,15 @@ impl Log {
                 pending.push(kept);
                 if pending_bytes >= WRITE_BYTES {
                     self.check_room()?;
-                    result.append(&pending, config.index_interval_bytes)?;
+                    result
+                        .append(&Piece::all_of(&pending).collect::<Vec<_>>(), config.index_interval_bytes)?;
                     pending.clear();
                     pending_bytes = 0;
                 }
             }
         }
         if !pending.is_empty() {
-            result.append(&pending, config.index_interval_bytes)?;
+            result.append(&Piece::all_of(&pending).collect::<Vec<_>>(), config.index_interval_bytes)?;
         }
         result.seal()?;
         result.sync(true)?;

@@ -32,6 +32,7 @@ mod marker;
 pub mod meta;
 mod offset_map;
 pub mod partition_log;
+mod piece;
 pub mod producer;
 mod producer_snapshot;
 pub mod read;

@@ -15,6 +15,7 @@ use crate::folder::PartitionMetadata;
 use crate::guard::{Candidate, Guard};
 use crate::header::NO_TIMESTAMP;
 use crate::marker::Marker;
+use crate::piece::Piece;
 use crate::producer::{Claim, Origin, ProducerEntry, Producers};
 use crate::segment::{FileKind, SEGMENT_SIZE_MIN, Segment};
 use crate::tail::{TailBudget, TailCache};
@@ -146,8 +147,8 @@ impl Log {
     }
 
     /// Swaps the settings; they apply from the next operation on.
-    pub fn set_config(&self, config: LogConfig) {
-        *self.config.write() = Arc::new(config);
+    pub fn set_config(&self, config: impl Into<Arc<LogConfig>>) {
+        *self.config.write() = config.into();
     }
 
     /// The first offset that may be read.
@@ -501,13 +502,22 @@ impl Log {
         active: &Arc<Segment>,
         group: &[Batch],
     ) -> Result<(), LogError> {
-        for batch in group {
-            self.assign_epoch(batch.header().partition_leader_epoch, batch.header().base_offset);
+        let epoch = |batch: &Batch| batch.header().partition_leader_epoch;
+        for first in group.chunk_by(|one, next| epoch(one) == epoch(next)).filter_map(<[Batch]>::first) {
+            self.assign_epoch(epoch(first), first.header().base_offset);
         }
+        let (of_one, of_all): (_, Vec<_>);
+        let pieces = if group.len() == 1 {
+            of_one = [Piece { batches: group, joined: None }];
+            &of_one[..]
+        } else {
+            of_all = Piece::all_of(group).collect();
+            &of_all[..]
+        };
         let mut position = active.size();
         let bytes = group.iter().map(|batch| batch.size() as u64).sum();
         active
-            .append(group, config.index_interval_bytes)
+            .append(pieces, config.index_interval_bytes)
             .and_then(|()| active.zero_fill(bytes, config))
             .map_err(|error| self.fail(error))?;
         let now = self.world.clock.monotonic_ms();
@@ -516,8 +526,10 @@ impl Log {
             if let Some(aborted) = writer.producers.apply(batch) {
                 self.note_aborted(active, aborted)?;
             }
-            tail.push(batch, active, position, now);
-            position += batch.size() as u64;
+        }
+        for piece in pieces {
+            tail.push(piece, active, position, now);
+            position += piece.size() as u64;
         }
         if let Some(last) = group.last() {
             // Published before the end, so that no reader of committed data gets ahead.

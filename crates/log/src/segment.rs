@@ -3,15 +3,15 @@
 //! Invariant: `size` bytes of the file are whole batches in offset order; readers never look behind `size`, which is
 //! published after the bytes are written. Appending needs the log's append lock; reading needs none.
 use crate::aborted::AbortedIndex;
-use crate::batch::Batch;
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::header::{BatchHeader, HEADER_SIZE};
 use crate::index::{Index, OffsetEntry, TimeEntry};
+use crate::piece::Piece;
 use crate::read::LentFile;
 use crate::scan::{BatchScan, HeaderScan, Located, Step};
 use base::{Disk, File, Mutex, OpenMode, World};
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -217,20 +217,20 @@ impl Segment {
     }
 
     /// Appends batches with one vectored write. On an error the file may have a torn tail; the log must go offline.
-    pub(crate) fn append(&self, batches: &[Batch], index_interval: u64) -> Result<(), LogError> {
+    pub(crate) fn append(&self, pieces: &[Piece<'_>], index_interval: u64) -> Result<(), LogError> {
         let start = self.size.load(Ordering::Relaxed);
         let (of_one, of_all): (_, Vec<_>);
-        let slices = if let [batch] = batches {
-            of_one = slices_of(batch);
+        let slices = if let [piece] = pieces {
+            of_one = piece.slices();
             &of_one[..]
         } else {
-            of_all = batches.iter().flat_map(slices_of).collect();
+            of_all = pieces.iter().flat_map(Piece::slices).collect();
             &of_all[..]
         };
         self.synced.store(false, Ordering::Release);
         self.file.write_all_vectored_at(slices, start).map_err(|error| self.io("writing", error))?;
         let mut position = start;
-        for batch in batches {
+        for batch in pieces.iter().flat_map(|piece| piece.batches) {
             self.note_batch(batch.header(), position, index_interval)?;
             position += batch.size() as u64;
         }
@@ -588,7 +588,3 @@ static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// The smallest segment that can hold a batch at all.
 pub(crate) const SEGMENT_SIZE_MIN: u64 = HEADER_SIZE as u64;
-
-fn slices_of(batch: &Batch) -> [IoSlice<'_>; 2] {
-    [IoSlice::new(batch.head()), IoSlice::new(batch.body())]
-}

@@ -5,14 +5,13 @@
 //! because what is large is sent from the page cache; a small one is kept as a copy, so that a few bytes don't keep a whole network frame alive.
 //! A cache that has overflowed without anybody reading stays empty until somebody does: nobody reads most followers.
 use crate::batch::Batch;
+use crate::piece::{COPIED_MAX, Piece};
 use crate::segment::Segment;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Batches up to this size are kept.
-const COPIED_MAX: usize = 2048;
 /// What the allocation of a copy takes beyond its bytes.
 const COPY_OVERHEAD: u64 = 48;
 
@@ -36,12 +35,21 @@ impl TailBudget {
     }
 }
 
-struct Entry {
+/// Where a batch ends.
+#[derive(Clone, Copy)]
+struct End {
     last_offset: i64,
-    /// Held, so that the batch is found where it was written even if the segment is compacted meanwhile.
+    position: u64,
+}
+
+/// A [`Piece`].
+struct Entry {
+    /// Held, so that the batches are found where they were written even if the segment is compacted meanwhile.
     segment: Arc<Segment>,
     position: u64,
-    size: u32,
+    /// Of the batches before the last.
+    earlier: Box<[End]>,
+    last: End,
     copy: Option<Bytes>,
     cached_at_ms: u64,
 }
@@ -49,11 +57,21 @@ struct Entry {
 impl Entry {
     fn cost(&self) -> u64 {
         let copy = self.copy.as_ref().map_or(0, |copy| copy.len() as u64 + COPY_OVERHEAD);
-        size_of::<Entry>() as u64 + copy
+        (size_of::<Entry>() + size_of_val(&*self.earlier)) as u64 + copy
     }
 
-    fn end(&self) -> u64 {
-        self.position + u64::from(self.size)
+    /// Where the batch that holds an offset begins, and its end.
+    fn batch_of(&self, offset: i64) -> (u64, End) {
+        let place = self.earlier.partition_point(|end| end.last_offset < offset);
+        let position = self.earlier[..place].last().map_or(self.position, |before| before.position);
+        (position, self.earlier.get(place).copied().unwrap_or(self.last))
+    }
+
+    /// What it has in memory of the bytes between two positions.
+    fn copy_between(&self, from: u64, to: u64) -> Option<Bytes> {
+        let within =
+            |position: u64| (position.clamp(self.position, self.last.position) - self.position) as usize;
+        Some(self.copy.as_ref()?.slice(within(from)..within(to)))
     }
 }
 
@@ -84,24 +102,28 @@ impl TailCache {
         TailCache { budget, entries: VecDeque::new(), start: log_end, used: 0, unread: 0 }
     }
 
-    /// Caches a batch that was just appended at `position` of `segment`.
-    pub(crate) fn push(&mut self, batch: &Batch, segment: &Arc<Segment>, position: u64, now_ms: u64) {
+    /// Caches a piece that was just appended at `position` of `segment`.
+    pub(crate) fn push(&mut self, piece: &Piece<'_>, segment: &Arc<Segment>, position: u64, now_ms: u64) {
+        let Some((batch, earlier)) = piece.batches.split_last() else { return };
         if self.unread > self.budget.per_log {
             return self.reset(batch.header().next_offset());
         }
-        let entry = Entry {
-            last_offset: batch.header().last_offset(),
-            segment: segment.clone(),
-            position,
-            size: batch.size() as u32,
-            copy: (batch.size() <= COPIED_MAX).then(|| batch.to_bytes()),
-            cached_at_ms: now_ms,
+        let mut end = position;
+        let mut end_of = |batch: &Batch| {
+            end += batch.size() as u64;
+            End { last_offset: batch.header().last_offset(), position: end }
         };
+        let (earlier, last) = (earlier.iter().map(&mut end_of).collect(), end_of(batch));
+        let copy = piece.joined.clone().or_else(|| (batch.size() <= COPIED_MAX).then(|| batch.to_bytes()));
+        self.keep(Entry { segment: segment.clone(), position, earlier, last, copy, cached_at_ms: now_ms });
+    }
+
+    fn keep(&mut self, entry: Entry) {
         let cost = entry.cost();
         self.unread += cost;
         while !self.fits(cost) {
             if !self.pop() {
-                self.start = entry.last_offset + 1;
+                self.start = entry.last.last_offset + 1;
                 return;
             }
         }
@@ -114,13 +136,13 @@ impl TailCache {
         self.used + cost <= self.budget.per_log && self.budget.used() + cost <= self.budget.limit
     }
 
-    /// Drops the oldest batch; false if there is none.
+    /// Drops the oldest entry; false if there is none.
     fn pop(&mut self) -> bool {
         let Some(entry) = self.entries.pop_front() else { return false };
         let cost = entry.cost();
         self.used -= cost;
         self.budget.used.fetch_sub(cost, Ordering::Relaxed);
-        self.start = entry.last_offset + 1;
+        self.start = entry.last.last_offset + 1;
         true
     }
 
@@ -160,32 +182,46 @@ impl TailCache {
         if offset < self.start {
             return None;
         }
-        let from = self.entries.partition_point(|entry| entry.last_offset < offset);
-        let first = self.entries.get(from).filter(|first| first.last_offset < until)?;
-        let limit = first.position.saturating_add(max_bytes as u64);
-        let belongs = |entry: &Entry| {
-            let same = Arc::ptr_eq(&entry.segment, &first.segment);
-            let earlier = entry.segment.base_offset < first.segment.base_offset;
-            earlier || (same && entry.last_offset < until && entry.end() <= limit)
+        let from = self.entries.partition_point(|entry| entry.last.last_offset < offset);
+        let first = self.entries.get(from)?;
+        let (position, first_end) =
+            Some(first.batch_of(offset)).filter(|(_, end)| end.last_offset < until)?;
+        let limit = position.saturating_add(max_bytes as u64);
+        let fits = |end: &End| end.last_offset < until && end.position <= limit;
+        let (last, end) = match fits(&first_end) {
+            true => self.last_fitting(from, fits)?,
+            false if at_least_one => (from, first_end),
+            false => (from, End { last_offset: offset - 1, position }),
         };
-        let fitting = self.entries.partition_point(belongs);
-        let to = if at_least_one { fitting.max(from + 1) } else { fitting.max(from) };
-        let last = to.checked_sub(1).filter(|last| *last >= from).and_then(|last| self.entries.get(last));
-        let size = last.map_or(0, |last| (last.end() - first.position) as usize);
+        let size = (end.position - position) as usize;
         let chunks = || {
-            let mut chunks = Vec::with_capacity(to - from);
-            for index in from..to {
-                chunks.push(self.entries.get(index)?.copy.clone()?);
+            let mut chunks = Vec::with_capacity(last + 1 - from);
+            for entry in self.entries.range(from..=last) {
+                chunks.push(entry.copy_between(position, end.position)?);
             }
             Some(chunks)
         };
         Some(Run {
             segment: first.segment.clone(),
-            position: first.position,
+            position,
             size,
-            next_offset: last.map_or(offset, |last| last.last_offset + 1),
+            next_offset: end.last_offset + 1,
             chunks: if size <= copies_max { chunks() } else { None },
         })
+    }
+
+    /// The last batch that fits, with the place of its entry, in the segment of the entry at `from`, of which one does.
+    fn last_fitting(&self, from: usize, fits: impl Fn(&End) -> bool) -> Option<(usize, End)> {
+        let segment = &self.entries.get(from)?.segment;
+        let begins_to_fit = |entry: &Entry| {
+            let same = Arc::ptr_eq(&entry.segment, segment);
+            entry.segment.base_offset < segment.base_offset
+                || (same && fits(entry.earlier.first().unwrap_or(&entry.last)))
+        };
+        let place = self.entries.partition_point(begins_to_fit).checked_sub(1)?;
+        let Entry { earlier, last, .. } = self.entries.get(place)?;
+        let end = if fits(last) { last } else { earlier[..earlier.partition_point(&fits)].last()? };
+        Some((place, *end))
     }
 }
 

@@ -2,7 +2,6 @@
 //! Run with `cargo run --release -p tree@0.1.0 --example million`.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use base::clock::{Clock, SystemClock};
 use bytes::Bytes;
@@ -75,7 +74,7 @@ impl Run {
 
 fn create(path: String, data: Bytes) -> Request {
     let (acl, mode) = (AclList::open(), CreateMode::Persistent);
-    Request::Op(Op::Create(Create { path: Arc::from(path), data: Some(data), acl, mode, ttl_ms: None }))
+    Request::Op(Op::Create(Create { path: path.into(), data: Some(data), acl, mode, ttl_ms: None }))
 }
 
 fn main() {

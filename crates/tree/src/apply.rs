@@ -1,8 +1,6 @@
 //! Owns `apply`: the execution of a committed transaction, and the events it causes in the order in which ZooKeeper
 //! fires them. Invariant: what happens depends on the transaction and the tree alone, so that replicas stay equal.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use crate::acl::AclList;
@@ -15,6 +13,7 @@ use crate::path;
 use crate::stat::{RawStat, Stat};
 use crate::tree::{Session, Tree};
 use crate::txn::{Applied, Change, Event, EventKind, PasswordDigest, SecretChanges, Txn};
+use crate::znode_path::ZnodePath;
 
 /// The ACL version at which `/zookeeper/config` starts: its ACL was set by the server itself (ZOOKEEPER-2014).
 const CONFIG_AVERSION: i32 = -1;
@@ -53,7 +52,6 @@ impl Tree {
                 offset: txn.zxid.0 + index as i64,
                 events: &mut applied.events,
                 secret: &mut applied.secret,
-                last_parent: &mut applied.last_parent,
             };
             let stat = step.run(self, change).map_err(|reason| misfit(index, reason))?;
             applied.results.push(stat);
@@ -71,7 +69,6 @@ struct Step<'a> {
     offset: i64,
     events: &'a mut Vec<Event>,
     secret: &'a mut SecretChanges,
-    last_parent: &'a mut Arc<str>,
 }
 
 impl Step<'_> {
@@ -99,7 +96,7 @@ impl Step<'_> {
     fn create(
         &mut self,
         tree: &mut Tree,
-        path: &Arc<str>,
+        path: &ZnodePath,
         data: Option<&[u8]>,
         acl: &AclList,
         owner: Owner,
@@ -117,7 +114,8 @@ impl Step<'_> {
         } else {
             let (parent_path, name) =
                 path::split_parent(path).ok_or_else(|| MisfitReason::Missing(path.clone()))?;
-            let parent = tree.find(parent_path).ok_or_else(|| MisfitReason::Missing(parent_path.into()))?;
+            let parent =
+                tree.find_parent(parent_path).ok_or_else(|| MisfitReason::Missing(parent_path.into()))?;
             if tree.child(parent, name).is_some() {
                 return Err(MisfitReason::Exists(path.clone()));
             }
@@ -156,16 +154,13 @@ impl Step<'_> {
         let node = tree.slab.get_mut(parent);
         node.children_changed(self.zxid, counted);
         let acl = tree.acls.get(node.acl()).clone();
-        if **self.last_parent != *parent_path {
-            *self.last_parent = parent_path.into();
-        }
-        self.fire(EventKind::ChildrenChanged, self.last_parent.clone(), acl);
+        self.fire(EventKind::ChildrenChanged, parent_path.into(), acl);
     }
 
     fn set_data(
         &mut self,
         tree: &mut Tree,
-        path: &Arc<str>,
+        path: &ZnodePath,
         data: Option<&[u8]>,
         version: i32,
     ) -> Result<Stat, MisfitReason> {
@@ -184,7 +179,7 @@ impl Step<'_> {
     fn set_acl(
         &mut self,
         tree: &mut Tree,
-        path: &Arc<str>,
+        path: &ZnodePath,
         acl: &AclList,
         aversion: i32,
     ) -> Result<Stat, MisfitReason> {
@@ -197,7 +192,7 @@ impl Step<'_> {
         Ok(tree.node_ref(id).stat())
     }
 
-    fn set_usage(&mut self, tree: &mut Tree, path: &Arc<str>, data: &Bytes) -> Result<Stat, MisfitReason> {
+    fn set_usage(&mut self, tree: &mut Tree, path: &ZnodePath, data: &Bytes) -> Result<Stat, MisfitReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         tree.set_data(id, Some(data));
@@ -211,7 +206,7 @@ impl Step<'_> {
     fn set_counters(
         &mut self,
         tree: &mut Tree,
-        path: &Arc<str>,
+        path: &ZnodePath,
         version: i32,
         cversion: i32,
     ) -> Result<Stat, MisfitReason> {
@@ -224,7 +219,7 @@ impl Step<'_> {
         Ok(tree.node_ref(id).stat())
     }
 
-    fn delete(&mut self, tree: &mut Tree, path: &Arc<str>) -> Result<(), MisfitReason> {
+    fn delete(&mut self, tree: &mut Tree, path: &ZnodePath) -> Result<(), MisfitReason> {
         let id = find(tree, path)?;
         let node = tree.slab.get(id);
         let (parent, acl) = (node.parent, tree.acls.get(node.acl()).clone());
@@ -273,13 +268,19 @@ impl Step<'_> {
         self.secret.without_acl += is_private;
     }
 
-    fn fire(&mut self, kind: EventKind, path: Arc<str>, acl: AclList) {
+    fn fire(&mut self, kind: EventKind, path: ZnodePath, acl: AclList) {
         self.events.push(Event { kind, path, zxid: self.zxid, acl });
     }
 }
 
-fn find(tree: &Tree, path: &Arc<str>) -> Result<NodeId, MisfitReason> {
-    tree.find(path).ok_or_else(|| MisfitReason::Missing(path.clone()))
+fn find(tree: &mut Tree, path: &ZnodePath) -> Result<NodeId, MisfitReason> {
+    let found = match path::last_slash(path) {
+        Some(slash @ 2..) => {
+            tree.find_parent(&path[..slash]).and_then(|parent| tree.child(parent, &path[slash + 1..]))
+        }
+        _ => tree.find(path),
+    };
+    found.ok_or_else(|| MisfitReason::Missing(path.clone()))
 }
 
 fn close_session(tree: &mut Tree, id: SessionId) -> Result<(), MisfitReason> {

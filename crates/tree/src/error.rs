@@ -1,9 +1,8 @@
 //! Owns the reasons why the tree refuses a request, with ZooKeeper's codes, and the ways a log or a snapshot can fail
 //! to fit a tree.
 
-use std::sync::Arc;
-
 use crate::ids::{SessionId, Zxid};
+use crate::znode_path::ZnodePath;
 
 /// Why a request is refused. The numbers are `KeeperException.Code`'s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
@@ -138,13 +137,13 @@ pub enum MisfitReason {
     OutOfOrder(Zxid),
     /// The node to change, or the parent of the node to create, is missing.
     #[error("{0} is missing")]
-    Missing(Arc<str>),
+    Missing(ZnodePath),
     /// The node to create exists.
     #[error("{0} exists already")]
-    Exists(Arc<str>),
+    Exists(ZnodePath),
     /// The node to delete has children, or is the root.
     #[error("{0} cannot be deleted")]
-    NotDeletable(Arc<str>),
+    NotDeletable(ZnodePath),
     /// The session to close, or the owner of an ephemeral node, is not open.
     #[error("session {0} is not open")]
     NoSession(SessionId),
@@ -158,17 +157,17 @@ pub enum MisfitReason {
 pub enum RestoreError {
     /// A path is not absolute or has empty segments.
     #[error("snapshot: {0:?} is not a path")]
-    BadPath(Arc<str>),
+    BadPath(ZnodePath),
     /// The same node came twice.
     #[error("snapshot: znode {0} occurs twice")]
-    DuplicateNode(Arc<str>),
+    DuplicateNode(ZnodePath),
     /// The same session came twice.
     #[error("snapshot: session {0} occurs twice")]
     DuplicateSession(SessionId),
     /// A node never came, but one of its descendants (or, for the root, nothing) did.
     #[error("snapshot: znode {0} is missing")]
-    MissingNode(Arc<str>),
+    MissingNode(ZnodePath),
     /// An ephemeral node's session never came.
     #[error("snapshot: session {1} of ephemeral znode {0} is missing")]
-    MissingSession(Arc<str>, SessionId),
+    MissingSession(ZnodePath, SessionId),
 }

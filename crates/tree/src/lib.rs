@@ -32,6 +32,7 @@ mod text;
 mod tree;
 mod txn;
 mod watch;
+mod znode_path;
 
 pub use acl::{Acl, AclList, AuthId, Id, ParsePermsError, Perms};
 pub use auth::{digest_id, is_public, is_super, masked, masked_for, permits};
@@ -51,3 +52,4 @@ pub use stat::{RawStat, Stat, next_version};
 pub use tree::{NodeRef, Session, Tree};
 pub use txn::{Applied, Change, Changes, Event, EventKind, PasswordDigest, SecretChanges, Txn};
 pub use watch::WatchKind;
+pub use znode_path::ZnodePath;

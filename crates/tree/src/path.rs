@@ -24,20 +24,24 @@ pub(crate) fn validate(path: &str) -> Result<(), TreeError> {
     if segments.is_empty() {
         return Ok(());
     }
-    let (mut is_printable_ascii, mut start) = (true, 0);
-    for (at, byte) in segments.bytes().enumerate() {
-        if byte == b'/' {
-            check_segment(&segments.as_bytes()[start..at])?;
-            start = at + 1;
-        }
-        is_printable_ascii &= (0x20..0x7f).contains(&byte);
+    if is_plain(path.as_bytes()) {
+        return Ok(());
     }
-    check_segment(&segments.as_bytes()[start..])?;
-    // Nearly all paths are; only the others have to be decoded.
-    if !is_printable_ascii && path.chars().any(is_refused) {
+    segments.split('/').try_for_each(|segment| check_segment(segment.as_bytes()))?;
+    if path.chars().any(is_refused) {
         return Err(TreeError::BadArguments);
     }
     Ok(())
+}
+
+/// Whether an absolute path is printable ASCII, and none of its names is empty or begins with a dot, as with nearly all. Without branches the
+/// compiler looks at many bytes at once.
+fn is_plain(path: &[u8]) -> bool {
+    let is_odd = |(before, byte): (&u8, &u8)| {
+        !(0x20..0x7f).contains(byte) | ((*before == b'/') & matches!(byte, b'/' | b'.'))
+    };
+    let pairs = path.iter().zip(path.get(1..).unwrap_or_default());
+    !pairs.fold(false, |any, pair| any | is_odd(pair)) && !path.ends_with(b"/")
 }
 
 /// Whether a znode can have this path.
@@ -58,12 +62,18 @@ fn is_refused(character: char) -> bool {
 /// Splits a path at its last slash into the parent's path (the root as [`ROOT`]) and the name. None if there is no
 /// slash or there is a NUL, which ZooKeeper refuses before anything else.
 pub(crate) fn split_parent(path: &str) -> Option<(&str, &str)> {
-    if path.bytes().any(|byte| byte == 0) {
+    // Without an early end the compiler looks at many bytes at once.
+    if path.bytes().fold(false, |has_nul, byte| has_nul | (byte == 0)) {
         return None;
     }
-    let slash = path.bytes().rposition(|byte| byte == b'/')?;
+    let slash = last_slash(path)?;
     let (parent, name) = (&path[..slash], &path[slash + 1..]);
     Some((if parent.is_empty() { ROOT } else { parent }, name))
+}
+
+/// Where the last slash is. Names are short: a plain loop finds their beginning sooner than `rfind`.
+pub(crate) fn last_slash(path: &str) -> Option<usize> {
+    path.bytes().rposition(|byte| byte == b'/')
 }
 
 /// Whether `path` is `ancestor` or below it.

@@ -1,19 +1,20 @@
 //! Owns what is in flight: the state of every znode and session that a prepared but not yet applied transaction
-//! changes. Invariants: an entry holds the state after the newest such transaction, so that the tree plus the entries is
-//! the tree as it will be; the queue is in the order of zxids and names every entry.
+//! changes. Invariants: the newest step of a znode or session holds its state after all such transactions, so that the tree plus these is
+//! the tree as it will be; steps are in the order of zxids, and leave at the front when applied, at the back when refused.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::hash::BuildHasher;
 
 use bytes::Bytes;
-use hashbrown::HashMap;
-use hashbrown::hash_map::EntryRef;
+use hashbrown::hash_table::Entry;
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 
 use crate::acl::AclList;
 use crate::ids::{SessionId, Zxid};
 use crate::owner::Owner;
 use crate::path;
 use crate::tree::{NodeRef, Tree};
+use crate::znode_path::ZnodePath;
 
 /// What `prepare` needs to know of a znode.
 #[derive(Clone, Debug)]
@@ -62,11 +63,76 @@ impl NodeState {
     }
 }
 
-/// The newest state of a znode in flight; none if it is deleted.
-#[derive(Clone, Debug)]
-struct NodeEntry {
+/// What a transaction in flight makes of a znode.
+#[derive(Debug)]
+struct NodeStep {
     zxid: Zxid,
+    path: ZnodePath,
+    hash: u64,
+    /// None if it deletes the znode.
     state: Option<NodeState>,
+    /// The number of the step that was the znode's newest before.
+    replaces: Option<u64>,
+}
+
+/// The steps of znodes. They are numbered, so that the index finds the newest of a path, and forgets one, without a copy of that path.
+#[derive(Debug, Default)]
+struct NodeSteps {
+    steps: VecDeque<NodeStep>,
+    /// The number of the oldest.
+    first: u64,
+    /// The number of each znode's newest step.
+    newest: HashTable<u64>,
+    hasher: DefaultHashBuilder,
+}
+
+impl NodeSteps {
+    fn numbered(&self, number: u64) -> &NodeStep {
+        &self.steps[(number - self.first) as usize]
+    }
+
+    fn get(&self, path: &str) -> Option<&NodeStep> {
+        let number =
+            self.newest.find(self.hasher.hash_one(path), |number| *self.numbered(*number).path == *path);
+        number.map(|number| self.numbered(*number))
+    }
+
+    fn push(&mut self, zxid: Zxid, path: ZnodePath, state: Option<NodeState>) {
+        let NodeSteps { steps, first, newest, hasher } = self;
+        let (hash, number) = (hasher.hash_one(&*path), *first + steps.len() as u64);
+        let step = |number: &u64| &steps[(number - *first) as usize];
+        let replaces = match newest.entry(hash, |it| step(it).path == path, |it| step(it).hash) {
+            Entry::Occupied(mut known) => Some(std::mem::replace(known.get_mut(), number)),
+            Entry::Vacant(free) => {
+                free.insert(number);
+                None
+            }
+        };
+        steps.push_back(NodeStep { zxid, path, hash, state, replaces });
+    }
+
+    fn drop_through(&mut self, last: Zxid) {
+        let count = self.steps.partition_point(|step| step.zxid <= last);
+        for (number, step) in (self.first..).zip(self.steps.range(..count)) {
+            if let Ok(newest) = self.newest.find_entry(step.hash, |it| *it == number) {
+                newest.remove();
+            }
+        }
+        self.steps.drain(..count);
+        self.first += count as u64;
+    }
+
+    /// Takes back the steps of the newest transaction, of which nothing was dropped yet, nor of what it replaces.
+    fn take_back(&mut self, zxid: Zxid) {
+        while let Some(step) = self.steps.pop_back_if(|step| step.zxid == zxid) {
+            let number = self.first + self.steps.len() as u64;
+            match (self.newest.find_entry(step.hash, |it| *it == number), step.replaces) {
+                (Ok(mut newest), Some(before)) => *newest.get_mut() = before,
+                (Ok(newest), None) => drop(newest.remove()),
+                (Err(_), _) => {}
+            }
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -75,10 +141,9 @@ struct SessionEntry {
     open: bool,
 }
 
-/// What a transaction in flight has touched.
+/// What a transaction in flight has touched beside znodes.
 #[derive(Debug)]
 enum Touched {
-    Node(Arc<str>),
     Session(SessionId),
     /// It created an ephemeral node of this session.
     Ephemeral(SessionId),
@@ -87,7 +152,6 @@ enum Touched {
 /// How to take a step back.
 #[derive(Debug)]
 enum Undo {
-    Node(Arc<str>, Option<NodeEntry>),
     Session(SessionId, Option<SessionEntry>),
     Ephemeral(SessionId),
 }
@@ -95,12 +159,12 @@ enum Undo {
 /// The changes that are prepared and not yet applied.
 #[derive(Debug, Default)]
 pub struct Pending {
-    nodes: HashMap<Arc<str>, NodeEntry>,
+    nodes: NodeSteps,
     sessions: HashMap<SessionId, SessionEntry>,
     /// Per session the paths of the ephemeral nodes created in flight, oldest first; some may be deleted again.
-    ephemerals: HashMap<SessionId, VecDeque<Arc<str>>>,
+    ephemerals: HashMap<SessionId, VecDeque<ZnodePath>>,
     queue: VecDeque<(Zxid, Touched)>,
-    /// The steps of the transaction being prepared; empty between transactions.
+    /// The steps of sessions in the transaction being prepared; empty between transactions.
     undo: Vec<Undo>,
     /// Whether a quota may be in flight, which the tree can't know of.
     quota_in_flight: bool,
@@ -114,28 +178,22 @@ impl Pending {
 
     /// Whether nothing is in flight.
     pub fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.nodes.steps.is_empty() && self.queue.is_empty()
     }
 
     /// Drops what the tree now holds: everything up to and including transaction `last`.
     pub fn applied_through(&mut self, last: Zxid) {
+        self.nodes.drop_through(last);
         while let Some((zxid, touched)) = self.queue.pop_front_if(|(zxid, _)| *zxid <= last) {
             self.drop_applied(zxid, &touched);
         }
-        if self.queue.is_empty() {
+        if self.is_empty() {
             self.quota_in_flight = false;
         }
     }
 
     fn drop_applied(&mut self, zxid: Zxid, touched: &Touched) {
         match touched {
-            Touched::Node(path) => {
-                if let EntryRef::Occupied(entry) = self.nodes.entry_ref(&**path)
-                    && entry.get().zxid <= zxid
-                {
-                    entry.remove();
-                }
-            }
             Touched::Session(id) => {
                 if self.sessions.get(id).is_some_and(|entry| entry.zxid <= zxid) {
                     self.sessions.remove(id);
@@ -168,7 +226,7 @@ impl Pending {
     /// A znode as it will be; none if there will be none.
     pub(crate) fn node(&self, tree: &Tree, path: &str) -> Option<NodeState> {
         match self.nodes.get(canonical(path)) {
-            Some(entry) => entry.state.clone(),
+            Some(step) => step.state.clone(),
             None => tree.get(path).map(NodeState::of),
         }
     }
@@ -181,7 +239,7 @@ impl Pending {
         look: impl FnOnce(&NodeState) -> R,
     ) -> Option<R> {
         match self.nodes.get(canonical(path)) {
-            Some(entry) => entry.state.as_ref().map(look),
+            Some(step) => step.state.as_ref().map(look),
             None => tree.get(path).map(|node| look(&NodeState::of(node))),
         }
     }
@@ -189,7 +247,7 @@ impl Pending {
     /// Whether a znode will be there.
     pub(crate) fn exists(&self, tree: &Tree, path: &str) -> bool {
         match self.nodes.get(canonical(path)) {
-            Some(entry) => entry.state.is_some(),
+            Some(step) => step.state.is_some(),
             None => tree.find(path).is_some(),
         }
     }
@@ -204,15 +262,15 @@ impl Pending {
     }
 
     /// The znodes in flight at or below a path.
-    pub(crate) fn nodes_within(&self, top: &str) -> impl Iterator<Item = (&Arc<str>, Option<&NodeState>)> {
-        self.nodes
-            .iter()
-            .filter(move |(path, _)| path::is_within(path, top))
-            .map(|(path, entry)| (path, entry.state.as_ref()))
+    pub(crate) fn nodes_within(&self, top: &str) -> impl Iterator<Item = (&ZnodePath, Option<&NodeState>)> {
+        let newest = self.nodes.newest.iter().map(|number| self.nodes.numbered(*number));
+        newest
+            .filter(move |step| path::is_within(&step.path, top))
+            .map(|step| (&step.path, step.state.as_ref()))
     }
 
     /// The paths of the ephemeral nodes that a session will own, sorted.
-    pub(crate) fn ephemerals(&self, tree: &Tree, id: SessionId) -> Vec<Arc<str>> {
+    pub(crate) fn ephemerals(&self, tree: &Tree, id: SessionId) -> Vec<ZnodePath> {
         let mut paths = tree.ephemerals(id, "");
         if let Some(in_flight) = self.ephemerals.get(&id) {
             paths.extend(in_flight.iter().cloned());
@@ -220,25 +278,15 @@ impl Pending {
             paths.dedup();
         }
         paths.retain(|path| match self.nodes.get(path) {
-            Some(entry) => entry.state.as_ref().is_some_and(|state| state.owner == Owner::Session(id)),
+            Some(step) => step.state.as_ref().is_some_and(|state| state.owner == Owner::Session(id)),
             None => true,
         });
         paths
     }
 
     /// Sets the state of a znode as a step of transaction `zxid`.
-    pub(crate) fn put_node(&mut self, zxid: Zxid, path: Arc<str>, state: Option<NodeState>) {
-        let previous = self.nodes.insert(path.clone(), NodeEntry { zxid, state });
-        self.undo.push(Undo::Node(path, previous));
-    }
-
-    /// As [`Pending::put_node`], for a caller that has no shared path: the one in flight is shared if there is one.
-    pub(crate) fn put_node_at(&mut self, zxid: Zxid, path: &str, state: NodeState) {
-        let path = match self.nodes.get_key_value(path) {
-            Some((path, _)) => path.clone(),
-            None => path.into(),
-        };
-        self.put_node(zxid, path, Some(state));
+    pub(crate) fn put_node(&mut self, zxid: Zxid, path: ZnodePath, state: Option<NodeState>) {
+        self.nodes.push(zxid, path, state);
     }
 
     /// Opens or closes a session as a step of transaction `zxid`.
@@ -248,7 +296,7 @@ impl Pending {
     }
 
     /// Notes a new ephemeral node.
-    pub(crate) fn add_ephemeral(&mut self, id: SessionId, path: Arc<str>) {
+    pub(crate) fn add_ephemeral(&mut self, id: SessionId, path: ZnodePath) {
         self.ephemerals.entry(id).or_default().push_back(path);
         self.undo.push(Undo::Ephemeral(id));
     }
@@ -257,9 +305,6 @@ impl Pending {
     pub(crate) fn commit(&mut self, zxid: Zxid) {
         for step in self.undo.drain(..) {
             let touched = match step {
-                // The transaction has touched it before.
-                Undo::Node(_, Some(previous)) if previous.zxid == zxid => continue,
-                Undo::Node(path, _) => Touched::Node(path),
                 Undo::Session(id, _) => Touched::Session(id),
                 Undo::Ephemeral(id) => Touched::Ephemeral(id),
             };
@@ -267,16 +312,11 @@ impl Pending {
         }
     }
 
-    /// Takes back the steps since the last commit or rollback.
-    pub(crate) fn roll_back(&mut self) {
+    /// Takes back the steps since the last commit or rollback, which are those of transaction `zxid`.
+    pub(crate) fn roll_back(&mut self, zxid: Zxid) {
+        self.nodes.take_back(zxid);
         while let Some(step) = self.undo.pop() {
             match step {
-                Undo::Node(path, Some(entry)) => {
-                    self.nodes.insert(path, entry);
-                }
-                Undo::Node(path, None) => {
-                    self.nodes.remove(&path);
-                }
                 Undo::Session(id, Some(entry)) => {
                     self.sessions.insert(id, entry);
                 }

@@ -2,8 +2,6 @@
 //! `PrepRequestProcessor`. Invariant: a refused request leaves no trace in `Pending`; an accepted one leaves exactly the
 //! effects that applying its transaction will have.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use crate::acl::{AclList, Perms};
@@ -18,6 +16,7 @@ use crate::request::{ANY_VERSION, Context, Create, Op, Plan, Planned, Prepared, 
 use crate::stat::next_version;
 use crate::tree::{Tree, is_due};
 use crate::txn::{Change, Changes, Txn};
+use crate::znode_path::ZnodePath;
 
 /// The version that `/zookeeper/config` has whenever the server itself has written it, as in ZooKeeper.
 pub const CONFIG_VERSION: i32 = -1;
@@ -34,6 +33,7 @@ pub fn prepare(
     context: &Context<'_>,
     request: &Request,
 ) -> Result<Prepared, Refused> {
+    let is_session_over = context.session.is_some_and(|session| !pending.session_open(tree, session));
     let mut draft = Draft {
         tree,
         pending,
@@ -43,6 +43,7 @@ pub fn prepare(
         acls: Vec::new(),
         usage: Vec::new(),
         acl_room: auth::GROWTH_BYTES_MAX,
+        is_session_over,
     };
     match draft.request(request) {
         Ok(()) => {
@@ -53,7 +54,7 @@ pub fn prepare(
             Ok(Prepared { txn, plan, acls })
         }
         Err(refused) => {
-            draft.pending.roll_back();
+            draft.pending.roll_back(context.zxid);
             Err(refused)
         }
     }
@@ -69,9 +70,10 @@ struct Draft<'a> {
     /// See [`Prepared::acls`].
     acls: Vec<(usize, AclList)>,
     /// What the transaction adds to subtrees with quotas so far.
-    usage: Vec<(Arc<str>, Usage)>,
+    usage: Vec<(ZnodePath, Usage)>,
     /// By how many bytes its ACLs may still grow.
     acl_room: usize,
+    is_session_over: bool,
 }
 
 impl Draft<'_> {
@@ -138,7 +140,7 @@ impl Draft<'_> {
         let acl = self.expand(&create.acl)?;
         let parent = self.node(parent_path)?;
         self.check_acl(&parent.acl, Perms::CREATE)?;
-        let path: Arc<str> = if create.mode.is_sequential() {
+        let path: ZnodePath = if create.mode.is_sequential() {
             format!("{}{:010}", create.path, parent.cversion).into()
         } else {
             create.path.clone()
@@ -176,7 +178,7 @@ impl Draft<'_> {
 
     fn do_create(
         &mut self,
-        path: Arc<str>,
+        path: ZnodePath,
         parent_path: &str,
         mut parent: NodeState,
         mut data: Option<Bytes>,
@@ -195,7 +197,7 @@ impl Draft<'_> {
         }
         parent.children += 1;
         parent.cversion = parent.cversion.wrapping_add(1);
-        self.pending.put_node_at(zxid, parent_path, parent);
+        self.pending.put_node(zxid, parent_path.into(), Some(parent));
         let state = NodeState {
             acl: acl.clone(),
             owner,
@@ -215,7 +217,7 @@ impl Draft<'_> {
     }
 
     /// Deletes at a client's wish; `container` narrows it to containers and TTL nodes.
-    fn delete(&mut self, path: &Arc<str>, version: i32, container: bool) -> Result<Planned, TreeError> {
+    fn delete(&mut self, path: &ZnodePath, version: i32, container: bool) -> Result<Planned, TreeError> {
         self.check_session()?;
         let (parent_path, _) = path::split_parent(path).ok_or(TreeError::BadArguments)?;
         if path::is_reserved(path) {
@@ -236,7 +238,7 @@ impl Draft<'_> {
 
     fn do_delete(
         &mut self,
-        path: Arc<str>,
+        path: ZnodePath,
         parent_path: &str,
         mut parent: NodeState,
         node: &NodeState,
@@ -244,13 +246,13 @@ impl Draft<'_> {
         let zxid = self.context.zxid;
         self.add_usage(&path, Usage { bytes: -(node.data_length() as i64), count: -1 });
         parent.children = parent.children.saturating_sub(1);
-        self.pending.put_node_at(zxid, parent_path, parent);
+        self.pending.put_node(zxid, parent_path.into(), Some(parent));
         self.pending.put_node(zxid, path.clone(), None);
         self.note_if_private(&node.acl);
         Ok(Planned::Delete(self.push(Change::Delete { path })))
     }
 
-    fn reap(&mut self, path: &Arc<str>) -> Result<(), TreeError> {
+    fn reap(&mut self, path: &ZnodePath) -> Result<(), TreeError> {
         let (parent_path, _) = path::split_parent(path).ok_or(TreeError::BadArguments)?;
         let node = self.node(path)?;
         if node.children > 0 {
@@ -268,7 +270,7 @@ impl Draft<'_> {
 
     fn set_data(
         &mut self,
-        path: &Arc<str>,
+        path: &ZnodePath,
         data: &Option<Bytes>,
         version: i32,
     ) -> Result<Planned, TreeError> {
@@ -311,7 +313,7 @@ impl Draft<'_> {
     }
 
     fn configure(&mut self, members: &str) -> Result<(), TreeError> {
-        let (path, zxid) = (Arc::<str>::from(path::CONFIG), self.context.zxid);
+        let (path, zxid) = (ZnodePath::from(path::CONFIG), self.context.zxid);
         let data = Some(Bytes::from(format!("{members}version={:x}", zxid.0)));
         let mut node = self.node(&path)?;
         let length = data.as_ref().map_or(0, Bytes::len) as i64;
@@ -326,7 +328,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    fn set_acl(&mut self, path: &Arc<str>, acl: &AclList, version: i32) -> Result<Planned, TreeError> {
+    fn set_acl(&mut self, path: &ZnodePath, acl: &AclList, version: i32) -> Result<Planned, TreeError> {
         self.check_session()?;
         path::validate(path)?;
         let acl = self.expand(acl)?;
@@ -343,7 +345,12 @@ impl Draft<'_> {
         Ok(Planned::SetAcl(self.push(change)))
     }
 
-    fn raise_counters(&mut self, path: &Arc<str>, version: i32, cversion: i32) -> Result<Planned, TreeError> {
+    fn raise_counters(
+        &mut self,
+        path: &ZnodePath,
+        version: i32,
+        cversion: i32,
+    ) -> Result<Planned, TreeError> {
         self.check_session()?;
         path::validate(path)?;
         let mut node = self.node(path)?;
@@ -372,7 +379,7 @@ impl Draft<'_> {
         }
     }
 
-    fn check(&mut self, path: &Arc<str>, version: i32) -> Result<Planned, TreeError> {
+    fn check(&mut self, path: &ZnodePath, version: i32) -> Result<Planned, TreeError> {
         self.check_session()?;
         path::validate(path)?;
         let node = self.node(path)?;
@@ -381,7 +388,7 @@ impl Draft<'_> {
         Ok(Planned::Check)
     }
 
-    fn put(&mut self, path: &Arc<str>, data: &Option<Bytes>) -> Result<Planned, TreeError> {
+    fn put(&mut self, path: &ZnodePath, data: &Option<Bytes>) -> Result<Planned, TreeError> {
         path::validate(path)?;
         if self.pending.exists(self.tree, path) {
             return self.set_data(path, data, ANY_VERSION);
@@ -437,10 +444,7 @@ impl Draft<'_> {
     }
 
     fn check_session(&self) -> Result<(), TreeError> {
-        match self.context.session {
-            Some(session) if !self.pending.session_open(self.tree, session) => Err(TreeError::SessionExpired),
-            _ => Ok(()),
-        }
+        if self.is_session_over { Err(TreeError::SessionExpired) } else { Ok(()) }
     }
 
     fn check_acl(&self, acl: &AclList, perm: Perms) -> Result<(), TreeError> {

@@ -4,7 +4,6 @@
 //! and `/zookeeper` have no quota.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -12,6 +11,7 @@ use crate::error::TreeError;
 use crate::path;
 use crate::pending::{DataState, NodeState, Pending};
 use crate::tree::Tree;
+use crate::znode_path::ZnodePath;
 
 const LIMITS_SUFFIX: &str = "/zookeeper_limits";
 const STATS_SUFFIX: &str = "/zookeeper_stats";
@@ -36,7 +36,7 @@ fn counted_by<'a>(path: &'a str, suffix: &str) -> Option<&'a str> {
 }
 
 /// The path of the `zookeeper_stats` node of a subtree.
-pub(crate) fn stats_path(top: &str) -> Arc<str> {
+pub(crate) fn stats_path(top: &str) -> ZnodePath {
     format!("{}{top}{STATS_SUFFIX}", path::QUOTA).into()
 }
 

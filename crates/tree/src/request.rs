@@ -9,6 +9,7 @@ use crate::acl::{AclList, AuthId};
 use crate::ids::{SessionId, Zxid};
 use crate::owner::CreateMode;
 use crate::txn::{PasswordDigest, Txn};
+use crate::znode_path::ZnodePath;
 
 /// An expected version that matches any.
 pub const ANY_VERSION: i32 = -1;
@@ -76,7 +77,7 @@ pub enum Request {
     /// The server's removal of a container or TTL node whose time has come. It is judged anew, against what is in flight.
     Reap {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
     },
     /// The server's own list of the ensemble's members for `/zookeeper/config`.
     Configure {
@@ -89,7 +90,7 @@ pub enum Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Create {
     /// Its path, without the sequential suffix.
-    pub path: Arc<str>,
+    pub path: ZnodePath,
     /// Its data; none is null, which is not empty.
     pub data: Option<Bytes>,
     /// Its ACL as the client gave it, `auth` not yet expanded.
@@ -108,7 +109,7 @@ pub enum Op {
     /// Deletes a childless node.
     Delete {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The expected data version, or [`ANY_VERSION`].
         version: i32,
     },
@@ -116,12 +117,12 @@ pub enum Op {
     /// leaves other nodes alone.
     DeleteContainer {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
     },
     /// Replaces a node's data.
     SetData {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The new data.
         data: Option<Bytes>,
         /// The expected data version, or [`ANY_VERSION`].
@@ -130,7 +131,7 @@ pub enum Op {
     /// Replaces a node's ACL.
     SetAcl {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The new ACL as the client gave it.
         acl: AclList,
         /// The expected ACL version, or [`ANY_VERSION`].
@@ -139,14 +140,14 @@ pub enum Op {
     /// Fails unless the node has this data version. In a multi only: alone it is not implemented, as in ZooKeeper.
     Check {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The expected data version, or [`ANY_VERSION`] for mere existence.
         version: i32,
     },
     /// Raises a node's counters to those that it had in a snapshot; higher ones stay. No client can ask for it.
     RaiseCounters {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The least data version.
         version: i32,
         /// The least suffix of its next sequential child.
@@ -156,20 +157,20 @@ pub enum Op {
     /// The parent must exist.
     Put {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The new data.
         data: Option<Bytes>,
     },
     /// What a producer's tombstone means: deletes the childless node in whichever version.
     Remove {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
     },
 }
 
 impl Op {
     /// The znode that it is about; of a sequential one, without the suffix.
-    pub fn path(&self) -> &Arc<str> {
+    pub fn path(&self) -> &ZnodePath {
         match self {
             Op::Create(Create { path, .. })
             | Op::Delete { path, .. }

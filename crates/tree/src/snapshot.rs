@@ -16,12 +16,13 @@ use crate::owner::Owner;
 use crate::stat::RawStat;
 use crate::tree::Tree;
 use crate::txn::PasswordDigest;
+use crate::znode_path::ZnodePath;
 
 /// A znode with everything that is stored of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeImage {
     /// Its path.
-    pub path: Arc<str>,
+    pub path: ZnodePath,
     /// Its data; none is null, which is not empty.
     pub data: Option<Bytes>,
     /// Its ACL.
@@ -147,7 +148,15 @@ pub struct Snapshot {
     next_session: usize,
     handed_out: Arc<AtomicI64>,
     /// The path of the node that is handed out, whose memory serves for all.
-    path: String,
+    path: Way,
+}
+
+/// The path of a node. That of a sibling begins the same.
+#[derive(Default)]
+struct Way {
+    text: String,
+    /// The node's parent, and where its own name begins.
+    parent: Option<(NodeId, usize)>,
 }
 
 impl Tree {
@@ -180,7 +189,7 @@ impl Tree {
             sessions,
             next_session: 0,
             handed_out,
-            path: String::new(),
+            path: Way::default(),
         })
     }
 
@@ -206,18 +215,28 @@ impl Tree {
         {
             return;
         }
-        let image = self.view(id, &mut String::new()).into();
+        let image = self.view(id, &mut Way::default()).into();
         if let Some(images) = &mut self.pre_images {
             images.nodes.insert(id, image);
         }
     }
 
     /// A node as it is; `path` is where its path is put together.
-    fn view<'a>(&'a self, id: NodeId, path: &'a mut String) -> NodeView<'a> {
-        self.write_path(id, path);
+    fn view<'a>(&'a self, id: NodeId, way: &'a mut Way) -> NodeView<'a> {
+        let (parent, name) = (self.slab.get(id).parent, self.slab.name(id));
+        match way.parent {
+            Some((known, start)) if known == parent => {
+                way.text.truncate(start);
+                way.text.push_str(name);
+            }
+            _ => {
+                self.write_path(id, &mut way.text);
+                way.parent = Some((parent, way.text.len() - name.len()));
+            }
+        }
         let node = self.node_ref(id);
         NodeView {
-            path,
+            path: &way.text,
             data: node.data(),
             acl: node.acl(),
             owner: node.owner(),
@@ -278,6 +297,8 @@ impl Snapshot {
         mut take: impl FnMut(View<'_>) -> Result<bool, E>,
     ) -> Result<bool, E> {
         debug_assert!(self.sorted, "a snapshot is collected and sorted before it is handed out");
+        // The tree may have changed since the last time.
+        self.path.parent = None;
         loop {
             let node = self.order.get(self.next_node).copied();
             let session = self.sessions.get(self.next_session);

@@ -3,7 +3,6 @@
 //! a session's `ephemerals` are exactly the nodes it owns; `last_zxid` moves only after a whole transaction.
 
 use std::hash::{BuildHasher, Hasher};
-use std::sync::Arc;
 
 use hashbrown::{DefaultHashBuilder, HashSet, HashTable};
 use smallvec::SmallVec;
@@ -21,6 +20,7 @@ use crate::slab::Slab;
 use crate::snapshot::PreImages;
 use crate::stat::{RawStat, Stat};
 use crate::txn::PasswordDigest;
+use crate::znode_path::ZnodePath;
 
 /// A path of so many names is put together without memory of its own.
 const USUAL_DEPTH: usize = 8;
@@ -93,6 +93,8 @@ pub struct Tree {
     index: HashTable<IndexEntry>,
     hasher: DefaultHashBuilder,
     pub(crate) root: Option<NodeId>,
+    /// The parent of the node that was changed last. The next change is mostly beside that one, and its way is known then.
+    last_parent: Option<(ZnodePath, NodeId)>,
     pub(crate) acls: AclTable,
     pub(crate) sessions: DenseMap<SessionId, Session>,
     containers: HashSet<NodeId>,
@@ -119,6 +121,7 @@ impl Tree {
             index: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             root: None,
+            last_parent: None,
             acls: AclTable::new(),
             sessions: DenseMap::new(),
             containers: HashSet::new(),
@@ -177,12 +180,12 @@ impl Tree {
     }
 
     /// The ephemeral nodes of a session whose paths begin with `prefix`, sorted; a blank prefix and `/` mean all.
-    pub fn ephemerals(&self, id: SessionId, prefix: &str) -> Vec<Arc<str>> {
+    pub fn ephemerals(&self, id: SessionId, prefix: &str) -> Vec<ZnodePath> {
         let Some(session) = self.sessions.get(&id) else {
             return Vec::new();
         };
         let prefix = if matches!(prefix.trim(), "" | "/") { "" } else { prefix };
-        let mut paths: Vec<Arc<str>> = session
+        let mut paths: Vec<ZnodePath> = session
             .ephemerals
             .iter()
             .map(|node| self.path_of(node))
@@ -198,14 +201,14 @@ impl Tree {
     }
 
     /// The containers and TTL nodes that a [`crate::Request::Reap`] would remove at this time, sorted.
-    pub fn reap_candidates(&self, now_ms: i64, options: &Options) -> Vec<Arc<str>> {
+    pub fn reap_candidates(&self, now_ms: i64, options: &Options) -> Vec<ZnodePath> {
         let due = |&&id: &&NodeId| {
             let node = self.slab.get(id);
             let stat = node.raw_stat();
             let age_ms = now_ms.saturating_sub(stat.mtime_ms);
             is_due(node.owner(), node.children().len(), stat.cversion, age_ms, options)
         };
-        let mut paths: Vec<Arc<str>> =
+        let mut paths: Vec<ZnodePath> =
             self.containers.iter().chain(&self.ttls).filter(due).map(|&id| self.path_of(id)).collect();
         paths.sort_unstable();
         paths
@@ -240,6 +243,18 @@ impl Tree {
             (parent, rest) = (self.child(parent, &rest[..slash])?, &rest[slash + 1..]);
         }
         self.child(parent, rest)
+    }
+
+    /// As [`Tree::find`], for the parent of a node that is about to change.
+    pub(crate) fn find_parent(&mut self, path: &str) -> Option<NodeId> {
+        if let Some((last, id)) = &self.last_parent
+            && **last == *path
+        {
+            return Some(*id);
+        }
+        let id = self.find(path)?;
+        self.last_parent = Some((path.into(), id));
+        Some(id)
     }
 
     /// A node's child of this name.
@@ -324,6 +339,7 @@ impl Tree {
         if quota::is_limits(path) {
             self.limits -= 1;
         }
+        self.last_parent.take_if(|(_, last)| *last == id);
         self.acls.release(acl);
         self.slab.unlink(parent, id);
         self.slab.remove(id);
@@ -337,7 +353,7 @@ impl Tree {
     }
 
     /// The path of a node.
-    pub(crate) fn path_of(&self, id: NodeId) -> Arc<str> {
+    pub(crate) fn path_of(&self, id: NodeId) -> ZnodePath {
         let mut path = String::new();
         self.write_path(id, &mut path);
         path.into()
@@ -442,7 +458,7 @@ impl<'a> NodeRef<'a> {
     }
 
     /// The path.
-    pub fn path(&self) -> Arc<str> {
+    pub fn path(&self) -> ZnodePath {
         self.tree.path_of(self.id)
     }
 }

@@ -2,8 +2,6 @@
 //! Invariants: a change needs nothing but itself and the tree to be applied; the record of `changes[i]` has the offset
 //! `zxid + i`; changes of parents' child counters are implied by their children's creation and deletion.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use smallvec::SmallVec;
 
@@ -11,6 +9,7 @@ use crate::acl::AclList;
 use crate::ids::{SessionId, Zxid};
 use crate::owner::Owner;
 use crate::stat::Stat;
+use crate::znode_path::ZnodePath;
 
 /// SHA-256 of a session's password.
 pub type PasswordDigest = [u8; 32];
@@ -44,7 +43,7 @@ pub enum Change {
     /// A znode comes to be.
     Create {
         /// Its final path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// Its data; none is null, which is not empty.
         data: Option<Bytes>,
         /// Its ACL, expanded.
@@ -55,7 +54,7 @@ pub enum Change {
     /// A znode's data changes.
     SetData {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The new data.
         data: Option<Bytes>,
         /// The new data version.
@@ -64,7 +63,7 @@ pub enum Change {
     /// A znode's ACL changes. Its data version and mzxid stay.
     SetAcl {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The new ACL, expanded.
         acl: AclList,
         /// The new ACL version.
@@ -78,7 +77,7 @@ pub enum Change {
     /// watch fires, as in ZooKeeper; but it is logged, so that the feed holds what a client reads.
     SetUsage {
         /// The path of the `zookeeper_stats` node.
-        path: Arc<str>,
+        path: ZnodePath,
         /// Its new data.
         data: Bytes,
         /// The mzxid that the node has and keeps.
@@ -87,7 +86,7 @@ pub enum Change {
     /// A restore sets a znode's counters. No time or mzxid moves and no watch fires.
     SetCounters {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
         /// The new data version.
         version: i32,
         /// The suffix of its next sequential child.
@@ -100,7 +99,7 @@ pub enum Change {
     /// A znode is deleted.
     Delete {
         /// Its path.
-        path: Arc<str>,
+        path: ZnodePath,
     },
     /// A session opens, or one that is open gets another timeout.
     OpenSession {
@@ -120,7 +119,7 @@ pub enum Change {
 
 impl Change {
     /// The path of the changed znode, or none for a session.
-    pub fn path(&self) -> Option<&Arc<str>> {
+    pub fn path(&self) -> Option<&ZnodePath> {
         match self {
             Change::Create { path, .. }
             | Change::SetData { path, .. }
@@ -142,8 +141,6 @@ pub struct Applied {
     pub events: Vec<Event>,
     /// What of it is not for everybody.
     pub secret: SecretChanges,
-    /// The path of the last event about children. The next one is mostly about the same znode, and shares it.
-    pub(crate) last_parent: Arc<str>,
 }
 
 /// Changes of which not everybody may know all.
@@ -183,7 +180,7 @@ pub struct Event {
     /// What happened.
     pub kind: EventKind,
     /// To which node.
-    pub path: Arc<str>,
+    pub path: ZnodePath,
     /// In which transaction.
     pub zxid: Zxid,
     /// That node's ACL as the event happened: an event is delivered only to those it lets READ.

@@ -6,8 +6,7 @@ use crate::auth::user_of;
 use crate::connection::Connection;
 use ensemble::{Completion, Ensemble, Identities, OpResult, Refusal};
 use std::net::IpAddr;
-use std::sync::Arc;
-use tree::{AclList, CreateMode, Op, Request};
+use tree::{AclList, CreateMode, Op, Request, ZnodePath};
 
 /// What became of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +128,7 @@ pub(crate) struct Trail {
 /// One operation of it.
 struct Change {
     operation: &'static str,
-    path: Arc<str>,
+    path: ZnodePath,
     znode_type: Option<&'static str>,
     acl: Option<String>,
 }

@@ -6,6 +6,7 @@
 //! watches; whatever arrives for it calls it back. Requests that are started and not answered are in `line`, in the order in which
 //! they were sent (reference 3.6): a write is answered by its completion, which then answers the reads behind it, so that they see
 //! the tree right after that write and before the connection's next.
+mod line;
 mod work;
 
 use crate::door::Door;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::Poll;
 use tree::{AuthId, SessionId};
-use work::{InLine, Work};
+use work::Work;
 
 /// Unwritten output beyond which no further request of the connection is executed.
 pub(crate) const OUTPUT_PAUSE_BYTES: usize = 256 << 10;
@@ -328,7 +329,7 @@ impl Connection {
     pub(crate) fn add_identities(&self, added: &[AuthId]) -> bool {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
-        work.barrier = work.line.iter().any(|waiting| matches!(waiting, InLine::Read(_, Read::Auth { .. })));
+        work.barrier = work.line.has_auth();
         let mut fresh = added.iter().filter(|id| !outbox.identities.contains(id)).peekable();
         if fresh.peek().is_none() {
             return true;
@@ -461,7 +462,7 @@ impl Connection {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
         work.barrier |= matches!(read, Read::Auth { .. });
-        work.line.push_back(InLine::Read(asked, read));
+        work.line.push_read(asked, read);
     }
 
     /// Whether a read is first in line and may be answered now.
@@ -483,17 +484,9 @@ impl Connection {
             return None;
         }
         let work = outbox.work();
-        match work.line.pop_front() {
-            Some(InLine::Read(asked, read)) => {
-                work.draining = true;
-                Some((asked, read))
-            }
-            Some(write) => {
-                work.line.push_front(write);
-                None
-            }
-            None => None,
-        }
+        let first = work.line.pop_read();
+        work.draining = first.is_some();
+        first
     }
 
     /// Notes that the write at the head of the line got its outcome. [`Connection::answer`] or [`Connection::abandoned`] has accounted for it.
@@ -503,7 +496,7 @@ impl Connection {
         let work = outbox.work();
         work.write_done();
         // Who doesn't read his answers is looked at by `next_read`.
-        if !matches!(work.line.front(), Some(InLine::Read(..))) && work.unwritten() <= OUTPUT_PAUSE_BYTES {
+        if !work.line.begins_with_read() && work.unwritten() <= OUTPUT_PAUSE_BYTES {
             work.draining = false;
             return work.note_answer();
         }
@@ -514,14 +507,7 @@ impl Connection {
 
     /// Forgets the reads in line, because the connection ends; writes are still answered, to nobody.
     pub(crate) fn abandon_reads(&self) {
-        let mut reads = Vec::new();
-        self.outbox.lock().work().line.retain(|waiting| match waiting {
-            InLine::Write => true,
-            InLine::Read(asked, _) => {
-                reads.push(*asked);
-                false
-            }
-        });
+        let reads = self.outbox.lock().work().line.take_reads();
         for asked in &reads {
             self.abandoned(asked);
         }
@@ -593,7 +579,7 @@ impl Outbox {
         }
         let work = self.work();
         let full = work.unwritten() > OUTPUT_PAUSE_BYTES;
-        let forced = full && work.submitted > 0;
+        let forced = full && work.line.has_writes();
         work.cautious |= forced;
         !full || forced
     }

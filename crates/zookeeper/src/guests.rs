@@ -15,7 +15,7 @@ use jute::{AuthPacket, ErrorCode};
 use security::{Proof, Secret, Subject};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tree::{AclList, AuthId, NodeRef, Op, Options, Perms, Request, SessionId, Tree, TreeError};
+use tree::{AclList, AuthId, NodeRef, Op, Options, Perms, Request, SessionId, Tree, TreeError, ZnodePath};
 
 /// Where guests come in.
 #[derive(Clone)]
@@ -274,7 +274,7 @@ impl<'a> Sight<'a> {
     }
 
     /// The ephemeral znodes of a session that he may know of.
-    pub fn ephemerals(&self, session: SessionId) -> Vec<Arc<str>> {
+    pub fn ephemerals(&self, session: SessionId) -> Vec<ZnodePath> {
         let mut paths = self.tree.ephemerals(session, "");
         paths.retain(|path| self.may_know(path));
         paths

@@ -10,7 +10,6 @@ use bytes::{BufMut, BytesMut};
 use ensemble::{Identities, ReadView, Subscriber, WatchEvent, WatchKind, WatcherId};
 use jute::{ErrorCode, MultiOp, OpCode, put_buffer, put_count, put_text};
 use std::cell::Cell;
-use std::sync::Arc;
 use tree::{Acl, AuthId, EventKind, NodeRef, Options, Perms, SessionId, Tree, Zxid};
 
 /// The longest answer; a request for more ends its connection. Clients refuse far shorter ones (`jute.maxbuffer`).
@@ -276,7 +275,7 @@ impl<'a> Reader<'a> {
     /// ZooKeeper 3.9.5 tells everybody (CVE-2026-59739).
     fn catch_up(&self, path: &str, kind: EventKind) {
         if !matches!(self.node(path, Perms::READ), Err(ErrorCode::NoAuth)) {
-            self.connection.event(&WatchEvent { kind, path: Arc::from(path), zxid: None });
+            self.connection.event(&WatchEvent { kind, path: path.into(), zxid: None });
         }
     }
 }

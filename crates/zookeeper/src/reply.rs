@@ -28,20 +28,20 @@ pub(crate) fn put_event(out: &mut BytesMut, event: &WatchEvent) {
 
 /// Appends a stat.
 pub(crate) fn put_stat(out: &mut BytesMut, stat: &Stat) {
-    jute::Stat {
-        czxid: stat.czxid.0,
-        mzxid: stat.mzxid.0,
-        ctime: stat.ctime_ms,
-        mtime: stat.mtime_ms,
-        version: stat.version,
-        cversion: stat.cversion,
-        aversion: stat.aversion,
-        ephemeral_owner: stat.ephemeral_owner,
-        data_length: stat.data_length,
-        num_children: stat.num_children,
-        pzxid: stat.pzxid.0,
+    // In one piece: to ask the buffer for room takes longer than to write a number.
+    let mut bytes = [0; jute::Stat::SIZE_MIN];
+    let mut rest = &mut bytes[..];
+    for long in [stat.czxid.0, stat.mzxid.0, stat.ctime_ms, stat.mtime_ms] {
+        rest.put_i64(long);
     }
-    .encode(out);
+    for int in [stat.version, stat.cversion, stat.aversion] {
+        rest.put_i32(int);
+    }
+    rest.put_i64(stat.ephemeral_owner);
+    rest.put_i32(stat.data_length);
+    rest.put_i32(stat.num_children);
+    rest.put_i64(stat.pzxid.0);
+    out.extend_from_slice(&bytes);
 }
 
 /// What the answer to a write looks like.
@@ -132,7 +132,6 @@ mod tests {
     use super::*;
     use bytes::{Buf, Bytes};
     use jute::{MultiResponse, MultiResult, Response};
-    use std::sync::Arc;
     use tree::{EventKind, Zxid};
 
     fn frame(mut out: BytesMut) -> (ReplyHeader, Bytes) {
@@ -143,10 +142,44 @@ mod tests {
     }
 
     #[test]
+    fn a_stat_is_laid_out_as_jute_has_it() {
+        let stat = Stat {
+            czxid: Zxid(1),
+            mzxid: Zxid(2),
+            ctime_ms: 3,
+            mtime_ms: 4,
+            version: 5,
+            cversion: 6,
+            aversion: 7,
+            ephemeral_owner: 8,
+            data_length: 9,
+            num_children: 10,
+            pzxid: Zxid(11),
+        };
+        let wire = jute::Stat {
+            czxid: 1,
+            mzxid: 2,
+            ctime: 3,
+            mtime: 4,
+            version: 5,
+            cversion: 6,
+            aversion: 7,
+            ephemeral_owner: 8,
+            data_length: 9,
+            num_children: 10,
+            pzxid: 11,
+        };
+        let (mut ours, mut jutes) = (BytesMut::new(), BytesMut::new());
+        put_stat(&mut ours, &stat);
+        wire.encode(&mut jutes);
+        assert_eq!(ours, jutes);
+    }
+
+    #[test]
     fn zk_3_8_events_carry_the_zxid_of_their_transaction() {
         for (zxid, shown) in [(Some(Zxid(0x42)), 0x42), (None, -1)] {
             let mut out = BytesMut::new();
-            put_event(&mut out, &WatchEvent { kind: EventKind::DataChanged, path: Arc::from("/a"), zxid });
+            put_event(&mut out, &WatchEvent { kind: EventKind::DataChanged, path: "/a".into(), zxid });
             let (header, mut body) = frame(out);
             assert_eq!(header, ReplyHeader { xid: -1, zxid: shown, err: 0 });
             let event = jute::WatcherEvent::decode(&mut body).expect("an event");
@@ -160,8 +193,8 @@ mod tests {
         let stat = Stat { version: 3, ..Stat::default() };
         let ops = vec![OpCode::Create, OpCode::CreateTtl, OpCode::SetData, OpCode::Delete, OpCode::Check];
         let results = [
-            OpResult::Created(Arc::from("/a"), stat),
-            OpResult::Created(Arc::from("/b"), stat),
+            OpResult::Created("/a".into(), stat),
+            OpResult::Created("/b".into(), stat),
             OpResult::Set(stat),
             OpResult::Deleted,
             OpResult::Checked,

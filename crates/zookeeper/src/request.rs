@@ -11,8 +11,7 @@ use jute::{
     ZXID_NONE, put_buffer, xid,
 };
 use std::net::SocketAddr;
-use std::sync::Arc;
-use tree::{Acl, AclList, AuthId, Create, CreateMode, Op, Perms, Request};
+use tree::{Acl, AclList, AuthId, Create, CreateMode, Op, Perms, Request, ZnodePath};
 
 /// The head of a request, which its answer needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -245,12 +244,12 @@ fn action(request: jute::Request, gate: &mut Gate, remote: SocketAddr, door: &Do
         }
         Asks::Delete(request) => return write(delete(&request), Shape::Header),
         Asks::DeleteContainer(request) => {
-            return write(Op::DeleteContainer { path: shared(&request.path) }, Shape::Header);
+            return write(Op::DeleteContainer { path: path_of(&request.path) }, Shape::Header);
         }
         Asks::SetData(request) => return write(set_data(request), Shape::Stat),
         Asks::SetAcl(request) => match acl_list(&request.acl) {
             Ok(acl) => {
-                let op = Op::SetAcl { path: shared(&request.path), acl, version: request.version };
+                let op = Op::SetAcl { path: path_of(&request.path), acl, version: request.version };
                 return write(op, Shape::Stat);
             }
             Err(err) => Refused::with(err),
@@ -339,15 +338,15 @@ fn create_op(request: CreateRequest, ttl_ms: Option<i64>, kind: CreateKind) -> R
         (CreateKind::Flags, Some(mode)) => mode,
     };
     let acl = acl_list(&request.acl)?;
-    Ok(Op::Create(Create { path: shared(&request.path), data: request.data, acl, mode, ttl_ms }))
+    Ok(Op::Create(Create { path: path_of(&request.path), data: request.data, acl, mode, ttl_ms }))
 }
 
 fn delete(request: &jute::PathVersionRequest) -> Op {
-    Op::Delete { path: shared(&request.path), version: request.version }
+    Op::Delete { path: path_of(&request.path), version: request.version }
 }
 
 fn set_data(request: jute::SetDataRequest) -> Op {
-    Op::SetData { path: shared(&request.path), data: request.data, version: request.version }
+    Op::SetData { path: path_of(&request.path), data: request.data, version: request.version }
 }
 
 /// The operations of a multi; its flags were checked when it was decoded.
@@ -367,7 +366,7 @@ fn multi(ops: Vec<MultiOp>) -> Result<Action, ErrorCode> {
             }
             MultiOp::Delete(request) => delete(&request),
             MultiOp::SetData(request) => set_data(request),
-            MultiOp::Check(request) => Op::Check { path: shared(&request.path), version: request.version },
+            MultiOp::Check(request) => Op::Check { path: path_of(&request.path), version: request.version },
             MultiOp::GetChildren(_) | MultiOp::GetData(_) => return Err(ErrorCode::MarshallingError),
         });
     }
@@ -414,6 +413,6 @@ fn acl_list(entries: &[jute::Acl]) -> Result<AclList, ErrorCode> {
     Ok(AclList::from(list.collect::<Result<Vec<_>, ErrorCode>>()?))
 }
 
-fn shared(path: &Text) -> Arc<str> {
-    Arc::from(path.as_str())
+fn path_of(path: &Text) -> ZnodePath {
+    ZnodePath::from(path.as_str())
 }

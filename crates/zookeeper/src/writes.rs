@@ -11,7 +11,7 @@ use ensemble::{Completion, Identities, Outcome, ReadView, Refusal};
 use jute::ErrorCode;
 use std::cmp::Ordering;
 use std::sync::Arc;
-use tree::{Op, Refused, Request, TreeError};
+use tree::{Op, Refused, Request, TreeError, ZnodePath};
 
 /// What to do with the outcome of a change of the tree, for quotas and the audit log, too.
 pub(crate) fn completion_of(
@@ -35,7 +35,7 @@ pub(crate) fn completion(
     connection: Arc<Connection>,
     asked: Asked,
     shape: Shape,
-    quota_paths: Vec<Arc<str>>,
+    quota_paths: Vec<ZnodePath>,
     ends_session: bool,
 ) -> Completion {
     Box::new(move |outcome, view| {
@@ -55,7 +55,7 @@ pub(crate) fn conclude(connection: Arc<Connection>, view: &ReadView<'_>) {
 }
 
 /// The paths that a refusal by quota is counted for, by operation (reference 3.44).
-fn quota_paths(request: &Request) -> Vec<Arc<str>> {
+fn quota_paths(request: &Request) -> Vec<ZnodePath> {
     let path = |op: &Op| op.path().clone();
     match request {
         Request::Op(op) => vec![path(op)],
@@ -64,7 +64,13 @@ fn quota_paths(request: &Request) -> Vec<Arc<str>> {
     }
 }
 
-fn answer(connection: &Connection, asked: &Asked, shape: &Shape, quota_paths: &[Arc<str>], outcome: Outcome) {
+fn answer(
+    connection: &Connection,
+    asked: &Asked,
+    shape: &Shape,
+    quota_paths: &[ZnodePath],
+    outcome: Outcome,
+) {
     let zxid = outcome.zxid.0;
     match outcome.result {
         Ok(results) => connection.answer(asked, zxid, 0, |out| shape.put_success(out, &results)),

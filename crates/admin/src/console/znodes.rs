@@ -11,8 +11,7 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BinaryHeap;
-use std::sync::Arc;
-use tree::{ANY_VERSION, Acl, AclList, Create, CreateMode, NodeRef, Op, Owner, Perms};
+use tree::{ANY_VERSION, Acl, AclList, Create, CreateMode, NodeRef, Op, Owner, Perms, ZnodePath};
 use zookeeper::{Guest, Sight, WriteError};
 
 /// How many children a page has.
@@ -141,8 +140,8 @@ pub(super) async fn show(asker: &Asker<'_>, At { path }: At) -> Answer {
 }
 
 /// Makes changes to these paths, one for each, as one transaction.
-pub(super) async fn write(guest: &Guest, changes: Vec<(Arc<str>, Op)>) -> Result<Vec<OpResult>, Problem> {
-    let (paths, ops): (Vec<Arc<str>>, Vec<Op>) = changes.into_iter().unzip();
+pub(super) async fn write(guest: &Guest, changes: Vec<(ZnodePath, Op)>) -> Result<Vec<OpResult>, Problem> {
+    let (paths, ops): (Vec<ZnodePath>, Vec<Op>) = changes.into_iter().unzip();
     guest.write(ops).await.map_err(|error| match error {
         WriteError::Refused(Refusal::Tree(refused)) => {
             Problem::of_znode(paths.get(refused.index).map_or("", |path| path), refused.error)
@@ -164,8 +163,8 @@ pub(super) struct NewZnode {
 }
 
 impl NewZnode {
-    fn into_change(self) -> Result<(Arc<str>, Op), Problem> {
-        let (path, acl) = (Arc::<str>::from(self.path), acl_of(self.acl.as_deref())?);
+    fn into_change(self) -> Result<(ZnodePath, Op), Problem> {
+        let (path, acl) = (ZnodePath::from(self.path), acl_of(self.acl.as_deref())?);
         let mode = if self.sequential { CreateMode::PersistentSequential } else { CreateMode::Persistent };
         let data = self.data.map(Blob::into_bytes).transpose()?;
         Ok((path.clone(), Op::Create(Create { path, data, acl, mode, ttl_ms: None })))
@@ -189,7 +188,7 @@ pub(super) struct NewData {
 }
 
 pub(super) async fn set(asker: &Asker<'_>, NewData { path, data, version }: NewData) -> Answer {
-    let (path, data) = (Arc::<str>::from(path), data.map(Blob::into_bytes).transpose()?);
+    let (path, data) = (ZnodePath::from(path), data.map(Blob::into_bytes).transpose()?);
     write(asker.tree()?, vec![(path.clone(), Op::SetData { path, data, version })]).await?;
     Ok(json!({}))
 }
@@ -202,7 +201,7 @@ pub(super) struct NewAcl {
 }
 
 pub(super) async fn set_acl(asker: &Asker<'_>, NewAcl { path, acl, version }: NewAcl) -> Answer {
-    let (path, acl) = (Arc::<str>::from(path), acl_of(Some(&acl))?);
+    let (path, acl) = (ZnodePath::from(path), acl_of(Some(&acl))?);
     write(asker.tree()?, vec![(path.clone(), Op::SetAcl { path, acl, version })]).await?;
     Ok(json!({}))
 }
@@ -248,7 +247,7 @@ pub(super) async fn delete(asker: &Asker<'_>, Deletion { path, recursive }: Dele
     };
     let changes = paths
         .into_iter()
-        .map(Arc::<str>::from)
+        .map(ZnodePath::from)
         .map(|path| (path.clone(), Op::Delete { path, version: ANY_VERSION }));
     Ok(json!({ "deleted": write(guest, changes.collect()).await?.len() }))
 }

@@ -11,6 +11,7 @@ mod origin;
 mod records;
 mod secrecy;
 mod snapshot;
+mod text;
 mod upcoming;
 mod view;
 mod znode_log;

@@ -2,16 +2,16 @@
 //!
 //! Invariants: decoding what was encoded gives the same transaction; everything but a znode's data is readable text; a key
 //! that begins with `/` is a znode's path, any other is none.
-use crate::log::origin::Origin;
+use crate::log::origin::{Origin, OriginText};
+use crate::log::text;
 use bytes::{Bytes, BytesMut};
 use log::builder::BuildError;
 use log::{Batch, BatchBuilder, Codec, EncodedHeaders, RecordView, Scratch};
 use std::borrow::Cow;
 use std::fmt::Write;
-use std::sync::Arc;
 use tree::{
     Acl, AclList, Change, Changes, NodeImage, NodeView, Owner, PasswordDigest, Perms, RawStat, SessionId,
-    SessionImage, Txn, Zxid,
+    SessionImage, Txn, ZnodePath, Zxid,
 };
 
 /// Keys of session records begin with this.
@@ -53,6 +53,7 @@ pub(crate) struct EncodeMemory {
     headers: HeaderText,
     /// The session of the last transaction that had one, and its text.
     session: (Option<SessionId>, String),
+    origin: OriginText,
     records: Vec<u8>,
     /// What is left of the block that bodies of batches are parts of.
     block: BytesMut,
@@ -66,7 +67,7 @@ pub(crate) fn encode_txn(
     origin: Option<Origin>,
     memory: &mut EncodeMemory,
 ) -> Result<Batch, BuildError> {
-    let EncodeMemory { headers, session, records, block } = memory;
+    let EncodeMemory { headers, session, origin: origin_text, records, block } = memory;
     let content: usize = txn.changes.iter().map(content_bytes).sum();
     let mut builder = BatchBuilder::new(txn.zxid.0).leader_epoch(epoch).with_memory(std::mem::take(records));
     builder.reserve(content + RECORD_FRAME_BYTES * txn.changes.len());
@@ -86,7 +87,7 @@ pub(crate) fn encode_txn(
         if index > 0 {
             headers.add_number("index", index);
         } else if let Some(origin) = origin {
-            headers.add("from", format_args!("{origin}"));
+            headers.add_text("from", origin_text.write(origin));
         }
         if txn.session.is_some() {
             headers.add_text("session", &session.1);
@@ -244,8 +245,16 @@ pub(crate) fn decode_snapshot_record(record: &RecordView<'_>) -> Result<Snapshot
     }))
 }
 
+/// Memory that decoding uses again and again.
+#[derive(Default)]
+pub(crate) struct DecodeMemory {
+    scratch: Scratch,
+    origin: OriginText,
+}
+
 /// Decodes a batch of the tail; `None` for a control batch.
-pub(crate) fn decode_txn(batch: &Batch, scratch: &mut Scratch) -> Result<Option<Entry>, RecordFault> {
+pub(crate) fn decode_txn(batch: &Batch, memory: &mut DecodeMemory) -> Result<Option<Entry>, RecordFault> {
+    let DecodeMemory { scratch, origin: origin_text } = memory;
     let header = batch.header();
     if header.is_control() {
         return Ok(None);
@@ -263,10 +272,15 @@ pub(crate) fn decode_txn(batch: &Batch, scratch: &mut Scratch) -> Result<Option<
     let shared = (header.codec() == Some(Codec::None)).then_some(batch.body());
     for record in batch.records(scratch).map_err(unreadable)? {
         let record = record.map_err(unreadable)?;
-        let fields = Fields { shared, ..Fields::of(&record)? };
+        let mut fields = Fields::of(&record)?;
+        fields.shared = shared;
         if txn.changes.is_empty() {
             txn.session = fields.session.map(parse_session).transpose().map_err(|what| fields.fault(what))?;
-            origin = fields.from.map(parse_origin).transpose().map_err(|what| fields.fault(what))?;
+            let unnamed = |text| {
+                fields.fault(format!("{:?} names no forwarded request", String::from_utf8_lossy(text)))
+            };
+            origin =
+                fields.from.map(|text| origin_text.read(text).ok_or_else(|| unnamed(text))).transpose()?;
         }
         let change = fields.change()?;
         let carries_acl = matches!(change, Change::Create { .. } | Change::SetAcl { .. });
@@ -295,21 +309,29 @@ impl HeaderText {
         self.encoded.add(name, &self.text);
     }
 
-    #[inline]
+    #[inline(always)]
     fn add_text(&mut self, name: &'static str, value: &str) {
         self.encoded.add(name, value);
     }
 
+    #[inline(always)]
     fn add_number(&mut self, name: &'static str, value: impl itoa::Integer) {
         self.encoded.add(name, itoa::Buffer::new().format(value));
     }
 
     /// The header `stat`: each number behind its name.
+    #[inline]
     fn add_stat(&mut self, fields: &[(&str, i64)]) {
         self.text.clear();
+        let mut buffer = itoa::Buffer::new();
+        let (mut number, mut digits) = (0, "0");
         for (name, value) in fields {
+            // Most numbers of a stat are those before them.
+            if *value != number {
+                (number, digits) = (*value, buffer.format(*value));
+            }
             self.text.push_str(name);
-            self.text.push_str(itoa::Buffer::new().format(*value));
+            self.text.push_str(digits);
         }
         self.encoded.add("stat", &self.text);
     }
@@ -355,10 +377,6 @@ fn parse_session(text: &[u8]) -> Result<SessionId, String> {
     let add = |id: i64, digit: &u8| Some(id << 4 | i64::from(char::from(*digit).to_digit(16)?));
     let id = digits.and_then(|digits| digits.iter().try_fold(0, add));
     id.map(SessionId).ok_or_else(|| format!("{:?} is no session id", String::from_utf8_lossy(text)))
-}
-
-fn parse_origin(text: &str) -> Result<Origin, String> {
-    Origin::parse(text).ok_or_else(|| format!("{text:?} names no forwarded request"))
 }
 
 /// `scheme:id:perms` entries with `,` between them; `,` and `\` of an id are escaped with `\`.
@@ -414,11 +432,11 @@ pub(super) struct Fields<'a> {
     value: Option<&'a [u8]>,
     pub(super) op: &'a str,
     session: Option<&'a [u8]>,
-    from: Option<&'a str>,
+    from: Option<&'a [u8]>,
     pub(super) acl: Option<&'a str>,
     pub(super) acl_before: Option<&'a str>,
     owner: Option<&'a str>,
-    version: Option<&'a str>,
+    version: Option<&'a [u8]>,
     stat: Option<&'a str>,
     null_data: bool,
     /// Memory that the value lies in and that can be shared.
@@ -426,9 +444,10 @@ pub(super) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
+    #[inline(always)]
     pub(super) fn of(record: &RecordView<'a>) -> Result<Fields<'a>, RecordFault> {
         let fault = |what: &str| RecordFault { offset: record.offset, what: what.to_owned() };
-        let text = |bytes: &'a [u8]| std::str::from_utf8(bytes).map_err(|_| fault("a text is not UTF-8"));
+        let text = |bytes: &'a [u8]| text::utf8(bytes).ok_or_else(|| fault("a text is not UTF-8"));
         let mut fields = Fields {
             offset: record.offset,
             key: text(record.key.ok_or_else(|| fault("the key is missing"))?)?,
@@ -445,20 +464,17 @@ impl<'a> Fields<'a> {
             shared: None,
         };
         for header in record.headers() {
-            if header.key == b"session" {
-                fields.session = Some(header.value.unwrap_or_default());
-                continue;
-            }
-            let value = text(header.value.unwrap_or_default())?;
+            let value = header.value.unwrap_or_default();
             match header.key {
-                b"op" => fields.op = value,
+                b"op" => fields.op = text(value)?,
+                b"session" => fields.session = Some(value),
                 b"from" => fields.from = Some(value),
-                b"acl" => fields.acl = Some(value),
-                b"acl-before" => fields.acl_before = Some(value),
-                b"owner" => fields.owner = Some(value),
+                b"acl" => fields.acl = Some(text(value)?),
+                b"acl-before" => fields.acl_before = Some(text(value)?),
+                b"owner" => fields.owner = Some(text(value)?),
                 b"version" => fields.version = Some(value),
-                b"stat" => fields.stat = Some(value),
-                b"data" => fields.null_data = value == "null",
+                b"stat" => fields.stat = Some(text(value)?),
+                b"data" => fields.null_data = value == b"null",
                 // Newer versions may say more; what they say must not be needed to apply the change.
                 _ => {}
             }
@@ -470,6 +486,7 @@ impl<'a> Fields<'a> {
         RecordFault { offset: self.offset, what }
     }
 
+    #[inline(always)]
     fn change(&self) -> Result<Change, RecordFault> {
         Ok(match self.op {
             "create" => Change::Create {
@@ -505,13 +522,15 @@ impl<'a> Fields<'a> {
         })
     }
 
-    fn path(&self) -> Result<Arc<str>, RecordFault> {
+    #[inline(always)]
+    fn path(&self) -> Result<ZnodePath, RecordFault> {
         if !self.key.starts_with('/') {
             return Err(self.fault(format!("{:?} is no path", self.key)));
         }
-        Ok(Arc::from(self.key))
+        Ok(ZnodePath::from(self.key))
     }
 
+    #[inline(always)]
     fn data(&self) -> Option<Bytes> {
         let value = self.value.filter(|_| !self.null_data)?;
         Some(match self.shared {
@@ -541,7 +560,7 @@ impl<'a> Fields<'a> {
     }
 
     fn version(&self) -> Result<i32, RecordFault> {
-        let version = self.version.and_then(|text| text.parse().ok());
+        let version = self.version.and_then(text::decimal).and_then(|number| i32::try_from(number).ok());
         version.ok_or_else(|| self.fault("the version header is missing or no number".to_owned()))
     }
 
@@ -610,14 +629,15 @@ mod tests {
         assert_eq!(batch.header().partition_leader_epoch, 3);
         let bytes = batch.to_bytes();
         let batch = Batch::parse_one(&bytes).expect("a batch");
-        let read =
-            decode_txn(&batch, &mut Scratch::new()).expect("it can be read").expect("it is no control batch");
+        let read = decode_txn(&batch, &mut DecodeMemory::default())
+            .expect("it can be read")
+            .expect("it is no control batch");
         assert_eq!((read.txn, read.origin, read.acls_told), (txn, origin, without.len()));
     }
 
     #[test]
     fn every_change_survives_the_log() {
-        let path: Arc<str> = "/a/ü".into();
+        let path: ZnodePath = "/a/ü".into();
         let strange = AclList::from(vec![
             Acl::new(Perms::READ, "digest", r"us,er\:ha=sh"),
             Acl::new(Perms::ALL, "ip", "10.0.0.0/8"),
@@ -681,7 +701,7 @@ mod tests {
             let mut builder = BatchBuilder::new(5);
             builder.append(0, key, Some(b""), &headers).expect("it can be built");
             let batch = builder.build().expect("it can be built");
-            let fault = decode_txn(&batch, &mut Scratch::new()).err().expect("it makes no sense");
+            let fault = decode_txn(&batch, &mut DecodeMemory::default()).err().expect("it makes no sense");
             assert_eq!(fault.offset, 5);
         }
     }

@@ -4,15 +4,15 @@
 //! dropped; nothing with a wrong checksum or offset is ever given.
 use crate::log::ZnodeLog;
 use crate::log::control;
-use crate::log::records::{Entry, decode_txn};
-use log::{Batch, Scratch};
+use crate::log::records::{DecodeMemory, Entry, decode_txn};
+use log::Batch;
 use quorum::VoterSet;
 use std::collections::VecDeque;
 
 /// How many bytes of the log are read at once.
 const READ_BYTES: usize = 4 << 20;
-/// How many batches are taken at once from what was fetched.
-const TAKEN_MAX: usize = 4_096;
+/// How many batches are taken at once from what was fetched: so many are still in the processor's cache when they are applied.
+const TAKEN_MAX: usize = 256;
 
 /// What one batch of the log holds.
 pub(crate) struct Logged {
@@ -30,13 +30,13 @@ pub(crate) enum Content {
 
 /// What is decoded and not applied yet.
 pub(crate) struct Upcoming {
-    scratch: Scratch,
+    memory: DecodeMemory,
     decoded: VecDeque<Logged>,
 }
 
 impl Upcoming {
     pub(crate) fn new() -> Upcoming {
-        Upcoming { scratch: Scratch::new(), decoded: VecDeque::new() }
+        Upcoming { memory: DecodeMemory::default(), decoded: VecDeque::new() }
     }
 
     /// The batch that begins at `from`, if it is decoded.
@@ -93,7 +93,7 @@ impl Upcoming {
     }
 
     fn decode(&mut self, batch: &Batch) -> Result<(), String> {
-        let content = match decode_txn(batch, &mut self.scratch).map_err(|fault| fault.to_string())? {
+        let content = match decode_txn(batch, &mut self.memory).map_err(|fault| fault.to_string())? {
             Some(entry) => Content::Entry(entry),
             None => Content::Control(control::voters(batch)),
         };

@@ -100,7 +100,7 @@ impl Order {
     }
 
     /// Somebody who asks now.
-    pub(in crate::order) fn asker<'a>(&'a self, session: Option<SessionId>, auth: &'a [AuthId]) -> Asker<'a> {
+    fn asker<'a>(&'a self, session: Option<SessionId>, auth: &'a [AuthId]) -> Asker<'a> {
         Asker { session, auth, time_ms: self.clock.wall_ms(), options: &self.place.options }
     }
 

@@ -4,13 +4,14 @@
 //! verdict always belongs to its ask.
 use crate::state::{Identities, OpResult, Refusal};
 use bytes::{Bytes, BytesMut};
+use kafka_wire::Few;
 use kafka_wire::messages::forwarded::{
     ForwardedAcl, ForwardedAsk, ForwardedId, ForwardedOp, ForwardedPlan, ForwardedVerdict,
 };
 use std::sync::Arc;
 use tree::{
     Acl, AclList, AuthId, Create, CreateMode, Op, PasswordDigest, Perms, Plan, Planned, Refused, Request,
-    SessionId, TreeError, Zxid,
+    SessionId, TreeError, ZnodePath, Zxid,
 };
 
 /// What a session, or the server itself, wants of the leader.
@@ -126,9 +127,9 @@ const NOT_SERVING: i32 = 1;
 const TEXTS_BYTES: usize = 1 << 10;
 
 /// Asks as they are written.
-pub(crate) fn encode_asks(asks: &[Ask]) -> Vec<ForwardedAsk> {
+pub(in crate::order) fn encode_asks<'a>(asks: impl IntoIterator<Item = &'a Ask>) -> Vec<ForwardedAsk> {
     let mut texts = BytesMut::new();
-    asks.iter().map(|ask| encode_ask(ask, &mut texts)).collect()
+    asks.into_iter().map(|ask| encode_ask(ask, &mut texts)).collect()
 }
 
 fn encode_ask(ask: &Ask, texts: &mut BytesMut) -> ForwardedAsk {
@@ -153,7 +154,7 @@ fn encode_ask(ask: &Ask, texts: &mut BytesMut) -> ForwardedAsk {
             match request {
                 Request::Op(op) => {
                     wire.kind = WRITE_OP;
-                    wire.ops = vec![encode_op(op, texts)];
+                    wire.ops.push(encode_op(op, texts));
                 }
                 Request::Multi(ops) => {
                     wire.kind = WRITE_MULTI;
@@ -195,10 +196,10 @@ fn encode_ask(ask: &Ask, texts: &mut BytesMut) -> ForwardedAsk {
 }
 
 /// Reads asks; `None` if one makes no sense.
-pub(crate) fn decode_asks(wire: Vec<ForwardedAsk>) -> Option<Vec<Ask>> {
+pub(crate) fn decode_asks(mut wire: Vec<ForwardedAsk>) -> Option<Vec<Ask>> {
     let mut auth = Identities::default();
     let mut asks = Vec::with_capacity(wire.len());
-    for ask in wire {
+    for ask in &mut wire {
         // Asks of one connection mostly follow each other.
         if !are_the_same(&ask.auth, &auth) {
             let id = |id: &ForwardedId| Some(AuthId::new(text(&id.scheme)?, text(&id.id)?));
@@ -214,7 +215,7 @@ fn are_the_same(wire: &[ForwardedId], ids: &[AuthId]) -> bool {
     wire.eq(ids.iter().map(|id| (id.scheme.as_bytes(), id.id.as_bytes())))
 }
 
-fn decode_ask(wire: ForwardedAsk, auth: &Identities) -> Option<Ask> {
+fn decode_ask(wire: &mut ForwardedAsk, auth: &Identities) -> Option<Ask> {
     let session = (wire.session != NO_SESSION).then_some(SessionId(wire.session));
     let digest = |bytes: &Bytes| PasswordDigest::try_from(&bytes[..]).ok();
     let (session, request) = match wire.kind {
@@ -223,13 +224,13 @@ fn decode_ask(wire: ForwardedAsk, auth: &Identities) -> Option<Ask> {
             let password_sha256 = digest(&wire.password_digest)?;
             return Some(Ask::Attach { session: session?, password_sha256 });
         }
-        WRITE_OP => {
-            let mut ops = wire.ops.into_iter();
-            (session, Request::Op(decode_op(ops.next()?)?))
-        }
+        WRITE_OP => (session, Request::Op(decode_op(wire.ops.first_mut()?)?)),
         WRITE_MULTI => {
-            let ops: Option<Vec<Op>> = wire.ops.into_iter().map(decode_op).collect();
-            (session, Request::Multi(ops?))
+            let mut ops = Vec::with_capacity(wire.ops.len());
+            for op in &mut wire.ops {
+                ops.push(decode_op(op)?);
+            }
+            (session, Request::Multi(ops))
         }
         OPEN_SESSION => {
             let password_sha256 = digest(&wire.password_digest)?;
@@ -286,30 +287,34 @@ fn encode_op(op: &Op, texts: &mut BytesMut) -> ForwardedOp {
     }
 }
 
-fn decode_op(wire: ForwardedOp) -> Option<Op> {
-    let path: Arc<str> = Arc::from(text(&wire.path)?);
+fn decode_op(wire: &mut ForwardedOp) -> Option<Op> {
+    let path = ZnodePath::from(text(&wire.path)?);
     let version = wire.version;
     Some(match wire.kind {
         CREATE => Op::Create(Create {
             path,
-            data: wire.data,
+            data: wire.data.take(),
             acl: decode_acl(&wire.acl)?,
             mode: CreateMode::from_flag(wire.mode)?,
             ttl_ms: wire.has_ttl.then_some(wire.ttl_ms),
         }),
         DELETE => Op::Delete { path, version },
         DELETE_CONTAINER => Op::DeleteContainer { path },
-        SET_DATA => Op::SetData { path, data: wire.data, version },
+        SET_DATA => Op::SetData { path, data: wire.data.take(), version },
         SET_ACL => Op::SetAcl { path, acl: decode_acl(&wire.acl)?, version },
         CHECK => Op::Check { path, version },
-        PUT => Op::Put { path, data: wire.data },
+        PUT => Op::Put { path, data: wire.data.take() },
         REMOVE => Op::Remove { path },
         RAISE_COUNTERS => Op::RaiseCounters { path, version, cversion: wire.cversion },
         _ => return None,
     })
 }
 
-fn encode_acl(acl: &AclList, texts: &mut BytesMut) -> Vec<ForwardedAcl> {
+fn encode_acl(acl: &AclList, texts: &mut BytesMut) -> Few<ForwardedAcl> {
+    if acl.is_open() {
+        let (scheme, id) = (Bytes::from_static(b"world"), Bytes::from_static(b"anyone"));
+        return Few::from_buf([ForwardedAcl { perms: Perms::ALL.0, scheme, id }]);
+    }
     let entry = |acl: &Acl| ForwardedAcl {
         perms: acl.perms.0,
         scheme: wire_text(&acl.id.scheme, texts),
@@ -414,7 +419,7 @@ mod tests {
     use kafka_wire::messages::forwarded::ForwardedAsks;
 
     fn op(kind: u8) -> Op {
-        let path: Arc<str> = Arc::from("/a/b");
+        let path = ZnodePath::from("/a/b");
         match kind {
             0 => Op::Create(Create {
                 path,

@@ -6,8 +6,9 @@
 //! Invariants: numbers rise without gaps in the order of submission; answers are given in that order; an ask is sent again only
 //! after the log of a new epoch has shown that it was not executed; an answer of a leader is given only once what it rests
 //! on is applied here.
-use crate::order::asks::{Ask, Verdict};
+use crate::order::asks::{Ask, Verdict, encode_asks};
 use crate::state::{Completion, OpResult, Refusal};
+use kafka_wire::messages::forwarded::ForwardedAsk;
 use std::collections::VecDeque;
 use tree::Plan;
 
@@ -51,7 +52,7 @@ pub(crate) struct Due {
 pub(crate) struct Outgoing {
     pub(crate) leader_epoch: i32,
     pub(crate) first: i64,
-    pub(crate) asks: Vec<Ask>,
+    pub(crate) asks: Vec<ForwardedAsk>,
 }
 
 /// What an own transaction of the log means for whoever waits for it.
@@ -132,15 +133,14 @@ impl Forwards {
     fn take_unsent(&mut self, most: usize, most_bytes: usize) -> Option<Outgoing> {
         let leader_epoch = self.leader_epoch?;
         let from = usize::try_from(self.unsent - self.first).ok()?;
-        let mut asks = Vec::new();
+        let unsent = self.waiting.iter().skip(from).take(most).map(|forward| &forward.ask);
         let mut bytes = 0;
-        for forward in self.waiting.iter().skip(from).take(most) {
-            bytes += forward.ask.weight();
-            if bytes > most_bytes && !asks.is_empty() {
-                break;
-            }
-            asks.push(forward.ask.clone());
-        }
+        let fits = |ask: &&Ask| {
+            bytes += ask.weight();
+            bytes <= most_bytes
+        };
+        let count = unsent.clone().take_while(fits).count().max(1);
+        let asks = encode_asks(unsent.take(count));
         if asks.is_empty() {
             return None;
         }

@@ -5,9 +5,9 @@ use crate::log::Origin;
 use crate::order::Order;
 use crate::order::asking::expired;
 use crate::order::asks::{Ask, Verdict};
-use crate::order::sequencer::Sequencer;
+use crate::order::sequencer::{Asker, Sequencer};
 use crate::state::{OpResult, Owner, Refusal, State};
-use tree::{PasswordDigest, Request, SessionId};
+use tree::{PasswordDigest, Request, SessionId, Tree};
 
 /// What another node asks for at once.
 pub(crate) struct Forwarded {
@@ -52,11 +52,12 @@ impl Order {
             return Err(Unjudged::Gap);
         }
         state.heard_of(heard_of, owner);
+        let (reading, time_ms) = (state.read(), self.clock.wall_ms());
         let mut verdicts = Vec::with_capacity(asks.len());
-        for (number, ask) in (first..).zip(asks) {
+        for (number, ask) in (first..).zip(&asks) {
             let origin = origin(number);
             let verdict = match sequencer.is_first_sight(origin) {
-                true => self.judge_ask(&mut sequencer, state, owner, origin, ask),
+                true => self.judge_ask(&mut sequencer, state, &reading.tree, time_ms, origin, ask),
                 false => Ok(Verdict::Seen { position: sequencer.next_offset() }),
             };
             verdicts.push(verdict.map_err(Unjudged::Failed)?);
@@ -68,10 +69,12 @@ impl Order {
         &self,
         sequencer: &mut Sequencer,
         state: &State,
-        owner: Owner,
+        tree: &Tree,
+        time_ms: i64,
         origin: Origin,
-        ask: Ask,
+        ask: &Ask,
     ) -> Result<Verdict, String> {
+        let owner = Owner { node: origin.node, incarnation: origin.incarnation };
         let position = sequencer.next_offset();
         match ask {
             Ask::Sync => {
@@ -80,19 +83,20 @@ impl Order {
             }
             Ask::Attach { session, password_sha256 } => {
                 self.measures.revalidations.add(1);
-                let result = attach_elsewhere(sequencer, state, session, &password_sha256, owner);
+                let result = attach_elsewhere(sequencer, state, tree, *session, password_sha256, owner);
                 Ok(Verdict::Answer { position, result })
             }
             Ask::Write { session, auth, request } => {
-                if let Some(session) = session
+                if let Some(session) = *session
                     && !state.claim(session, owner)
                 {
                     return Ok(Verdict::Answer { position, result: Err(Refusal::SessionMoved) });
                 }
-                if let Request::CloseSession { id } = &request {
+                if let Request::CloseSession { id } = request {
                     state.mark_closing(*id);
                 }
-                sequencer.submit_forwarded(&state.read().tree, &self.asker(session, &auth), &request, origin)
+                let asker = Asker { session: *session, auth, time_ms, options: &self.place.options };
+                sequencer.submit_forwarded(tree, &asker, request, origin)
             }
         }
     }
@@ -102,15 +106,15 @@ impl Order {
 fn attach_elsewhere(
     sequencer: &Sequencer,
     state: &State,
+    tree: &Tree,
     session: SessionId,
     password_sha256: &PasswordDigest,
     owner: Owner,
 ) -> Result<Vec<OpResult>, Refusal> {
-    let reading = state.read();
-    if !sequencer.session_open(&reading.tree, session) {
+    if !sequencer.session_open(tree, session) {
         return Err(expired());
     }
-    match reading.tree.session(session) {
+    match tree.session(session) {
         Some(known) if known.password_sha256 == *password_sha256 => {}
         Some(_) => return Err(expired()),
         // Its beginning is committed and not applied here yet: the client tries again.

@@ -22,7 +22,7 @@ mod service;
 mod sure;
 
 pub(crate) use answering::Halt;
-pub(crate) use asks::{Verdict, decode_asks, decode_verdict, encode_asks, encode_verdict};
+pub(crate) use asks::{Verdict, decode_asks, decode_verdict, encode_verdict};
 pub(crate) use forwards::Outgoing;
 pub(crate) use judging::{Forwarded, Unjudged};
 pub(crate) use service::Service;

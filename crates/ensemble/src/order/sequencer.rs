@@ -8,8 +8,9 @@ use crate::log::{EncodeMemory, Origin, encode_txn};
 use crate::order::asks::Verdict;
 use crate::order::forwards::Forwards;
 use crate::state::{Completion, OpResult, Refusal};
+use hashbrown::HashMap;
 use log::Batch;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use tree::{
     AuthId, Change, Context, Options, Pending, Plan, Planned, Prepared, Request, SessionId, Stat, Tree, Txn,
     Zxid,
@@ -73,6 +74,10 @@ pub(crate) struct Asker<'a> {
 }
 
 /// What the tree says to a request.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "it is taken apart at once, and a box would cost every write an allocation"
+)]
 enum Judged {
     Txn(i32, Prepared),
     Answer(Result<Vec<OpResult>, Refusal>),
@@ -180,8 +185,10 @@ impl Sequencer {
     ) -> Result<Verdict, String> {
         match self.judge(tree, asker, request) {
             Judged::Answer(result) => Ok(Verdict::Answer { position: self.next_offset, result }),
-            Judged::Txn(epoch, prepared) => {
-                let verdict = Verdict::Sequenced { zxid: prepared.txn.zxid, plan: prepared.plan.clone() };
+            Judged::Txn(epoch, mut prepared) => {
+                // Nobody waits here for results.
+                let verdict =
+                    Verdict::Sequenced { zxid: prepared.txn.zxid, plan: std::mem::take(&mut prepared.plan) };
                 self.queue_txn(epoch, prepared, None, Some(origin))?;
                 Ok(verdict)
             }

@@ -11,6 +11,7 @@ mod outcome;
 mod reading;
 mod session_ids;
 mod sessions;
+mod sieve;
 mod subscriber;
 mod watched;
 mod watches;

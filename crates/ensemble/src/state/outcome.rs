@@ -1,7 +1,6 @@
 //! What a writer learns of its request, and when.
 use crate::state::ReadView;
-use std::sync::Arc;
-use tree::{Stat, Zxid};
+use tree::{Stat, ZnodePath, Zxid};
 
 /// Called once per submitted request, in the order in which a session submitted, under the tree's lock: it must not block. The view
 /// is the tree right after the request, so that reads that were sent behind it can be answered in their place.
@@ -20,7 +19,7 @@ pub struct Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResult {
     /// A znode was created at this path.
-    Created(Arc<str>, Stat),
+    Created(ZnodePath, Stat),
     /// Its data was set.
     Set(Stat),
     /// Its ACL was set.

@@ -5,7 +5,7 @@
 use security::{Id, Subject};
 use std::net::IpAddr;
 use std::sync::Arc;
-use tree::{AuthId, EventKind, Zxid};
+use tree::{AuthId, EventKind, ZnodePath, Zxid};
 
 /// One watch event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct WatchEvent {
     /// What happened.
     pub kind: EventKind,
     /// The znode that it happened to; for a recursive watch the changed node, not the watched one.
-    pub path: Arc<str>,
+    pub path: ZnodePath,
     /// The transaction that caused it; `None` for the catch-up events of setWatches, whose header carries -1.
     pub zxid: Option<Zxid>,
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a watch belongs to a connection, never to the log; both directions (path to watcher, watcher to paths) always
 //! agree; a one-shot watch is used up by the first event that matches it, also when READ permission keeps the event back.
+use super::sieve::Sieve;
 use super::watched::Watched;
 use crate::state::subscriber::{Subscriber, WatchEvent};
 use hashbrown::{HashMap, HashSet};
@@ -88,6 +89,8 @@ struct Watcher {
 #[derive(Default)]
 pub struct Watches {
     by_path: HashMap<Arc<str>, Vec<(WatcherId, u8)>>,
+    /// The keys of `by_path`.
+    sieve: Sieve,
     by_watcher: DenseMap<WatcherId, Watcher>,
     next: u64,
     /// How many (path, watcher) pairs hold a recursive watch; ancestors are looked up only if there is one.
@@ -142,7 +145,10 @@ impl Watches {
         let Some(watcher) = self.by_watcher.get_mut(&id) else { return };
         let key: Arc<str> = match self.by_path.get_key_value(path) {
             Some((key, _)) => key.clone(),
-            None => Arc::from(path),
+            None => {
+                self.sieve.add(path);
+                Arc::from(path)
+            }
         };
         // A path may have thousands of watchers; only one that is among them already has to be looked for.
         let is_new = watcher.paths.insert(key.clone());
@@ -179,7 +185,7 @@ impl Watches {
     pub fn fire(
         &mut self,
         kind: EventKind,
-        path: &Arc<str>,
+        path: &str,
         zxid: Zxid,
         may_read: &dyn Fn(&dyn Subscriber) -> bool,
     ) {
@@ -192,12 +198,14 @@ impl Watches {
             EventKind::ChildrenChanged => CHILDREN | PERSISTENT,
         };
         let mut targets = Vec::new();
-        self.collect(path, exact, &mut targets);
+        if !self.sieve.rules_out(path) {
+            self.collect(path, exact, &mut targets);
+        }
         if kind != EventKind::ChildrenChanged && self.recursive > 0 {
-            let mut rest = path.as_ref();
-            while let Some(parent) = parent_of(rest) {
-                self.collect(parent, RECURSIVE, &mut targets);
-                rest = parent;
+            for ancestor in ancestors_of(path) {
+                if !self.sieve.rules_out(ancestor) {
+                    self.collect(ancestor, RECURSIVE, &mut targets);
+                }
             }
         }
         if targets.is_empty() {
@@ -206,7 +214,7 @@ impl Watches {
         // A watcher that waits at several places hears of one event once.
         targets.sort_unstable();
         targets.dedup();
-        let event = WatchEvent { kind, path: path.clone(), zxid: Some(zxid) };
+        let event = WatchEvent { kind, path: path.into(), zxid: Some(zxid) };
         for id in targets {
             if let Some(watcher) = self.by_watcher.get(&id)
                 && may_read(watcher.subscriber.as_ref())
@@ -276,6 +284,7 @@ impl Watches {
         });
         if entries.is_empty() {
             self.by_path.remove(path);
+            self.sieve.remove(path);
         }
         for id in emptied {
             if let Some(watcher) = self.by_watcher.get_mut(&id) {
@@ -300,6 +309,7 @@ impl Watches {
         }
         if entries.is_empty() {
             self.by_path.remove(path);
+            self.sieve.remove(path);
         }
         taken != 0
     }
@@ -313,17 +323,10 @@ impl Watches {
     }
 }
 
-/// The path of the parent znode; `None` for the root.
-fn parent_of(path: &str) -> Option<&str> {
-    if path.len() <= 1 {
-        return None;
-    }
-    // Names are short: a plain loop finds their beginning sooner than `rfind`.
-    match path.bytes().rposition(|byte| byte == b'/') {
-        Some(0) => Some("/"),
-        Some(cut) => Some(&path[..cut]),
-        None => None,
-    }
+/// The paths of the znodes above one, from the root on.
+fn ancestors_of(path: &str) -> impl Iterator<Item = &str> {
+    let slashes = path.bytes().enumerate().filter(|(at, byte)| *byte == b'/' && at + 1 < path.len());
+    slashes.map(|(at, _)| &path[..at.max(1)])
 }
 
 #[cfg(test)]
@@ -355,7 +358,7 @@ mod tests {
     }
 
     fn fire(watches: &mut Watches, kind: EventKind, path: &str) {
-        watches.fire(kind, &Arc::from(path), Zxid(1), &|_| true);
+        watches.fire(kind, path, Zxid(1), &|_| true);
     }
 
     fn taken(seen: &Seen) -> Vec<(EventKind, String)> {
@@ -416,7 +419,7 @@ mod tests {
     fn zk_3_12_a_filtered_one_shot_watch_is_used_up() {
         let (mut watches, id, seen) = table();
         watches.add(id, "/a", WatchKind::Data);
-        watches.fire(EventKind::DataChanged, &Arc::from("/a"), Zxid(1), &|_| false);
+        watches.fire(EventKind::DataChanged, "/a", Zxid(1), &|_| false);
         fire(&mut watches, EventKind::DataChanged, "/a");
         assert!(taken(&seen).is_empty());
     }

@@ -3,7 +3,7 @@
 //! Invariants: envelopes leave in the order of the asks and are answered in that order; at most [`IN_FLIGHT_MAX`] are under way; one that
 //! got no answer is sent again, and the leader knows by the asks' numbers which it has seen, and whether one before them got lost.
 use crate::core::Core;
-use crate::order::{Outgoing, Verdict, decode_verdict, encode_asks};
+use crate::order::{Outgoing, Verdict, decode_verdict};
 use crate::tasks::lease;
 use kafka_wire::messages::EnvelopeRequest;
 use kafka_wire::messages::forwarded::{ForwardedAsks, ForwardedVerdicts};
@@ -144,10 +144,10 @@ fn send(core: &Arc<Core>, outgoing: Outgoing, after: i64) -> Option<Flight> {
         heard_of: heard_of.into_iter().map(|session| session.0).collect(),
         first_seq: first,
         after_seq: after,
-        asks: encode_asks(&asks),
+        asks,
         reconfigs: Vec::new(),
     };
-    let count = asks.len();
+    let count = message.asks.len();
     let data = match kafka_wire::encode_prefixed(&message, VERSION) {
         Ok(data) => data,
         Err(error) => {

@@ -40,12 +40,12 @@ pub(crate) async fn connect(node: &Ensemble) -> (Connected, Arc<Seen>) {
 
 fn create(path: &str, data: &str, mode: CreateMode) -> Request {
     let data = Some(Bytes::from(data.to_owned()));
-    let path = Arc::from(path);
+    let path = path.into();
     Request::Op(Op::Create(Create { path, data, acl: AclList::open(), mode, ttl_ms: None }))
 }
 
 fn set(path: &str, data: &str) -> Request {
-    Request::Op(Op::SetData { path: Arc::from(path), data: Some(Bytes::from(data.to_owned())), version: -1 })
+    Request::Op(Op::SetData { path: path.into(), data: Some(Bytes::from(data.to_owned())), version: -1 })
 }
 
 fn submit(session: &Session, request: Request) -> oneshot::Receiver<Outcome> {

@@ -3,7 +3,7 @@
 //! Kafka's strings end at 32,767 of them.
 
 use crate::table::messages;
-use crate::{Bytes, ErrorCode, Str};
+use crate::{Bytes, ErrorCode, Few, Str};
 
 messages! {
     ForwardedAsks [0] flexible [0+] {
@@ -29,8 +29,8 @@ messages! {
     ForwardedAsk {
         kind: i8 [0+];
         session: i64 [0+];
-        auth: Vec<ForwardedId> [0+];
-        ops: Vec<ForwardedOp> [0+];
+        auth: Few<ForwardedId> [0+];
+        ops: Few<ForwardedOp> [0+];
         timeout_ms: i32 [0+];
         password_digest: Bytes [0+];
     }
@@ -48,7 +48,7 @@ messages! {
         mode: i32 [0+];
         has_ttl: bool [0+];
         ttl_ms: i64 [0+];
-        acl: Vec<ForwardedAcl> [0+];
+        acl: Few<ForwardedAcl> [0+];
         cversion: i32 [0+] tag 0 [0+];
     }
 
@@ -68,7 +68,7 @@ messages! {
         position: i64 [0+];
         error: i32 [0+];
         index: i32 [0+];
-        plan: Vec<ForwardedPlan> [0+];
+        plan: Few<ForwardedPlan> [0+];
     }
 
     ForwardedPlan {

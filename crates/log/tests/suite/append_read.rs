@@ -248,3 +248,31 @@ fn appenders_readers_and_maintenance_at_once() {
     let log = bench.open();
     assert_eq!(contents(&log, log.log_start_offset()), left);
 }
+
+#[test]
+fn batches_that_were_appended_together_are_read_from_memory_as_from_the_file() {
+    // Small ones that are joined, a large one between them, more than one piece holds, and a segment's end among them.
+    let groups: [&[usize]; 5] = [&[1], &[1, 20, 5], &[9, 3000, 9, 9], &[1900; 20], &[7, 7]];
+    let benches = [Bench::new(), Bench::without_tail()]
+        .map(|bench| Bench { config: LogConfig { segment_bytes: 40_000, ..bench.config.clone() }, ..bench });
+    let logs = benches.each_ref().map(|bench| {
+        let log = bench.open();
+        for sizes in groups {
+            let batches = sizes.iter().map(|size| batch(&["a", &"b".repeat(*size)])).collect();
+            log.append_all(batches, 1, Origin::Client).expect("append");
+        }
+        log
+    });
+    assert!(benches[0].tail.used() > 38_000 && logs[0].segment_offsets().len() == 2);
+    let end = logs[0].log_end_offset();
+    for (offset, until) in (0..end).flat_map(|offset| [1, 2, 5, 40, end].map(|more| (offset, offset + more)))
+    {
+        for (max_bytes, at_least_one) in [(0, false), (0, true), (200, false), (4000, true), (1 << 20, false)]
+        {
+            let limits = ReadLimits { max_bytes, at_least_one, until };
+            let [cached, read] = logs.each_ref().map(|log| log.read(offset, limits).expect("a read"));
+            let of = |data: log::FetchData| (data.size, data.next_offset, data.into_bytes());
+            assert_eq!(of(cached), of(read), "from {offset} with {limits:?}");
+        }
+    }
+}

@@ -1,12 +1,11 @@
 //! Owns the bench that the tests of the tree stand on: a tree, what is in flight, a log position and a clock.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use tree::{
     AclList, Applied, AuthId, Change, Context, Create, CreateMode, Event, EventKind, Op, Options, Pending,
-    Prepared, Refused, Request, SessionId, Stat, Tree, TreeError, Txn, Zxid, prepare,
+    Prepared, Refused, Request, SessionId, Stat, Tree, TreeError, Txn, ZnodePath, Zxid, prepare,
 };
 
 /// Where the log of a bench begins, so that 0 and -1 stand out.
@@ -133,7 +132,7 @@ impl Bench {
     }
 }
 
-pub(crate) fn path(text: &str) -> Arc<str> {
+pub(crate) fn path(text: &str) -> ZnodePath {
     text.into()
 }
 

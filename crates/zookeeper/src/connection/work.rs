@@ -1,9 +1,8 @@
 //! What a connection has on hand: its requests in line and its output. It lies under the connection's mutex, and several may do a part of it.
 use super::LINE_MAX;
-use crate::request::{Asked, Read};
+use super::line::Line;
 use bytes::{Buf as _, BytesMut};
 use net::Writer;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -16,9 +15,7 @@ pub(super) struct Work {
     pub(super) buffer: BytesMut,
     /// Bytes that the connection's task has taken out and not yet written.
     pub(super) taken: usize,
-    pub(super) line: VecDeque<InLine>,
-    /// How many writes are in line.
-    pub(super) submitted: usize,
+    pub(super) line: Line,
     pub(super) outstanding: usize,
     /// Whether somebody is answering the reads at the head of the line, or about to begin with them.
     pub(super) draining: bool,
@@ -40,14 +37,6 @@ pub(super) struct Work {
     pub(super) socket: Option<Arc<Writer>>,
 }
 
-/// A request that is started and not answered.
-pub(super) enum InLine {
-    /// A write, which the ensemble will answer.
-    Write,
-    /// A read, which is answered when it comes first.
-    Read(Asked, Read),
-}
-
 impl Work {
     pub(super) fn unwritten(&self) -> usize {
         self.buffer.len() + self.taken
@@ -55,7 +44,7 @@ impl Work {
 
     /// Writes what is in the buffer in the place of the connection's task; false if that has to see to it, or to something else.
     pub(super) fn write_unattended(&mut self) -> bool {
-        let is_read_due = matches!(self.line.front(), Some(InLine::Read(..)));
+        let is_read_due = self.line.begins_with_read();
         let Some(socket) = self.socket.as_ref().filter(|_| self.unattended && !is_read_due) else {
             return false;
         };
@@ -82,20 +71,14 @@ impl Work {
         // What lets the first pass lets those behind it.
         let count =
             if self.may_pass_reads() { wanted.min(LINE_MAX.saturating_sub(self.line.len())) } else { 0 };
-        self.line.extend(std::iter::repeat_with(|| InLine::Write).take(count));
-        self.submitted += count;
+        self.line.push_writes(count);
         count
     }
 
     /// Takes out the write that is first in line. Whoever completed it answers the reads behind it, and nobody else begins with them
     /// meanwhile: two would mix up the answers.
     pub(super) fn write_done(&mut self) {
-        // Reads are before it only if the connection has ended; they are left to be abandoned.
-        let first = self.line.iter().position(|waiting| matches!(waiting, InLine::Write));
-        if let Some(first) = first {
-            self.line.remove(first);
-        }
-        self.submitted -= 1;
+        self.line.pop_write();
         self.alone = false;
         self.draining = true;
     }
@@ -107,7 +90,7 @@ impl Work {
 
     /// Whether a read is first in line and nobody is at it.
     pub(super) fn has_read_to_begin(&self) -> bool {
-        !self.draining && matches!(self.line.front(), Some(InLine::Read(..)))
+        !self.draining && self.line.begins_with_read()
     }
 
     /// Whether a write may be submitted while there may be reads in line. Somebody must be sure to answer these before the write
@@ -116,10 +99,10 @@ impl Work {
         if self.alone {
             return false;
         }
-        if self.line.len() == self.submitted && !self.draining {
+        if !self.line.has_reads() && !self.draining {
             return true;
         }
-        let will_be_drained = self.draining || matches!(self.line.front(), Some(InLine::Write));
+        let will_be_drained = self.draining || !self.line.begins_with_read();
         will_be_drained && !self.cautious && !self.barrier
     }
 
@@ -137,14 +120,13 @@ impl Work {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connection::line::tests::line;
     use tokio::io::AsyncReadExt as _;
     use tokio::net::{TcpListener, TcpStream};
 
     #[test]
     fn reads_behind_a_write_are_left_to_whoever_completes_it() {
-        let asked = Asked { xid: 1, op: None, arrived_ms: 0, bytes: 0 };
-        let line = VecDeque::from([InLine::Write, InLine::Read(asked, Read::WhoAmI)]);
-        let mut work = Work { line, submitted: 1, ..Work::default() };
+        let mut work = Work { line: line("w1"), ..Work::default() };
         assert!(!work.has_read_to_begin());
         work.write_done();
         assert!(!work.has_read_to_begin(), "two would answer them in any order");
@@ -154,9 +136,8 @@ mod tests {
     fn writes_get_in_line_together_as_far_as_there_is_room_and_pass_no_read_that_nobody_answers() {
         let mut work = Work::default();
         assert_eq!([LINE_MAX - 2, 5, 1].map(|wanted| work.line_up_writes(wanted)), [LINE_MAX - 2, 2, 0]);
-        assert_eq!((work.line.len(), work.submitted), (LINE_MAX, LINE_MAX));
-        let read = InLine::Read(Asked { xid: 1, op: None, arrived_ms: 0, bytes: 0 }, Read::WhoAmI);
-        assert_eq!(Work { line: VecDeque::from([read]), ..Work::default() }.line_up_writes(3), 0);
+        assert_eq!(work.line.len(), LINE_MAX);
+        assert_eq!(Work { line: line("1"), ..Work::default() }.line_up_writes(3), 0);
     }
 
     #[tokio::test]
@@ -195,18 +176,6 @@ mod tests {
         work.buffer.extend_from_slice(b"answer");
         work.unattended = false;
         assert!(!work.write_unattended(), "the task is up");
-    }
-
-    #[test]
-    fn a_write_that_completes_after_the_end_takes_no_read_with_it() {
-        let asked = Asked { xid: 1, op: None, arrived_ms: 0, bytes: 0 };
-        let line = VecDeque::from([InLine::Write, InLine::Read(asked, Read::WhoAmI), InLine::Write]);
-        let mut work = Work { line, submitted: 2, ..Work::default() };
-        work.write_done();
-        // The connection has ended, so that nobody answers the read.
-        work.draining = false;
-        work.write_done();
-        assert!(matches!(work.line.make_contiguous(), [InLine::Read(..)]), "it is still to be abandoned");
     }
 
     async fn writable(socket: &Writer) {

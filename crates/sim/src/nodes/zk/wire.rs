@@ -10,7 +10,6 @@ use jute::{
     PathVersionRequest, PathWatchRequest, Request, RequestHeader, Response, SetDataRequest,
     SetWatchesRequest, Text, WatcherEvent, Wire, ZXID_NONE, put_frame, xid,
 };
-use std::sync::Arc;
 use tree::{EventKind, Perms, SessionId, Stat, TreeError, Zxid};
 
 /// The first frame of a connection.
@@ -118,7 +117,7 @@ pub(super) fn body(deed: &Deed, err: i32, frame: Bytes) -> Body {
         _ if err != 0 => return failed(err, 0),
         _ => {}
     }
-    let created = |path: Text, stat| OpResult::Created(Arc::from(path.as_str()), stat_of(stat));
+    let created = |path: Text, stat| OpResult::Created(path.as_str().into(), stat_of(stat));
     match whole(frame, |frame| Response::decode(request_of(deed).op_code().code(), frame)) {
         Response::Create2(response) => Body::Written(vec![created(response.path, response.stat)]),
         Response::SetData(response) => Body::Written(vec![OpResult::Set(stat_of(response.stat))]),
@@ -159,7 +158,7 @@ pub(super) fn event(zxid: i64, frame: Bytes) -> WatchEvent {
     let WatcherEvent { event_type, path, .. } = whole(frame, WatcherEvent::decode);
     let kinds = [EventKind::Created, EventKind::Deleted, EventKind::DataChanged, EventKind::ChildrenChanged];
     let kind = kinds.into_iter().find(|kind| *kind as i32 == event_type).expect("an event of a znode");
-    WatchEvent { kind, path: Arc::from(path.as_str()), zxid: (zxid != ZXID_NONE).then_some(Zxid(zxid)) }
+    WatchEvent { kind, path: path.as_str().into(), zxid: (zxid != ZXID_NONE).then_some(Zxid(zxid)) }
 }
 
 fn stat_of(stat: jute::Stat) -> Stat {
