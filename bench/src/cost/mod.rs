@@ -199,11 +199,7 @@ impl Bench {
                 (node.file_bytes_read()? - read_before) as f64 / MIB,
                 there_and_back.bytes as f64 / MIB
             );
-            self.report.add(
-                "one such batch to the node and on to a consumer at the tail",
-                figure,
-                "from memory",
-            );
+            self.report.add("one such batch to the node and on to a consumer at the tail", figure, "");
             let read_before = node.file_bytes_read()?;
             let followed = load.follow(&self.clock, node.kafka, &mut consumer, total / 4)?;
             let figure = format!(
