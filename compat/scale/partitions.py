@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 
 from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata
+from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata, TopicMetadata
 
 from harness.cluster import Cluster
 from harness.waiting import wait_until
@@ -28,17 +28,26 @@ def is_whole(partition: PartitionMetadata) -> bool:
 
 
 def wait_for(cluster: Cluster, size: int, holds: Callable[[PartitionMetadata], bool]) -> None:
-    """Until a client sees that of every partition."""
+    """Until a client sees that of every partition. A look at all costs the nodes much, so it waits for one that was behind."""
     running = ",".join(cluster.address(number, "kafka") for number in cluster.processes().values())
-    admin = AdminClient({"bootstrap.servers": running, "log_level": 0})
+    admin = AdminClient({"bootstrap.servers": running, "log_level": 0, "allow.auto.create.topics": False})
+
+    awaited = max(f"topic-{number}" for number in range(size // OF_A_TOPIC))
+
+    def count(topic: TopicMetadata) -> int:
+        return sum(holds(partition) for partition in topic.partitions.values())
 
     def of_all() -> bool:
+        nonlocal awaited
         try:
+            if count(admin.list_topics(awaited, timeout=60).topics[awaited]) < OF_A_TOPIC:
+                return False
             topics = admin.list_topics(timeout=60).topics
         except KafkaException:
             return False
-        ours = (topic for name, topic in topics.items() if name.startswith("topic-"))
-        return sum(holds(partition) for topic in ours for partition in topic.partitions.values()) == size
+        ours = {name: count(topic) for name, topic in topics.items() if name.startswith("topic-")}
+        awaited = max((name for name, held in ours.items() if held < OF_A_TOPIC), default=awaited)
+        return sum(ours.values()) == size
 
     wait_until(of_all, PATIENCE, "all partitions", every=0.2)
 

@@ -375,7 +375,7 @@ impl Follower {
         let path = layout::topic_path(name);
         let Some((assignment, stat)) = self.read::<TopicAssignment>("topic assignment", &path).await? else {
             if self.coordinator.get(&path).await?.is_some() {
-                if !self.view.topics.contains_key(name) {
+                if self.view.topic(name).is_none() {
                     self.view.unreadable.insert(name.into());
                 }
                 return Ok(());
@@ -558,19 +558,14 @@ impl Follower {
         for group in Arc::make_mut(&mut self.view.groups).values_mut() {
             group.config = effective_group_config(&self.view.broker_config, &group.overrides);
         }
-        let topics: BTreeMap<_, _> = std::mem::take(&mut self.view.topics)
-            .into_iter()
-            .map(|(name, topic)| {
-                let config = self.effective(&name, &topic.overrides);
-                let rebuilt = if *config == *topic.config {
-                    topic
-                } else {
-                    Arc::new(TopicView { config, ..TopicView::clone(&topic) })
-                };
-                (name, rebuilt)
-            })
-            .collect();
-        self.view.topics = topics;
+        for (name, topic) in self.view.topics.clone().iter() {
+            let config = self.effective(name, &topic.overrides);
+            if *config != *topic.config {
+                self.view
+                    .topics
+                    .insert(name.clone(), Arc::new(TopicView { config, ..TopicView::clone(topic) }));
+            }
+        }
     }
 
     fn effective(&self, topic: &str, overrides: &ConfigMap) -> Arc<TopicConfig> {

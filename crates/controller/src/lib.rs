@@ -1,6 +1,6 @@
 //! Owns Kafka's znode layout, decides leaders and publishes an immutable [`view::ClusterView`].
 //!
-//! `layout` is every path and payload; `follower` turns znodes into the view, of which `access` is who may log in and do what, and `quotas` how much; `election` and `reassignment` judge partitions, `duties` says
+//! `layout` is every path and payload; `follower` turns znodes into the view, whose topics lie in a `shared_map`, and of which `access` is who may log in and do what, and `quotas` how much; `election` and `reassignment` judge partitions, `duties` says
 //! what the controller has to write, `executor` writes it, `guarded` under which condition; `registration` is what a node writes of itself
 //! and `live` one session of it all; `isr` is what the leaders of partitions write themselves; `admin` is what Kafka's administrative
 //! requests come down to. Every setting comes from the crate `settings`.
@@ -21,10 +21,12 @@ mod live;
 pub mod quotas;
 mod reassignment;
 mod registration;
+mod shared_map;
 pub mod tokens;
 pub mod view;
 
 pub use controller::{Connecting, Connector, Controller, ControllerOptions};
 pub use isr::{IsrChange, IsrError};
 pub use settings as config;
+pub use shared_map::SharedMap;
 pub use view::ClusterView;

@@ -4,7 +4,7 @@ use crate::config::{BrokerConfig, ConfigMap, GroupConfig, TopicConfig};
 use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
 use crate::quotas::QuotaView;
-use hashbrown::HashMap;
+use crate::shared_map::SharedMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -25,9 +25,9 @@ pub struct ClusterView {
     /// The version of `/brokers/ids`, which every registration raises: no broker has registered since unseen as long as it is the same.
     pub registrations: i32,
     /// The topics.
-    pub topics: BTreeMap<Arc<str>, Arc<TopicView>>,
+    pub topics: SharedMap<Arc<str>, Arc<TopicView>>,
     /// Topic names by id.
-    pub topic_names: HashMap<Uuid, Arc<str>>,
+    pub topic_names: SharedMap<Uuid, Arc<str>>,
     /// Topics whose assignment doesn't say their id; the controller writes it there.
     pub without_id: BTreeSet<Arc<str>>,
     /// Topics of which there is a znode, but none that ever made sense here: what brokers have of them is not deleted.

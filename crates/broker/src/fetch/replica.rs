@@ -110,6 +110,7 @@ impl ReplicaSessions {
         for partition in std::mem::take(&mut request.partitions) {
             session.put(partition, &resolve);
         }
+        session.look_again(&resolve);
         let partitions = session.answer(&superseded).await;
         let is_kept = !session.places.is_empty() && session.places.len() <= SESSION_PARTITIONS_MAX;
         if !is_kept {
@@ -239,6 +240,17 @@ impl Session {
         self.slots[index] = Some(slot);
         self.places.insert(key, index);
         self.stale.insert((place, index));
+    }
+
+    /// Looks for the partitions that this broker didn't have the last time: the follower may have heard of them first, and needn't name them again.
+    fn look_again(&mut self, resolve: &impl Fn(&FetchPartition) -> Result<Source, ErrorCode>) {
+        for index in &self.again {
+            if let Some(Some(slot)) = self.slots.get_mut(*index)
+                && slot.source.is_err()
+            {
+                slot.source = resolve(&slot.request);
+            }
+        }
     }
 
     fn take_place(&mut self) -> u64 {

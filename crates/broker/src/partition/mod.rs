@@ -159,7 +159,7 @@ impl Partition {
     }
 
     /// Takes over what the controller decided. A new leader notes where its epoch begins.
-    pub(crate) fn follow(&self, role: Role, config: LogConfig, terms: Terms) -> Turn {
+    pub(crate) fn follow(&self, role: Role, config: Arc<LogConfig>, terms: Terms) -> Turn {
         self.log.set_config(config);
         let mut leadership = self.leadership.write();
         leadership.terms = terms;

@@ -53,7 +53,7 @@ impl Partitions {
     pub(crate) fn clean_all_due(&self, dedupe_bytes: u64) {
         loop {
             let with_share = |replica: Arc<Replica>| Some((self.due(&replica)?.ratio(), replica));
-            let mut due: Vec<_> = self.replicas().into_iter().filter_map(with_share).collect();
+            let mut due: Vec<_> = self.replicas().iter().cloned().filter_map(with_share).collect();
             if due.is_empty() {
                 return;
             }

@@ -1,5 +1,4 @@
 //! Following the view: which partitions this node has, whom they follow, and how they are configured.
-use super::difference::differing;
 use super::folders::{Folder, Wanted};
 use super::{Absence, Hosted, Partitions, Replica, Topic, log_config};
 use crate::partition::{Partition, Role, Terms};
@@ -52,7 +51,7 @@ impl Partitions {
         self.neighbours.show(view.clone());
         let mut changes = Vec::new();
         let all = || view.topics.values().map(|topic| &**topic).collect::<Vec<_>>();
-        let changed = differing(view, &before);
+        let changed = view.topics.unshared(&before.topics);
         // What became of a partition without a log may depend on more than its own topic.
         let due = if first || self.has_absent.load(Ordering::Relaxed) { all() } else { changed.clone() };
         let has_dropped = self.drop_topics(view, &before, &mut changes);
@@ -89,7 +88,7 @@ impl Partitions {
 
     /// Ends partitions that the view does not give to this node any more, and says whether there were any.
     fn drop_topics(&self, view: &ClusterView, before: &ClusterView, changes: &mut Vec<Change>) -> bool {
-        let earlier = differing(before, view);
+        let earlier = before.topics.unshared(&view.topics);
         let names: BTreeSet<&Arc<str>> =
             earlier.iter().map(|topic| &topic.name).chain(&before.unreadable).collect();
         let mut dropped = Vec::new();
@@ -120,6 +119,9 @@ impl Partitions {
                 topics.remove(name);
                 changes.push(Change::TopicGone(name.clone()));
             }
+        }
+        if !dropped.is_empty() {
+            *self.listed.lock() = None;
         }
         drop(topics);
         for hosted in &dropped {
@@ -311,6 +313,7 @@ impl Partitions {
     /// Notes what this node has of a partition. Others are told if it serves again.
     pub(super) fn host(&self, topic: &Arc<str>, index: i32, topic_id: Uuid, hosted: Hosted) {
         let mut topics = self.topics.write();
+        *self.listed.lock() = None;
         self.has_absent.fetch_or(matches!(hosted, Hosted::Offline(_)), Ordering::Relaxed);
         let entry =
             topics.entry(topic.clone()).or_insert_with(|| Topic { id: topic_id, partitions: HashMap::new() });
@@ -348,7 +351,7 @@ impl Partitions {
 
     /// Gives a topic's partitions their roles and settings.
     pub(super) fn lead_or_follow(&self, topic: &TopicView, view: &ClusterView, changes: &mut Vec<Change>) {
-        let config = log_config(&topic.config, &view.broker_config);
+        let config = Arc::new(log_config(&topic.config, &view.broker_config));
         let node_id = self.neighbours.node_id();
         for (index, state) in (0..).zip(&topic.partitions) {
             let Some(partition) = self.get(&topic.name, index) else { continue };

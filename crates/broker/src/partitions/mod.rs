@@ -4,7 +4,6 @@
 //! checkpoints; `made` tells a folder that has gone from one that never was. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
 //! the partitions follow it; a partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and no other suffers.
 mod clean;
-mod difference;
 mod folders;
 mod follow;
 mod made;
@@ -61,6 +60,8 @@ struct Replica {
     folder: Arc<Folder>,
 }
 
+type Replicas = Arc<[Arc<Replica>]>;
+
 /// The partitions of one topic on this node.
 struct Topic {
     id: Uuid,
@@ -74,6 +75,9 @@ pub(crate) struct Partitions {
     folders: Folders,
     znodes: Option<Arc<Znodes>>,
     topics: RwLock<HashMap<Arc<str>, Topic>>,
+    /// Those of them that are open, until that changes; emptied and filled under their lock.
+    listed: Mutex<Option<Replicas>>,
+    checkpointed: upkeep::Checkpointed,
     /// False if none of them is [`Hosted::Offline`]. It changes under their lock.
     has_absent: AtomicBool,
     cleaner: clean::CleanerState,
@@ -104,6 +108,8 @@ impl Partitions {
             folders,
             znodes,
             topics: RwLock::new(HashMap::new()),
+            listed: Mutex::default(),
+            checkpointed: Mutex::default(),
             has_absent: AtomicBool::new(false),
             cleaner: clean::CleanerState::default(),
             moves: moving::Moves::default(),
@@ -240,14 +246,17 @@ impl Partitions {
 
     /// Does something with every partition that is open.
     pub(crate) fn each_partition(&self, work: impl Fn(&Partition)) {
-        for replica in self.replicas() {
+        for replica in self.replicas().iter() {
             work(&replica.partition);
         }
     }
 
     /// Everything that is open, in an order that no hash decides.
-    fn replicas(&self) -> Vec<Arc<Replica>> {
+    fn replicas(&self) -> Replicas {
         let topics = self.topics.read();
+        if let Some(listed) = &*self.listed.lock() {
+            return listed.clone();
+        }
         let mut named: Vec<_> = topics.iter().collect();
         named.sort_unstable_by_key(|(name, _)| *name);
         let mut replicas = Vec::new();
@@ -259,12 +268,12 @@ impl Partitions {
             }));
             replicas[first..].sort_unstable_by_key(|replica| replica.partition.index());
         }
-        replicas
+        self.listed.lock().get_or_insert(replicas.into()).clone()
     }
 
     /// The numbers of everything that is open, in the order of the names.
     pub(crate) fn numbers(&self) -> Vec<PartitionNumbers> {
-        let numbers = |replica: Arc<Replica>| {
+        let numbers = |replica: &Arc<Replica>| {
             let partition = &replica.partition;
             let log = partition.log();
             PartitionNumbers {
@@ -277,7 +286,7 @@ impl Partitions {
                 traffic: partition.traffic().numbers(),
             }
         };
-        self.replicas().into_iter().map(numbers).collect()
+        self.replicas().iter().map(numbers).collect()
     }
 
     /// How many partitions this node has open, and how many are offline.

@@ -6,9 +6,9 @@ use super::follow::share_out;
 use super::{Partitions, Replica};
 use base::Mutex;
 use controller::config::BrokerConfig;
-use log::{Checkpoint, LogDir, LogError, TopicPartition};
+use log::{Checkpoint, LogDir, LogError};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How long batches stay in the tail caches of logs that nobody appends to, in milliseconds.
@@ -20,6 +20,10 @@ const CLOSING_THREADS: usize = 32;
 /// The least and the most time between two looks at `flush.ms`.
 const FLUSH_CHECK_MS_MIN: i64 = 10;
 const FLUSH_CHECK_MS_MAX: i64 = 1_000;
+
+/// What each kind of checkpoint was last written from: the replicas, and the offset of each. To compare these takes a tenth of the time
+/// that making the checkpoint does, which an idle node would spend every few seconds.
+pub(super) type Checkpointed = Mutex<BTreeMap<&'static str, (Weak<[Arc<Replica>]>, Vec<Option<i64>>)>>;
 
 impl Partitions {
     /// Runs all loops until the future is dropped.
@@ -99,11 +103,11 @@ impl Partitions {
 
     /// Does something with every log that is online; a failure concerns that log only.
     fn each(&self, work: impl Fn(&Replica) -> Result<(), LogError>) {
-        for replica in self.replicas() {
+        for replica in self.replicas().iter() {
             if replica.partition.log().offline_reason().is_some() {
                 continue;
             }
-            match work(&replica) {
+            match work(replica) {
                 Ok(()) | Err(LogError::Closed { .. }) => {}
                 Err(error) => {
                     tracing::warn!(partition = %replica.partition, %error, "work on the log failed");
@@ -161,6 +165,7 @@ impl Partitions {
 
     /// Writes all checkpoints of the partitions that there are now.
     pub(super) fn checkpoint_all(&self) {
+        self.checkpointed.lock().clear();
         self.checkpoint_recovery_points();
         self.checkpoint_log_starts();
         self.checkpoint_high_watermarks();
@@ -172,19 +177,33 @@ impl Partitions {
     }
 
     fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) {
+        // Held throughout, so that who comes later writes what is newer.
+        let mut checkpointed = self.checkpointed.lock();
+        let replicas = self.replicas();
+        let now =
+            (Arc::downgrade(&replicas), replicas.iter().map(|replica| offset(replica)).collect::<Vec<_>>());
+        let before = checkpointed.remove(kind.file_name());
+        let is_same = before.is_some_and(|before| before.0.ptr_eq(&now.0) && before.1 == now.1);
+        if is_same || self.write_checkpoint(kind, &replicas, &now.1) {
+            checkpointed.insert(kind.file_name(), now);
+        }
+    }
+
+    /// Whether all folders took it.
+    fn write_checkpoint(&self, kind: Checkpoint, replicas: &[Arc<Replica>], offsets: &[Option<i64>]) -> bool {
+        let mut is_written = true;
         for folder in self.folders.all() {
-            let offsets = || -> BTreeMap<TopicPartition, i64> {
-                let mut replicas = self.replicas();
-                replicas.retain(|replica| Arc::ptr_eq(&replica.folder, folder));
-                let offset_of = |replica: &Arc<Replica>| {
-                    Some((replica.partition.log().partition().clone(), offset(replica)?))
-                };
-                replicas.iter().filter_map(offset_of).collect()
+            let here =
+                replicas.iter().zip(offsets).filter(|(replica, _)| Arc::ptr_eq(&replica.folder, folder));
+            let named = |(replica, offset): (&Arc<Replica>, &Option<i64>)| {
+                offset.map(|offset| (replica.partition.log().partition().clone(), offset))
             };
-            if let Err(error) = folder.checkpoint(kind, offsets) {
+            if let Err(error) = folder.checkpoint(kind, || here.filter_map(named).collect()) {
                 tracing::warn!(%error, "a checkpoint cannot be written");
+                is_written = false;
             }
         }
+        is_written
     }
 
     /// Closes all logs, writes the checkpoints, and says in which folders everything went well: those may be marked clean.
@@ -197,7 +216,7 @@ impl Partitions {
             base::Workers::Tasks => 1,
             base::Workers::Threads => CLOSING_THREADS,
         };
-        share_out(workers, replicas, |replica| {
+        share_out(workers, replicas.to_vec(), |replica| {
             replica.partition.end();
             if let Err(error) = replica.partition.log().close() {
                 tracing::warn!(partition = %replica.partition, %error, "a log cannot be closed");

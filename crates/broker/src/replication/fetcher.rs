@@ -5,7 +5,7 @@
 //! bounded by `replica.fetch.response.max.bytes` per request under way. A leader that can't be reached, and a partition that it
 //! refuses, are asked again after a pause that doubles up to `replica.fetch.backoff.ms`; a new role of the partition ends the pause. A leader
 //! that isn't at the first place where it may be is looked for at the next one.
-//! Throttled partitions pause, too.
+//! Throttled partitions pause, too. Until a leader that failed has answered again, it is asked for a few partitions only.
 use super::neighbours::Neighbours;
 use super::patience::Patience;
 use super::session::{Asked, FollowerSession, Key, Replaced};
@@ -34,6 +34,9 @@ const PAUSE_MIN_MS: u64 = 20;
 /// How often in a row a node may lead nothing that it is asked for until it is taken for another one than the leader. A leader that has yet to
 /// hear of its election says the same for a moment.
 const REFUSALS_MAX: u32 = 5;
+/// For how many partitions a leader is asked that didn't answer: to name tens of thousands again and again would keep this node from following
+/// their new leaders.
+const PROBED_MAX: usize = 100;
 /// How long a throttled partition pauses before the limit is looked at again.
 const THROTTLED_PAUSE_MS: u64 = 100;
 
@@ -316,9 +319,11 @@ impl Conversation {
                 followed.resume_ms = None;
             }
         }
-        let touched = std::mem::take(&mut state.touched);
+        let mut room = if self.failures > 0 { PROBED_MAX } else { usize::MAX };
         let mut wanted = BTreeMap::new();
-        for key in touched {
+        while room > 0
+            && let Some(key) = state.touched.pop_first()
+        {
             state.hold_back(key, now, &self.neighbours);
             // A replica whose disk failed, or whose role has changed since, asks for nothing.
             let follows = |followed: &&Followed| {
@@ -337,6 +342,7 @@ impl Conversation {
                     max_bytes,
                 }
             });
+            room -= usize::from(asked.is_some());
             wanted.insert(key, asked);
         }
         wanted
@@ -442,8 +448,12 @@ impl Conversation {
     /// Forgets what was said, so that everything is said once more.
     fn begin_anew(&mut self) {
         self.under_way.clear();
+        match self.failures {
+            0 => self.touch_all(),
+            // The others were touched with the first failure, and still are.
+            _ => self.shared.state.lock().touched.extend(self.session.keys()),
+        }
         self.session.restart();
-        self.touch_all();
     }
 
     /// The conversation broke: it begins anew after a pause.

@@ -54,6 +54,11 @@ impl FollowerSession {
         self.known.is_empty()
     }
 
+    /// The partitions that the leader was told of.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
+        self.known.keys().copied()
+    }
+
     /// Begins anew: everything has to be said again, and the leader drops the old session with the next request.
     pub(crate) fn restart(&mut self) {
         self.epoch = 0;

@@ -51,6 +51,8 @@ pub(super) struct Shared {
     cut: Mutex<BTreeSet<(i32, i32)>>,
     /// Fetches of replicas that were answered, by the node that asked.
     pub(super) fetches: Mutex<BTreeMap<i32, u64>>,
+    /// How many partitions each fetch named that found nobody.
+    pub(super) named_in_vain: Mutex<Vec<usize>>,
     /// Whether changes of in-sync replicas get through: if not, they are lost before or after they take effect.
     pub(super) keeper: Mutex<Keeping>,
     /// What was asked for, in order.
@@ -110,6 +112,7 @@ impl TestCluster {
             brokers: Mutex::default(),
             cut: Mutex::default(),
             fetches: Mutex::default(),
+            named_in_vain: Mutex::default(),
             keeper: Mutex::new(Keeping::Kept),
             altered: Mutex::default(),
             broken: Mutex::default(),
@@ -524,7 +527,12 @@ impl Transport for TestTransport {
             let _turn = lock.lock().await;
             let lost = |reason: &str| CallError::Lost { to: address.clone(), reason: reason.to_owned() };
             let is_cut = || shared.cut.lock().contains(&(from, to));
+            let Request::Fetch(request) = request else { return Err(lost("no fetch")) };
             let Some(broker) = shared.brokers.lock().get(&to).cloned() else {
+                shared
+                    .named_in_vain
+                    .lock()
+                    .push(request.topics.iter().map(|topic| topic.partitions.len()).sum());
                 return Err(CallError::Refused(address));
             };
             // A new connection: the other side is knocked at until it is there again.
@@ -536,7 +544,6 @@ impl Transport for TestTransport {
             if tokio::time::timeout(timeout, reached).await.is_err() {
                 return Err(lost("cut"));
             }
-            let Request::Fetch(request) = request else { return Err(lost("no fetch")) };
             let response = serve(&broker, request).await;
             if is_cut() {
                 tokio::time::sleep(timeout).await;

@@ -77,6 +77,19 @@ async fn an_idle_follower_asks_rarely_and_hears_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_does_not_answer_is_asked_for_few_partitions_and_for_all_once_it_does() {
+    let mut cluster = TestCluster::start(2, &[]).await;
+    cluster.shared.create_many(150, &[1, 2]);
+    cluster.create(&[1, 2], &[]).await;
+    cluster.stop_node(1).await;
+    cluster.until("2 has tried often", || cluster.shared.named_in_vain.lock().len() >= 4).await;
+    assert_eq!(cluster.shared.named_in_vain.lock()[1..4], [100; 3]);
+    cluster.start_node_as_registered(1).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    assert_eq!(cluster.log_end(2), 1, "the topic with the highest id is among the last to be named");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_partition_does_not_wait_for_the_poll() {
     let cluster = TestCluster::start(2, &[("replica.fetch.wait.max.ms", "200")]).await;
     cluster.shared.create_many(1, &[1, 2]);
@@ -358,6 +371,20 @@ async fn what_a_follower_said_before_the_leader_knew_its_epoch_counts_afterwards
     (request.session_id, request.session_epoch, request.partitions) = (early.session_id, 1, Vec::new());
     assert_eq!(cluster.broker(1).fetch(request).await.partitions[0].error, ErrorCode::NONE);
     cluster.until("2 joins", || cluster.isr() == [1, 2]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_a_follower_named_before_the_leader_had_it_is_found_afterwards() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.stop_node(2).await;
+    let mut request = consumer_fetch(0, "", true);
+    request.replica = Some(Replica { id: 2, epoch: cluster.broker(1).applied().borrow().brokers[&2].epoch });
+    request.session_epoch = 0;
+    let early = cluster.broker(1).fetch(request.clone()).await;
+    assert_eq!(early.partitions[0].error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    cluster.create(&[1, 2], &[]).await;
+    (request.session_id, request.session_epoch, request.partitions) = (early.session_id, 1, Vec::new());
+    assert_eq!(cluster.broker(1).fetch(request).await.partitions[0].error, ErrorCode::NONE);
 }
 
 #[tokio::test(start_paused = true)]

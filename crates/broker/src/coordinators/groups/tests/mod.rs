@@ -70,8 +70,9 @@ impl Bench {
     }
 
     fn delete_topic(&mut self, name: &str) {
-        self.view.topics.remove(name);
-        self.view.topic_names.retain(|_, known| &**known != name);
+        if let Some(topic) = self.view.topics.remove(name) {
+            self.view.topic_names.remove(&topic.id);
+        }
     }
 
     /// Does what a shard does with a decision; none if its records could not be appended.
