@@ -358,9 +358,11 @@ async fn what_a_follower_said_before_the_leader_knew_its_epoch_counts_afterwards
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.stop_node(2).await;
+    // What the leader heard of 2 before is not enough to let it in.
+    cluster.produce(1, Acks::Leader, record("a")).await;
     cluster.elect(1, &[1]).await;
     let view = cluster.broker(1).applied().borrow().clone();
-    let mut request = consumer_fetch(0, "", true);
+    let mut request = consumer_fetch(1, "", true);
     request.replica = Some(Replica { id: 2, epoch: view.brokers[&2].epoch });
     request.session_epoch = 0;
     request.partitions[0].current_leader_epoch =
@@ -368,6 +370,7 @@ async fn what_a_follower_said_before_the_leader_knew_its_epoch_counts_afterwards
     let early = cluster.broker(1).fetch(request.clone()).await;
     assert_eq!(early.partitions[0].error, ErrorCode::UNKNOWN_LEADER_EPOCH);
     cluster.elect(1, &[1]).await;
+    assert_eq!(cluster.isr(), [1]);
     (request.session_id, request.session_epoch, request.partitions) = (early.session_id, 1, Vec::new());
     assert_eq!(cluster.broker(1).fetch(request).await.partitions[0].error, ErrorCode::NONE);
     cluster.until("2 joins", || cluster.isr() == [1, 2]).await;
