@@ -26,6 +26,8 @@ const IDLE_MS: u64 = 120_000;
 const SESSION_PARTITIONS_MAX: usize = 200_000;
 /// How long a request that has overtaken the one before it waits for that: a fetcher's two requests under way have a connection each.
 const OVERTAKEN_WAIT: Duration = Duration::from_millis(100);
+/// What a follower knows of a partition that is new to the session, or whose last read was refused.
+const UNTOLD: (i64, i64) = (-1, -1);
 
 /// The sessions of all brokers that fetch from this one.
 #[derive(Default)]
@@ -57,7 +59,7 @@ struct Slot {
     place: u64,
     /// Whether the follower has said anew where it stands and no read has succeeded since.
     fresh: bool,
-    /// The high watermark and the log start that the follower was told; -1 for what it must be told.
+    /// The high watermark and the log start that the follower was told.
     told: (i64, i64),
 }
 
@@ -229,7 +231,7 @@ impl Session {
             return;
         }
         let place = self.take_place();
-        let slot = Slot { request, source, place, fresh: true, told: (-1, -1) };
+        let slot = Slot { request, source, place, fresh: true, told: UNTOLD };
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
@@ -242,11 +244,12 @@ impl Session {
         self.stale.insert((place, index));
     }
 
-    /// Looks for the partitions that this broker didn't have the last time: the follower may have heard of them first, and needn't name them again.
+    /// Looks anew for the partitions whose last read was refused, because the follower needn't name them again. It may have heard of one
+    /// before this broker did, or another replica may have taken the place of the one that was found.
     fn look_again(&mut self, resolve: &impl Fn(&FetchPartition) -> Result<Source, ErrorCode>) {
         for index in &self.again {
             if let Some(Some(slot)) = self.slots.get_mut(*index)
-                && slot.source.is_err()
+                && slot.told == UNTOLD
             {
                 slot.source = resolve(&slot.request);
             }
@@ -333,7 +336,7 @@ impl Session {
                 continue;
             }
             // After an error the follower is told everything again.
-            let told = if result.error == ErrorCode::NONE { now } else { (-1, -1) };
+            let told = if result.error == ErrorCode::NONE { now } else { UNTOLD };
             answer.is_due |= complete || slot.told != now;
             answer.size += result.records.len();
             slot.told = told;

@@ -391,6 +391,24 @@ async fn a_partition_that_a_follower_named_before_the_leader_had_it_is_found_aft
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_session_does_not_hold_on_to_a_replica_whose_place_another_one_has_taken() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.stop_node(2).await;
+    cluster.create(&[1, 2], &[]).await;
+    let mut request = consumer_fetch(0, "", true);
+    request.replica = Some(Replica { id: 2, epoch: cluster.broker(1).applied().borrow().brokers[&2].epoch });
+    request.session_epoch = 0;
+    let first = cluster.broker(1).fetch(request.clone()).await;
+    cluster.shared.change(|view| view.topics.remove("t"));
+    cluster.settle().await;
+    cluster.create(&[1, 2], &[]).await;
+    (request.session_id, request.session_epoch, request.partitions) = (first.session_id, 1, Vec::new());
+    assert_ne!(cluster.broker(1).fetch(request.clone()).await.partitions[0].error, ErrorCode::NONE);
+    request.session_epoch = 2;
+    assert_eq!(cluster.broker(1).fetch(request).await.partitions[0].error, ErrorCode::NONE);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_whose_process_has_ended_is_taken_for_gone_until_it_answers_but_not_for_long() {
     let mut cluster = TestCluster::start(3, &[]).await;
     cluster.create(&[1, 2], &[]).await;
