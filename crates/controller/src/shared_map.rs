@@ -3,7 +3,6 @@
 //! Invariant: no leaf is empty, and keys rise through each leaf and from one to the next.
 use hashbrown::HashSet;
 use std::borrow::Borrow;
-use std::ops::Index;
 use std::sync::Arc;
 
 /// A change copies one leaf, and a copy of the map one pointer for each.
@@ -138,16 +137,6 @@ impl<K: Ord + Clone, T> SharedMap<K, Arc<T>> {
             .iter()
             .filter(move |leaf| !shared.contains(&Arc::as_ptr(leaf)))
             .flat_map(|leaf| leaf.iter())
-    }
-}
-
-impl<K: Ord + Clone + Borrow<Q>, V: Clone, Q: Ord + ?Sized> Index<&Q> for SharedMap<K, V> {
-    type Output = V;
-
-    /// # Panics
-    /// If there is no such key.
-    fn index(&self, key: &Q) -> &V {
-        self.get(key).expect("the map has this key")
     }
 }
 

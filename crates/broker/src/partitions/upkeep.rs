@@ -21,8 +21,8 @@ const CLOSING_THREADS: usize = 32;
 const FLUSH_CHECK_MS_MIN: i64 = 10;
 const FLUSH_CHECK_MS_MAX: i64 = 1_000;
 
-/// What each kind of checkpoint was last written from: the replicas, and the offset of each. To compare these takes a tenth of the time
-/// that making the checkpoint does, which an idle node would spend every few seconds.
+/// What each kind of checkpoint was last written from: the replicas, and the offset of each. To compare these copies no names,
+/// as making the checkpoint does; an idle node would do that every few seconds.
 pub(super) type Checkpointed = Mutex<BTreeMap<&'static str, (Weak<[Arc<Replica>]>, Vec<Option<i64>>)>>;
 
 impl Partitions {

@@ -416,7 +416,7 @@ impl Shared {
         change: impl FnOnce(&mut PartitionView),
     ) {
         self.change(|view| {
-            let mut next = TopicView::clone(&view.topics[topic]);
+            let mut next = TopicView::clone(view.topic(topic).expect("it was created"));
             let partition = &mut next.partitions[index];
             let before = partition.partition_epoch;
             change(partition);

@@ -328,7 +328,7 @@ async fn a_client_that_is_gone_leaves_no_registration_behind() {
 async fn kafka_2_13_topics_are_named_by_id_too() {
     let node = Node::with_topic(&[]).await;
     node.produce(batch(&["a"])).await;
-    let id = node.cluster.views.borrow().topics["t"].id;
+    let id = node.cluster.views.borrow().topic("t").expect("it was created").id;
     let by_id = async |id| {
         let mut wanted = partition("t", 0, 0);
         wanted.topic = TopicKey::Id(id);

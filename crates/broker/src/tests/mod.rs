@@ -280,7 +280,7 @@ impl Cluster {
     fn recreate(&self, name: &str, incarnation: u8) {
         self.views.send_modify(|view| {
             let mut next = ClusterView::clone(view);
-            let mut topic = TopicView::clone(&next.topics[name]);
+            let mut topic = TopicView::clone(next.topic(name).expect("it was created"));
             next.topic_names.remove(&topic.id);
             topic.id = topic_id(name, incarnation);
             next.topic_names.insert(topic.id, name.into());

@@ -213,7 +213,7 @@ async fn consumers_read_it_and_wait_for_it_like_any_topic() {
     node.cluster.put(ZNODES_TOPIC, 1, &[]);
     node.settle().await;
     assert_eq!(node.folders("__znodes").len(), 0, "its folder is not the broker's to make");
-    let id = node.cluster.views.borrow().topics[ZNODES_TOPIC].id;
+    let id = node.cluster.views.borrow().topic(ZNODES_TOPIC).expect("it was created").id;
     for topic in [TopicKey::Name(ZNODES_TOPIC.into()), TopicKey::Id(id)] {
         assert_eq!(node.broker.current_leader(&topic, 0), Some((0, 1)));
         let fetched = node.broker.fetch(fetch(topic, 0, 0)).await.partitions.remove(0);
