@@ -4,21 +4,22 @@ use crate::coordinators::Brokers;
 use crate::fetch::{FetchLimits, FetchSessions, ReplicaSessions, fetch};
 use crate::groups::{Groups, OFFSETS_TOPIC};
 use crate::internal_topics::{InternalTopics, is_closed_to_producers};
-use crate::partition::{Appended, Guard, Partition, Reader};
+use crate::partition::{Partition, Reader};
 use crate::partitions::{Change, Partitions, Step, log_config};
 use crate::producer_ids::{InitProducerId, ProducerIdBlocks, ProducerIds};
+use crate::production::Production;
 use crate::replication::{Fetchers, InSyncReplicas, Neighbours, carry_proposals, watch_lag};
 use crate::requests::{
-    Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchReply, FetchRequest,
-    FetchedPartition, Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition,
-    ProduceRequest, ProducedPartition, TopicKey,
+    DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchReply, FetchRequest, FetchedPartition,
+    Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition, ProduceRequest,
+    ProducedPartition, TopicKey,
 };
 use crate::share::{STATE_TOPIC, Shares, Store};
 use crate::source::Source;
 use crate::telemetry::Telemetry;
 use crate::traffic::PartitionNumbers;
 use crate::transactions::api::Producer;
-use crate::transactions::{TRANSACTIONS_TOPIC, Transactions, refused_admission};
+use crate::transactions::{TRANSACTIONS_TOPIC, Transactions};
 use crate::waiters::Waiter;
 use crate::znodes::{ZnodeFeed, Znodes};
 use base::{Mutex, World};
@@ -31,9 +32,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-
-/// The least time that a write to the tree is given: with acks=1 clients may send a timeout of 0, which means nothing then.
-const ZNODE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// What a broker is started with.
 pub struct BrokerOptions {
@@ -361,90 +359,26 @@ impl Broker {
         }
     }
 
-    /// Appends batches. With [`Acks::All`] it waits for the in-sync replicas, no longer than the request's timeout.
+    /// Appends batches. With acks=all it waits for the in-sync replicas, no longer than the request's timeout.
     pub async fn produce(&self, request: ProduceRequest) -> Vec<ProducedPartition> {
-        let timeout = Duration::from_millis(u64::from(request.timeout_ms.max(0).unsigned_abs()));
-        let mut replies = Vec::with_capacity(request.partitions.len());
-        let mut uncommitted = Vec::new();
         let admitted = match &request.transaction {
             // In a box, so that other producers don't carry its state around.
             Some(within) => Box::pin(self.transactions.admit_batches(within, &request.partitions)).await,
             None => Vec::new(),
         };
-        for (index, partition) in request.partitions.iter().enumerate() {
-            let guard = admitted.get(index).copied().unwrap_or(Ok(None));
-            let reply = match (self.produce_source(partition), guard) {
-                (Err(error), _) => ProducedPartition::refused(error, None),
-                (_, Err(error)) => refused_admission(error),
-                (Ok(Source::Znodes(znodes)), _) => {
-                    let now = self.world.clock.wall_ms();
-                    let written = znodes.produce(&partition.records, &request.identities, now);
-                    match tokio::time::timeout(timeout.max(ZNODE_TIMEOUT_MIN), written).await {
-                        Ok(reply) => reply,
-                        Err(_) => ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None),
-                    }
-                }
-                (Ok(Source::Partition(source)), Ok(guard)) => {
-                    self.append(&source, partition, &request, guard, |appended| {
-                        uncommitted.push(Uncommitted {
-                            reply: replies.len(),
-                            partition: source.clone(),
-                            last_offset: appended.last_offset,
-                            leader_epoch: appended.leader_epoch,
-                        });
-                    })
-                }
-            };
-            replies.push(reply);
-        }
-        if !uncommitted.is_empty() {
-            wait_for_commits(&mut replies, uncommitted, timeout).await;
-        }
-        replies
+        Production::alone(&self.partitions, &*self.world.clock, request, &admitted).replies().await
     }
 
-    fn produce_source(&self, partition: &ProducePartition) -> Result<Source, ErrorCode> {
-        let source = self.partitions.source(&partition.topic, partition.partition)?;
-        match &source {
-            Source::Partition(partition) if is_closed_to_producers(partition.topic()) => {
-                Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
-            }
-            _ => Ok(source),
-        }
+    /// Whether these batches of a transaction can be appended without a question to its coordinator.
+    pub fn is_within_open_transaction(&self, batches: &[ProducePartition]) -> bool {
+        self.transactions.are_within_open(batches)
     }
 
-    fn append(
-        &self,
-        source: &Arc<Partition>,
-        partition: &ProducePartition,
-        request: &ProduceRequest,
-        guard: Option<Guard>,
-        note_uncommitted: impl FnOnce(&Appended),
-    ) -> ProducedPartition {
-        let now = self.world.clock.wall_ms();
-        match source.produce(&partition.records, request.acks, request.allows_zstd, now, guard) {
-            Err(refused) => {
-                source.traffic().refused_batch();
-                refused
-            }
-            Ok(appended) => {
-                source.traffic().took(&appended, partition.records.len());
-                let mut reply = ProducedPartition {
-                    base_offset: appended.base_offset,
-                    log_append_time_ms: appended.log_append_time_ms,
-                    log_start_offset: appended.log_start_offset,
-                    ..ProducedPartition::refused(ErrorCode::NONE, None)
-                };
-                if request.acks == Acks::All {
-                    match source.commit_outcome(appended.last_offset, appended.leader_epoch) {
-                        Some(Ok(())) => {}
-                        Some(Err(error)) => reply = ProducedPartition::refused(error, None),
-                        None => note_uncommitted(&appended),
-                    }
-                }
-                reply
-            }
-        }
+    /// Appends the batches of requests that have arrived together, those of a partition with one write. Each gets the replies that it would get by
+    /// itself. Nobody asks a coordinator here: a transactional batch is refused unless it [is within an open
+    /// transaction](Broker::is_within_open_transaction).
+    pub fn produce_together(&self, requests: Vec<ProduceRequest>) -> Vec<Production<'_>> {
+        Production::together(&self.partitions, &*self.world.clock, requests)
     }
 
     /// Where to call another broker, the likeliest place first; nowhere if it is not registered.
@@ -680,52 +614,5 @@ impl Deletion {
         };
         self.partition.waiters().deregister(&waiter);
         outcome
-    }
-}
-
-/// Appended records that wait for their commit.
-struct Uncommitted {
-    /// Whose reply waits.
-    reply: usize,
-    partition: Arc<Partition>,
-    last_offset: i64,
-    leader_epoch: i32,
-}
-
-/// Waits until appended records are committed, and puts failures into the replies.
-async fn wait_for_commits(
-    replies: &mut [ProducedPartition],
-    mut uncommitted: Vec<Uncommitted>,
-    timeout: Duration,
-) {
-    let waiter = Waiter::new();
-    let wait = async {
-        loop {
-            uncommitted.retain(|one| {
-                let mark = one.partition.waiters().mark();
-                match one.partition.commit_outcome(one.last_offset, one.leader_epoch) {
-                    Some(Ok(())) => false,
-                    Some(Err(error)) => {
-                        replies[one.reply] = ProducedPartition::refused(error, None);
-                        false
-                    }
-                    None => {
-                        one.partition.waiters().register(&waiter, one.reply, mark);
-                        true
-                    }
-                }
-            });
-            if uncommitted.is_empty() {
-                return;
-            }
-            waiter.woken().await;
-        }
-    };
-    let in_time = tokio::time::timeout(timeout, wait).await;
-    for Uncommitted { reply, partition, .. } in uncommitted {
-        partition.waiters().deregister(&waiter);
-        if in_time.is_err() {
-            replies[reply] = ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None);
-        }
     }
 }

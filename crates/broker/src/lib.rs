@@ -11,6 +11,7 @@ mod partition;
 mod partitions;
 mod pattern;
 mod producer_ids;
+mod production;
 mod replication;
 mod requests;
 mod source;
@@ -29,6 +30,7 @@ pub use kafka_wire::{ErrorCode, Records};
 pub use log::{Marker, ProducerEntry};
 pub use pattern::Pattern;
 pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks};
+pub use production::Production;
 pub use replication::{AlteredIsr, InSyncReplicas};
 pub use requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchPartition, FetchReply, FetchRequest,

@@ -126,6 +126,16 @@ impl Frames {
         partial.map_or(&[], |partial| partial.bytes.get(..partial.size).unwrap_or(&partial.bytes))
     }
 
+    /// The size that the next frame announces, and what has arrived of it; `None` until there is a size that can be one.
+    pub fn upcoming(&self) -> Option<(usize, &[u8])> {
+        if let Some(size) = self.partial_size() {
+            return Some((size, self.partial_start()));
+        }
+        let (prefix, rest) = self.chunk.split_first_chunk::<PREFIX_BYTES>()?;
+        let size = usize::try_from(i32::from_be_bytes(*prefix)).ok()?;
+        Some((size, rest.get(..size).unwrap_or(rest)))
+    }
+
     /// Whether nothing of a next frame has arrived.
     pub fn is_empty(&self) -> bool {
         self.partial.is_none() && self.chunk.is_empty()

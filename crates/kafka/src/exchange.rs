@@ -14,7 +14,7 @@ use crate::software::Software;
 use broker::share::ShareConnection;
 use bytes::Bytes;
 use ensemble::{Identities, identities_of};
-use kafka_wire::{EncodeError, Piece, Request};
+use kafka_wire::{EncodeError, Piece, Request, RequestHeader};
 use security::Subject;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -95,13 +95,26 @@ pub(crate) enum Outcome {
     End,
 }
 
+impl Outcome {
+    fn of(answer: Answer, peer: &Peer, header: &RequestHeader) -> Result<Outcome, EncodeError> {
+        let RequestHeader { api, version, correlation_id, .. } = *header;
+        Ok(match answer {
+            Answer::Response(response) => Outcome::Respond(response.to_pieces(version, correlation_id)?),
+            Answer::Silence(_) => Outcome::Silence,
+            Answer::Close(reason) => {
+                tracing::debug!(remote = %peer.remote, %api, version, reason, "the connection is closed in place of an answer");
+                Outcome::End
+            }
+        })
+    }
+}
+
 /// Answers a request of a client. Afterwards the client is not to be listened to for a while, if it exceeds a quota.
 pub(crate) async fn with_client(
     door: &Door,
     peer: &Peer,
     Inbound { header, request }: Inbound,
 ) -> Result<(Outcome, Duration), EncodeError> {
-    let (api, version) = (header.api, header.version);
     let (meter, begun_ms) = (Meter::of(&request), door.node.world.clock.monotonic_ms());
     let is_timed = door.quotas.times(peer, &request);
     let answering = api::serve(Call::new(door, peer, &header), request);
@@ -114,15 +127,36 @@ pub(crate) async fn with_client(
         true => door.quotas.settle(Client::of(peer, &header), &mut answer, is_timed.then_some(spent_us)),
         false => Duration::ZERO,
     };
-    let outcome = match answer {
-        Answer::Response(response) => Outcome::Respond(response.to_pieces(version, header.correlation_id)?),
-        Answer::Silence(_) => Outcome::Silence,
-        Answer::Close(reason) => {
-            tracing::debug!(remote = %peer.remote, %api, version, reason, "the connection is closed in place of an answer");
-            Outcome::End
-        }
+    Ok((Outcome::of(answer, peer, &header)?, pause))
+}
+
+/// Whether a request can be answered by [`with_producer`]. Who is under a quota is judged after each request.
+pub(crate) fn can_join(door: &Door, peer: &Peer, Inbound { header, request }: &Inbound) -> bool {
+    matches!(request, Request::Produce(request) if api::produce::can_join(&Call::new(door, peer, header), request))
+        && !door.quotas.limit_producer(Client::of(peer, header))
+}
+
+/// Appends the batches of requests that [`can_join`]; what becomes of each, to be waited for in their order.
+pub(crate) fn with_producer<'a>(
+    door: &'a Door,
+    peer: &'a Peer,
+    run: Vec<Inbound>,
+) -> impl Iterator<Item = impl Future<Output = Result<Outcome, EncodeError>>> {
+    let clock = &*door.node.world.clock;
+    let begun_ms = clock.monotonic_ms();
+    let produce = |Inbound { header, request }| {
+        let Request::Produce(request) = request else { return None };
+        let call = Call::new(door, peer, &header);
+        Some((header, (call, request)))
     };
-    Ok((outcome, pause))
+    let (headers, requests): (Vec<_>, Vec<_>) = run.into_iter().filter_map(produce).unzip();
+    api::produce::handle_together(door, requests.into_iter()).zip(headers).map(
+        move |(answering, header)| async move {
+            let answer = answering.await;
+            door.meters.answered(Meter::Api(header.api), begun_ms, clock);
+            Outcome::of(answer, peer, &header)
+        },
+    )
 }
 
 /// Answers a request to the ensemble; `is_refused` if only nodes ask it, and it came where only clients are to come. The share of the memory

@@ -198,6 +198,14 @@ impl BatchHeader {
         }
         increment_sequence(self.base_sequence, self.last_offset_delta)
     }
+
+    /// Whether a log that has just taken the other batch takes this one: both are of no producer, or this is the next of the same.
+    pub(crate) fn continues(&self, before: &BatchHeader) -> bool {
+        let source = |it: &BatchHeader| (it.producer_id, it.producer_epoch, it.is_transactional());
+        let is_next = self.producer_epoch > NO_PRODUCER_EPOCH
+            && self.base_sequence == increment_sequence(before.last_sequence(), 1);
+        source(self) == source(before) && (is_next || !self.has_producer_id())
+    }
 }
 
 /// `sequence + increment` where the number after `i32::MAX` is 0.

@@ -52,6 +52,10 @@ pub struct LogOptions {
 /// What an append did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
+    /// How many batches it is about.
+    pub batches: usize,
+    /// Their size in bytes.
+    pub bytes: u64,
     /// Offset of the first record; for a repeated batch that of the original.
     pub first_offset: i64,
     /// Offset of the last record.
@@ -84,6 +88,13 @@ pub(crate) struct Writer {
     pub(crate) cut_to: i64,
     /// The topic that the folder is still to be marked with.
     pub(crate) unmarked: Option<Uuid>,
+}
+
+impl Writer {
+    /// The age at which the active segment is closed.
+    fn segment_age_max_ms(&self, config: &LogConfig) -> i64 {
+        config.segment_age_max_ms().saturating_sub(self.jitter_ms)
+    }
 }
 
 /// A partition's log.
@@ -209,6 +220,11 @@ impl Log {
     /// A producer's state.
     pub fn producer(&self, producer_id: i64) -> Option<ProducerEntry> {
         self.writer.lock().producers.entries().get(&producer_id).cloned()
+    }
+
+    /// Whether the producer has a transaction open in this epoch, so that its batches need no [`Log::guard`].
+    pub fn is_in_transaction(&self, producer_id: i64, producer_epoch: i16) -> bool {
+        self.writer.lock().producers.is_in_transaction(producer_id, producer_epoch)
     }
 
     /// All producers with state, ordered by id.
@@ -377,16 +393,16 @@ impl Log {
         )
     }
 
-    /// Appends several batches as the leader, with one vectored write as long as they fit a segment. Either all are
-    /// accepted or none; if one is a repetition, nothing is written. Sequences are judged against what the log held
-    /// before, so a client's batches come one at a time.
-    pub fn append_all(
+    /// Appends a client's first batch, and with the same vectored write all behind it that continue it, so that what is judged of it holds for them. The
+    /// outcome is that of one [`Log::append_guarded`] after the other. The batches that it is about have their offsets afterwards; a refusal or a
+    /// repetition is about the first alone.
+    pub fn append_run(
         &self,
-        mut batches: Vec<Batch>,
+        batches: &mut [Batch],
         leader_epoch: i32,
-        origin: Origin,
+        guard: Option<Guard>,
     ) -> Result<AppendInfo, LogError> {
-        self.append_claimed(&mut batches, leader_epoch, Claim::Data(origin, None))
+        self.append_claimed(batches, leader_epoch, Claim::Data(Origin::Client, guard))
     }
 
     fn append_claimed(
@@ -399,38 +415,40 @@ impl Log {
         let mut writer = self.writer.lock();
         self.check_open()?;
         let start = self.log_end_offset();
+        let Some(first) = batches.first_mut() else { return Ok(self.info(&[], NO_TIMESTAMP, false)) };
+        if let Some(original) = writer.producers.check(first.header(), start, &claim)? {
+            first.set_base_offset(original.first_offset());
+            let log_append_time = match config.timestamp_type {
+                TimestampType::LogAppendTime => original.timestamp,
+                TimestampType::CreateTime => NO_TIMESTAMP,
+            };
+            let info = self.info(std::slice::from_ref(first), log_append_time, false);
+            return Ok(AppendInfo { last_offset: original.last_offset, duplicate: true, ..info });
+        }
+        // What already has its offsets gets in at any size, with a segment of its own: others hold it, or count on it.
+        let limit = segment_limit(&config);
+        if first.size() as u64 > limit {
+            return Err(LogError::TooLarge { size: first.size() as u64, limit });
+        }
+        let is_stamped =
+            config.timestamp_type == TimestampType::LogAppendTime && !first.header().is_control();
+        let log_append_time = if is_stamped { self.world.clock.wall_ms() } else { NO_TIMESTAMP };
+        let joins = |[before, next]: &&[Batch; 2]| {
+            next.header().continues(before.header()) && next.size() as u64 <= limit
+        };
+        let count = 1 + batches.array_windows().take_while(joins).count();
+        let run = &mut batches[..count];
         let mut offset = start;
-        let mut log_append_time = NO_TIMESTAMP;
-        for batch in &mut *batches {
-            if let Some(original) = writer.producers.check(batch.header(), offset, &claim)? {
-                return Ok(AppendInfo {
-                    first_offset: original.first_offset(),
-                    last_offset: original.last_offset,
-                    log_end_offset: start,
-                    log_append_time: match config.timestamp_type {
-                        TimestampType::LogAppendTime => original.timestamp,
-                        TimestampType::CreateTime => NO_TIMESTAMP,
-                    },
-                    log_start_offset: self.log_start_offset(),
-                    duplicate: true,
-                    rolled: false,
-                });
-            }
+        for batch in &mut *run {
             batch.set_base_offset(offset);
             batch.set_leader_epoch(leader_epoch);
-            if config.timestamp_type == TimestampType::LogAppendTime && !batch.header().is_control() {
-                log_append_time = self.world.clock.wall_ms();
+            if is_stamped {
                 batch.set_append_time(log_append_time);
             }
             offset = batch.header().next_offset();
         }
-        // What already has its offsets gets in at any size, with a segment of its own: others hold it, or count on it.
-        let limit = segment_limit(&config);
-        if let Some(batch) = batches.iter().find(|batch| batch.size() as u64 > limit) {
-            return Err(LogError::TooLarge { size: batch.size() as u64, limit });
-        }
-        let rolled = self.write(&mut writer, &config, batches)?;
-        let info = self.info(start, log_append_time, rolled);
+        let rolled = self.write(&mut writer, &config, run)?;
+        let info = self.info(run, log_append_time, rolled);
         drop(writer);
         self.flush_after_append(&config)?;
         Ok(info)
@@ -442,7 +460,6 @@ impl Log {
         let config = self.config();
         let mut writer = self.writer.lock();
         self.check_open()?;
-        let start = batches.first().map_or(self.log_end_offset(), |batch| batch.header().base_offset);
         let mut end = self.log_end_offset();
         for batch in batches {
             let header = batch.header();
@@ -456,17 +473,19 @@ impl Log {
             end = header.next_offset();
         }
         let rolled = self.write(&mut writer, &config, batches)?;
-        let info = self.info(start, NO_TIMESTAMP, rolled);
+        let info = self.info(batches, NO_TIMESTAMP, rolled);
         drop(writer);
         self.flush_after_append(&config)?;
         Ok(info)
     }
 
     /// What an append did whose last batch is the newest; the append lock is held.
-    fn info(&self, first_offset: i64, log_append_time: i64, rolled: bool) -> AppendInfo {
+    fn info(&self, batches: &[Batch], log_append_time: i64, rolled: bool) -> AppendInfo {
         let log_end_offset = self.log_end_offset();
         AppendInfo {
-            first_offset,
+            batches: batches.len(),
+            bytes: batches.iter().map(|batch| batch.size() as u64).sum(),
+            first_offset: batches.first().map_or(log_end_offset, |first| first.header().base_offset),
             last_offset: log_end_offset - 1,
             log_end_offset,
             log_append_time,
@@ -478,7 +497,6 @@ impl Log {
 
     /// Writes batches with final offsets; true if a segment was begun.
     fn write(&self, writer: &mut Writer, config: &LogConfig, batches: &[Batch]) -> Result<bool, LogError> {
-        let limit = segment_limit(config);
         self.mark(writer)?;
         let mut rest = batches;
         let mut rolled = false;
@@ -488,7 +506,8 @@ impl Log {
                 active = self.roll_to(writer, config, first.header().base_offset)?;
                 rolled = true;
             }
-            let (group, later) = rest.split_at(fitting(&active, rest, limit));
+            let count = fitting(&active, writer, config, rest).map_err(|error| self.fail(error))?;
+            let (group, later) = rest.split_at(count);
             self.write_group(writer, config, &active, group)?;
             rest = later;
         }
@@ -569,7 +588,7 @@ impl Log {
             Some(first) => next.header().max_timestamp.saturating_sub(first),
             None => self.world.clock.wall_ms().saturating_sub(active.created_ms()),
         };
-        if age > config.segment_age_max_ms().saturating_sub(writer.jitter_ms) {
+        if age > writer.segment_age_max_ms(config) {
             return Ok(true);
         }
         active.index_is_full(config.segment_index_bytes)
@@ -661,11 +680,21 @@ fn segment_limit(config: &LogConfig) -> u64 {
 }
 
 /// How many of `batches`, at least one, one write may put into the segment.
-fn fitting(segment: &Segment, batches: &[Batch], limit: u64) -> usize {
+fn fitting(
+    segment: &Segment,
+    writer: &Writer,
+    config: &LogConfig,
+    batches: &[Batch],
+) -> Result<usize, LogError> {
+    let [first, _, ..] = batches else { return Ok(1) };
+    let begun = segment.first_timestamp()?.unwrap_or(first.header().max_timestamp);
+    let (limit, latest) = (segment_limit(config), begun.saturating_add(writer.segment_age_max_ms(config)));
     let mut size = segment.size();
     let fits = |batch: &&Batch| {
         size += batch.size() as u64;
-        size <= limit && segment.covers(batch.header().last_offset())
+        size <= limit
+            && batch.header().max_timestamp <= latest
+            && segment.covers(batch.header().last_offset())
     };
-    batches.iter().take_while(fits).count().max(1)
+    Ok(batches.iter().take_while(fits).count().max(1))
 }

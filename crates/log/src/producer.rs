@@ -206,6 +206,11 @@ impl Producers {
         Ok(None)
     }
 
+    /// Whether the producer has a transaction open in this epoch.
+    pub(crate) fn is_in_transaction(&self, producer_id: i64, epoch: i16) -> bool {
+        self.entries.get(&producer_id).is_some_and(|entry| entry.is_in_transaction(epoch))
+    }
+
     /// The guard that a batch has to bring; none if its transaction is open.
     pub(crate) fn guard(&mut self, candidate: Candidate, now_ms: u64) -> Result<Option<Guard>, LogError> {
         if let Some(entry) = self.entries.get(&candidate.producer_id) {

@@ -262,29 +262,52 @@ impl Partition {
         reply
     }
 
-    /// Appends a producer's batch. The first of a transaction needs the guard of [`Partition::verification`].
+    /// Checks a producer's batch for [`Partition::append_produced`].
     ///
     /// # Errors
     /// The whole reply for this partition.
-    pub(crate) fn produce(
+    pub(crate) fn check_produced(
         &self,
         records: &Bytes,
         acks: Acks,
         allows_zstd: bool,
         now_ms: i64,
-        guard: Option<Guard>,
-    ) -> Result<Appended, ProducedPartition> {
+    ) -> Result<Batch, ProducedPartition> {
         let checked = self.check_append(&self.leadership.read(), acks);
         checked.map_err(|error| self.refuse(error))?;
         check_codec(records, allows_zstd)?;
-        let batch = log::validate(records, &Rules::new(&self.log.config(), now_ms)).map_err(refused_batch)?;
-        let size = batch.size();
-        let write = |epoch| self.log.append_guarded(batch, epoch, Origin::Client, guard);
-        self.append(size, acks, write).map_err(|(code, error)| {
-            let mut reply = self.refuse(code);
-            reply.message = error.map(|error| error.to_string());
-            reply
-        })
+        log::validate(records, &Rules::new(&self.log.config(), now_ms)).map_err(refused_batch)
+    }
+
+    /// Appends a producer's batches with as few writes as may be, and tells what became of each, in their order. The first of a transaction
+    /// needs the guard of [`Partition::verification`].
+    pub(crate) fn append_produced(
+        &self,
+        mut batches: &mut [Batch],
+        acks: Acks,
+        guard: Option<Guard>,
+        mut tell: impl FnMut(Result<Appended, ProducedPartition>),
+    ) {
+        while !batches.is_empty() {
+            let count = match self.append(acks, |epoch| self.log.append_run(batches, epoch, guard)) {
+                Ok((all, count)) => {
+                    for header in batches.iter().take(count).map(Batch::header) {
+                        tell(Ok(Appended {
+                            base_offset: header.base_offset,
+                            last_offset: header.last_offset(),
+                            ..all
+                        }));
+                    }
+                    count
+                }
+                Err((code, error)) => {
+                    let message = error.map(|error| error.to_string());
+                    tell(Err(ProducedPartition { message, ..self.refuse(code) }));
+                    1
+                }
+            };
+            batches = &mut batches[count..];
+        }
     }
 
     /// Appends a batch of this node's own, such as a group's records; the offset of its last record.
@@ -297,24 +320,20 @@ impl Partition {
 
     fn append_built(&self, batch: BatchBuilder, guard: Option<Guard>) -> Result<i64, ErrorCode> {
         let batch = batch.build().map_err(|_| ErrorCode::MESSAGE_TOO_LARGE)?;
-        let size = batch.size();
-        if size as u64 > self.log.config().max_message_bytes {
+        if batch.size() as u64 > self.log.config().max_message_bytes {
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
-        let appended = self.append(size, Acks::All, |epoch| {
-            self.log.append_guarded(batch, epoch, Origin::Coordinator, guard)
-        });
-        appended.map(|appended| appended.last_offset).map_err(|(code, _)| code)
+        let appended =
+            self.append(Acks::All, |epoch| self.log.append_guarded(batch, epoch, Origin::Coordinator, guard));
+        appended.map(|(appended, _)| appended.last_offset).map_err(|(code, _)| code)
     }
 
-    /// Appends a batch of `size` bytes as the leader, whose role holds until `write` has written it in the leader epoch that it is given.
+    /// Appends as the leader, whose role holds until `write` has written in the leader epoch that it is given; and how many batches that were.
     fn append(
         &self,
-        size: usize,
         acks: Acks,
         write: impl FnOnce(i32) -> Result<AppendInfo, LogError>,
-    ) -> Result<Appended, (ErrorCode, Option<LogError>)> {
-        let size = size as u64;
+    ) -> Result<(Appended, usize), (ErrorCode, Option<LogError>)> {
         self.note_idle_followers();
         let leadership = self.leadership.read();
         let epoch = self.check_append(&leadership, acks).map_err(|error| (error, None))?;
@@ -333,17 +352,18 @@ impl Partition {
             self.flush_rolled();
         }
         if !info.duplicate {
-            self.unseen_bytes.fetch_add(size, Ordering::AcqRel);
+            self.unseen_bytes.fetch_add(info.bytes, Ordering::AcqRel);
             self.advance();
-            self.followers.grown(size);
+            self.followers.grown(info.bytes);
         }
-        Ok(Appended {
+        let appended = Appended {
             base_offset: info.first_offset,
             last_offset: info.last_offset,
             leader_epoch: epoch,
             log_append_time_ms: info.log_append_time,
             log_start_offset: info.log_start_offset,
-        })
+        };
+        Ok((appended, info.batches))
     }
 
     /// Makes closed segments durable in the background: the append does not wait for it.

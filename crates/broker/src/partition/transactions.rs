@@ -6,9 +6,6 @@ use crate::ErrorCode;
 use crate::requests::Acks;
 use log::{BatchBuilder, Candidate};
 
-/// The size of a marker's batch, in bytes.
-const MARKER_BYTES: usize = 78;
-
 impl Partition {
     /// What a transactional batch needs: nothing if its producer's transaction is open here at that epoch, which it is for a batch that
     /// is sent again. Else a guard, which the append must bring after the coordinator was asked. For a batch of this node's own,
@@ -48,7 +45,7 @@ impl Partition {
     /// # Errors
     /// 47 for an old epoch of the producer, 52 for one of the coordinator, and as for a producer with acks=all.
     pub(crate) fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
-        self.append(MARKER_BYTES, Acks::All, |epoch| self.log.append_marker(marker, epoch))
-            .map_err(|(code, _)| code)
+        let appended = self.append(Acks::All, |epoch| self.log.append_marker(marker, epoch));
+        appended.map(|(appended, _)| appended).map_err(|(code, _)| code)
     }
 }

@@ -15,8 +15,10 @@ fn produce(
     let batch =
         builder(WALL_START_MS, &[&"x".repeat(500)]).producer(producer_id, 0, sequence).transactional();
     let records = batch.build().expect("small").to_bytes();
-    let appended = partition.produce(&records, Acks::Leader, true, WALL_START_MS, guard);
-    appended.map(|appended| appended.base_offset).map_err(|reply| reply.error)
+    let batch = partition.check_produced(&records, Acks::Leader, true, WALL_START_MS).expect("it is valid");
+    let mut appended = None;
+    partition.append_produced(&mut [batch], Acks::Leader, guard, |outcome| appended = Some(outcome));
+    appended.expect("it is told").map(|appended| appended.base_offset).map_err(|reply| reply.error)
 }
 
 fn begin(partition: &Partition, producer_id: i64) -> i64 {

@@ -63,7 +63,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod operations;
-mod produce;
+pub(crate) mod produce;
 mod push_telemetry;
 mod renew_delegation_token;
 mod sasl_authenticate;

@@ -1,5 +1,6 @@
 //! Produce: batches go to the broker as they came, without a copy.
 use super::{Answer, Call, nodes, topics};
+use crate::door::Door;
 use crate::errors::{for_version, text};
 use broker::transactions::api::InTransaction;
 use broker::{Acks, ProducePartition, ProducedPartition};
@@ -24,45 +25,101 @@ const LEADER_SINCE: i16 = 10;
 const ATTRIBUTES_AT: usize = 21;
 const TRANSACTIONAL: u16 = 1 << 4;
 
-pub(super) async fn handle(call: &Call<'_>, mut request: ProduceRequest) -> Answer {
-    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    if partitions.clone().any(|partition| partition.records.is_none()) {
+/// A request of which is known what the broker gets.
+struct Admitted {
+    request: ProduceRequest,
+    /// The topics that the client may not write to; they are taken out of the request.
+    closed: Vec<TopicProduceData>,
+    /// The error is for all that is left.
+    acks: Result<Acks, ErrorCode>,
+}
+
+pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> Answer {
+    if lacks_records(&request) {
         return Answer::Close("a partition without records can't be answered (reference 2.28)");
     }
-    let acks = match request.acks {
-        -1 => Some(Acks::All),
-        0 => Some(Acks::None),
-        1 => Some(Acks::Leader),
-        _ => None,
+    let admitted = Admitted::new(call, request);
+    let results = match admitted.acks {
+        Ok(acks) => call.door.node.broker.produce(to_domain(call, &admitted.request, acks)).await,
+        Err(error) => refuse_all(&admitted.request, error),
     };
-    let may_transact = |id: &Str| call.rights().on_transactional_id(AclOperation::Write, id);
-    let is_foreign = partitions.clone().any(is_transactional)
-        && !request.transactional_id.as_ref().is_some_and(may_transact);
-    let closed = match is_foreign {
-        true => Vec::new(),
-        false => call.take_refused_topics(AclOperation::Write, &mut request.topic_data, |topic| {
+    admitted.answer(call, results)
+}
+
+/// Whether a request can be handled together with others: nobody has to be asked before its appends.
+pub(crate) fn can_join(call: &Call<'_>, request: &ProduceRequest) -> bool {
+    let is_open = || call.door.node.broker.is_within_open_transaction(&batches(call, request));
+    !lacks_records(request) && (request.transactional_id.is_none() || is_open())
+}
+
+/// Appends the batches of requests that [`can_join`]; their answers, which are to be waited for in their order.
+pub(crate) fn handle_together<'a>(
+    door: &'a Door,
+    requests: impl Iterator<Item = (Call<'a>, ProduceRequest)>,
+) -> impl Iterator<Item = impl Future<Output = Answer>> {
+    let admitted: Vec<_> = requests.map(|(call, request)| (Admitted::new(&call, request), call)).collect();
+    let for_broker =
+        admitted.iter().filter_map(|(one, call)| Some(to_domain(call, &one.request, one.acks.ok()?)));
+    let mut productions = door.node.broker.produce_together(for_broker.collect()).into_iter();
+    admitted.into_iter().map(move |(one, call)| {
+        let production = one.acks.and_then(|_| productions.next().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR));
+        async move {
+            let results = match production {
+                Ok(production) => production.replies().await,
+                Err(error) => refuse_all(&one.request, error),
+            };
+            one.answer(&call, results)
+        }
+    })
+}
+
+impl Admitted {
+    fn new(call: &Call<'_>, mut request: ProduceRequest) -> Admitted {
+        let may_transact = |id: &Str| call.rights().on_transactional_id(AclOperation::Write, id);
+        if partitions(&request).any(is_transactional)
+            && !request.transactional_id.as_ref().is_some_and(may_transact)
+        {
+            let acks = Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+            return Admitted { request, closed: Vec::new(), acks };
+        }
+        let closed = call.take_refused_topics(AclOperation::Write, &mut request.topic_data, |topic| {
             (&topic.name, topic.topic_id)
-        }),
-    };
-    let results = match acks {
-        _ if is_foreign => refuse_all(&request, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
-        None => refuse_all(&request, ErrorCode::INVALID_REQUIRED_ACKS),
-        Some(acks) => call.door.node.broker.produce(to_domain(call, &request, acks)).await,
-    };
-    let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    let bytes = || batches.filter_map(|partition| partition.records.as_ref()).map(Bytes::len).sum();
-    let wait_ms = call.door.quotas.produced(call.client(), bytes);
-    if acks == Some(Acks::None) {
-        return match !closed.is_empty() || results.iter().any(|result| result.error.is_error()) {
-            // The client hears of the failure only in this way (reference 2.6).
-            true => Answer::Close("a batch failed that the client wants no answer to"),
-            false => Answer::Silence(wait_ms),
+        });
+        let acks = match request.acks {
+            -1 => Ok(Acks::All),
+            0 => Ok(Acks::None),
+            1 => Ok(Acks::Leader),
+            _ => Err(ErrorCode::INVALID_REQUIRED_ACKS),
         };
+        Admitted { request, closed, acks }
     }
-    let mut response = to_wire(call, request, results);
-    response.throttle_time_ms = wait_ms;
-    response.responses.extend(closed.into_iter().map(|topic| refuse(call, topic)));
-    Answer::Response(Response::from(response))
+
+    /// The answer, with a result for each partition that is left in the request.
+    fn answer(self, call: &Call<'_>, results: Vec<ProducedPartition>) -> Answer {
+        let Admitted { request, closed, .. } = self;
+        let bytes =
+            || partitions(&request).filter_map(|partition| partition.records.as_ref()).map(Bytes::len).sum();
+        let wait_ms = call.door.quotas.produced(call.client(), bytes);
+        if request.acks == 0 {
+            return match !closed.is_empty() || results.iter().any(|result| result.error.is_error()) {
+                // The client hears of the failure only in this way (reference 2.6).
+                true => Answer::Close("a batch failed that the client wants no answer to"),
+                false => Answer::Silence(wait_ms),
+            };
+        }
+        let mut response = to_wire(call, request, results);
+        response.throttle_time_ms = wait_ms;
+        response.responses.extend(closed.into_iter().map(|topic| refuse(call, topic)));
+        Answer::Response(Response::from(response))
+    }
+}
+
+fn partitions(request: &ProduceRequest) -> impl Iterator<Item = &PartitionProduceData> {
+    request.topic_data.iter().flat_map(|topic| &topic.partition_data)
+}
+
+fn lacks_records(request: &ProduceRequest) -> bool {
+    partitions(request).any(|partition| partition.records.is_none())
 }
 
 /// The answer about a topic that the client may not write to.
@@ -85,11 +142,10 @@ fn is_transactional(partition: &PartitionProduceData) -> bool {
 }
 
 fn refuse_all(request: &ProduceRequest, error: ErrorCode) -> Vec<ProducedPartition> {
-    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    partitions.map(|_| ProducedPartition::refused(error, None)).collect()
+    partitions(request).map(|_| ProducedPartition::refused(error, None)).collect()
 }
 
-fn to_domain(call: &Call<'_>, request: &ProduceRequest, acks: Acks) -> broker::ProduceRequest {
+fn batches(call: &Call<'_>, request: &ProduceRequest) -> Vec<ProducePartition> {
     let view = call.view();
     let partitions = request.topic_data.iter().flat_map(|topic| {
         let key = topics::key(&view, call.version >= BY_ID_SINCE, &topic.name, topic.topic_id);
@@ -99,6 +155,10 @@ fn to_domain(call: &Call<'_>, request: &ProduceRequest, acks: Acks) -> broker::P
             records: partition.records.clone().unwrap_or_else(Bytes::new),
         })
     });
+    partitions.collect()
+}
+
+fn to_domain(call: &Call<'_>, request: &ProduceRequest, acks: Acks) -> broker::ProduceRequest {
     broker::ProduceRequest {
         acks,
         timeout_ms: request.timeout_ms,
@@ -106,7 +166,7 @@ fn to_domain(call: &Call<'_>, request: &ProduceRequest, acks: Acks) -> broker::P
         identities: call.peer.identities.clone(),
         transaction: (request.transactional_id.as_deref())
             .map(|id| InTransaction { id: Arc::from(id), is_v2: call.version >= TRANSACTIONS_V2_SINCE }),
-        partitions: partitions.collect(),
+        partitions: batches(call, request),
     }
 }
 

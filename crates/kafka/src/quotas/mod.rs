@@ -149,6 +149,13 @@ impl Quotas {
         spent.unwrap_or(0)
     }
 
+    /// Whether a quota is set for what this client produces, or for the time that it takes.
+    pub(crate) fn limit_producer(&self, client: Client<'_>) -> bool {
+        [ClientQuotaType::Producer, ClientQuotaType::Request]
+            .into_iter()
+            .any(|quota| self.rule(quota, client).is_some())
+    }
+
     /// Counts records that were produced; for how many milliseconds the client has to wait.
     pub(crate) fn produced(&self, client: Client<'_>, bytes: impl FnOnce() -> usize) -> i32 {
         to_wire(self.spend(ClientQuotaType::Producer, client, || bytes() as f64))

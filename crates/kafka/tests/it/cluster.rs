@@ -121,7 +121,7 @@ async fn brokers(client: &mut Client) -> Vec<i32> {
     ids
 }
 
-fn fetch(topic_id: Uuid, replica: Option<(i32, i64)>) -> FetchRequest {
+pub(crate) fn fetch(topic_id: Uuid, replica: Option<(i32, i64)>) -> FetchRequest {
     let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     let (replica_id, replica_epoch) = replica.unwrap_or((-1, -1));
     FetchRequest {

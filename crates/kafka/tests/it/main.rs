@@ -24,6 +24,7 @@ mod quotas;
 mod requests;
 mod revoking;
 mod rights;
+mod runs;
 mod share;
 mod share_requests;
 mod throttling;

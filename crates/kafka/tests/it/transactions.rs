@@ -1,6 +1,8 @@
 //! Producers' transactions over sockets, in both versions: on one node, through its restart, and with coordinator and partitions on different ones.
 use crate::cluster::Cluster;
+use crate::connections::wait_until;
 use crate::node::Node;
+use crate::runs::{log_end, pipeline, result};
 use crate::share::GROUP;
 use crate::wire::{Client, PATIENCE, ask, builder, produce_request};
 use kafka_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
@@ -91,12 +93,16 @@ impl Writer {
         announced.await.0
     }
 
+    fn request(&self, topic: &str, sequence: i32) -> ProduceRequest {
+        let batch =
+            builder(&[(Some("/k"), Some("v"))]).producer(self.id, self.epoch, sequence).transactional();
+        let request = produce_request(topic, 0, -1, batch.build().expect("small").to_bytes());
+        ProduceRequest { transactional_id: Some(self.name.clone()), ..request }
+    }
+
     /// Sends a record without a word to the coordinator; the error and its text.
     async fn send(&mut self, leader: &mut Client, topic: &str) -> (ErrorCode, Option<Str>) {
-        let batch =
-            builder(&[(Some("/k"), Some("v"))]).producer(self.id, self.epoch, self.sequence).transactional();
-        let mut request = produce_request(topic, 0, -1, batch.build().expect("small").to_bytes());
-        request.transactional_id = Some(self.name.clone());
+        let request = self.request(topic, self.sequence);
         let version = if self.is_v2 { 12 } else { 9 };
         let sent = patiently(async || {
             let answer = ask!(leader, Produce version, request.clone())
@@ -409,4 +415,27 @@ async fn znodes_refuse_a_transaction_and_say_why() {
     }
     assert!(matches!(ensemble::Coordinator::get(&node.tree, "/k").await, Ok(None)));
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_that_arrive_together_begin_a_transaction_alone_and_go_on_with_it_together() {
+    let cluster = Cluster::with(SMALL).await;
+    cluster.create("t", &[1, 2]).await;
+    cluster.create("u", &[1]).await;
+    let mut leader = cluster.client(1).await;
+    let coordinator = find(&mut leader, 1, "w").await;
+    let mut writer = Writer::new(cluster.client(coordinator).await, "w", true, 600_000).await;
+    writer.write(&mut leader, "t").await;
+    let sent = [("t", 1), ("t", 2), ("u", 0), ("u", 1), ("t", 3)];
+    let bytes = pipeline(&mut leader, &sent.map(|(topic, sequence)| writer.request(topic, sequence)));
+    leader.write(&bytes).await;
+    for (_, sequence) in sent {
+        assert_eq!(result(&mut leader).await, (ErrorCode::NONE, i64::from(sequence)));
+    }
+    cluster.node(2).broker.stop_replicating();
+    let request = |sequence| ProduceRequest { timeout_ms: 600_000, ..writer.request("t", sequence) };
+    let bytes = pipeline(&mut leader, &[4, 5, 6].map(request));
+    leader.write(&bytes).await;
+    wait_until(|| log_end(cluster.node(1)) == 7).await;
+    cluster.stop().await;
 }

@@ -258,8 +258,8 @@ fn batches_that_were_appended_together_are_read_from_memory_as_from_the_file() {
     let logs = benches.each_ref().map(|bench| {
         let log = bench.open();
         for sizes in groups {
-            let batches = sizes.iter().map(|size| batch(&["a", &"b".repeat(*size)])).collect();
-            log.append_all(batches, 1, Origin::Client).expect("append");
+            let mut batches: Vec<_> = sizes.iter().map(|size| batch(&["a", &"b".repeat(*size)])).collect();
+            assert_eq!(log.append_run(&mut batches, 1, None).expect("append").batches, sizes.len());
         }
         log
     });

@@ -12,5 +12,6 @@ mod maintenance;
 mod model;
 mod producers;
 mod recovery;
+mod runs;
 mod transactions;
 mod transactions_model;

@@ -34,20 +34,8 @@ impl Transactions {
         within: &InTransaction,
         batches: &[ProducePartition],
     ) -> Vec<Admission> {
-        let candidate = |batch: &ProducePartition| {
-            let header = BatchHeader::parse(&batch.records).ok().filter(BatchHeader::is_transactional)?;
-            match self.partitions.source(&batch.topic, batch.partition).ok()? {
-                Source::Partition(partition) if !is_closed_to_producers(partition.topic()) => {
-                    Some(Candidate {
-                        partition,
-                        producer: Producer { id: header.producer_id, epoch: header.producer_epoch },
-                        first_sequence: header.base_sequence,
-                    })
-                }
-                _ => None,
-            }
-        };
-        let found = batches.iter().enumerate().filter_map(|(index, batch)| Some((index, candidate(batch)?)));
+        let found =
+            batches.iter().enumerate().filter_map(|(index, batch)| Some((index, self.candidate(batch)?)));
         let (places, candidates): (Vec<usize>, Vec<Candidate>) = found.unzip();
         let mut admissions = vec![Ok(None); batches.len()];
         for (place, admission) in places.into_iter().zip(self.admit(within, &candidates).await) {
@@ -60,6 +48,29 @@ impl Transactions {
             };
         }
         admissions
+    }
+
+    /// Whether [`Transactions::admit_batches`] would let all of them pass as they are: they go on with one producer's open transaction.
+    pub(crate) fn are_within_open(&self, batches: &[ProducePartition]) -> bool {
+        let mut first = None;
+        batches.iter().filter_map(|batch| self.candidate(batch)).all(
+            |Candidate { partition, producer, .. }| {
+                *first.get_or_insert(producer) == producer
+                    && partition.log().is_in_transaction(producer.id, producer.epoch)
+            },
+        )
+    }
+
+    fn candidate(&self, batch: &ProducePartition) -> Option<Candidate> {
+        let header = BatchHeader::parse(&batch.records).ok().filter(BatchHeader::is_transactional)?;
+        match self.partitions.source(&batch.topic, batch.partition).ok()? {
+            Source::Partition(partition) if !is_closed_to_producers(partition.topic()) => Some(Candidate {
+                partition,
+                producer: Producer { id: header.producer_id, epoch: header.producer_epoch },
+                first_sequence: header.base_sequence,
+            }),
+            _ => None,
+        }
     }
 
     /// The admission of each candidate, in order. One whose transaction is open in its partition passes without a question.

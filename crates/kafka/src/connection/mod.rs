@@ -1,11 +1,13 @@
 //! One connection: reads a request, has it answered, writes the response, and only then looks at the next request; of requests to the
-//! ensemble it looks at the next one while others are under way.
+//! ensemble it looks at the next one while others are under way, and produce requests that have arrived together are a `run`.
 //!
 //! Small responses are held while more requests are there to be read, and go out together before anything is waited for.
 //!
 //! Invariants: responses go out in the order of the requests; nothing is held while the connection waits, be it for bytes, for memory or for
-//! an answer; of clients one request at a time is in processing (reference 2.4); whatever a
+//! an answer; of clients one request or one run is in processing at a time (reference 2.4); whatever a
 //! client sends or leaves unsent ends this connection and harms no other; an idle connection is a task and a socket without buffers.
+mod run;
+
 use crate::api::{self, BadRequest, Inbound};
 use crate::budget::{Purse, RequestShare};
 use crate::entrance::{Entrance, Stage};
@@ -153,6 +155,9 @@ impl Held {
 /// What is left to be done for responses that the socket did not take at once.
 type Sending<'a> = Pin<Box<dyn Future<Output = Result<(), Fault>> + Send + 'a>>;
 
+/// Requests of a client that are being answered; false ends the connection.
+type Serving<'a> = Pin<Box<dyn Future<Output = Result<bool, Fault>> + Send + 'a>>;
+
 /// A request that has arrived, with its share of the memory.
 struct Arrived {
     inbound: Inbound,
@@ -258,7 +263,10 @@ impl Connection {
                 };
                 match arrived.is_for_ensemble() {
                     true => Either::Left(Box::pin(self.converse_with_ensemble(arrived))),
-                    false => Either::Right(Box::pin(self.answer_client(arrived))),
+                    false if self.may_begin_run(&arrived) => {
+                        Either::Right(Box::pin(self.answer_run(arrived)) as Serving<'_>)
+                    }
+                    false => Either::Right(Box::pin(self.answer_client(arrived)) as Serving<'_>),
                 }
             };
             match answering {
@@ -387,12 +395,7 @@ impl Connection {
             match answering.as_mut().now_or_never() {
                 Some(outcome) => outcome?,
                 None => {
-                    let sending = async {
-                        match write(&self.entrance, &self.stream, &mut self.held)? {
-                            Some(rest) => rest.await,
-                            None => Ok(()),
-                        }
-                    };
+                    let sending = flush(&self.entrance, &self.stream, &mut self.held);
                     // Both go on together: the request has begun and may hold what other clients wait for, while this one may not read.
                     let both = join(sending, answering);
                     let (sent, outcome) = if can_be_abandoned {
@@ -515,16 +518,10 @@ impl Connection {
     /// Reads until a whole request is there; `None` if the client has gone or has to. Can be dropped halfway.
     async fn next_request(&mut self) -> Result<Option<Arrived>, Fault> {
         loop {
-            if !self.has_share() {
-                let share = match self.share_at_once() {
-                    Some(share) => share,
-                    None => {
-                        self.flush().await?;
-                        // Boxed, as the answers: most requests need not wait.
-                        let Some(share) = Box::pin(self.share()).await else { return Ok(None) };
-                        share
-                    }
-                };
+            if !self.takes_share_at_once() {
+                self.flush().await?;
+                // Boxed, as the answers: most requests need not wait.
+                let Some(share) = Box::pin(self.share()).await else { return Ok(None) };
                 self.arriving = Arriving { share: Some(share), begun_ms: None };
             }
             if let Some(frame) = self.frames.next_frame()? {
@@ -582,13 +579,19 @@ impl Connection {
             || self.frames.partial_start().len() < size_of::<i16>()
     }
 
-    /// The share of the request that is arriving, if nothing has to be waited for.
-    fn share_at_once(&self) -> Option<RequestShare> {
+    /// The same once it has got its share, if nothing has to be waited for.
+    fn takes_share_at_once(&mut self) -> bool {
+        if self.has_share() {
+            return true;
+        }
         let purse = self.purse();
         if purse == Purse::Clients && self.entrance.door().is_none() {
-            return None;
+            return false;
         }
-        self.entrance.budget.request_at_once(purse, self.frames.partial_size().unwrap_or(0))
+        let size = self.frames.partial_size().unwrap_or(0);
+        let Some(share) = self.entrance.budget.request_at_once(purse, size) else { return false };
+        self.arriving = Arriving { share: Some(share), begun_ms: None };
+        true
     }
 
     /// Waits for the share of the request that is arriving; `None` if the connection has to end before that.
@@ -655,11 +658,8 @@ impl Connection {
     }
 
     /// Writes the responses that are held.
-    async fn flush(&mut self) -> Result<(), Fault> {
-        match write(&self.entrance, &self.stream, &mut self.held)? {
-            None => Ok(()),
-            Some(rest) => rest.await,
-        }
+    fn flush(&mut self) -> impl Future<Output = Result<(), Fault>> {
+        flush(&self.entrance, &self.stream, &mut self.held)
     }
 
     fn idle_patience(&self) -> Duration {
@@ -698,6 +698,14 @@ fn write<'a>(
     let mut outgoing = Outgoing::new(&entrance.budget, std::mem::take(held).pieces);
     let is_sent = send_at_once(&mut outgoing, stream)?;
     Ok((!is_sent).then(|| Box::pin(send_on(entrance, stream, outgoing)) as Sending<'a>))
+}
+
+/// [`Connection::flush`] for who has lent other parts of the connection.
+async fn flush(entrance: &Entrance, stream: &Stream, held: &mut Held) -> Result<(), Fault> {
+    match write(entrance, stream, held)? {
+        None => Ok(()),
+        Some(rest) => rest.await,
+    }
 }
 
 /// Writes as far as the socket takes it; whether that was everything.
