@@ -151,7 +151,9 @@ impl Session {
         if !self.opened.is_empty() {
             let count = self.opened.len().min(before);
             room.put_slice(&self.opened.split_to(count));
-            return Ok(Some(count));
+            if count == before {
+                return Ok(Some(count));
+            }
         }
         let step = self.run(&Task::Read, room)?;
         let count = before - room.remaining_mut();

@@ -251,3 +251,15 @@ async fn a_handshake_in_endless_small_records_is_refused_by_its_size() {
     let refused = refused.expect_err("it has no end");
     assert!(refused.to_string().contains("the handshake has more than"), "{refused}");
 }
+
+#[tokio::test]
+async fn a_read_takes_the_next_record_with_the_rest_of_one() {
+    use bytes::BufMut as _;
+    let (server, client) = pair().await;
+    // One write of the socket, with two records.
+    let sent = pattern(20_000, 0);
+    assert_eq!(client.try_write(&sent).expect("it has room"), sent.len());
+    let mut got = within(read_exact(&server, 10, 10)).await;
+    server.try_read_buf(&mut (&mut got).limit(17_000)).expect("it has arrived");
+    assert_eq!(got, sent[..17_010]);
+}
