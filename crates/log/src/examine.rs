@@ -90,6 +90,8 @@ pub struct Examined {
     checked: BTreeSet<i64>,
     /// Those of them that hold the marker of an abort.
     aborting: BTreeSet<i64>,
+    /// Files of work that was not finished, and indexes without their segment.
+    leftovers: Vec<PathBuf>,
 }
 
 impl Log {
@@ -115,9 +117,14 @@ impl Log {
             gapless: trust != Trust::Flushed,
             checked: BTreeSet::new(),
             aborting: BTreeSet::new(),
+            leftovers: Vec::new(),
         };
-        examined.finish_swaps()?;
-        examined.find_files()?;
+        let mut names = examined.names()?;
+        if names.iter().any(|(_, name)| name.ends_with(SWAP_SUFFIX)) {
+            examined.finish_swaps(names)?;
+            names = examined.names()?;
+        }
+        examined.find_files(names)?;
         examined.read_segments(trust)?;
         Ok(examined)
     }
@@ -212,10 +219,10 @@ impl Examined {
     }
 
     /// Completes compactions whose result was whole when the process stopped.
-    fn finish_swaps(&self) -> Result<(), LogError> {
+    fn finish_swaps(&self, names: Vec<(PathBuf, String)>) -> Result<(), LogError> {
         let (world, dir) = (&self.options.world, &self.options.dir);
         let mut results = Vec::new();
-        for (path, name) in self.names()? {
+        for (path, name) in names {
             let Some(inner) = name.strip_suffix(SWAP_SUFFIX) else { continue };
             match FileKind::parse(inner) {
                 Some((FileKind::Log, base)) => results.push(base),
@@ -259,11 +266,11 @@ impl Examined {
         world.disk.rename(&source, &target).map_err(|error| LogError::io("renaming", &source, error))
     }
 
-    /// Opens the segments.
-    fn find_files(&mut self) -> Result<(), LogError> {
+    /// Opens the segments, and notes what is left over.
+    fn find_files(&mut self, names: Vec<(PathBuf, String)>) -> Result<(), LogError> {
         let LogOptions { world, dir, .. } = &self.options;
-        for (_, name) in self.names()? {
-            match FileKind::parse(&name) {
+        for (_, name) in &names {
+            match FileKind::parse(name) {
                 Some((FileKind::Log, base)) => {
                     self.segments.insert(base, Arc::new(Segment::open(world, dir, base, "")?));
                 }
@@ -273,6 +280,11 @@ impl Examined {
                 _ => {}
             }
         }
+        let is_left = |name: &str| match FileKind::parse(name) {
+            Some((kind, base)) => kind != FileKind::Producers && !self.segments.contains_key(&base),
+            None => [DELETED_SUFFIX, CLEANED_SUFFIX, PART_SUFFIX].iter().any(|end| name.ends_with(end)),
+        };
+        self.leftovers = names.into_iter().filter(|(_, name)| is_left(name)).map(|(path, _)| path).collect();
         Ok(())
     }
 
@@ -427,19 +439,9 @@ impl Examined {
         Ok(())
     }
 
-    fn remove_leftovers(&mut self) -> Result<(), LogError> {
-        let mut changed = false;
-        for (path, name) in self.names()? {
-            let is_left = [DELETED_SUFFIX, CLEANED_SUFFIX, PART_SUFFIX].iter().any(|end| name.ends_with(end));
-            let is_orphaned = FileKind::parse(&name).is_some_and(|(kind, base)| {
-                kind != FileKind::Producers && !self.segments.contains_key(&base)
-            });
-            if is_left || is_orphaned {
-                remove_file(&self.options.world, &path)?;
-                changed = true;
-            }
-        }
-        if changed { self.sync_dir() } else { Ok(()) }
+    fn remove_leftovers(&self) -> Result<(), LogError> {
+        self.leftovers.iter().try_for_each(|path| remove_file(&self.options.world, path))?;
+        if self.leftovers.is_empty() { Ok(()) } else { self.sync_dir() }
     }
 
     /// Nothing behind damage can be kept: offsets would have a hole that was never compacted. The segments go before the damage does,

@@ -180,7 +180,8 @@ impl<E: IndexEntry> Index<E> {
             return Ok(());
         }
         let file = self.load(state)?;
-        if std::mem::take(&mut state.is_anew) {
+        // The files of idle partitions are empty, and cutting them would be a change for the file system all the same.
+        if std::mem::take(&mut state.is_anew) && file.length()? > 0 {
             file.set_len(0)?;
         }
         file.write_all_at(&state.pending, state.written * E::SIZE as u64)?;

@@ -387,3 +387,11 @@ fn a_log_that_was_opened_after_a_crash_holds_one_file_per_segment() {
     assert_eq!(held, log.segment_offsets().len());
     check_indexes(&log);
 }
+
+#[test]
+fn the_start_after_a_crash_changes_no_file_of_an_empty_log() {
+    let bench = Bench::new();
+    drop(bench.open());
+    bench.faults.dies_after.set(0.into()).expect("it is set once");
+    assert_eq!(bench.try_open(false, 0).expect("nothing is cut, renamed or removed").log_end_offset(), 0);
+}
