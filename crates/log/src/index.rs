@@ -13,8 +13,10 @@ use std::sync::Arc;
 
 /// Bytes of entries that wait in memory before they are written.
 const PENDING_BYTES: usize = 4096;
-/// A search reads the rest at once when this many entries are left.
+/// A search reads this many entries at once: a block.
 const SEARCH_BLOCK: u64 = 512;
+/// Of how many blocks the first entry is remembered: all of a segment of 2 GiB with the default `index.interval.bytes`.
+const FENCES_MAX: usize = 1024;
 /// The largest entry of any index, in bytes.
 const ENTRY_SIZE_MAX: usize = 34;
 
@@ -92,6 +94,10 @@ struct State<E> {
     last: Option<E>,
     /// What the file holds is of no use: the next write begins with an empty one.
     is_anew: bool,
+    /// The first entries of the file's blocks, by the numbers of these, as far as searches have read them: the next search reads one block.
+    fences: Vec<Option<E>>,
+    /// How often entries were taken back.
+    cuts: u32,
 }
 
 /// An index file.
@@ -105,8 +111,7 @@ pub(crate) struct Index<E> {
 impl<E: IndexEntry> Index<E> {
     /// An index at `path`; its file is opened or created at first use.
     pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Index<E> {
-        let state = State { file: None, written: 0, pending: Vec::new(), last: None, is_anew: false };
-        Index { path, disk, state: Mutex::new(state), entry: PhantomData }
+        Index { path, disk, state: Mutex::new(State::new()), entry: PhantomData }
     }
 
     /// The index's file.
@@ -222,19 +227,36 @@ impl<E: IndexEntry> Index<E> {
     }
 
     fn search(&self, belongs: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
-        let (file, written) = {
+        let (file, written, cuts) = {
             let mut state = self.state.lock();
             self.know(&mut state)?;
             let found = last_in(&state.pending, &belongs);
             if found.is_some() || state.is_anew {
                 return Ok(found);
             }
-            (self.load(&mut state)?, state.written)
+            (self.load(&mut state)?, state.written, state.cuts)
         };
-        let (low, high) = narrow(&*file, written, &belongs)?;
-        let mut block = vec![0; (high - low) as usize * E::SIZE];
+        let low = narrow(written, |block| Ok(belongs(&self.fence(&*file, block, cuts)?)))?;
+        let mut block = vec![0; SEARCH_BLOCK.min(written - low) as usize * E::SIZE];
         file.read_exact_at(&mut block, low * E::SIZE as u64)?;
         Ok(last_in(&block, &belongs))
+    }
+
+    /// The first entry of a block, for a search that has begun after so many cuts. The disk is read without the lock, which appends need.
+    fn fence(&self, file: &dyn File, block: u64, cuts: u32) -> io::Result<E> {
+        let place = block as usize;
+        if let Some(Some(known)) = self.state.lock().fences.get(place) {
+            return Ok(*known);
+        }
+        let entry = read_entry(file, block * SEARCH_BLOCK)?;
+        let mut state = self.state.lock();
+        if state.cuts == cuts && place < FENCES_MAX {
+            if state.fences.len() <= place {
+                state.fences.resize(place + 1, None);
+            }
+            state.fences[place] = Some(entry);
+        }
+        Ok(entry)
     }
 
     /// Visits the entries whose key is at least `key`, in their order. A truncation meanwhile ends that early.
@@ -258,7 +280,7 @@ impl<E: IndexEntry> Index<E> {
         let is_recent = pending.get(..E::SIZE).is_some_and(|first| E::decode(first).key() <= key);
         let mut next = match is_recent {
             true => written,
-            false => narrow(&*file, written, &|entry: &E| entry.key() < key)?.0,
+            false => narrow(written, |block| Ok(read_entry::<E>(&*file, block * SEARCH_BLOCK)?.key() < key))?,
         };
         let mut block = Vec::new();
         while next < written {
@@ -279,6 +301,7 @@ impl<E: IndexEntry> Index<E> {
         let mut state = self.state.lock();
         self.write_pending(&mut state)?;
         let file = self.load(&mut state)?;
+        state.note_cut();
         while let Some(last) = state.last {
             if !drop_entry(&last) {
                 break;
@@ -294,7 +317,9 @@ impl<E: IndexEntry> Index<E> {
 
     /// Forgets all entries. The file stays as it is until [`Index::write`]; what is added until then waits in memory.
     pub(crate) fn restart(&self) {
-        *self.state.lock() = State { file: None, written: 0, pending: Vec::new(), last: None, is_anew: true };
+        let mut state = self.state.lock();
+        *state = State { is_anew: true, cuts: state.cuts, ..State::new() };
+        state.note_cut();
     }
 
     /// Closes the file until it is used again. Not for an index whose file may be renamed.
@@ -302,32 +327,46 @@ impl<E: IndexEntry> Index<E> {
         let mut state = self.state.lock();
         self.write_pending(&mut state)?;
         state.file = None;
+        state.fences = Vec::new();
         Ok(())
     }
 }
 
 impl<E: IndexEntry> State<E> {
+    fn new() -> State<E> {
+        State {
+            file: None,
+            written: 0,
+            pending: Vec::new(),
+            last: None,
+            is_anew: false,
+            fences: Vec::new(),
+            cuts: 0,
+        }
+    }
+
+    fn note_cut(&mut self) {
+        self.fences = Vec::new();
+        self.cuts = self.cuts.wrapping_add(1);
+    }
+
     fn count(&self) -> u64 {
         self.written + (self.pending.len() / E::SIZE) as u64
     }
 }
 
-/// A block of entries: those below it belong, those from its end on don't.
-fn narrow<E: IndexEntry>(
-    file: &dyn File,
-    count: u64,
-    belongs: &impl Fn(&E) -> bool,
-) -> io::Result<(u64, u64)> {
-    let (mut low, mut high) = (0, count);
-    while high - low > SEARCH_BLOCK {
+/// The place of the first entry of the last block that begins with one that belongs, among so many entries; else 0.
+fn narrow(count: u64, mut begins_within: impl FnMut(u64) -> io::Result<bool>) -> io::Result<u64> {
+    let (mut low, mut high) = (0, count.div_ceil(SEARCH_BLOCK));
+    while high - low > 1 {
         let middle = low + (high - low) / 2;
-        if belongs(&read_entry::<E>(file, middle)?) {
+        if begins_within(middle)? {
             low = middle;
         } else {
             high = middle;
         }
     }
-    Ok((low, high))
+    Ok(low * SEARCH_BLOCK)
 }
 
 fn read_entry<E: IndexEntry>(file: &dyn File, index: u64) -> io::Result<E> {
@@ -421,6 +460,27 @@ mod tests {
         assert_eq!((index.count().expect("a count"), index.last().expect("none")), (0, None));
         index.append(entry(4)).expect("appended");
         assert_eq!(index.floor(99).expect("a search"), Some(entry(4)));
+    }
+
+    #[test]
+    fn what_a_search_has_learnt_ends_with_the_entries() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let index = index(dir.path());
+        let forgetting: [&dyn Fn(); 2] =
+            [&|| index.truncate_while(|_| true).expect("cut"), &|| index.restart()];
+        for forget in forgetting {
+            for step in [10, 1] {
+                forget();
+                for number in 0..3000 {
+                    index
+                        .append(OffsetEntry { relative_offset: number * step, position: number })
+                        .expect("appended");
+                }
+                index.write().expect("written");
+                let found = index.floor(i64::from(2500 * step)).expect("a search");
+                assert_eq!(found.map(|entry| entry.position), Some(2500));
+            }
+        }
     }
 
     #[test]

@@ -276,3 +276,20 @@ fn batches_that_were_appended_together_are_read_from_memory_as_from_the_file() {
         }
     }
 }
+
+#[test]
+fn a_reader_far_behind_costs_as_few_reads_in_a_long_segment_as_in_a_short_one() {
+    let [short, long] = [500, 20_000].map(|count| {
+        let base = Bench::without_tail();
+        let bench = Bench { config: LogConfig { index_interval_bytes: 0, ..base.config.clone() }, ..base };
+        let log = bench.open();
+        log.append_run(&mut vec![batch(&["a"]); count], 0, None).expect("append");
+        log.roll().expect("its index is written");
+        let limits = ReadLimits { max_bytes: 1000, at_least_one: true, until: i64::MAX };
+        let next = log.read(100, limits).expect("a read").next_offset.expect("whole batches");
+        let before = bench.faults.reads.load(Ordering::Relaxed);
+        assert_eq!(log.read(next, limits).expect("a read").base_offset(), Some(next));
+        bench.faults.reads.load(Ordering::Relaxed) - before
+    });
+    assert_eq!(long, short);
+}
