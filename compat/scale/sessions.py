@@ -14,10 +14,15 @@ from scale.pipe import CLOSE, CREATE, EXISTS, GET_DATA, SESSION_MS, SET_DATA, SE
 from scale.step import PATIENCE, ROOM, Meter, Step
 
 FULL = 100_000
-# Fewer than a node lets wait to be accepted, and than one address has ports for.
-AT_A_TIME, OF_ONE_NODE = 50, 25_000
+# Fewer than a node lets wait to be accepted.
+AT_A_TIME = 50
+OF_ONE_ADDRESS = 2_000
+# Python has a name for it from 3.12 on.
+IP_BIND_ADDRESS_NO_PORT = 24
 EVENT = struct.pack(">i", -1)
 PATH = "/watched"
+EMPTIED = raw.text(PATH) + struct.pack(">ii", 0, -1)
+LONE_WRITES = 2_000
 
 
 class Share:
@@ -33,11 +38,22 @@ class Share:
             one.sendall(request)
         assert all(raw.receive_frame(one)[12:16] == bytes(4) for one in sockets)
 
+    def _connect(self) -> socket.socket:
+        """From several addresses: once half the ports of one are taken, the system searches long for the next."""
+        host, port = self.address.rsplit(":", 1)
+        one = socket.socket()
+        one.settimeout(PATIENCE)
+        one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        one.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
+        one.bind((f"127.0.0.{1 + len(self.sockets) // OF_ONE_ADDRESS}", 0))
+        one.connect((host, int(port)))
+        return one
+
     def open(self) -> None:
         """Connects them all."""
         request = raw.frame(struct.pack(">iqiqi16x", 0, 0, SESSION_MS, 0, 16))
         while left := self.count - len(self.sockets):
-            lot = [raw.connect(self.address, PATIENCE) for _ in range(min(left, AT_A_TIME))]
+            lot = [self._connect() for _ in range(min(left, AT_A_TIME))]
             for one in lot:
                 one.sendall(request)
             assert all(raw.receive_frame(one)[8:16] != bytes(8) for one in lot)
@@ -70,7 +86,7 @@ def obey(share: Share, orders: Connection) -> None:
 
 def crowd(size: int) -> Iterator[Step]:
     """On as many nodes and client processes as the limit of open files asks for at the full size."""
-    count = max(3, -(-FULL // min(OF_ONE_NODE, ROOM)))
+    count = max(3, -(-FULL // ROOM))
     ends: list[Connection] = []
     processes = []
 
@@ -80,12 +96,17 @@ def crowd(size: int) -> Iterator[Step]:
         for end in ends:
             end.recv()
 
+    def write_alone() -> None:
+        for _ in range(LONE_WRITES):
+            pipe.one(SET_DATA, EMPTIED)
+
     def fire() -> None:
-        pipe.one(SET_DATA, raw.text(PATH) + struct.pack(">ii", 0, -1))
+        pipe.one(SET_DATA, EMPTIED)
         everybody("hear")
 
     with Cluster(count, SETTINGS) as cluster:
-        meter, pipe = Meter(cluster.nodes.values()), Pipe(cluster.address(1, "zk"))
+        follower = min(set(cluster.ids) - {cluster.wait_leader()})
+        meter, pipe = Meter(cluster.nodes.values()), Pipe(cluster.address(follower, "zk"))
         pipe.one(CREATE, raw.create_body(PATH))
         try:
             for number, node in enumerate(cluster.ids):
@@ -97,10 +118,12 @@ def crowd(size: int) -> Iterator[Step]:
                 ends.append(ours)
             yield meter.step(f"opened, at {count} nodes", lambda: everybody("open"))
             yield meter.idle()
+            yield meter.step(f"one more writes {LONE_WRITES:,} times through a follower (1 is a straight line)", write_alone)
             yield meter.step("a tenth of them asks ten times", lambda: everybody("work"))
             yield meter.step("half of them watch one znode", lambda: everybody("watch"))
             yield meter.step("those watches fire", fire)
-            yield meter.step("closed", lambda: everybody("close"))
+            everybody("watch")
+            yield meter.step("closed, half of them with that watch", lambda: everybody("close"))
         finally:
             for process in processes:
                 process.kill()

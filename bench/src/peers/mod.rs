@@ -59,6 +59,9 @@ pub(crate) struct Arguments {
     /// Only workloads whose name contains this; may be given several times
     #[arg(long, value_name = "SUBSTRING")]
     only: Vec<String>,
+    /// So many turns for each side of each workload; a difference of a tenth takes a dozen to show
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    turns: Option<u16>,
     /// Go on with a run that was stopped: leave out what this version was measured with already
     #[arg(long)]
     resume: bool,
@@ -88,7 +91,10 @@ pub(crate) struct ReportArguments {
 
 /// Measures and writes the report.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let workloads = workloads(arguments.quick);
+    let mut workloads = workloads(arguments.quick);
+    if let Some(turns) = arguments.turns {
+        workloads.iter_mut().for_each(|workload| workload.rounds = turns.into());
+    }
     if arguments.list {
         workloads.iter().for_each(|workload| println!("{}", workload.name));
         return Ok(());
