@@ -19,17 +19,18 @@ impl Order {
         }
     }
 
-    /// Takes the leader's verdicts about the asks from `number` on, which were sent at `sent_ms`, and gives the answers that are due.
+    /// Takes the leader's verdicts about the asks from `number` on, and gives the answers that are due. The leader knows now what was
+    /// heard of sessions until `reported_ms`.
     pub(crate) fn settle(
         &self,
         state: &State,
         leader_epoch: i32,
         number: i64,
         verdicts: Vec<Verdict>,
-        sent_ms: u64,
+        reported_ms: u64,
     ) {
         let mut sequencer = self.sequencer.lock();
-        self.contact_ms.fetch_max(sent_ms, Ordering::Relaxed);
+        self.contact_ms.fetch_max(reported_ms, Ordering::Relaxed);
         if sequencer.forwards.decide(leader_epoch, number, verdicts) {
             self.wakes.decided();
         }

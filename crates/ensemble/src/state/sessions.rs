@@ -114,7 +114,7 @@ pub(crate) struct Sessions {
     tracked: DenseMap<SessionId, Tracked>,
     /// The sessions that nodes opened for themselves, by node.
     of_nodes: BTreeMap<i32, BTreeSet<SessionId>>,
-    buckets: BTreeMap<u64, Vec<SessionId>>,
+    buckets: BTreeMap<u64, BTreeSet<SessionId>>,
     /// The sessions that no other node knows, if this node keeps any.
     pub(crate) local: Option<Box<LocalSessions>>,
 }
@@ -142,7 +142,7 @@ impl Sessions {
             tracked.timeout_ms = timeout_ms;
             let before_ms = std::mem::replace(&mut tracked.bucket_ms, bucket_ms);
             self.leave_bucket(id, before_ms);
-            self.buckets.entry(bucket_ms).or_default().push(id);
+            self.buckets.entry(bucket_ms).or_default().insert(id);
             return;
         }
         // A session that was this node's own affair so far keeps its connection.
@@ -157,7 +157,7 @@ impl Sessions {
             reported_ms: 0,
         };
         self.tracked.insert(id, tracked);
-        self.buckets.entry(bucket_ms).or_default().push(id);
+        self.buckets.entry(bucket_ms).or_default().insert(id);
         if let Some(node) = opened_by(id) {
             self.of_nodes.entry(node).or_default().insert(id);
         }
@@ -197,10 +197,7 @@ impl Sessions {
             }
             tracked.closing = false;
             tracked.bucket_ms = ((now_ms + tracked.timeout_ms()) / self.tick_ms + 1) * self.tick_ms;
-            self.buckets.entry(tracked.bucket_ms).or_default().push(*id);
-        }
-        for ids in self.buckets.values_mut() {
-            ids.sort_unstable();
+            self.buckets.entry(tracked.bucket_ms).or_default().insert(*id);
         }
     }
 
@@ -398,7 +395,7 @@ impl Sessions {
                 // the proposal was lost with a leadership.
                 let next = bucket_ms.max(now_ms + self.tick_ms);
                 tracked.bucket_ms = next;
-                self.buckets.entry(next).or_default().push(id);
+                self.buckets.entry(next).or_default().insert(id);
             }
         }
         expired
@@ -425,7 +422,7 @@ impl Sessions {
     /// Takes a session out of its bucket.
     fn leave_bucket(&mut self, id: SessionId, bucket_ms: u64) {
         if let Some(ids) = self.buckets.get_mut(&bucket_ms) {
-            ids.retain(|other| *other != id);
+            ids.remove(&id);
             if ids.is_empty() {
                 self.buckets.remove(&bucket_ms);
             }

@@ -5,6 +5,7 @@
 use crate::core::Core;
 use crate::order::{Outgoing, Verdict, decode_verdict};
 use crate::tasks::lease;
+use crate::tasks::reports::Reports;
 use kafka_wire::messages::EnvelopeRequest;
 use kafka_wire::messages::forwarded::{ForwardedAsks, ForwardedVerdicts};
 use kafka_wire::{Request, Response, Str};
@@ -22,6 +23,8 @@ const ASKS_MAX: usize = 1_000;
 const BYTES_MAX: usize = 4 << 20;
 /// A leader that answers within this time is near: it is worth waiting for its answer before a few more asks are sent.
 const NEAR_MS: u64 = 5;
+/// So many reports go with asks between two heartbeats at most.
+const REPORTS_PER_HEARTBEAT: u64 = 4;
 /// The version of Envelope and of what is in it.
 const VERSION: i16 = 0;
 
@@ -31,6 +34,8 @@ struct Flight {
     first: i64,
     count: usize,
     sent_ms: u64,
+    /// When the last report left, with it or before it.
+    reported_ms: u64,
     calling: Calling,
 }
 
@@ -41,6 +46,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut is_near = false;
     let mut heartbeat = tokio::time::interval(Duration::from_millis(lease::look_ms(&core.config)));
     heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut reports = Reports::new(lease::look_ms(&core.config) / REPORTS_PER_HEARTBEAT);
     let mut stopping = core.stopping();
     loop {
         if core.stopped() {
@@ -61,7 +67,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             let due = core.order.take_due(asked, ASKS_MAX, BYTES_MAX);
             let Some(outgoing) = due else { break };
             let after = last_sent(&flights, outgoing.leader_epoch);
-            let Some(flight) = send(&core, outgoing, after) else {
+            let Some(flight) = send(&core, &mut reports, outgoing, after) else {
                 // Where the leader is may not be known yet; asking again at once would keep this thread from learning it.
                 let backoff = Duration::from_millis(core.config.cluster.retry_backoff_ms);
                 pause_until = tokio::time::Instant::now() + backoff;
@@ -74,9 +80,11 @@ pub(crate) async fn run(core: Arc<Core>) {
             () = core.wakes.until_forward() => {}
             () = tokio::time::sleep_until(pause_until), if is_paused => {}
             _ = heartbeat.tick() => {
+                reports.make_due();
                 let following = core.order.following();
                 if let Some((_, leader_epoch)) = following.filter(|_| flights.len() < IN_FLIGHT_MAX) {
-                    flights.extend(send(&core, Outgoing { leader_epoch, first: 0, asks: Vec::new() }, 0));
+                    let nothing = Outgoing { leader_epoch, first: 0, asks: Vec::new() };
+                    flights.extend(send(&core, &mut reports, nothing, 0));
                 }
             }
             answer = next_answer(&mut flights) => {
@@ -85,6 +93,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 if let Some((flight, answer)) = answer
                     && !settle(&core, &flight, answer)
                 {
+                    reports.make_due();
                     // What was behind it on the same connection shares its fate, also behind a mere sign of life.
                     let lost = flights.drain(..).filter(|flight| flight.count > 0);
                     core.order.send_again(lost.map(|flight| (flight.leader_epoch, flight.first)));
@@ -125,7 +134,7 @@ fn last_sent(flights: &VecDeque<Flight>, leader_epoch: i32) -> i64 {
 
 /// Sends an envelope, which the leader may take only after the ask number `after`; `None` if the leader is another one by now, or its address
 /// is not known.
-fn send(core: &Arc<Core>, outgoing: Outgoing, after: i64) -> Option<Flight> {
+fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64) -> Option<Flight> {
     let Outgoing { leader_epoch, first, asks } = outgoing;
     let leader = core.order.following().filter(|(_, epoch)| *epoch == leader_epoch);
     let Some(address) = leader.and_then(|(leader, _)| core.replica.address_of(leader)) else {
@@ -134,7 +143,8 @@ fn send(core: &Arc<Core>, outgoing: Outgoing, after: i64) -> Option<Flight> {
         }
         return None;
     };
-    let heard_of = core.state.take_heard_of();
+    let sent_ms = core.world.clock.monotonic_ms();
+    let (heard_of, reported_ms) = reports.next(leader_epoch, sent_ms, || core.state.take_heard_of());
     let own = core.order.own();
     let message = ForwardedAsks {
         cluster_id: core.replica.cluster_id().as_deref().map(Str::from),
@@ -157,9 +167,8 @@ fn send(core: &Arc<Core>, outgoing: Outgoing, after: i64) -> Option<Flight> {
         }
     };
     let envelope = Request::Envelope(EnvelopeRequest { request_data: data, ..Default::default() });
-    let sent_ms = core.world.clock.monotonic_ms();
     let calling = core.replica.forward(&address, VERSION, envelope)?;
-    Some(Flight { leader_epoch, first, count, sent_ms, calling })
+    Some(Flight { leader_epoch, first, count, sent_ms, reported_ms, calling })
 }
 
 /// Takes an envelope's answer; false if there is none.
@@ -173,6 +182,6 @@ fn settle(core: &Arc<Core>, flight: &Flight, answer: Option<ForwardedVerdicts>) 
         core.state.forget_reports();
         return false;
     };
-    core.order.settle(&core.state, flight.leader_epoch, flight.first, verdicts, flight.sent_ms);
+    core.order.settle(&core.state, flight.leader_epoch, flight.first, verdicts, flight.reported_ms);
     true
 }

@@ -21,6 +21,7 @@ mod lease;
 mod members;
 mod probes;
 mod reaper;
+mod reports;
 mod settling;
 mod snapshots;
 mod timer;

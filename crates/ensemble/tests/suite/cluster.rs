@@ -62,7 +62,7 @@ async fn write(session: &Session, request: Request) -> Result<(Zxid, Vec<OpResul
     outcome.result.map(|results| (outcome.zxid, results))
 }
 
-async fn sync(session: &Session) {
+pub(crate) async fn sync(session: &Session) {
     let (send, synced) = oneshot::channel();
     session.sync(Box::new(move |outcome, _| {
         let _ = send.send(outcome);

@@ -1,5 +1,6 @@
 //! The tests of the crate `ensemble` from the outside, in one binary.
 mod cluster;
+mod crowd;
 mod damage;
 mod faults;
 mod members;
