@@ -5,6 +5,7 @@
 //! that other nodes don't know. Nothing here knows who leads, what is in flight, or where the log lies.
 //!
 //! Lock order: the tree, watches, sessions, then a subscriber's own outbox.
+mod audience;
 mod clients;
 mod local;
 mod outcome;

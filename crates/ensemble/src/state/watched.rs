@@ -19,15 +19,16 @@ impl Watched {
         one.into_iter().chain(several.into_iter().flatten())
     }
 
-    /// Whether the path is new.
-    pub(super) fn insert(&mut self, path: Arc<str>) -> bool {
+    pub(super) fn insert(&mut self, path: Arc<str>) {
         *self = match self {
-            Watched::Several(Some(paths)) => return paths.insert(path),
-            Watched::One(one) if *one == path => return false,
+            Watched::Several(Some(paths)) => {
+                paths.insert(path);
+                return;
+            }
+            Watched::One(one) if *one == path => return,
             Watched::One(one) => Watched::Several(Some(Box::new([one.clone(), path].into()))),
             Watched::Several(None) => Watched::One(path),
         };
-        true
     }
 
     pub(super) fn remove(&mut self, path: &str) {

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a watch belongs to a connection, never to the log; both directions (path to watcher, watcher to paths) always
 //! agree; a one-shot watch is used up by the first event that matches it, also when READ permission keeps the event back.
+use super::audience::Audience;
 use super::sieve::Sieve;
 use super::watched::Watched;
 use crate::state::subscriber::{Subscriber, WatchEvent};
@@ -88,13 +89,13 @@ struct Watcher {
 /// The table. The caller holds the tree's lock, so that tables and tree move together.
 #[derive(Default)]
 pub struct Watches {
-    by_path: HashMap<Arc<str>, Vec<(WatcherId, u8)>>,
+    by_path: HashMap<Arc<str>, Audience>,
     /// The keys of `by_path`.
     sieve: Sieve,
     by_watcher: DenseMap<WatcherId, Watcher>,
     next: u64,
-    /// How many (path, watcher) pairs hold a recursive watch; ancestors are looked up only if there is one.
-    recursive: usize,
+    /// The [top](top_of) of each recursive watch. Every broker has some, and most writes are below none of them.
+    recursive: Sieve,
     /// In how many tables of ZooKeeper's the pairs would be together, as `mntr` counts them.
     count: usize,
     /// Watchers that are no clients, of which there are a few at most.
@@ -150,28 +151,17 @@ impl Watches {
                 Arc::from(path)
             }
         };
-        // A path may have thousands of watchers; only one that is among them already has to be looked for.
-        let is_new = watcher.paths.insert(key.clone());
-        let entries = self.by_path.entry(key).or_default();
-        let known = if is_new { None } else { entries.iter().position(|(other, _)| *other == id) };
-        let position = known.unwrap_or_else(|| {
-            entries.push((id, 0));
-            entries.len() - 1
-        });
-        let bits = &mut entries[position].1;
-        let (before, added) = (*bits, kind.bit() & !*bits);
-        *bits |= added;
-        self.count += tables(*bits) - tables(before);
-        if added & RECURSIVE != 0 {
-            self.recursive += 1;
+        watcher.paths.insert(key.clone());
+        let before = self.by_path.entry(key).or_default().add(id, kind.bit());
+        self.count += tables(before | kind.bit()) - tables(before);
+        if kind.bit() & !before == RECURSIVE {
+            self.recursive.add(top_of(path));
         }
     }
 
     /// Whether the watcher has a watch of that type on exactly that path.
     pub fn contains(&self, id: WatcherId, path: &str, of: WatcherType) -> bool {
-        self.by_path
-            .get(path)
-            .is_some_and(|entries| entries.iter().any(|(other, bits)| *other == id && bits & of.bits() != 0))
+        self.bits(path, id) & of.bits() != 0
     }
 
     /// Removes the watcher's watches of that type on that path; false if there was none.
@@ -201,7 +191,7 @@ impl Watches {
         if !self.sieve.rules_out(path) {
             self.collect(path, exact, &mut targets);
         }
-        if kind != EventKind::ChildrenChanged && self.recursive > 0 {
+        if kind != EventKind::ChildrenChanged && self.may_be_watched_from_above(path) {
             for ancestor in ancestors_of(path) {
                 if !self.sieve.rules_out(ancestor) {
                     self.collect(ancestor, RECURSIVE, &mut targets);
@@ -246,11 +236,12 @@ impl Watches {
 
     /// Every path that clients watch, with its watchers (`wchp`), but for those who only wait for its children to change; walks the whole table.
     pub fn paths(&self) -> impl Iterator<Item = (&str, Vec<WatcherId>)> {
-        self.by_path.iter().filter_map(|(path, entries)| {
-            let is_shown =
-                |id: &WatcherId, bits: u8| bits & DATA_TABLE != 0 && !self.disregarded.contains(id);
-            let shown: Vec<WatcherId> =
-                entries.iter().filter(|(id, bits)| is_shown(id, *bits)).map(|(id, _)| *id).collect();
+        self.by_path.iter().filter_map(|(path, audience)| {
+            let mut shown = Vec::new();
+            audience.list(DATA_TABLE, &mut shown);
+            shown.retain(|id| !self.disregarded.contains(id));
+            shown.sort_unstable();
+            shown.dedup();
             (!shown.is_empty()).then_some((path.as_ref(), shown))
         })
     }
@@ -261,66 +252,58 @@ impl Watches {
     }
 
     fn bits(&self, path: &str, id: WatcherId) -> u8 {
-        let mut entries = self.by_path.get(path).into_iter().flatten();
-        entries.find(|(other, _)| *other == id).map_or(0, |(_, bits)| *bits)
+        self.by_path.get(path).map_or(0, |audience| audience.bits(id))
+    }
+
+    fn may_be_watched_from_above(&self, path: &str) -> bool {
+        !self.recursive.rules_out(top_of(path)) || !self.recursive.rules_out("/")
     }
 
     /// Appends who waits at `path` for one of `wanted`, and uses up one-shot watches among them.
     fn collect(&mut self, path: &str, wanted: u8, targets: &mut Vec<WatcherId>) {
-        let Some(entries) = self.by_path.get_mut(path) else { return };
-        let used_up = wanted & ONE_SHOT;
-        let mut emptied = Vec::new();
-        entries.retain_mut(|(id, bits)| {
-            if *bits & wanted != 0 {
-                targets.push(*id);
-            }
-            let before = *bits;
-            *bits &= !used_up;
-            self.count -= tables(before) - tables(*bits);
-            if *bits == 0 {
-                emptied.push(*id);
-            }
-            *bits != 0
-        });
-        if entries.is_empty() {
-            self.by_path.remove(path);
-            self.sieve.remove(path);
-        }
-        for id in emptied {
-            if let Some(watcher) = self.by_watcher.get_mut(&id) {
+        let Some(audience) = self.by_path.get_mut(path) else { return };
+        audience.list(wanted, targets);
+        audience.take_from_all(wanted & ONE_SHOT, |id, before, after| {
+            self.count -= tables(before) - tables(after);
+            if after == 0
+                && let Some(watcher) = self.by_watcher.get_mut(&id)
+            {
                 watcher.paths.remove(path);
             }
+        });
+        if audience.is_empty() {
+            self.by_path.remove(path);
+            self.sieve.remove(path);
         }
     }
 
     /// Clears bits of one (path, watcher) pair, keeping the counts; the reverse direction is the caller's.
     fn take_bits(&mut self, path: &str, id: WatcherId, bits: u8) -> bool {
-        let Some(entries) = self.by_path.get_mut(path) else { return false };
-        let Some(position) = entries.iter().position(|(other, _)| *other == id) else { return false };
-        let before = entries[position].1;
-        let taken = before & bits;
-        entries[position].1 &= !taken;
-        self.count -= tables(before) - tables(entries[position].1);
-        if taken & RECURSIVE != 0 {
-            self.recursive -= 1;
+        let Some(audience) = self.by_path.get_mut(path) else { return false };
+        let before = audience.take(id, bits);
+        self.count -= tables(before) - tables(before & !bits);
+        if before & bits & RECURSIVE != 0 {
+            self.recursive.remove(top_of(path));
         }
-        if entries[position].1 == 0 {
-            entries.swap_remove(position);
-        }
-        if entries.is_empty() {
+        if audience.is_empty() {
             self.by_path.remove(path);
             self.sieve.remove(path);
         }
-        taken != 0
+        before & bits != 0
     }
 
     fn drop_path_if_unused(&mut self, id: WatcherId, path: &str) {
-        let used =
-            self.by_path.get(path).is_some_and(|entries| entries.iter().any(|(other, _)| *other == id));
-        if !used && let Some(watcher) = self.by_watcher.get_mut(&id) {
+        if self.bits(path, id) == 0
+            && let Some(watcher) = self.by_watcher.get_mut(&id)
+        {
             watcher.paths.remove(path);
         }
     }
+}
+
+/// A path up to the end of its first name.
+fn top_of(path: &str) -> &str {
+    path.bytes().skip(1).position(|byte| byte == b'/').map_or(path, |length| &path[..=length])
 }
 
 /// The paths of the znodes above one, from the root on.
@@ -398,7 +381,7 @@ mod tests {
         watches.add(id, "/a", WatchKind::Persistent);
         fire(&mut watches, EventKind::Deleted, "/a");
         assert_eq!(taken(&seen).len(), 1);
-        assert_eq!(watches.by_path["/a"], [(id, PERSISTENT)], "the persistent one stays");
+        assert_eq!(watches.bits("/a", id), PERSISTENT, "the persistent one stays");
     }
 
     #[test]
@@ -441,7 +424,8 @@ mod tests {
         watches.forget(id);
         fire(&mut watches, EventKind::Deleted, "/b");
         assert!(taken(&seen).is_empty());
-        assert_eq!((watches.count, watches.recursive, watches.by_path.len()), (0, 0, 0));
+        assert_eq!((watches.count, watches.by_path.len()), (0, 0));
+        assert!(!watches.may_be_watched_from_above("/a/b"));
     }
 
     /// The numbers are those of ZooKeeper 3.9.5.
@@ -465,5 +449,36 @@ mod tests {
         assert_eq!(watches.summary(), WatchesSummary { watchers: 1, paths: 3, watches: 3 });
         watches.forget(own);
         assert_eq!((watches.of_clients(), watches.disregarded.len()), (5, 0));
+    }
+
+    #[test]
+    fn a_recursive_watch_at_any_height_outlives_others_of_its_branch() {
+        for watched in ["/", "/ü", "/ü/b", "/ü/b/c"] {
+            let (mut watches, id, seen) = table();
+            for path in [watched, "/ü/other", "/ü/other"] {
+                watches.add(id, path, WatchKind::Recursive);
+            }
+            watches.remove(id, "/ü/other", WatcherType::Any);
+            fire(&mut watches, EventKind::Created, "/ü/b/c");
+            assert_eq!(taken(&seen).len(), 1, "{watched}");
+            watches.forget(id);
+            assert!(!watches.may_be_watched_from_above("/ü/b/c"));
+        }
+    }
+
+    #[test]
+    fn each_of_a_crowd_with_several_watches_hears_of_a_delete_once() {
+        let (mut watches, _, seen) = table();
+        let crowd: Vec<WatcherId> = (0..100).map(|_| watches.register(seen.clone())).collect();
+        for id in &crowd {
+            watches.add(*id, "/a", WatchKind::Data);
+            watches.add(*id, "/a", WatchKind::Children);
+        }
+        watches.add(crowd[0], "/a", WatchKind::Persistent);
+        watches.forget(crowd[1]);
+        assert_eq!(watches.summary(), WatchesSummary { watchers: 99, paths: 1, watches: 99 });
+        fire(&mut watches, EventKind::Deleted, "/a");
+        assert_eq!((taken(&seen).len(), watches.of_clients()), (99, 2));
+        assert_eq!(crowd.iter().flat_map(|id| watches.paths_of(*id)).count(), 1);
     }
 }
