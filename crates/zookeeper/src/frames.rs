@@ -7,6 +7,8 @@ use bytes::{Buf, Bytes, BytesMut};
 
 /// How large a piece of memory is at least and at most that bytes of the socket go to when no long frame is under way.
 const PIECE_BYTES: (usize, usize) = (8 * 1024, 64 * 1024);
+/// The first piece: most connections wake for one small request, and tens of thousands may do so at once.
+const FIRST_PIECE_BYTES: usize = 512;
 /// A piece that took no more reads than the first is followed by a larger one, one that took as many as the second by a smaller.
 const PIECE_READS: (u32, u32) = (2, 8);
 /// The most that is reserved ahead for a frame whose length is known but whose bytes have not arrived.
@@ -37,7 +39,7 @@ pub(crate) struct Frames {
 impl Frames {
     /// No bytes yet; frames may have up to `max` bytes.
     pub(crate) fn new(max: u32) -> Frames {
-        Frames { buffer: BytesMut::new(), max, piece_bytes: PIECE_BYTES.0, reads: 0 }
+        Frames { buffer: BytesMut::new(), max, piece_bytes: FIRST_PIECE_BYTES, reads: 0 }
     }
 
     /// Changes how many bytes a frame may have from now on.
@@ -57,9 +59,9 @@ impl Frames {
         if self.buffer.capacity() - self.buffer.len() < missing.max(self.piece_bytes / 2) {
             self.piece_bytes = match self.reads {
                 0 => self.piece_bytes,
-                reads if reads <= PIECE_READS.0 => (self.piece_bytes * 2).min(PIECE_BYTES.1),
+                reads if reads <= PIECE_READS.0 => (self.piece_bytes * 2).clamp(PIECE_BYTES.0, PIECE_BYTES.1),
                 reads if reads >= PIECE_READS.1 => (self.piece_bytes / 2).max(PIECE_BYTES.0),
-                _ => self.piece_bytes,
+                _ => self.piece_bytes.max(PIECE_BYTES.0),
             };
             self.reads = 0;
             self.buffer.reserve(missing.max(self.piece_bytes));
@@ -149,7 +151,7 @@ mod tests {
         let mut held = Vec::new();
         for _ in 0..10_000 {
             let room = frames.room();
-            assert!(room.capacity() - room.len() >= PIECE_BYTES.0 / 2);
+            assert!(room.capacity() - room.len() >= FIRST_PIECE_BYTES / 2);
             room.extend_from_slice(&[0, 0, 0, 1, 9]);
             held.push(frames.next_frame());
         }
@@ -169,5 +171,11 @@ mod tests {
         };
         assert_eq!(arrive(&mut frames, 30_000, 20), PIECE_BYTES.1);
         assert_eq!(arrive(&mut frames, 20, 50_000), PIECE_BYTES.0);
+    }
+
+    #[test]
+    fn one_small_request_takes_little_memory() {
+        let mut frames = frames(&[0, 0, 0, 1, 9]);
+        assert!(frames.room().capacity() < 1024);
     }
 }
