@@ -2,6 +2,7 @@
 //!
 //! Decompression is streamed through a reader, so nothing is allocated from a size that the input only claims; who
 //! reads to the end bounds the total by [`DECOMPRESSED_BYTES_MAX`].
+use crate::lz4_reader::Lz4Reader;
 use crate::records::RecordFault;
 use crate::zstd_reader::ZstdReader;
 use flate2::bufread::MultiGzDecoder;
@@ -152,7 +153,7 @@ pub(crate) fn reader<'a>(codec: Codec, input: &'a [u8]) -> Result<Box<dyn Read +
         Codec::None => Box::new(input),
         Codec::Gzip => Box::new(MultiGzDecoder::new(input)),
         Codec::Snappy => Box::new(SnappyReader::new(input)),
-        Codec::Lz4 => Box::new(lz4::Decoder::new(input).map_err(undecodable)?),
+        Codec::Lz4 => Box::new(Lz4Reader::new(input).map_err(undecodable)?),
         Codec::Zstd => Box::new(ZstdReader::new(input).map_err(undecodable)?),
     })
 }
@@ -274,6 +275,17 @@ mod tests {
                 compressed.len()
             };
             assert!(size(high) < size(fast), "{codec:?}");
+        }
+    }
+
+    #[test]
+    fn no_codec_takes_a_payload_whose_end_is_missing() {
+        for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+            let whole = Compression::new(codec).compress(&[7; 100]).unwrap();
+            for missing in 1..=8 {
+                let found = codec.expand(&whole[..whole.len() - missing], 100);
+                assert!(found.is_err(), "{codec:?} without {missing} bytes");
+            }
         }
     }
 }

@@ -28,6 +28,7 @@ pub mod id;
 pub mod identity;
 mod index;
 mod load;
+mod lz4_reader;
 mod marker;
 pub mod meta;
 mod offset_map;

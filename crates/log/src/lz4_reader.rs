@@ -1,0 +1,95 @@
+//! Reads an lz4 frame where it lies, with a context that a thread keeps. The library's own reader copies its input, makes new buffers for each
+//! frame, and takes a frame without an end for a whole one.
+use lz4::liblz4::{
+    LZ4F_VERSION, LZ4F_createDecompressionContext, LZ4F_decompress, LZ4F_freeDecompressionContext,
+    LZ4FDecompressionContext, check_error,
+};
+use std::cell::Cell;
+use std::io::{self, Read};
+
+thread_local! {
+    /// One that has read a frame to its end, and so is ready for the next. It holds two blocks: 128 KiB with Kafka's clients, 8 MiB at most.
+    static CONTEXT: Cell<Option<Context>> = const { Cell::new(None) };
+}
+
+struct Context(LZ4FDecompressionContext);
+
+impl Context {
+    fn new() -> io::Result<Context> {
+        let mut context = LZ4FDecompressionContext(std::ptr::null_mut());
+        // SAFETY: the call writes one pointer to a place that outlives it.
+        check_error(unsafe { LZ4F_createDecompressionContext(&mut context, LZ4F_VERSION) })?;
+        Ok(Context(context))
+    }
+}
+
+impl Drop for Context {
+    fn drop(&mut self) {
+        // SAFETY: the library has made the context, and nobody else has it.
+        unsafe { LZ4F_freeDecompressionContext(self.0) };
+    }
+}
+
+/// Decompresses the first frame; as in Kafka, nobody looks at what follows it.
+pub(crate) struct Lz4Reader<'a> {
+    rest: &'a [u8],
+    /// None after the frame's end, and after an error.
+    context: Option<Context>,
+}
+
+impl<'a> Lz4Reader<'a> {
+    pub(crate) fn new(input: &'a [u8]) -> io::Result<Lz4Reader<'a>> {
+        Ok(Lz4Reader { rest: input, context: Some(CONTEXT.take().map_or_else(Context::new, Ok)?) })
+    }
+}
+
+impl Read for Lz4Reader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(context) = self.context.take_if(|_| !buffer.is_empty()) {
+            let (mut produced, mut consumed) = (buffer.len(), self.rest.len());
+            let (to, from) = (buffer.as_mut_ptr(), self.rest.as_ptr());
+            // SAFETY: both pointers are good for the lengths beside them. Without options the library copies what it needs of either later.
+            let missing = check_error(unsafe {
+                LZ4F_decompress(context.0, to, &mut produced, from, &mut consumed, std::ptr::null())
+            })?;
+            self.rest = self.rest.get(consumed..).unwrap_or_default();
+            match (missing, consumed + produced) {
+                (0, _) => CONTEXT.set(Some(context)),
+                (_, 0) => {
+                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the lz4 frame has no end"));
+                }
+                _ => self.context = Some(context),
+            }
+            if produced > 0 {
+                return Ok(produced);
+            }
+        }
+        Ok(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Codec;
+    use lz4::{BlockMode, BlockSize, EncoderBuilder};
+    use std::io::Write;
+
+    #[test]
+    fn frames_of_every_kind_follow_each_other_and_broken_ones() {
+        let content: Vec<u8> = (0..300_000_u32).map(|at| (at / 7) as u8).collect();
+        for size in [BlockSize::Max64KB, BlockSize::Max4MB, BlockSize::Max256KB] {
+            for (mode, told) in [(BlockMode::Linked, content.len() as u64), (BlockMode::Independent, 0)] {
+                let mut builder = EncoderBuilder::new();
+                builder.block_size(size.clone()).block_mode(mode).content_size(told);
+                let mut encoder = builder.build(Vec::new()).expect("an encoder");
+                encoder.write_all(&content).expect("compresses");
+                let (frame, _) = encoder.finish();
+                let expand = |input: &[u8]| Codec::Lz4.expand(input, 1 << 20).ok().flatten();
+                assert!(expand(&frame).is_some_and(|found| found == content));
+                assert_eq!(expand(&frame[..frame.len() / 2]), None);
+                assert_eq!(Codec::Lz4.expand(&frame, 10), Ok(None), "left in the middle");
+                assert!(expand(&[&frame[..], b"more"].concat()).is_some_and(|found| found == content));
+            }
+        }
+    }
+}
