@@ -70,7 +70,7 @@ pub struct LogConfig {
     pub timestamp_after_max_ms: i64,
     /// `producer.id.expiration.ms`: an idle producer id is forgotten after this.
     pub producer_id_expiration_ms: i64,
-    /// How many flushed bytes of a segment the system's memory is left with. For a log whose content is in memory in another form
+    /// How many of the last flushed bytes the system's memory is left with. For a log whose content is in memory in another form
     /// anyway; `u64::MAX` leaves it to the system, as readers that catch up need it.
     pub page_cache_bytes: u64,
 }

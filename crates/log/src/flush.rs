@@ -36,15 +36,28 @@ impl Log {
 
     fn sync_range(&self, from: i64, target: i64) -> Result<(), LogError> {
         let active = self.active().base_offset;
-        let cached = self.config().page_cache_bytes;
         // The segment before may have been closed since its content was flushed; then its indexes are still due.
         for segment in self.segments_from(from.saturating_sub(1)) {
             if segment.base_offset < target {
                 segment.sync(segment.base_offset < active)?;
-                segment.forget_all_but(cached);
             }
         }
+        self.shorten_page_cache(target);
         self.sync_new_files(from)
+    }
+
+    /// Leaves the system's memory with the last `page_cache_bytes` of the segments that begin below `flushed`.
+    fn shorten_page_cache(&self, flushed: i64) {
+        let mut keep = self.config().page_cache_bytes;
+        if keep == u64::MAX {
+            return;
+        }
+        for (_, segment) in self.segments.read().range(..flushed).rev() {
+            if !segment.forget_all_but(keep) && keep == 0 {
+                return;
+            }
+            keep = keep.saturating_sub(segment.size());
+        }
     }
 
     /// Makes new files' names durable, and the producer snapshots that came with them.

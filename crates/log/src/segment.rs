@@ -339,16 +339,17 @@ impl Segment {
         Ok(())
     }
 
-    /// After a flush: lets the system use the memory of all but the last `keep` bytes for something else.
-    pub(crate) fn forget_all_but(&self, keep: u64) {
+    /// After a flush: lets the system use the memory of all but the last `keep` bytes for something else. False if it was told so before.
+    pub(crate) fn forget_all_but(&self, keep: u64) -> bool {
         let end = self.size().saturating_sub(keep);
         // The system keeps pages in groups that lie at multiples of their size, and lets go of whole groups only.
-        let end = end - end % FORGET_BYTES;
+        let end = if keep == 0 { end } else { end - end % FORGET_BYTES };
         let from = self.forgotten.load(Ordering::Relaxed);
         if end > from {
             self.file.forget(from, end - from);
             self.forgotten.store(end, Ordering::Relaxed);
         }
+        end > from
     }
 
     /// The largest timestamp; looked up once in a segment that was not written by this process.

@@ -147,6 +147,20 @@ fn only_what_is_flushed_and_far_behind_the_end_is_let_go_of() {
 }
 
 #[test]
+fn the_ends_of_earlier_segments_are_let_go_of_too() {
+    let mut bench = Bench::without_tail();
+    let one = batch(&[&"x".repeat(1000)]);
+    let size = one.size() as u64;
+    bench.config = LogConfig { page_cache_bytes: 2 * size, segment_bytes: size, ..bench.config };
+    let log = bench.open();
+    for count in 1..10_u64 {
+        log.append(one.clone(), 0, Origin::Client).expect("append");
+        log.flush().expect("flush");
+        assert_eq!(bench.faults.forgotten.load(Ordering::Relaxed), count.saturating_sub(2) * size);
+    }
+}
+
+#[test]
 fn segments_roll_by_record_time() {
     let mut bench = Bench::new();
     bench.config = LogConfig { segment_ms: 1000, ..bench.config };
