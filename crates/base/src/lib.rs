@@ -4,6 +4,7 @@
 //! reads a clock, opens a file or draws a random number except through [`World`]. A simulator replaces `World` and
 //! owns everything that could differ between two runs.
 pub mod clock;
+mod descriptors;
 pub mod disk;
 mod histogram;
 pub mod lock;
@@ -17,6 +18,7 @@ pub mod worker;
 use std::sync::Arc;
 
 pub use clock::{Clock, SystemClock};
+pub use descriptors::Descriptors;
 pub use disk::{Disk, File, OpenMode, Space, SystemDisk};
 pub use histogram::Histogram;
 pub use lock::{Mutex, RwLock};

@@ -3,6 +3,7 @@
 //!
 //! Invariant: the second socket has the port of the first. A machine without IPv6 has one socket.
 use crate::LOCAL_HOST;
+use base::Descriptors;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpStream};
@@ -103,15 +104,21 @@ impl Sockets<TcpListener> {
     /// The next connection to any of them. Can be dropped halfway.
     ///
     /// # Errors
-    /// The system has none to give.
+    /// The system has none to give, or it was closed because the last descriptors are kept for files.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        match &self.second {
+        let (socket, remote) = match &self.second {
             None => self.first.accept().await,
             Some(second) => tokio::select! {
                 accepted = self.first.accept() => accepted,
                 accepted = second.accept() => accepted,
             },
+        }?;
+        if Descriptors::of_process().is_ok_and(|all| all.is_reserved(&socket)) {
+            return Err(io::Error::other(format!(
+                "too many open files: {remote} is turned away, because logs need the last ones; raise the limit (ulimit -n, LimitNOFILE)"
+            )));
         }
+        Ok((socket, remote))
     }
 }
 

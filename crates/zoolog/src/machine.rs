@@ -1,5 +1,5 @@
 //! What the process asks of the machine itself: its name and addresses, more open files, which signals it was started to ignore.
-use base::{SparingDisk, World};
+use base::{Descriptors, SparingDisk, World};
 use std::ffi::{CStr, CString};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
@@ -71,11 +71,11 @@ fn host_name() -> io::Result<CString> {
     CString::new(&buffer[..length]).map_err(io::Error::other)
 }
 
-/// The machine, for a process that may have any number of partitions. A quarter of its descriptors is left to connections.
+/// The machine, for a process that may have any number of partitions.
 pub(crate) fn world() -> World {
-    match raise_open_files() {
-        Ok(limit) => {
-            let disk = SparingDisk::new(usize::try_from(limit - limit / 4).unwrap_or(usize::MAX));
+    match Descriptors::raise() {
+        Ok(descriptors) => {
+            let disk = SparingDisk::new(descriptors.for_files());
             World { disk: Arc::new(disk), ..World::system() }
         }
         Err(error) => {
@@ -83,21 +83,6 @@ pub(crate) fn world() -> World {
             World::system()
         }
     }
-}
-
-/// Lets the process open as many files as the machine's administrator allows. Returns the limit.
-fn raise_open_files() -> io::Result<u64> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the struct is writable and of the type that the call fills.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    limit.rlim_cur = limit.rlim_max;
-    // SAFETY: the struct is initialized.
-    if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(limit.rlim_cur)
 }
 
 /// Whether the process ignores a signal, as whoever started it can arrange.
@@ -143,8 +128,8 @@ mod tests {
 
     #[test]
     fn open_files_are_raised_to_the_hard_limit() {
-        let limit = raise_open_files().expect("the limit can be set");
-        assert!(limit > 0);
-        assert_eq!(raise_open_files().expect("again"), limit);
+        let limit = Descriptors::raise().expect("the limit can be set");
+        assert!(limit.for_files() > 0);
+        assert_eq!(Descriptors::of_process().expect("the limit").for_files(), limit.for_files());
     }
 }

@@ -66,8 +66,7 @@ impl Identity {
 
 impl ClosableFile {
     pub(super) fn open(ledger: &Arc<Ledger>, path: &Path, mode: OpenMode) -> io::Result<Arc<ClosableFile>> {
-        ledger.make_room();
-        let held = Held::Open(Descriptor::of(SystemFile::open(path, mode)?));
+        let held = Held::Open(Descriptor::of(ledger.open(|| SystemFile::open(path, mode))?));
         let id = ledger.new_id();
         let file = Arc::new_cyclic(|itself| ClosableFile {
             ledger: ledger.clone(),
@@ -89,7 +88,7 @@ impl ClosableFile {
 
     /// Opens it again if need be.
     pub(super) fn descriptor(&self) -> io::Result<Arc<Descriptor>> {
-        self.if_open().map_or_else(|| self.ledger.reopen(|| self.reopen()), Ok)
+        self.if_open().map_or_else(|| self.ledger.open(|| self.reopen()), Ok)
     }
 
     fn if_open(&self) -> Option<Arc<Descriptor>> {

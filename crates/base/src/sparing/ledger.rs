@@ -80,15 +80,14 @@ impl Ledger {
         found.values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Closes idle files until there is room for one more.
-    pub(super) fn make_room(&self) {
+    /// Opens a file, after idle ones have made room for it.
+    pub(super) fn open<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         while self.open_count() >= self.open_max && self.close_one() {}
+        self.insist(open)
     }
 
-    /// Opens a file again, in the place of an idle one if the system has no descriptor to give. New files get no such place: most are
-    /// closed soon, and a flood of connections would take one after the other.
-    pub(super) fn reopen<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        self.make_room();
+    /// Does what takes a descriptor, in the place of an idle file if the system has none to give.
+    pub(super) fn insist<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
             match open() {
                 Err(error) if is_about_descriptors(&error) && self.close_one() => {}

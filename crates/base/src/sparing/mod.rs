@@ -41,7 +41,7 @@ impl Disk for SparingDisk {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        SystemDisk.read_dir(path)
+        self.ledger.insist(|| SystemDisk.read_dir(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -51,16 +51,16 @@ impl Disk for SparingDisk {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let _removed = self.hold(path);
-        SystemDisk.remove_file(path)
+        self.ledger.insist(|| SystemDisk.remove_file(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         self.ledger.below(path).iter().for_each(|file| file.abandon());
-        SystemDisk.remove_dir_all(path)
+        self.ledger.insist(|| SystemDisk.remove_dir_all(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.sync_dir(path)
+        self.ledger.insist(|| SystemDisk.sync_dir(path))
     }
 
     fn exists(&self, path: &Path) -> bool {

@@ -143,7 +143,7 @@ fn idle_files_make_room_when_the_system_has_no_descriptor() {
     let case = Case::new();
     let file = case.create("idle");
     let tries = Cell::new(0);
-    let refused = case.disk.ledger.reopen(|| {
+    let refused = case.disk.ledger.open(|| {
         tries.set(tries.get() + 1);
         Err::<(), _>(io::Error::from_raw_os_error(libc::EMFILE))
     });

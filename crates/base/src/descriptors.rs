@@ -1,0 +1,65 @@
+//! How the descriptors of the process are shared out between files and connections.
+//!
+//! The system always gives the lowest free number. So the highest ones stay free for files if no client's connection may keep one of them.
+use std::io;
+use std::os::fd::AsRawFd;
+
+/// How many descriptors the process may have.
+#[derive(Clone, Copy, Debug)]
+pub struct Descriptors(u64);
+
+impl Descriptors {
+    /// As it is now.
+    pub fn of_process() -> io::Result<Descriptors> {
+        limits().map(|limits| Descriptors(limits.rlim_cur))
+    }
+
+    /// Lets the process have as many as the machine's administrator allows.
+    pub fn raise() -> io::Result<Descriptors> {
+        let mut limits = limits()?;
+        limits.rlim_cur = limits.rlim_max;
+        // SAFETY: the struct is initialized.
+        if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limits) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(Descriptors(limits.rlim_cur))
+    }
+
+    /// How many files may stay open, so that a quarter is left to connections.
+    pub fn for_files(self) -> usize {
+        usize::try_from(self.0 - self.0 / 4 - self.reserved()).unwrap_or(usize::MAX)
+    }
+
+    /// Whether this is one of those that no client's connection may keep.
+    pub fn is_reserved(self, descriptor: &impl AsRawFd) -> bool {
+        u64::from(descriptor.as_raw_fd().unsigned_abs()) >= self.0 - self.reserved()
+    }
+
+    fn reserved(self) -> u64 {
+        (self.0 / 16).min(256)
+    }
+}
+
+fn limits() -> io::Result<libc::rlimit> {
+    let mut limits = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the struct is writable and of the type that the call fills.
+    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limits) } != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(limits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_have_a_quarter_beside_the_files_and_their_reserve() {
+        for (limit, reserve) in [(1024, 64), (100_000, 256)] {
+            let all = Descriptors(limit as u64);
+            assert!(all.is_reserved(&(limit - reserve)) && !all.is_reserved(&(limit - reserve - 1)));
+            assert_eq!(limit - reserve - all.for_files() as i32, limit / 4);
+        }
+        assert!(!Descriptors(libc::RLIM_INFINITY).is_reserved(&i32::MAX));
+    }
+}
