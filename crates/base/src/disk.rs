@@ -392,7 +392,8 @@ impl Disk for SystemDisk {
             let entry = entry?;
             entries.push(Entry { path: entry.path(), is_dir: entry.file_type()?.is_dir() });
         }
-        entries.sort_by(|left, right| left.path.cmp(&right.path));
+        // Within one folder bytes have the order of paths, and are compared several times sooner.
+        entries.sort_unstable_by(|left, right| left.path.as_os_str().cmp(right.path.as_os_str()));
         Ok(entries)
     }
 

@@ -266,7 +266,9 @@ impl<'a> Live<'a> {
     /// incarnation, so that partitions are led once per start; the controller's first one, until its duties are done.
     fn publish(&mut self, view: &Arc<ClusterView>, is_done: bool) {
         let is_controller = self.elected.is_some();
-        self.publishes |= if is_controller { is_done } else { !leads_from_before(view, self.node_id()) };
+        if !self.publishes {
+            self.publishes = if is_controller { is_done } else { !leads_from_before(view, self.node_id()) };
+        }
         if self.publishes {
             self.shared.view.send_replace(view.clone());
         }

@@ -147,14 +147,16 @@ impl LogDir {
 
     /// The partitions' folders, by name. Folders that wait for deletion are left out; see [`LogDir::doomed_folders`].
     pub fn logs(&self) -> Result<Vec<FoundLog>, LogError> {
-        let mut found = Vec::new();
-        for (dir, name) in self.folders()? {
-            if let FolderName::Partition(partition) = name {
-                let metadata = PartitionMetadata::read(&*self.world.disk, &dir)?;
-                found.push(FoundLog { dir, partition, topic_id: metadata.map(|metadata| metadata.topic_id) });
-            }
-        }
-        Ok(found)
+        self.logs_in_turn()?.collect()
+    }
+
+    /// The same for who may not need them all: a folder is looked into when its turn comes.
+    pub fn logs_in_turn(&self) -> Result<impl Iterator<Item = Result<FoundLog, LogError>>, LogError> {
+        Ok(self.folders()?.into_iter().filter_map(|(dir, name)| {
+            let FolderName::Partition(partition) = name else { return None };
+            let metadata = PartitionMetadata::read(&*self.world.disk, &dir);
+            Some(metadata.map(|read| FoundLog { dir, partition, topic_id: read.map(|read| read.topic_id) }))
+        }))
     }
 
     /// Folders that were given away for deletion, now or before a restart.

@@ -22,7 +22,10 @@ impl Log {
     /// Opens or creates a partition's folder. That a new folder is there is the caller's to make durable, once for many of them.
     pub fn open(options: LogOptions) -> Result<Log, LogError> {
         let LogOptions { world, dir, .. } = &options;
-        world.disk.create_dir_all(dir).map_err(|error| LogError::io("creating", dir, error))?;
+        // Even in vain, creating takes a lock of the data folder, which all threads of a start share.
+        if !world.disk.exists(dir) {
+            world.disk.create_dir_all(dir).map_err(|error| LogError::io("creating", dir, error))?;
+        }
         Log::examine(options, Trust::Flushed)?.open()
     }
 

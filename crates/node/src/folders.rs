@@ -155,9 +155,12 @@ fn used_partition<'a>(
     logs: &'a [Arc<LogDir>],
 ) -> Result<Option<(&'a LogDir, FoundLog)>, FolderError> {
     for dir in logs {
-        for found in dir.logs()?.into_iter().filter(|found| found.partition.topic != ensemble::ZNODES_TOPIC) {
+        for found in dir.logs_in_turn()? {
+            let found = found?;
             let list = |source| LogError::Io { action: "listing", path: found.dir.clone(), source };
-            if !world.disk.read_dir(&found.dir).map_err(list)?.is_empty() {
+            if found.partition.topic != ensemble::ZNODES_TOPIC
+                && !world.disk.read_dir(&found.dir).map_err(list)?.is_empty()
+            {
                 return Ok(Some((dir, found)));
             }
         }

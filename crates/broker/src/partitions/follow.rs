@@ -9,13 +9,10 @@ use hashbrown::HashMap;
 use log::TopicPartition;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
-
-/// Between the marks of two new folders, each of which takes flushes: thousands of new partitions must not keep an idle node busy.
-const MARK_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a view changed for those who build on partitions.
 #[derive(Clone)]
@@ -222,7 +219,7 @@ impl Partitions {
             }
         }
         let opened = names.iter().filter_map(|(topic, index)| self.get(topic, *index));
-        mark_later(self.world.workers, opened.collect());
+        self.marks.make_later(self.world.workers, opened);
         if first {
             let took_ms = self.world.clock.monotonic_ms().saturating_sub(begun);
             tracing::info!(partitions = count, took_ms, "partitions loaded");
@@ -391,31 +388,6 @@ impl Partitions {
         for (folder, path) in self.folders.doomed() {
             remove_later(self.world.workers, folder, path, Duration::ZERO);
         }
-    }
-}
-
-/// Marks new partitions' folders with their topics, one after another with pauses, and without blocking the runtime.
-fn mark_later(workers: Workers, partitions: Vec<Arc<Partition>>) {
-    // A partition that is deleted meanwhile isn't kept for its mark.
-    let partitions: Vec<Weak<Partition>> = partitions.iter().map(Arc::downgrade).collect();
-    let marking = async move {
-        for partition in partitions {
-            let Some(partition) = partition.upgrade().filter(|partition| !partition.log().is_marked()) else {
-                continue;
-            };
-            let mark = move || {
-                // A disk that fails takes the log offline.
-                if let Err(error) = partition.log().mark_folder() {
-                    tracing::debug!(%partition, %error, "a folder isn't marked with its topic");
-                }
-            };
-            drop(workers.blocking(mark).await);
-            tokio::time::sleep(MARK_PAUSE).await;
-        }
-    };
-    // Without a runtime nothing goes on in the background; the first batch of each marks its folder.
-    if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        drop(runtime.spawn(marking));
     }
 }
 

@@ -7,6 +7,7 @@ mod clean;
 mod folders;
 mod follow;
 mod made;
+mod marks;
 mod moving;
 mod settings;
 mod upkeep;
@@ -82,6 +83,7 @@ pub(crate) struct Partitions {
     has_absent: AtomicBool,
     cleaner: clean::CleanerState,
     moves: moving::Moves,
+    marks: marks::Marks,
     /// Held by whoever changes the set of partitions; true once it is closed for good.
     changing: Mutex<bool>,
     /// The view that the partitions follow.
@@ -113,6 +115,7 @@ impl Partitions {
             has_absent: AtomicBool::new(false),
             cleaner: clean::CleanerState::default(),
             moves: moving::Moves::default(),
+            marks: marks::Marks::new(),
             changing: Mutex::new(false),
             applied,
         })

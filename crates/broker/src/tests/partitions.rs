@@ -67,6 +67,21 @@ async fn new_folders_are_marked_with_their_topic_one_after_another_with_pauses()
     assert!(begun.elapsed() >= Duration::from_millis(200), "thousands would keep the node busy");
 }
 
+#[tokio::test(start_paused = true)]
+async fn topics_that_come_one_by_one_wait_for_each_others_marks() {
+    let node = Setup::new(&[]).start().await;
+    let begun = tokio::time::Instant::now();
+    for number in 0..30 {
+        node.cluster.put(&format!("t{number}"), 1, &[]);
+        node.settle().await;
+    }
+    let is_marked = |number| node.broker.partition_for_test(&format!("t{number}"), 0).log().is_marked();
+    while !(0..30).all(is_marked) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert!(begun.elapsed() >= Duration::from_secs(3), "by the clock of the test, which only pauses move");
+}
+
 #[tokio::test]
 async fn an_empty_folder_without_a_mark_is_served_and_marked_before_its_first_batch() {
     let setup = Setup::new(&[]);
