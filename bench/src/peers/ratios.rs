@@ -15,6 +15,15 @@ pub(crate) struct Comparison<'a> {
     pub(crate) ratio: Option<Ratio>,
 }
 
+impl Comparison<'_> {
+    /// The ratio for a row that also shows both medians: their quotient, with the range of the paired ratios.
+    ///
+    /// The median of the paired ratios can favour one side while the two medians favour the other.
+    pub(crate) fn ratio_of_medians(&self) -> Option<Ratio> {
+        Some(Ratio { median: self.ours / self.theirs?, ..self.ratio? })
+    }
+}
+
 /// Ratios of all turns.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Ratio {
@@ -126,6 +135,17 @@ mod tests {
         let comparisons = comparisons(&record);
         assert_eq!(comparisons[0].ratio, Some(Ratio { median: 2.5, least: 1.0, most: 3.0 }));
         assert_eq!((comparisons[0].ours, comparisons[0].theirs), (30.0, Some(10.0)));
+    }
+
+    #[test]
+    fn the_ratio_next_to_two_medians_agrees_with_them() {
+        let mut record = record();
+        let runs = |values: [f64; 3]| values.map(|value| vec![Figure::lower("latency", value)]).to_vec();
+        record.ours = runs([1.0, 6.0, 8.0]);
+        record.theirs = runs([2.0, 3.0, 16.0]);
+        let comparisons = comparisons(&record);
+        assert_eq!(comparisons[0].ratio, Some(Ratio { median: 0.5, least: 0.5, most: 2.0 }));
+        assert_eq!(comparisons[0].ratio_of_medians(), Some(Ratio { median: 2.0, least: 0.5, most: 2.0 }));
     }
 
     #[test]

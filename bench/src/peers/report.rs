@@ -208,7 +208,7 @@ fn group_table<'a>(text: &mut String, name: &str, records: impl Iterator<Item = 
     put(
         text,
         format_args!(
-            "## {name}\n\n| workload | figure | Zoolog | peer | ratio, median (least - most) |\n|---|---|---|---|---|\n"
+            "## {name}\n\n| workload | figure | Zoolog | peer | ratio of the medians (range over paired runs) |\n|---|---|---|---|---|\n"
         ),
     );
     for record in records {
@@ -228,7 +228,7 @@ fn row(text: &mut String, workload: &str, comparison: &Comparison<'_>) {
             comparison.figure,
             number(comparison.ours),
             comparison.theirs.map_or("-".to_owned(), number),
-            ratio(comparison.ratio)
+            ratio(comparison.ratio_of_medians())
         ),
     );
 }

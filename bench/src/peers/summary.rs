@@ -15,51 +15,47 @@ const END: &str = "<!-- figures: end -->\n";
 
 /// What a row says, and the workload and figure that it shows.
 const ROWS: [(&str, &str, &str); 21] = [
-    ("znodes created a second, one node", "zk/create/100B/32x32/1node", PER_SECOND),
-    ("the same, three nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
-    ("znodes read a second, three nodes", "zk/get/100B/32x32/3nodes", PER_SECOND),
-    ("a lone write, median", "zk/create/100B/1x1/1node", P50_US),
-    ("a lone multi of ten writes, median, three nodes", "zk/multi10/100B/1x1/3nodes", P50_US),
-    ("a write at half of ZooKeeper's full load, p99, three nodes", "zk/create/100B/open/3nodes", P99_US),
-    ("memory with a million znodes", "zk/znodes-1000000/100B/1node", RSS_MIB),
+    ("create throughput (znodes/s), 1 node", "zk/create/100B/32x32/1node", PER_SECOND),
+    ("create throughput (znodes/s), 3 nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
+    ("read throughput (znodes/s), 3 nodes", "zk/get/100B/32x32/3nodes", PER_SECOND),
+    ("single-client write latency, median, 1 node", "zk/create/100B/1x1/1node", P50_US),
+    ("single-client multi of 10 writes, median, 3 nodes", "zk/multi10/100B/1x1/3nodes", P50_US),
+    ("write latency at half of ZooKeeper's peak load, p99, 3 nodes", "zk/create/100B/open/3nodes", P99_US),
+    ("memory with 1 million znodes", "zk/znodes-1000000/100B/1node", RSS_MIB),
     ("memory with 10,000 sessions", "zk/sessions-10000/1node", RSS_MIB),
-    ("no writes after the leader was killed", "zk/recovery/3nodes", TOOK_MS),
+    ("write outage after kill -9 of the leader", "zk/recovery/3nodes", TOOK_MS),
     (
-        "records of 1 KiB produced a second, acks=all, three nodes",
+        "produce throughput (1 KiB records/s), acks=all, 3 nodes",
         "kafka/produce/1KiB/none/acks=all/1p/3nodes",
         PER_SECOND,
     ),
     (
-        "the same with zstd, one node, per second of processor time",
+        "produce throughput with zstd (records per CPU-second), 1 node",
         "kafka/produce/1KiB/zstd/acks=all/1p/1node",
         PER_CPU_SECOND,
     ),
     (
-        "records read by who catches up, per second of processor time",
+        "catch-up consumer throughput (records per CPU-second), 1 node",
         "kafka/catch-up/1KiB/none/acks=1/1p/1node",
         PER_CPU_SECOND,
     ),
     (
-        "from producer to consumer at 100,000 records a second, p99",
+        "end-to-end latency at 100,000 records/s, p99, 1 node",
         "kafka/end-to-end/100k-per-s/100B/acks=all/1node",
         P99_US,
     ),
-    ("2,000 partitions created", "kafka/partitions/2000/1node", "ms to create"),
+    ("time to create 2,000 partitions", "kafka/partitions/2000/1node", "ms to create"),
     ("memory under load", "kafka/memory/under-load/1node", RSS_MIB),
-    ("no records after a partition's leader was killed", "kafka/recovery/partition-leader/3nodes", TOOK_MS),
+    ("outage after kill -9 of a partition leader", "kafka/recovery/partition-leader/3nodes", TOOK_MS),
+    ("create throughput (keys per CPU-second), 3 nodes", "etcd/create/100B/32x32/3nodes", PER_CPU_SECOND),
+    ("single-client write latency, median, 3 nodes", "etcd/create/100B/1x1/3nodes", P50_US),
+    ("restart time with 1 million keys, after kill -9", "etcd/znodes-1000000/100B/1node", RESTART_MS),
     (
-        "keys created on three nodes, per second of processor time",
-        "etcd/create/100B/32x32/3nodes",
-        PER_CPU_SECOND,
-    ),
-    ("a lone write, median, three nodes", "etcd/create/100B/1x1/3nodes", P50_US),
-    ("a start with a million keys, after a kill", "etcd/znodes-1000000/100B/1node", RESTART_MS),
-    (
-        "records of 1 KiB produced, per second of processor time",
+        "produce throughput (1 KiB records per CPU-second)",
         "nisshi/produce/1KiB/none/acks=all/1p/1node",
         PER_CPU_SECOND,
     ),
-    ("2,000 partitions created", "nisshi/partitions/2000/1node", "ms to create"),
+    ("time to create 2,000 partitions", "nisshi/partitions/2000/1node", "ms to create"),
 ];
 
 /// Renews the section in the page.
@@ -80,7 +76,7 @@ pub(crate) fn renewed(page: &str, store: &Store) -> Option<String> {
 
 fn section(store: &Store) -> String {
     let mut text = format!(
-        "![How many times better than the peer](../../{}/{})\n\n| what | Zoolog | the peer | times better | run |\n|---|---|---|---|---|\n",
+        "![How many times better than the peer](../../{}/{})\n\n| Metric | Zoolog | Peer | Times better | Setup |\n|---|---|---|---|---|\n",
         plots::FOLDER,
         plots::HEADLINE
     );
@@ -93,7 +89,7 @@ fn section(store: &Store) -> String {
         let run = runs.iter().take_while(|run| **run != record.run()).count() + 1;
         text.extend(row(what, record, figure).map(|row| format!("{row} {run} |\n")));
     }
-    text += "\n| run | ours | machine |\n|---|---|---|\n";
+    text += "\n| Setup | Zoolog version | Host |\n|---|---|---|\n";
     text.extend(
         (1..).zip(runs).map(|(run, (version, machine))| format!("| {run} | {version} | {machine} |\n")),
     );
@@ -103,7 +99,8 @@ fn section(store: &Store) -> String {
 fn row(what: &str, record: &Record, figure: &str) -> Option<String> {
     let comparisons = comparisons(record);
     let found = comparisons.iter().find(|comparison| comparison.figure == figure)?;
-    let better = found.ratio.map_or("-".to_owned(), |ratio| format!("{:.1}", ratio.advantage(found.better)));
+    let ratio = found.ratio_of_medians();
+    let better = ratio.map_or("-".to_owned(), |ratio| format!("{:.1}", ratio.advantage(found.better)));
     let theirs = found.theirs.map_or("-".to_owned(), |value| with_unit(figure, value));
     let (peer, ours) = (record.peer.name(), with_unit(figure, found.ours));
     Some(format!("| {peer}: {what} | {ours} | {theirs} | {better} |"))
@@ -137,7 +134,7 @@ mod tests {
         let store = Store { records: vec![record], ..Store::default() };
         let page = format!("# Speed\n\n{BEGIN}old\n{END}\nThe method.\n");
         let page = renewed(&page, &store).expect("the marks are there");
-        let row = "| ZooKeeper: no writes after the leader was killed | 50.0 ms | 500 ms | 10.0 | 1 |\n";
+        let row = "| ZooKeeper: write outage after kill -9 of the leader | 50.0 ms | 500 ms | 10.0 | 1 |\n";
         assert!(page.contains("| 1 | 0.1 | a small one |\n"), "{page}");
         assert!(page.starts_with("# Speed\n") && page.ends_with(&format!("{END}\nThe method.\n")), "{page}");
         assert!(page.contains(row) && !page.contains("old"), "{page}");
