@@ -341,6 +341,8 @@ settings! {
         listens_on_all: bool = "quorumListenOnAllIPs",
         standalone: bool = "standaloneEnabled",
         by_reconfig: bool = "reconfigEnabled",
+        bootstraps_with_majority: bool = "bootstrapWithMajority",
+        peer_bind_attempts: i32 = "electionPortBindRetry",
         init_limit: Option<i32> = "initLimit",
         sync_limit: Option<i32> = "syncLimit",
     }

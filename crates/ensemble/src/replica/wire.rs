@@ -390,6 +390,7 @@ pub(crate) fn response(
                     leader_id: leader_id(vote.leader),
                     leader_epoch: vote.leader.epoch,
                     vote_granted: vote.vote_granted,
+                    allows_majority_bootstrap: false,
                 }],
             }],
             ..Default::default()

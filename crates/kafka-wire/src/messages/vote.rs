@@ -1,4 +1,5 @@
-//! Vote, key 52: the tables of its request and its response.
+//! Vote, key 52: the tables of its request and its response. Kafka lacks `allows_majority_bootstrap`, with which a voter without data
+//! agrees that a majority may bootstrap a new cluster.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -49,5 +50,6 @@ messages! {
         leader_id: i32 [0+];
         leader_epoch: i32 [0+];
         vote_granted: bool [0+];
+        allows_majority_bootstrap: bool [0+] tag 10000 [0+];
     }
 }

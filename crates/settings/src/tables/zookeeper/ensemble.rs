@@ -4,12 +4,17 @@
 use super::zookeeper_rows;
 
 zookeeper_rows! { ENSEMBLE, Acts;
+    "bootstrapWithMajority", ZooCfg, Boolean, Some("false"), Any,
+        "Whether a majority of the `server.N` entries may bootstrap a new ensemble. By default all must be running, because an absent server \
+         may hold data. Every running server must have this setting or the file `initialize` in dataDir.",
+        Differs("Apache ZooKeeper has no such key.");
     "dynamicConfigFile", ZooCfg, String, None, Any,
-        "The file with the lines `server.N` of an ensemble that was reconfigured.",
-        Differs("It is read at the start and never written.");
+        "The file with the `server.N` entries. With `reconfigEnabled=true` the server writes it and updates this key in zoo.cfg.";
     "electionAlg", ZooCfg, Int, Some("3"), Any,
         "The way in which servers elect a leader; ZooKeeper has only this one left.",
         Only(&["3"], ELECTIONS);
+    "electionPortBindRetry", ZooKeeperProperty, Int, Some("3"), AtLeast(0),
+        "How many times, one second apart, a server tries to resolve and bind the address of its own `server.N` entry; 0 is unlimited.";
     "group.N", ZooCfg, String, None, Any,
         "Servers that form a group, of which a majority has to agree.",
         Nothing(ONE_VOTE_EACH);
@@ -27,8 +32,8 @@ zookeeper_rows! { ENSEMBLE, Acts;
     "quorumListenOnAllIPs", ZooCfg, Boolean, Some("false"), Any,
         "Whether the port for other servers listens on every interface instead of the address of the server's own line.";
     "reconfigEnabled", ZooCfg, Boolean, Some("false"), Any,
-        "Whether the operation `reconfig` changes the members of the ensemble. The lines `server.N` only begin it then.",
-        Differs("No file is written: the servers remember their members in their data folders.");
+        "Whether the operation `reconfig` changes the members of the ensemble. The `server.N` entries then only bootstrap it.",
+        Differs("The log holds the membership; `zoo.cfg.dynamic.VERSION` is a copy.");
     "server.N", ZooCfg, String, None, Any,
         "A member of the ensemble, as host:port:electionPort[:participant|:observer][;[clientAddress:]clientPort].",
         Differs("The first port speaks the Kafka protocol; nothing listens on the second one. Of several hosts the first is used.");
@@ -47,8 +52,6 @@ zookeeper_rows! { TRAFFIC, Nothing(ELECTIONS);
         "How long connecting to another server for an election may take, in milliseconds.";
     "connectToLearnerMasterLimit", ZooCfg, Int, Some("0"), Any,
         "How many ticks a server tries to reach the leader; 0 follows initLimit.";
-    "electionPortBindRetry", ZooKeeperProperty, Int, Some("3"), Any,
-        "How often opening the election port is tried.";
     "fastleader.maxNotificationInterval", ZooKeeperProperty, Int, Some("60000"), Any,
         "The longest wait between two rounds of an election, in milliseconds.";
     "fastleader.minNotificationInterval", ZooKeeperProperty, Int, Some("200"), Any,
