@@ -5,6 +5,8 @@
 global:
   scrape_interval: 15s
 
+rule_files: [alerts.yml]
+
 scrape_configs:
   # One scrape serves the boards of both worlds; each job is the same nodes under the name that its boards look for.
   - job_name: kafka-broker

@@ -1,5 +1,6 @@
-"""`python -m manual PAGE`: types what a page says, in a network of its own so that the ports it names are free.
+"""`python -m manual PAGE...`: runs the commands of pages, in a network namespace so that the ports they use are free.
 
+A later page continues with the nodes and files of the earlier ones.
 test_pages.py runs it by `unshare --map-root-user --net`.
 """
 
@@ -18,7 +19,7 @@ from manual import pages
 from manual.terminal import Terminal
 
 # The zoo.cfg of this page is for three machines.
-CLUSTER = Path("docs/operating/cluster.md")
+CLUSTER = Path("docs/operating/cluster-setup.md")
 MACHINES = {f"zoo{number}": f"127.0.0.{number}" for number in (1, 2, 3)}
 
 
@@ -30,9 +31,9 @@ def raise_loopback() -> None:
         fcntl.ioctl(one, set_flags, struct.pack("16sh", name, flags | is_up))
 
 
-def type_page(terminal: Terminal, page: Path) -> None:
+def type_pages(terminal: Terminal, paths: list[Path]) -> None:
     """Every step in the order of the text."""
-    steps = pages.read(page)
+    steps = [step for path in paths for step in pages.read(path)]
     if not any(isinstance(step, pages.Command) and step.server for step in steps):
         # The page takes for granted that a node runs.
         terminal.start("zoolog")
@@ -86,19 +87,19 @@ def start_three_machines(terminal: Terminal, zoo_cfg: str) -> None:
     terminal.stop()
 
 
-def main(name: str) -> None:
-    """Types one page, named from the checkout's root."""
+def main(names: list[str]) -> None:
+    """Runs the pages, whose paths are relative to the root of the checkout."""
     raise_loopback()
-    page = ROOT / name
+    paths = [ROOT / name for name in names]
     with tempfile.TemporaryDirectory(prefix="zoolog-manual-") as folder:
         terminal = Terminal(Path(folder))
         try:
-            type_page(terminal, page)
-            if page == ROOT / CLUSTER:
+            type_pages(terminal, paths)
+            if ROOT / CLUSTER in paths:
                 start_three_machines(terminal, (terminal.folder / "zoo.cfg").read_text(encoding="utf-8"))
         finally:
             terminal.close()
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(sys.argv[1:])

@@ -8,7 +8,12 @@ import pytest
 from harness.node import from_environment
 from manual import pages
 
-PAGES = ["README.md", "docs/start.md", "docs/using/command-line.md", "docs/operating/cluster.md", "docs/operating/secured.md"]
+# The pages of one entry share their nodes.
+PAGES = [
+    "README.md", "docs/start.md", "docs/using/command-line.md", "docs/operating/security-tutorial.md",
+    "docs/operating/cluster-setup.md docs/operating/cluster-membership.md docs/operating/cluster-maintenance.md",
+    "docs/operating/monitoring.md docs/operating/troubleshooting.md docs/operating/backup-and-restore.md",
+]
 LONG_PAGES = ["docs/using/zookeeper.md", "docs/using/kafka.md", "docs/using/znodes-topic.md"]
 
 
@@ -19,7 +24,7 @@ def test_every_command_of_a_page_does_what_it_says(page: str) -> None:
         pytest.skip("the pages start their own servers")
     # The pages name 2181 and 9092, so each gets a network in which nobody else has them.
     done = subprocess.run(
-        ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", page],
+        ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", *page.split()],
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=580, check=False)
     assert done.returncode == 0, done.stdout[-10_000:]
 

@@ -1,0 +1,58 @@
+# Prometheus alert rules for one Zoolog cluster, with the job names of prometheus.yml. Adjust the thresholds to your workload.
+groups:
+  - name: zoolog
+    rules:
+      - alert: ZoologNodeDown
+        expr: up{job="kafka-broker"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Prometheus cannot scrape {{ $labels.instance }}."}
+      - alert: ZoologNoActiveController
+        expr: (sum(kafka_controller_kafkacontroller_activecontrollercount{job="kafka-broker"}) or vector(0)) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The cluster does not have exactly one controller. It may have lost its quorum."}
+      - alert: ZoologOfflinePartitions
+        expr: kafka_controller_kafkacontroller_offlinepartitionscount{job="kafka-broker"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} partitions have no leader."}
+      - alert: ZoologUnderMinIsr
+        expr: kafka_server_replicamanager_underminisrpartitioncount{job="kafka-broker"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} reject writes with acks=all."}
+      - alert: ZoologOfflineLogDirectory
+        expr: kafka_log_logmanager_offlinelogdirectorycount{job="kafka-broker"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "A log directory of {{ $labels.instance }} has failed."}
+      - alert: ZoologUnderReplicatedPartitions
+        expr: kafka_server_replicamanager_underreplicatedpartitions{job="kafka-broker"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} have a replica outside the ISR."}
+      - alert: ZoologVoterOutOfSync
+        expr: synced_followers{job="zookeeper"} < zookeeper_quorumsize{job="zookeeper"} - 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A voter is not in sync with the quorum leader."}
+      - alert: ZoologFrequentElections
+        expr: increase(looking_count{job="zookeeper"}[15m]) > 3
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} repeatedly loses its quorum leader."}
+      - alert: ZoologSlowFsync
+        expr: rate(fsynctime_sum{job="zookeeper"}[5m]) / rate(fsynctime_count{job="zookeeper"}[5m]) > 100
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The mean fsync of the znode log on {{ $labels.instance }} takes more than 100 ms."}
+      - alert: ZoologOpenFilesNearLimit
+        expr: process_open_fds{job="kafka-broker"} / process_max_fds{job="kafka-broker"} > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} uses more than 90% of its open file limit."}
+      - alert: ZoologConsumerLag
+        expr: sum by (consumergroup, topic) (kafka_consumergroup_lag{job="kafka-broker"}) > 100000
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "Group {{ $labels.consumergroup }} is {{ $value }} records behind on {{ $labels.topic }}."}
