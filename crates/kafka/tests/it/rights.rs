@@ -1,4 +1,4 @@
-//! Kafka's ACLs at every API: each needs exactly the rights of docs/operating/security.md, says which error others get, and does nothing for them.
+//! Kafka's ACLs at every API: each needs exactly the rights of docs/operating/authorization.md, says which error others get, and does nothing for them.
 use crate::node::Node;
 use crate::requests::{self, GROUP, TOPIC, TRANSACTION};
 use crate::wire::{PATIENCE, batch, produce_request};
