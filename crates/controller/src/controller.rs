@@ -5,12 +5,13 @@
 //! the coordination session is lost, everything starts over with a new one.
 use crate::config::{BrokerConfig, Listener};
 use crate::layout::OfflineReplicas;
+use crate::level::{ClusterLevel, MemberLevel};
 use crate::live::Command;
 use crate::view::ClusterView;
 use arc_swap::ArcSwapOption;
 use base::{Mutex, World};
 use ensemble::Coordinator;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -43,6 +44,8 @@ pub struct ControllerOptions {
     pub advertised: Vec<Listener>,
     /// The cluster's id if the node was in a cluster before (`meta.properties`).
     pub cluster_id: Option<String>,
+    /// [`ClusterLevel::LATEST`], unless a test lets the node stand in for an older version.
+    pub supported_level: ClusterLevel,
 }
 
 pub(crate) struct Shared {
@@ -58,6 +61,8 @@ pub(crate) struct Shared {
     pub(crate) brokers_expected: AtomicUsize,
     /// The replicas that this broker can't serve.
     pub(crate) offline: watch::Sender<OfflineReplicas>,
+    /// The levels that this node found for brokers that report none.
+    pub(crate) probed: watch::Sender<BTreeMap<i32, MemberLevel>>,
     /// Becomes true when the node stops.
     stopping: watch::Sender<bool>,
     /// Becomes true when nothing acts for this broker any more.
@@ -87,6 +92,7 @@ impl Controller {
             given_up: Mutex::default(),
             brokers_expected: AtomicUsize::new(1),
             offline: watch::Sender::default(),
+            probed: watch::Sender::default(),
             stopping: watch::Sender::new(false),
             stopped: watch::Sender::new(false),
         });
@@ -174,6 +180,7 @@ impl Shared {
             // The sender lives in `self`, so waiting can't fail.
             _ = stopping.wait_for(|stopping| *stopping) => {}
             () = self.sessions(connect, &mut commands) => {}
+            () = self.record_levels() => {}
         }
         if let Some(coordinator) = self.coordinator.load_full() {
             let withdrawal = self.withdraw(&**coordinator);

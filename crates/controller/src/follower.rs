@@ -10,6 +10,7 @@ use crate::layout::{
     self, BrokerRegistration, ClusterId, ConfigEntity, ControllerRegistration, DEFAULT_ENTITY, LayoutError,
     PartitionState, PreferredElectionRequest, ReassignmentRequest, TopicAssignment,
 };
+use crate::level::{ClusterLevel, LevelRecord, MemberLevel};
 use crate::quotas;
 use crate::registration::is_foreign;
 use crate::view::{BrokerView, ClusterView, Endpoint, GroupView, PartitionView, TopicView};
@@ -56,6 +57,7 @@ enum Dirty {
     Controller,
     ControllerEpoch,
     ClusterId,
+    ClusterLevel,
     Features,
     PreferredElection,
     ReassignmentRequest,
@@ -65,6 +67,9 @@ enum Dirty {
 pub(crate) struct Follower {
     node_id: i32,
     static_config: BrokerConfig,
+    supported_level: ClusterLevel,
+    /// What `/feature` says; the view has what the cluster level allows of it.
+    features: Features,
     coordinator: Arc<dyn Coordinator>,
     events: Vec<UnboundedReceiver<WatchEvent>>,
     view: ClusterView,
@@ -81,6 +86,7 @@ impl Follower {
     pub(crate) async fn start(
         node_id: i32,
         static_config: BrokerConfig,
+        supported_level: ClusterLevel,
         coordinator: Arc<dyn Coordinator>,
     ) -> Result<Follower, CoordinatorError> {
         let mut events = Vec::with_capacity(ROOTS.len());
@@ -97,6 +103,7 @@ impl Follower {
             Dirty::Controller,
             Dirty::ControllerEpoch,
             Dirty::ClusterId,
+            Dirty::ClusterLevel,
             Dirty::Features,
             Dirty::PreferredElection,
             Dirty::ReassignmentRequest,
@@ -104,8 +111,19 @@ impl Follower {
         ]);
         let changed = Scope::All;
         let created = BTreeMap::new();
-        let mut follower =
-            Follower { node_id, static_config, coordinator, events, view, dirty, changed, created };
+        let features = Features::default();
+        let mut follower = Follower {
+            node_id,
+            static_config,
+            supported_level,
+            features,
+            coordinator,
+            events,
+            view,
+            dirty,
+            changed,
+            created,
+        };
         follower.refresh_registrations().await?;
         for (parent, of) in [
             ("/config/brokers", Dirty::BrokerConfig as fn(String) -> Dirty),
@@ -211,6 +229,7 @@ impl Follower {
         while let Some(item) = self.dirty.first().cloned() {
             self.note(&item);
             self.refresh_item(&item).await?;
+            self.update_level(&item);
             if let Dirty::Topic(name) = &item {
                 // A topic is read with its states.
                 let states = Dirty::State(name.clone(), i32::MIN)..=Dirty::State(name.clone(), i32::MAX);
@@ -297,6 +316,16 @@ impl Follower {
                 self.view.reassignment_request = request.map(|(request, _)| request.partitions.into());
             }
             Dirty::Features => self.refresh_features().await?,
+            Dirty::ClusterLevel => {
+                let found = self.coordinator.get(layout::CLUSTER_LEVEL).await?;
+                let members = Arc::make_mut(&mut self.view.members);
+                members.znode_version = found.as_ref().map(|(_, stat)| stat.version);
+                members.record = found.and_then(|(data, _)| {
+                    let record =
+                        layout::decode::<LevelRecord>("cluster level", layout::CLUSTER_LEVEL, &data?);
+                    record.inspect_err(report).ok()
+                });
+            }
             Dirty::ClusterId => {
                 if let Some(id) = self.read::<ClusterId>("cluster id", layout::CLUSTER_ID).await? {
                     self.view.cluster_id = id.0.id.into();
@@ -304,6 +333,20 @@ impl Follower {
             }
         }
         Ok(())
+    }
+
+    /// Computes the cluster level again if `item` can affect it.
+    fn update_level(&mut self, item: &Dirty) {
+        match item {
+            Dirty::Broker(_) | Dirty::ClusterLevel | Dirty::Features => {}
+            Dirty::Topic(name) if crate::view::is_internal_topic(name) => {}
+            _ => return,
+        }
+        let level = self.view.usable_level(self.supported_level);
+        if level != self.view.level {
+            (self.view.level, self.changed) = (level, Scope::All);
+        }
+        self.view.features = self.features.limited_to(level);
     }
 
     /// Remembers whom a change concerns.
@@ -328,6 +371,7 @@ impl Follower {
             | Dirty::Token(_)
             | Dirty::ClientMetrics(_)
             | Dirty::ClusterId
+            | Dirty::ClusterLevel
             | Dirty::Features
             | Dirty::PreferredElection
             | Dirty::ReassignmentRequest => {}
@@ -348,6 +392,7 @@ impl Follower {
                 self.view.brokers.remove(&id);
             }
             Some((registration, stat)) => {
+                Arc::make_mut(&mut self.view.members).set_reported(id, MemberLevel::reported(&registration));
                 let broker = broker_view(id, stat.czxid.0, registration);
                 self.view.brokers.insert(id, Arc::new(broker));
             }
@@ -523,11 +568,11 @@ impl Follower {
 
     async fn refresh_features(&mut self) -> Result<(), CoordinatorError> {
         match self.read::<FeatureLevels>("levels of features", layout::FEATURES).await? {
-            Some((levels, stat)) => self.view.features = levels.features(stat.mzxid.0),
+            Some((levels, stat)) => self.features = levels.features(stat.mzxid.0),
             None => {
                 let data = self.coordinator.get(layout::FEATURES).await?.and_then(|(data, _)| data);
                 if data.is_none_or(|data| data.is_empty()) {
-                    self.view.features = Features::default();
+                    self.features = Features::default();
                 }
             }
         }
@@ -661,6 +706,7 @@ fn dirty_of(path: &str) -> Option<Dirty> {
         ("controller_epoch", None, None) => Dirty::ControllerEpoch,
         ("feature", None, None) => Dirty::Features,
         ("cluster", Some("id"), None) => Dirty::ClusterId,
+        ("cluster", Some("level"), None) => Dirty::ClusterLevel,
         _ => return None,
     })
 }

@@ -3,6 +3,7 @@
 //! Invariants: what is written is what Kafka's own tools of 3.x read; what is read may come from anyone's hand, so a payload
 //! that makes no sense is an error with its path, never a panic; fields that are unknown here are ignored.
 use crate::config::ConfigMap;
+use crate::level::ClusterLevel;
 use log::id::{format_id, parse_id};
 use security::authorizer::{PatternType, ResourcePattern, ResourceType};
 use serde::de::DeserializeOwned;
@@ -103,6 +104,8 @@ pub const CONTROLLER: &str = "/controller";
 pub const CONTROLLER_EPOCH: &str = "/controller_epoch";
 /// The cluster's id.
 pub const CLUSTER_ID: &str = "/cluster/id";
+/// The cluster level and the last known level of each member.
+pub const CLUSTER_LEVEL: &str = "/cluster/level";
 /// The levels of features.
 pub const FEATURES: &str = "/feature";
 /// Parent of the settings of users. Its data is the secret that salts of unknown users are made of.
@@ -264,6 +267,12 @@ pub struct BrokerRegistration {
     /// Replicas that the broker was given and can't serve. Kafka's tools pass over it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub offline_replicas: OfflineReplicas,
+    /// The highest cluster level that the broker supports. Version 0.1.0 reports none.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub supported_level: Option<ClusterLevel>,
+    /// The version of the broker's program. Version 0.1.0 reports none.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub software_version: Option<String>,
 }
 
 /// Partition numbers by topic: replicas whose records a broker can't get at, because a disk has failed or a folder has gone.

@@ -126,6 +126,7 @@ impl<'a> Live<'a> {
             }
         }
         shared.agree_on_cluster_id(&*coordinator).await?;
+        shared.check_level(&*coordinator).await?;
         register_znodes_topic(&*coordinator, config.node_id, random_id(&*shared.options.world.random))
             .await?;
         shared.register_broker(&*coordinator).await?;
@@ -133,7 +134,8 @@ impl<'a> Live<'a> {
         if elected.is_some() {
             shared.purge_config_changes(&*coordinator).await?;
         }
-        let follower = Follower::start(config.node_id, config.clone(), coordinator.clone()).await?;
+        let level = shared.options.supported_level;
+        let follower = Follower::start(config.node_id, config.clone(), level, coordinator.clone()).await?;
         let mut live = Live {
             shared,
             coordinator,

@@ -137,6 +137,8 @@ impl Shared {
             listener_security_protocol_map: protocols.collect(),
             features: BTreeMap::new(),
             offline_replicas: self.offline.borrow().clone(),
+            supported_level: Some(self.options.supported_level),
+            software_version: Some(crate::level::VERSION.to_owned()),
         }
     }
 

@@ -3,6 +3,7 @@ use crate::access::AccessView;
 use crate::config::{BrokerConfig, ConfigMap, GroupConfig, TopicConfig};
 use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
+use crate::level::{ClusterLevel, MemberLevels};
 use crate::quotas::QuotaView;
 use crate::shared_map::SharedMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,11 @@ pub struct ClusterView {
     pub controller: Option<i32>,
     /// `/controller_epoch`.
     pub controller_epoch: i32,
-    /// The levels of features.
+    /// The cluster level. Use a feature only if this is at least the feature's level; it can fall again.
+    pub level: ClusterLevel,
+    /// What the level is computed from.
+    pub members: Arc<MemberLevels>,
+    /// The levels of features. All are 0 below [`ClusterLevel::TRANSACTIONS`].
     pub features: Features,
     /// The live brokers.
     pub brokers: BTreeMap<i32, Arc<BrokerView>>,

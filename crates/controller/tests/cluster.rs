@@ -4,7 +4,7 @@ use controller::admin::{AdminError, ConfigChanges, ConfigResource, NewTopic};
 use controller::config::{AlterOperation, Alteration, BrokerConfig};
 use controller::layout::{self, BrokerRegistration, ControllerRegistration, PartitionState, TopicAssignment};
 use controller::view::ClusterView;
-use controller::{Connector, Controller, ControllerOptions, IsrChange, IsrError};
+use controller::{ClusterLevel, Connector, Controller, ControllerOptions, IsrChange, IsrError};
 use ensemble::{Coordinator, EmbeddedClient, Ensemble, EnsembleConfig, RunningEnsemble, Write};
 use security::authorizer::{AclOperation, ResourceType};
 use security::sasl::ScramMechanism;
@@ -48,7 +48,13 @@ impl Node {
             listener.host = Some("localhost".to_owned());
             listener.port = 9092;
         }
-        let options = ControllerOptions { world, config, advertised, cluster_id: None };
+        let options = ControllerOptions {
+            world,
+            config,
+            advertised,
+            cluster_id: None,
+            supported_level: ClusterLevel::LATEST,
+        };
         let (controller, task) = Controller::start(options, connector(running.ensemble()));
         controller.ready().await;
         let client = EmbeddedClient::connect(running.ensemble(), 18_000).await.expect("a session opens");

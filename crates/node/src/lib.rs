@@ -6,6 +6,7 @@
 //! Invariant: this crate reads no configuration file and no command line, and knows nothing of signals or exit codes.
 mod calling;
 mod folders;
+mod levels;
 mod moving;
 mod node;
 mod parting;
@@ -16,6 +17,7 @@ mod settings;
 mod strangers;
 mod waiting;
 
+pub use controller::ClusterLevel;
 pub use ensemble::Remains;
 pub use folders::{FolderError, number_in};
 pub use moving::{Export, folders_of};

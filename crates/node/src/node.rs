@@ -9,6 +9,7 @@
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
 use crate::calling::Ways;
 use crate::folders::{DataFolders, FolderError};
+use crate::levels::{self, LevelTasks};
 use crate::ports::{Places, Ports, fill_in};
 use crate::settings::{Network, Settings};
 use crate::{moving, parting, place, strangers, waiting};
@@ -16,7 +17,7 @@ use admin::{RunningAdmin, Sources};
 use base::World;
 use broker::{Broker, BrokerOptions};
 use controller::config::SecurityProtocol;
-use controller::{Controller, ControllerOptions, layout};
+use controller::{ClusterLevel, Controller, ControllerOptions, layout};
 use ensemble::{Chroot, ClusterConfig, Coordinator, EmbeddedClient, Ensemble, RunningEnsemble, ZnodeTopic};
 use log::TailBudget;
 use net::{Address, TlsError};
@@ -123,6 +124,7 @@ pub struct Node {
     zookeeper: Option<zookeeper::RunningDoor>,
     admin: Vec<RunningAdmin>,
     controller: Option<(Controller, JoinHandle<()>)>,
+    levels: Option<LevelTasks>,
     broker: Option<Arc<Broker>>,
 }
 
@@ -180,6 +182,10 @@ impl Node {
             _ => None,
         };
         let ensemble = RunningEnsemble::start(world.clone(), settings.ensemble.clone(), peers.clone())?;
+        if settings.is_broker {
+            // Until the controller has read the level.
+            ensemble.ensemble().set_cluster_level(ClusterLevel::BASE);
+        }
         let gate = kafka::PeerGate {
             world: world.clone(),
             ensemble: ensemble.ensemble().clone(),
@@ -218,6 +224,7 @@ impl Node {
             zookeeper,
             admin,
             controller: None,
+            levels: None,
             broker: None,
         })
     }
@@ -256,6 +263,7 @@ impl Node {
             config: self.settings.broker.clone(),
             advertised: self.settings.for_clients.clone(),
             cluster_id: self.folders.identity.cluster_id().map(str::to_owned).or(self.new_cluster_id.take()),
+            supported_level: self.settings.supported_level,
         };
         let claim = place::Claim {
             told: &self.settings.chroot,
@@ -278,6 +286,7 @@ impl Node {
         place::tidy(self.ensemble()).await;
         self.join_cluster(Some(&*controller.view().cluster_id))?;
         self.inherit(&controller).await?;
+        self.find_level(&controller).await?;
         let places = self.settings.ensemble.cluster.places();
         let starting = Broker::start(BrokerOptions {
             world: self.world.clone(),
@@ -298,6 +307,15 @@ impl Node {
         self.broker = Some(broker.clone());
         self.admin.iter().for_each(|admin| admin.show_broker(controller.clone(), broker.clone()));
         self.kafka.serve(kafka::Node { world: self.world.clone(), controller, broker });
+        Ok(())
+    }
+
+    /// Starts to probe the brokers that report no level, and waits for the results that the cluster level depends on.
+    async fn find_level(&mut self, controller: &Controller) -> Result<(), StartError> {
+        let peers = self.ways.as_ref().map(|ways| &ways.to_brokers);
+        self.levels = Some(LevelTasks::start(controller, self.ensemble(), peers));
+        self.until_failure(levels::until_known(controller)).await?;
+        self.ensemble().set_cluster_level(controller.view().level);
         Ok(())
     }
 
@@ -398,7 +416,8 @@ impl Node {
         Box::pin(self.stop_in_order())
     }
 
-    async fn stop_in_order(self) -> Result<usize, String> {
+    async fn stop_in_order(mut self) -> Result<usize, String> {
+        self.levels = None;
         if let (Some(controller), Some(ways), Some(broker)) = (self.controller(), &self.ways, &self.broker) {
             parting::hand_over_partitions(controller, broker, &ways.to_brokers).await;
         }

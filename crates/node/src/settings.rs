@@ -1,6 +1,7 @@
 //! What a node is told at its start, as values: who reads files and flags makes them, tests write them down.
 use crate::ports::Ports;
 use admin::AdminConfig;
+use controller::ClusterLevel;
 use controller::config::{BrokerConfig, Listener};
 use ensemble::{Chroot, EnsembleConfig};
 use net::{Address, Peers};
@@ -50,6 +51,8 @@ pub struct Settings {
     pub kerberos: Option<OpenService>,
     /// How many nodes the configuration names, this one included.
     pub cluster_size: usize,
+    /// [`ClusterLevel::LATEST`], unless a test or the simulator lets the node stand in for an older version. No setting changes it.
+    pub supported_level: ClusterLevel,
 }
 
 impl Settings {
@@ -76,6 +79,7 @@ impl Settings {
             jaas: None,
             kerberos: None,
             cluster_size: 1,
+            supported_level: ClusterLevel::LATEST,
             broker,
         }
     }

@@ -48,6 +48,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
         jaas: config.jaas,
         kerberos: KERBEROS,
         cluster_size: config.cluster.size,
+        supported_level: node::ClusterLevel::LATEST,
         broker: config.broker,
     }
 }

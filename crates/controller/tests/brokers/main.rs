@@ -1,5 +1,6 @@
 //! Stories of several brokers over one tree: elections, in-sync sets, reassignment, controlled shutdown, failover of the controller.
 mod inheritance;
+mod levels;
 mod offline;
 
 use base::{Mutex, World};
@@ -7,7 +8,7 @@ use controller::admin::{AdminError, ElectionKind, NewTopic, WantedReassignment};
 use controller::config::BrokerConfig;
 use controller::layout::{self, PartitionState, TopicAssignment};
 use controller::view::{ClusterView, PartitionView};
-use controller::{Connector, Controller, ControllerOptions, IsrChange, IsrError};
+use controller::{ClusterLevel, Connector, Controller, ControllerOptions, IsrChange, IsrError};
 use ensemble::{
     Answer, Coordinator, EmbeddedClient, Ensemble, EnsembleConfig, RunningEnsemble, WatchEvent, Write,
     Written,
@@ -58,7 +59,13 @@ impl Cluster {
         });
         let (config, _) = BrokerConfig::from_file([("broker.id", "0")]).unwrap();
         let advertised = config.advertised_listeners.clone();
-        let options = ControllerOptions { world: World::system(), config, advertised, cluster_id: None };
+        let options = ControllerOptions {
+            world: World::system(),
+            config,
+            advertised,
+            cluster_id: None,
+            supported_level: ClusterLevel::LATEST,
+        };
         let (controller, task) = Controller::start(options, connect);
         controller.ready().await;
         (held, Broker { controller, task, session: Arc::default() })
@@ -88,7 +95,13 @@ impl Cluster {
         let pairs = [("broker.id", id.as_str())].into_iter().chain(pairs.iter().copied());
         let (config, _) = BrokerConfig::from_file(pairs).expect("the settings are good");
         let advertised = config.advertised_listeners.clone();
-        let options = ControllerOptions { world: World::system(), config, advertised, cluster_id: None };
+        let options = ControllerOptions {
+            world: World::system(),
+            config,
+            advertised,
+            cluster_id: None,
+            supported_level: ClusterLevel::LATEST,
+        };
         let session = Arc::new(Mutex::new(None));
         let connect = connector(self.running.ensemble(), session.clone());
         let (controller, task) = Controller::start(options, connect);
@@ -563,7 +576,13 @@ async fn a_new_session_takes_over_what_the_given_up_one_left_behind() {
     });
     let (config, _) = BrokerConfig::from_file([("broker.id", "4")]).unwrap();
     let advertised = config.advertised_listeners.clone();
-    let options = ControllerOptions { world: World::system(), config, advertised, cluster_id: None };
+    let options = ControllerOptions {
+        world: World::system(),
+        config,
+        advertised,
+        cluster_id: None,
+        supported_level: ClusterLevel::LATEST,
+    };
     let (controller, _task) = Controller::start(options, connect);
     controller.ready().await;
     let before = controller.view();

@@ -1,6 +1,7 @@
 //! Brings a reconfig to the leader, from whichever node a client has asked.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
+use crate::level::ClusterLevel;
 use crate::members::changing::{ANY_CONFIG, ReconfigError, change};
 use bytes::Bytes;
 use jute::{ErrorCode, ReconfigRequest, Text};
@@ -24,6 +25,10 @@ const UNKNOWN: i32 = 1;
 impl Ensemble {
     /// Changes the members of the ensemble, as ZooKeeper's operation reconfig does. Returns once this node's `/zookeeper/config` shows them.
     pub async fn reconfigure(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
+        if let Err(reason) = self.cluster_level().require(ClusterLevel::TRANSACTIONS, "Reconfigs") {
+            tracing::warn!("a reconfig is refused. {reason}");
+            return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
+        }
         let core = &self.core;
         let zxid = match core.order.leading() {
             Some(epoch) => change(core, epoch, auth, asked).await?,

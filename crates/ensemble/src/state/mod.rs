@@ -31,6 +31,7 @@ pub use subscriber::{
 pub use watches::{WatchKind, WatcherId, WatcherType, Watches, WatchesSummary};
 pub(crate) use writing::Writing;
 
+use crate::level::ClusterLevel;
 use crate::log::Secrecy;
 use base::{Clock, Mutex, RwLock};
 use local::LocalSessions;
@@ -108,6 +109,8 @@ pub(crate) struct State {
     clock: Arc<dyn Clock>,
     options: tree::Options,
     pub(crate) keeps_sessions: bool,
+    /// The cluster level as the node has read it from the tree.
+    pub(crate) cluster_level: Mutex<ClusterLevel>,
     shared: RwLock<Shared>,
     watches: Mutex<Watches>,
     sessions: Mutex<Sessions>,
@@ -152,6 +155,7 @@ impl State {
             clock,
             options: rules.options,
             keeps_sessions: rules.keeps_sessions,
+            cluster_level: Mutex::new(ClusterLevel::TRANSACTIONS),
             shared: RwLock::new(shared),
             watches: Mutex::new(Watches::default()),
             sessions: Mutex::new(sessions),

@@ -1,0 +1,62 @@
+//! The cluster level: what all nodes of a cluster can read, write and serve.
+//!
+//! The controller computes it. The node passes it on to the ensemble, whose record kinds and forwarded operations depend on it.
+use crate::ensemble::Ensemble;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A cluster level. Each one includes those below it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ClusterLevel(pub i16);
+
+impl ClusterLevel {
+    /// The first release: znodes, topics, idempotent producers and classic groups.
+    pub const BASE: ClusterLevel = ClusterLevel(1);
+    /// The second release: transactions; consumer, share and streams groups; ACLs, SCRAM credentials, delegation tokens and client quotas;
+    /// reconfig and restore.
+    pub const TRANSACTIONS: ClusterLevel = ClusterLevel(2);
+    /// Version 0.2.0: eligible leader replicas. From this level on, nodes report their level.
+    pub const ELIGIBLE_LEADERS: ClusterLevel = ClusterLevel(3);
+    /// The highest level that this program supports.
+    pub const LATEST: ClusterLevel = ClusterLevel::ELIGIBLE_LEADERS;
+
+    /// Checks that a cluster at this level may use a feature. `features` is a plural, such as "Transactions".
+    ///
+    /// # Errors
+    /// The message for the client.
+    pub fn require(self, required: ClusterLevel, features: &str) -> Result<(), String> {
+        if self >= required {
+            return Ok(());
+        }
+        Err(format!(
+            "{features} need cluster level {required}, but the cluster is at level {self}. Finish the rolling upgrade; \
+             `zoolog status` shows the version of each node."
+        ))
+    }
+}
+
+impl Default for ClusterLevel {
+    fn default() -> ClusterLevel {
+        ClusterLevel::LATEST
+    }
+}
+
+impl fmt::Display for ClusterLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Ensemble {
+    /// The level that the ensemble may use. On a node without a broker it stays [`ClusterLevel::TRANSACTIONS`], the first level that has
+    /// such nodes.
+    pub fn cluster_level(&self) -> ClusterLevel {
+        *self.core.state.cluster_level.lock()
+    }
+
+    /// Sets the level that the ensemble may use.
+    pub fn set_cluster_level(&self, level: ClusterLevel) {
+        *self.core.state.cluster_level.lock() = level;
+    }
+}
