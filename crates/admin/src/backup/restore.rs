@@ -8,7 +8,7 @@ use crate::console;
 use crate::pages::{self, Page};
 use crate::server::Shown;
 use crate::visitor::Visitor;
-use ensemble::Ensemble;
+use ensemble::{ClusterLevel, Ensemble};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::http::request::Parts;
@@ -41,6 +41,9 @@ pub(super) async fn answer(
     if reach == Reach::Public && !(visitor.is_local && console::is_own_call(shown, head)) {
         return Err(not_authorized("a restore is taken only from this machine"));
     }
+    // A node of level 1 stops at the record kind `counters`.
+    let allowed = shown.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
+    allowed.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
     Command::Restore.take_turn(shown)?;
     let file = read(shown, body).await?;
     let ensemble = shown.sources.ensemble.clone();

@@ -32,6 +32,7 @@ pub(super) fn put(out: &mut Exposition, view: &ClusterView, own: i32) {
         let name = format!("kafka_controller_kafkacontroller_{name}");
         out.one(Kind::Gauge, &name, if controls { value } else { 0 });
     }
+    put_levels(out, view, own);
     if !controls {
         return;
     }
@@ -48,4 +49,13 @@ pub(super) fn put(out: &mut Exposition, view: &ClusterView, own: i32) {
     out.family(Kind::Gauge, "kafka_broker_info", samples);
     let topics = view.topics.iter().map(|(name, topic)| ([("topic", &**name)], topic.partitions.len()));
     out.family(Kind::Gauge, "kafka_topic_partitions", topics);
+}
+
+/// Every node reports these, because the controller may run a version that has no levels.
+fn put_levels(out: &mut Exposition, view: &ClusterView, own: i32) {
+    out.one(Kind::Gauge, "zoolog_cluster_level", view.level);
+    if let Some(member) = view.member_levels().get(&own) {
+        let labels = [("version", member.version.as_str())];
+        out.family(Kind::Gauge, "zoolog_supported_cluster_level", [(labels, member.level)]);
+    }
 }

@@ -1,5 +1,5 @@
 //! CreateDelegationToken: somebody who has logged in gets a token, with which others can act for him (KIP-48, KIP-373).
-use super::Call;
+use super::{Call, levels};
 use crate::errors::code;
 use crate::tokens::{TokenSettings, settings_for};
 use controller::tokens::DelegationToken;
@@ -26,6 +26,7 @@ async fn create(
     request: &CreateDelegationTokenRequest,
 ) -> Result<CreateDelegationTokenResponse, ErrorCode> {
     let TokenSettings { secret, renewal_ms, lifetime_ms } = settings_for(call)?;
+    levels::check(call).map_err(|failure| failure.code)?;
     let requester = call.peer.subject.principal().clone();
     let named = [&request.owner_principal_type, &request.owner_principal_name]
         .map(|text| text.as_deref().unwrap_or_default());

@@ -51,6 +51,7 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod join_group;
 mod leave_group;
+mod levels;
 mod list_config_resources;
 mod list_groups;
 mod list_offsets;
@@ -267,6 +268,9 @@ macro_rules! served {
     (@check $operation:ident, $name:ident, $module:ident, $call:ident, $request:ident) => {
         if !$call.rights().on_cluster(AclOperation::$operation) {
             let failure = Failure::from(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+            return Answer::Response(Response::$name($module::refused(&$call, $request, failure)));
+        }
+        if let Err(failure) = levels::check(&$call) {
             return Answer::Response(Response::$name($module::refused(&$call, $request, failure)));
         }
     };

@@ -3,8 +3,8 @@ use super::{Call, nodes};
 use crate::errors::Failure;
 use broker::TopicKey;
 use broker::share::{PartitionId, SharedRecords};
-use controller::ClusterView;
-use kafka_wire::{ErrorCode, Str, Uuid};
+use controller::{ClusterLevel, ClusterView};
+use kafka_wire::{ApiKey, ErrorCode, Str, Uuid};
 use security::authorizer::AclOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,16 @@ pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Resul
     if !call.rights().on_group(operation, id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
-    if call.view().features.share_version < 1 {
+    let view = call.view();
+    if let Err(reason) = view.level.require(ClusterLevel::TRANSACTIONS, "Share groups") {
+        // A consumer retries until the upgrade is finished; a tool reports the reason.
+        let code = match call.api {
+            ApiKey::ShareGroupHeartbeat => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            _ => ErrorCode::UNSUPPORTED_VERSION,
+        };
+        return Err(Failure::new(code, reason));
+    }
+    if view.features.share_version < 1 {
         let reason = "Share groups are switched off; kafka-features.sh upgrade --feature share.version=1 switches them on.";
         return Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason));
     }

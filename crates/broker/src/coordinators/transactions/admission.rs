@@ -56,6 +56,7 @@ impl Transactions {
         batches.iter().filter_map(|batch| self.candidate(batch)).all(
             |Candidate { partition, producer, .. }| {
                 *first.get_or_insert(producer) == producer
+                    && self.are_enabled()
                     && partition.log().is_in_transaction(producer.id, producer.epoch)
             },
         )
@@ -77,6 +78,9 @@ impl Transactions {
     /// The refusals are 47, 49 and 120, those of the partition, and 15 or 51 for what is worth another try.
     pub(super) async fn admit(&self, within: &InTransaction, candidates: &[Candidate]) -> Vec<Admission> {
         let Some(producer) = candidates.first().map(|first| first.producer) else { return Vec::new() };
+        if !self.are_enabled() {
+            return vec![Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); candidates.len()];
+        }
         let guard = |one: &Candidate| match one.producer == producer {
             true => one.partition.verification(producer.id, producer.epoch, one.first_sequence, within.is_v2),
             false => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),

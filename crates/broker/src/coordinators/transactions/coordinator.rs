@@ -19,6 +19,7 @@ use crate::partition::{Marker, Partition};
 use crate::partitions::Partitions;
 use crate::producer_ids::ProducerIds;
 use base::World;
+use controller::ClusterLevel;
 use ensemble::ZNODES_TOPIC;
 use std::sync::Arc;
 use std::time::Duration;
@@ -198,6 +199,12 @@ impl Transactions {
         Ok(listed)
     }
 
+    /// Whether the cluster level allows transactions. A node of level 1 shows aborted records to `read_committed` consumers. If the level
+    /// falls, open transactions still time out and get their markers.
+    pub(super) fn are_enabled(&self) -> bool {
+        self.partitions.view().level >= ClusterLevel::TRANSACTIONS
+    }
+
     /// Asks a transactional id until nothing hinders it.
     async fn decide<T>(
         &self,
@@ -210,6 +217,9 @@ impl Transactions {
         ) -> Result<T, Hindrance>,
     ) -> Result<T, ErrorCode> {
         check_id(id)?;
+        if !self.are_enabled() {
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
         let patience_ms =
             self.partitions.view().broker_config.transactions.add_partitions_retry_backoff_max_ms;
         let deadline = Instant::now() + Duration::from_millis(patience_ms.unsigned_abs().into());
