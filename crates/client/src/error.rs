@@ -55,6 +55,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the client lacks a right on the Kafka cluster.
+    pub fn lacks_cluster_right(&self) -> bool {
+        matches!(self, Error::Kafka { code: kafka_wire::ErrorCode::CLUSTER_AUTHORIZATION_FAILED, .. })
+    }
+
     /// Whether what was asked for is not there.
     pub fn is_missing(&self) -> bool {
         matches!(self, Error::Missing(_) | Error::ZooKeeper { code: jute::ErrorCode::NoNode, .. })

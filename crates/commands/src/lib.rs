@@ -8,6 +8,7 @@ mod completions;
 mod config;
 mod failure;
 mod group;
+mod members;
 mod node;
 mod output;
 mod position;

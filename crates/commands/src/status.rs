@@ -1,5 +1,6 @@
-//! `status`: whether both sides answer, and every partition has a leader and all its copies.
+//! `status`: whether both protocols are served, every voter is present, and every partition has a leader and a full ISR.
 use crate::failure::{Failure, explained};
+use crate::members::look_at_members;
 use crate::output::{Output, note};
 use crate::progress::Progress;
 use crate::target::{Context, SECONDS_MAX};
@@ -68,7 +69,12 @@ async fn look(context: &mut Context) -> Result<Findings, Failure> {
         let mut servers = Vec::new();
         for server in &ensemble.servers {
             match look_at_server(server, &access).await {
-                Ok(facts) => servers.push(facts),
+                Ok(facts) => {
+                    if facts["mode"] == "leader" && findings.facts["nodes"].is_null() {
+                        findings.problems.extend(missing_followers(server, &access).await);
+                    }
+                    servers.push(facts);
+                }
                 Err(problem) => findings.problems.push(problem),
             }
         }
@@ -98,7 +104,18 @@ async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), cli
             problems.push(format!("partitions that miss {lack}: {count}; `zoolog topic list` shows whose"));
         }
     }
+    problems.extend(look_at_members(kafka, &cluster, facts).await);
     Ok(())
+}
+
+/// The problem that a leader's `mntr` shows if voters are missing. Without `mntr` in `4lw.commands.whitelist` it shows nothing.
+async fn missing_followers(leader: &Address, access: &Access<ZooKeeperLogin>) -> Option<String> {
+    let said = four_letters(leader, access, "mntr").await.ok()?;
+    let number =
+        |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
+    let (voters, present) = (number("zk_quorum_size")?, number("zk_synced_followers")?.saturating_add(1));
+    (present < voters)
+        .then(|| format!("voters are missing: only {present} of {voters} are in sync with {leader}"))
 }
 
 /// What a ZooKeeper server says of itself, or why it is unwell.
@@ -114,6 +131,7 @@ async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Re
             "znodes": number("Node count"),
             "connections": number("Connections"),
             "zxid": fact("Zxid"),
+            "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
         })),
         None if said.contains("not currently serving") => {
             Err(format!("{server} doesn't serve: it has no leader"))

@@ -49,6 +49,7 @@ calls! {
     DeleteTopics 5 DeleteTopicsRequest DeleteTopicsResponse;
     DescribeAcls 3 DescribeAclsRequest DescribeAclsResponse;
     DescribeClientQuotas 1 DescribeClientQuotasRequest DescribeClientQuotasResponse;
+    DescribeCluster 0 DescribeClusterRequest DescribeClusterResponse;
     DescribeConfigs 4 DescribeConfigsRequest DescribeConfigsResponse;
     DescribeGroups 5 DescribeGroupsRequest DescribeGroupsResponse;
     DescribeQuorum 2 DescribeQuorumRequest DescribeQuorumResponse;

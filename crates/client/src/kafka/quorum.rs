@@ -39,6 +39,8 @@ pub struct Replica {
     pub is_voter: bool,
     /// How many offsets it is behind what is committed; none if the leader has not heard of it.
     pub lag: Option<i64>,
+    /// How many milliseconds ago it last had the leader's whole log; none if it never had in this epoch.
+    pub caught_up_ms_ago: Option<i64>,
 }
 
 impl Kafka {
@@ -59,12 +61,17 @@ impl Kafka {
             check(answer.error_code, answer.error_message.as_ref(), SUBJECT)?;
             let log = only(only(answer.topics, SUBJECT)?.partitions, SUBJECT)?;
             check(log.error_code, log.error_message.as_ref(), SUBJECT)?;
+            // The leader is caught up at the time of the response, by its own clock.
+            let now =
+                log.current_voters.iter().map(|state| state.last_caught_up_timestamp).max().unwrap_or(0);
             let replica = |state: &ReplicaState, is_voter| Replica {
                 id: state.replica_id,
                 directory: state.replica_directory_id,
                 is_voter,
                 lag: (state.log_end_offset >= 0)
                     .then(|| log.high_watermark.saturating_sub(state.log_end_offset).max(0)),
+                caught_up_ms_ago: (state.last_caught_up_timestamp >= 0)
+                    .then(|| now.saturating_sub(state.last_caught_up_timestamp)),
             };
             let voters = log.current_voters.iter().map(|state| replica(state, true));
             let replicas = voters.chain(log.observers.iter().map(|state| replica(state, false))).collect();

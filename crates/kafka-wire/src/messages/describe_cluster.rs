@@ -1,4 +1,4 @@
-//! DescribeCluster, key 60: the tables of its request and its response.
+//! DescribeCluster, key 60: the tables of its request and its response. The tags from 10000 on are Zoolog's own.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};
@@ -8,6 +8,7 @@ messages! {
         include_cluster_authorized_operations: bool [0+];
         endpoint_type: i8 [1+] = 1;
         include_fenced_brokers: bool [2+];
+        include_levels: bool [0+] tag 10000 [0+];
     }
 
     DescribeClusterResponse [0-2] flexible [0+] {
@@ -19,6 +20,15 @@ messages! {
         controller_id: i32 [0+] = -1;
         brokers: Vec<DescribeClusterBroker> [0+];
         cluster_authorized_operations: i32 [0+] = i32::MIN;
+        cluster_level: i16 [0+] tag 10000 [0+];
+        node_levels: Vec<DescribeClusterNodeLevel> [0+] tag 10001 [0+];
+        configured_voters: Vec<i32> [0+] tag 10002 [0+];
+    }
+
+    DescribeClusterNodeLevel {
+        node_id: i32 [0+];
+        supported_level: i16 [0+];
+        software_version: Str [0+];
     }
 
     DescribeClusterBroker {

@@ -1,8 +1,9 @@
-//! DescribeCluster: the brokers (KIP-700).
+//! DescribeCluster: the brokers (KIP-700), and for `zoolog status` the cluster level and the version of each member.
 use super::{Call, nodes, operations};
-use kafka_wire::messages::describe_cluster::DescribeClusterBroker;
+use kafka_wire::messages::describe_cluster::{DescribeClusterBroker, DescribeClusterNodeLevel};
 use kafka_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_wire::{ErrorCode, Str};
+use security::authorizer::AclOperation;
 
 /// Kinds of endpoints (KIP-919).
 const BROKERS: i8 = 1;
@@ -42,6 +43,26 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
             &call.rights(),
             request.include_cluster_authorized_operations,
         ),
+        ..if request.include_levels { levels(call) } else { DescribeClusterResponse::default() }
+    }
+}
+
+/// A response with only the fields that `include_levels` asks for. They need DESCRIBE on the cluster.
+fn levels(call: &Call<'_>) -> DescribeClusterResponse {
+    if !call.rights().quietly().on_cluster(AclOperation::Describe) {
+        return DescribeClusterResponse::default();
+    }
+    let (view, cluster) = (call.view(), &call.door.ensemble.config().cluster);
+    let members = view.member_levels().into_iter().map(|(node_id, member)| DescribeClusterNodeLevel {
+        node_id,
+        supported_level: member.level.0,
+        software_version: Str::from(member.version),
+    });
+    let voters = cluster.voters.iter().filter(|_| cluster.follows_files);
+    DescribeClusterResponse {
+        cluster_level: view.level.0,
+        node_levels: members.collect(),
+        configured_voters: voters.map(|voter| voter.id).collect(),
         ..Default::default()
     }
 }

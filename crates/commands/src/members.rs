@@ -1,0 +1,111 @@
+//! The part of `status` about the nodes: their versions, the cluster level, and voters that are missing.
+use crate::failure::explained;
+use client::kafka::{Cluster, Kafka, Levels, Quorum};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// A voter is missing if it was last caught up longer ago than this. A follower fetches at least twice a second.
+const CAUGHT_UP_WITHIN_MS: i64 = 3_000;
+
+/// Adds the fields `cluster_level` and `nodes` to `facts`, and returns the problems.
+pub(crate) async fn look_at_members(kafka: &Kafka, cluster: &Cluster, facts: &mut Value) -> Vec<String> {
+    let levels = kafka.levels(cluster).await;
+    let (quorum, problems) = match kafka.quorum().await {
+        Ok(Some(quorum)) => {
+            let configured = levels.as_ref().map_or(&[][..], |levels| &levels.configured_voters);
+            let problems = missing_voters(&quorum, configured);
+            (Some(quorum), problems)
+        }
+        Ok(None) => (None, Vec::new()),
+        // `status` needs no right on the cluster; without one it shows less.
+        Err(error) if error.lacks_cluster_right() => (None, Vec::new()),
+        Err(error) => (None, vec![explained(&error)]),
+    };
+    facts["cluster_level"] = json!(levels.as_ref().map(|levels| levels.level));
+    facts["nodes"] = rows(cluster, quorum.as_ref(), levels.as_ref());
+    problems
+}
+
+fn rows(cluster: &Cluster, quorum: Option<&Quorum>, levels: Option<&Levels>) -> Value {
+    let replicas = quorum.map_or(&[][..], |quorum| &quorum.replicas);
+    let members = levels.map_or(&[][..], |levels| &levels.nodes);
+    let ids: BTreeSet<i32> = (cluster.brokers.iter().map(|broker| broker.id))
+        .chain(replicas.iter().map(|replica| replica.id))
+        .chain(members.iter().map(|member| member.id))
+        .collect();
+    let rows = ids.into_iter().map(|id| {
+        let member = members.iter().find(|member| member.id == id);
+        let role = replicas.iter().find(|replica| replica.id == id).map(|replica| match replica.is_voter {
+            true if quorum.is_some_and(|quorum| quorum.leader == id) => "leader",
+            true => "voter",
+            false => "observer",
+        });
+        json!({
+            "node": id,
+            "role": role,
+            "registered": cluster.address_of(id).is_some(),
+            "version": member.map(|member| &member.version),
+            "level": member.map(|member| member.level),
+        })
+    });
+    rows.collect()
+}
+
+/// One problem for each node that should vote and can't.
+fn missing_voters(quorum: &Quorum, configured: &[i32]) -> Vec<String> {
+    let current = |id: i32, is_voter: bool| {
+        let mut replicas = quorum.replicas.iter().filter(|it| it.id == id && it.is_voter == is_voter);
+        replicas.any(|it| it.caught_up_ms_ago.is_some_and(|ms| ms <= CAUGHT_UP_WITHIN_MS))
+    };
+    let voters: BTreeSet<i32> = quorum.replicas.iter().filter(|it| it.is_voter).map(|it| it.id).collect();
+    let expected: BTreeSet<i32> = voters.iter().chain(configured).copied().collect();
+    let problem = |id: i32| match (id == quorum.leader || current(id, true), current(id, false)) {
+        (false, true) => Some(format!(
+            "node {id} should be a voter but is only an observer; do not stop another voter until it has its vote"
+        )),
+        (false, false) if voters.contains(&id) => Some(format!(
+            "voter {id} is missing: it is down or has not caught up; do not stop another voter until it is back"
+        )),
+        _ => None,
+    };
+    expected.into_iter().filter_map(problem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::kafka::Replica;
+
+    /// The problems of a quorum that node 1 leads, with node 2 as a current voter.
+    fn problems(third: &[(bool, Option<i64>)], configured: &[i32]) -> Vec<String> {
+        let replica = |id, (is_voter, caught_up_ms_ago)| Replica {
+            id,
+            directory: Default::default(),
+            is_voter,
+            lag: None,
+            caught_up_ms_ago,
+        };
+        let others = [replica(1, (true, None)), replica(2, (true, Some(400)))];
+        let replicas = others.into_iter().chain(third.iter().map(|state| replica(3, *state))).collect();
+        missing_voters(&Quorum { leader: 1, epoch: 1, replicas, listener: None }, configured)
+    }
+
+    #[test]
+    fn a_voter_that_has_not_caught_up_is_missing() {
+        assert_eq!(problems(&[(true, Some(0))], &[1, 2, 3]), [""; 0]);
+        for caught_up in [None, Some(CAUGHT_UP_WITHIN_MS + 1)] {
+            let found = problems(&[(true, caught_up)], &[]);
+            assert!(matches!(&found[..], [one] if one.starts_with("voter 3 is missing")), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn an_observer_is_a_problem_only_if_it_should_vote() {
+        let observer = (false, Some(0));
+        assert_eq!(problems(&[observer], &[1, 2]), [""; 0]);
+        // The second case is a node with a new disk, whose old directory still has the vote.
+        for found in [problems(&[observer], &[1, 2, 3]), problems(&[(true, None), observer], &[])] {
+            assert!(matches!(&found[..], [one] if one.starts_with("node 3 should be a voter")), "{found:?}");
+        }
+    }
+}
