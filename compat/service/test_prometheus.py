@@ -1,6 +1,7 @@
-"""Prometheus itself, with the configuration in packaging/, scrapes three nodes and evaluates every expression of the board."""
+"""Prometheus, configured from packaging/, scrapes three nodes and evaluates the dashboard and the alert rules."""
 
 import json
+import re
 import shutil
 import subprocess
 import urllib.parse
@@ -25,7 +26,7 @@ def cluster():
     """Three nodes with a topic of one copy, and a group that is 4 records behind in each partition."""
     if from_environment():
         pytest.skip("needs nodes of its own")
-    with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "1"}) as nodes:
+    with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "1", "min.insync.replicas": "1"}) as nodes:
         topics.create(nodes.kafka, "scraped", partitions=3, copies=1)
         for partition in range(3):
             topics.produce(nodes.kafka, "scraped", [(None, b"x")] * 5, partition)
@@ -49,6 +50,7 @@ def query(cluster, tmp_path_factory):
     settings = (PACKAGING / "prometheus.yml").read_text()
     assert '["localhost:8080"]' in settings
     (folder / "prometheus.yml").write_text(settings.replace('["localhost:8080"]', targets).replace("15s", "1s"))
+    shutil.copy(PACKAGING / "alerts.yml", folder)
 
     def ask(expression):
         url = f"http://{address}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
@@ -84,3 +86,26 @@ def test_the_nodes_add_up_under_the_labels_of_other_boards(query):
         ('sum(kafka_consumergroup_lag{job="kafka-broker",consumergroup="late"})', 12),
     ]:
         wait_until(lambda expression=expression, value=value: query(expression) == [value], 120, expression, every=0.5)
+
+
+def test_every_metric_of_the_reference_is_exported(query):
+    page = (ROOT / "docs" / "operating" / "metrics.md").read_text()
+    tables = page[page.index("## Kafka metrics"):page.index("## Client metrics")]
+    first_cells = re.findall(r"^\| (`[^|]*) \|", tables, re.MULTILINE)
+    names = [name for cell in first_cells for name in re.findall(r"`([a-z_]+)`", cell)]
+    assert len(names) > 30
+    for name in names:
+        wait_until(lambda name=name: query(name), 60, name, every=0.5)
+
+
+def test_every_alert_rule_has_data_and_none_holds_for_a_healthy_cluster(query):
+    expressions = re.findall(r"^ +expr: (.*)$", (PACKAGING / "alerts.yml").read_text(), re.MULTILINE)
+    assert len(expressions) > 10
+    for expression in expressions:
+        # With `bool`, a comparison returns 0 or 1 instead of dropping the series, so a misspelled name returns nothing.
+        comparison, count = re.subn(r" (==|!=|<|>) ", r" \1 bool ", expression)
+        assert count == 1, expression
+        wait_until(lambda comparison=comparison: query(comparison), 60, comparison, every=0.5)
+        # The duration of an fsync depends on the host that runs the test.
+        if "fsynctime" not in expression:
+            wait_until(lambda comparison=comparison: set(query(comparison) or ()) == {0}, 60, comparison, every=0.5)
