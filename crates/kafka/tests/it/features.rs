@@ -1,4 +1,6 @@
 //! The levels of features: in ApiVersions, and changed by UpdateFeatures.
+mod cluster_level;
+
 use crate::node::Node;
 use crate::wire::{Client, ask};
 use kafka_wire::ErrorCode;
