@@ -22,6 +22,7 @@ mod sql;
 mod tidy;
 mod toolbox;
 mod unit;
+mod upgrade;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -87,6 +88,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Build each released commit, and upgrade three nodes from it under load
+    Upgrade {
+        /// Arguments for pytest, such as -k eda726c
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        pytest: Vec<String>,
+    },
     /// Measure what a cluster of three nodes costs and how long its outages are, and write them to bench/results/cluster.md
     Reach {
         /// Arguments for the measuring program, such as --only failover; --help lists them
@@ -130,6 +137,7 @@ fn main() -> ExitCode {
         Command::Sim(arguments) => sim::run(&root, &arguments),
         Command::Guard(arguments) => guard::run(&root, &arguments),
         Command::Chaos { arguments } => chaos::run(&root, &arguments),
+        Command::Upgrade { pytest } => upgrade::run(&root, &pytest),
         Command::Reach { arguments } => chaos::reach(&root, &arguments),
         Command::Scale { arguments } => chaos::scale(&root, &arguments),
         Command::Compat { suite: Some(suite), pytest } => compat::run(&root, &suite, &pytest),

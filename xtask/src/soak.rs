@@ -1,5 +1,5 @@
 //! `cargo xtask soak`: everything long, with fresh seeds, for as long as one likes: storms over the core and over whole nodes, properties,
-//! chaos, the whole of the outside suites, planted bugs, and the exhaustive model.
+//! chaos, rolling upgrades, the whole of the outside suites, planted bugs, and the exhaustive model.
 //!
 //! Invariant: what runs are commands that one can type, with their seeds in them; so what fails is replayed by the line that the account
 //! at the end names.
@@ -35,6 +35,8 @@ enum Part {
     Properties,
     /// Three nodes struck under the load of real clients
     Chaos,
+    /// Rolling upgrades from each release, under load
+    Upgrade,
     /// SQL, which has a workspace of its own
     Sql,
     /// The whole of the outside suites
@@ -47,11 +49,12 @@ enum Part {
 
 impl Part {
     /// In the order of a round: what finds most in a minute comes first.
-    const ALL: [Part; 8] = [
+    const ALL: [Part; 9] = [
         Part::Storms,
         Part::Nodes,
         Part::Properties,
         Part::Chaos,
+        Part::Upgrade,
         Part::Sql,
         Part::Suites,
         Part::Mutants,
@@ -71,6 +74,7 @@ impl Part {
             Part::Nodes => one(format!("cargo xtask sim --nodes --seeds 200 --seed {seed}")),
             Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
+            Part::Upgrade => one("cargo xtask upgrade".to_owned()),
             Part::Sql => one(format!("cargo xtask sql --seed {seed}")),
             Part::Suites => one("cargo xtask compat".to_owned()),
             Part::Mutants => [

@@ -1,0 +1,59 @@
+//! `cargo xtask upgrade`: builds each released commit, and upgrades three nodes from it to this checkout under load.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::{compat, process, toolbox};
+
+/// The released commits, oldest first. compat/released/test_upgrade.py names them too.
+const RELEASES: [&str; 2] = ["d80a6cd", "eda726c"];
+
+/// Runs the upgrade tests; `arguments` are for pytest.
+pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
+    let releases = toolbox::target(root).join("releases");
+    for commit in RELEASES {
+        build(root, &releases, commit).with_context(|| format!("cannot build the release {commit}"))?;
+    }
+    compat::build_faced(root)?;
+    let mut pytest = compat::python(root, &toolbox::python(root)?);
+    pytest.env("ZOOLOG_RELEASES", &releases).args(["-m", "pytest", "released/test_upgrade.py"]);
+    process::run(pytest.args(arguments))
+}
+
+/// Builds a commit as `releases/COMMIT`, unless that file exists.
+fn build(root: &Path, releases: &Path, commit: &str) -> Result<()> {
+    let binary = releases.join(commit);
+    if binary.exists() {
+        return Ok(());
+    }
+    let work = releases.join(format!("{commit}.build"));
+    let archive = work.join("source.tar");
+    fs::create_dir_all(&work).with_context(|| format!("cannot create {}", work.display()))?;
+    process::run(
+        Command::new("git").current_dir(root).args(["archive", "--output"]).arg(&archive).arg(commit),
+    )
+    .context("the commit must be in this clone; run `git fetch --unshallow` if the clone is shallow")?;
+    process::run(Command::new("tar").current_dir(&work).arg("-xf").arg(&archive))?;
+    let target = work.join("target");
+    let mut cargo = Command::new("cargo");
+    cargo.current_dir(&work).env("CARGO_TARGET_DIR", &target);
+    process::run(cargo.args(["build", "--release", "--locked", "--package", "zoolog"]))?;
+    fs::rename(target.join("release").join("zoolog"), &binary).context("cannot move the binary")?;
+    fs::remove_dir_all(&work).with_context(|| format!("cannot remove {}", work.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_upgrade_tests_cover_every_release() {
+        let tests = fs::read_to_string(crate::root().join("compat/released/test_upgrade.py")).unwrap();
+        let levels: Vec<String> =
+            (1..).zip(RELEASES).map(|(level, commit)| format!("\"{commit}\": {level}")).collect();
+        assert!(tests.contains(&format!("LEVELS = {{{}}}", levels.join(", "))));
+    }
+}
