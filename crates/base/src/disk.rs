@@ -1,7 +1,9 @@
 //! Files and folders behind a trait, so that tests can make a disk fail and a simulator can own it.
 //!
 //! Reads and writes are positioned: a [`File`] has no cursor and can be shared by readers and one writer.
+use crate::reserve::Reserve;
 use crate::unflushed::Unflushed;
+use crate::{file_lock, removal, whole_file};
 use std::ffi::CString;
 use std::fs;
 use std::io::{self, IoSlice};
@@ -15,10 +17,10 @@ use std::sync::Arc;
 /// The most slices that one vectored write passes to the kernel (Linux' UIO_MAXIOV).
 const IO_SLICES_MAX: usize = 1024;
 
-/// A file that is larger than this is removed in steps of as much. A file system that tells the medium what it frees (ext4's `discard`)
-/// does so in pieces as large as what was freed at once, and every flush behind such a piece waits for it: on a virtual disk
-/// 50 ms for 120 MB, 17 ms for 16 MB, and nothing that shows for one.
-const REMOVE_BYTES: u64 = 1 << 20;
+/// Whether a write failed because the file system or a quota has no space left. Unlike a failed fsync, that loses nothing that was written before.
+pub fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +57,10 @@ pub trait File: Send + Sync {
     fn forget(&self, _offset: u64, _length: u64) {}
     /// Cuts or extends the file to `length` bytes.
     fn set_len(&self, length: u64) -> io::Result<()>;
+    /// Extends the file to at least `length` bytes that occupy space on the disk, which [`File::set_len`] does not.
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        extend_with_zeros(self, length)
+    }
     /// The length in bytes.
     fn length(&self) -> io::Result<u64>;
     /// The file of the machine that this is, for system calls that move its bytes elsewhere. Who gets none reads them.
@@ -79,12 +85,20 @@ pub trait File: Send + Sync {
     }
 }
 
+fn extend_with_zeros(file: &(impl File + ?Sized), length: u64) -> io::Result<()> {
+    let zeros = vec![0; 64 << 10];
+    for offset in (file.length()?..length).step_by(zeros.len()) {
+        file.write_all_at(&zeros[..(length - offset).min(zeros.len() as u64) as usize], offset)?;
+    }
+    Ok(())
+}
+
 /// What a folder entry is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The entry's full path.
     pub path: PathBuf,
-    /// Whether it is a folder.
+    /// Whether it is a directory, or a symbolic link to one.
     pub is_dir: bool,
 }
 
@@ -107,9 +121,9 @@ pub trait Disk: Send + Sync {
     fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>>;
     /// Atomically renames a file or folder, replacing a file of the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file. Who has it open may find a large one cut.
+    /// Removes one name of a file. Other hard links and open descriptors keep the content.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a folder with everything in it.
+    /// Removes a directory with its content; of a symbolic link to a directory, the link and the files in its target.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Makes created, renamed and removed entries of a folder durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
@@ -126,15 +140,39 @@ pub trait Disk: Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Reads a whole file of at most `max` bytes; a longer one is an `InvalidData` error.
+    /// The directories in which this disk keeps a reserve of free space.
+    fn reserves(&self) -> &[Arc<Reserve>] {
+        &[]
+    }
+
+    /// The reserve that writes below `path` must respect: that of the innermost directory.
+    fn reserve(&self, path: &Path) -> Option<Arc<Reserve>> {
+        Reserve::innermost(self.reserves(), path)
+    }
+
+    /// Makes the name of a new directory durable, and those of its ancestors, which may be new as well.
+    fn sync_ancestors(&self, path: &Path) -> io::Result<()> {
+        use io::ErrorKind::{InvalidInput, NotFound, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+        for parent in path.ancestors().skip(1) {
+            let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
+            // This process has created nothing in a directory that it cannot open, or whose file system has no fsync.
+            let is_foreign = |error: &io::Error| {
+                matches!(
+                    error.kind(),
+                    PermissionDenied | NotFound | InvalidInput | ReadOnlyFilesystem | Unsupported
+                )
+            };
+            self.sync_dir(parent).or_else(|error| if is_foreign(&error) { Ok(()) } else { Err(error) })?;
+        }
+        Ok(())
+    }
+
+    /// Reads a whole file or pipe of at most `max` bytes; a longer one is an `InvalidData` error.
     fn read_file(&self, path: &Path, max: u64) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenMode::Read)?;
         let length = file.length()?;
         if length > max {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("{} has {length} bytes, more than the {max} that it may have", path.display()),
-            ));
+            return Err(whole_file::too_long(path, length, max));
         }
         let mut content = vec![0; length as usize];
         file.read_exact_at(&mut content, 0)?;
@@ -224,75 +262,6 @@ fn write_back(_: &fs::File, _: Range<u64>) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether the system holds bytes of a file back that the medium doesn't have (cachestat(2), since Linux 6.5); false if it can't say.
-#[cfg(target_os = "linux")]
-fn is_held_back(file: &fs::File) -> bool {
-    // The same on all architectures that this runs on; libc has no name for it on most.
-    const CACHESTAT: libc::c_long = 451;
-    // Offset and length; a length of 0 reaches to the end.
-    let range: [u64; 2] = [0, 0];
-    // Pages: cached, dirty, on their way, evicted, recently evicted.
-    let mut pages = [0_u64; 5];
-    // SAFETY: both arrays have the size and layout of the call's structures and outlive it; the descriptor is open.
-    let failed =
-        unsafe { libc::syscall(CACHESTAT, file.as_raw_fd(), range.as_ptr(), pages.as_mut_ptr(), 0) } != 0;
-    !failed && pages[1] > 0
-}
-
-#[cfg(not(target_os = "linux"))]
-fn is_held_back(_: &fs::File) -> bool {
-    false
-}
-
-/// Whether another process holds a lock of fcntl(2) on a file, as Java's programs do: flock(2) doesn't see those. False if the system can't say.
-fn has_record_lock(file: &fs::File) -> bool {
-    // SAFETY: the structure is plain numbers, and zeros mean the whole file.
-    let mut wanted: libc::flock = unsafe { std::mem::zeroed() };
-    wanted.l_type = libc::F_WRLCK as libc::c_short;
-    // SAFETY: the descriptor is open as long as `file` is borrowed, and the structure outlives the call.
-    let answered = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut wanted) } == 0;
-    answered && wanted.l_type != libc::F_UNLCK as libc::c_short
-}
-
-/// Removes a file whose size makes it worth to free its space in steps. Its name goes first, so that nobody finds a part of it.
-fn remove_large(path: &Path, length: u64) -> io::Result<()> {
-    let file = fs::OpenOptions::new().write(true).open(path)?;
-    fs::remove_file(path)?;
-    // A flush would first write everything that is about to go.
-    let flushes = !is_held_back(&file);
-    let mut left = length;
-    while left > 0 {
-        left = left.saturating_sub(REMOVE_BYTES);
-        // The name is gone, which is what was asked for; the rest goes with the descriptor.
-        if file.set_len(left).is_err() || (flushes && file.sync_data().is_err()) {
-            break;
-        }
-    }
-    Ok(())
-}
-
-/// Removes a folder's large files, at any depth.
-fn remove_large_below(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let (entry, path) = entry.map(|entry| (entry.file_type(), entry.path()))?;
-        let kind = entry?;
-        if kind.is_dir() {
-            remove_large_below(&path)?;
-        } else if kind.is_file()
-            && let Some(length) = large(&path)?
-        {
-            remove_large(&path, length)?;
-        }
-    }
-    Ok(())
-}
-
-/// The length of a file if it is a large one.
-fn large(path: &Path) -> io::Result<Option<u64>> {
-    let found = fs::symlink_metadata(path)?;
-    Ok(Some(found.len()).filter(|length| found.is_file() && *length > REMOVE_BYTES))
-}
-
 impl File for SystemFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buffer, offset)
@@ -368,6 +337,20 @@ impl File for SystemFile {
         self.file.set_len(length)
     }
 
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        let end = libc::off_t::try_from(length).map_err(|_| io::ErrorKind::InvalidInput)?;
+        // SAFETY: the descriptor is open as long as `self` is borrowed; the call takes no memory of this process.
+        if length == 0 || unsafe { libc::fallocate(self.file.as_raw_fd(), 0, 0, end) } == 0 {
+            return Ok(());
+        }
+        let error = io::Error::last_os_error();
+        match error.raw_os_error() {
+            Some(libc::EOPNOTSUPP | libc::ENOSYS) => extend_with_zeros(self, length),
+            _ => Err(error),
+        }
+    }
+
     fn length(&self) -> io::Result<u64> {
         Ok(self.metadata()?.len())
     }
@@ -390,7 +373,9 @@ impl Disk for SystemDisk {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            entries.push(Entry { path: entry.path(), is_dir: entry.file_type()?.is_dir() });
+            let (path, kind) = (entry.path(), entry.file_type()?);
+            let is_dir = kind.is_dir() || (kind.is_symlink() && path.is_dir());
+            entries.push(Entry { path, is_dir });
         }
         // Within one folder bytes have the order of paths, and are compared several times sooner.
         entries.sort_unstable_by(|left, right| left.path.as_os_str().cmp(right.path.as_os_str()));
@@ -402,15 +387,11 @@ impl Disk for SystemDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        match large(path)? {
-            Some(length) => remove_large(path, length),
-            None => fs::remove_file(path),
-        }
+        removal::remove_file(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        remove_large_below(path)?;
-        fs::remove_dir_all(path)
+        removal::remove_dir_all(path)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -441,15 +422,11 @@ impl Disk for SystemDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        let file = fs::OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
-        if has_record_lock(&file) {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
-        file.try_lock().map_err(|error| match error {
-            fs::TryLockError::WouldBlock => io::Error::from(io::ErrorKind::WouldBlock),
-            fs::TryLockError::Error(error) => error,
-        })?;
-        Ok(Box::new(file))
+        Ok(Box::new(file_lock::lock(path)?))
+    }
+
+    fn read_file(&self, path: &Path, max: u64) -> io::Result<Vec<u8>> {
+        whole_file::read(path, max)
     }
 }
 
@@ -465,49 +442,31 @@ mod tests {
     }
 
     #[test]
-    fn large_files_are_gone_when_they_are_removed_and_their_space_is_free() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let below = dir.path().join("below");
-        std::fs::create_dir(&below).expect("another");
-        let create = |path: &Path, length| {
-            let file = SystemDisk.open(path, OpenMode::ReadWrite).expect("a file");
-            file.set_len(length).expect("its length");
-            file
-        };
-        let small = create(&dir.path().join("small"), REMOVE_BYTES);
-        let large = create(&dir.path().join("large"), 3 * REMOVE_BYTES + 1);
-        SystemDisk.remove_file(&dir.path().join("small")).expect("removed");
-        SystemDisk.remove_file(&dir.path().join("large")).expect("removed");
-        assert!(!dir.path().join("small").exists() && !dir.path().join("large").exists());
-        let length = |file: &Arc<dyn File>| file.length().expect("a length");
-        assert_eq!((length(&small), length(&large)), (REMOVE_BYTES, 0));
-        let within = create(&below.join("large"), 2 * REMOVE_BYTES);
-        SystemDisk.remove_dir_all(&below).expect("removed");
-        assert!(!below.exists());
-        assert_eq!(length(&within), 0);
+    fn a_symbolic_link_to_a_directory_is_listed_as_a_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("directory")).unwrap();
+        fs::write(dir.path().join("file"), b"").unwrap();
+        for target in ["directory", "file", "missing"] {
+            std::os::unix::fs::symlink(target, dir.path().join(format!("link-to-{target}"))).unwrap();
+        }
+        let entries = SystemDisk.read_dir(dir.path()).unwrap();
+        let directories: Vec<_> =
+            entries.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.path).collect();
+        assert_eq!(directories, [dir.path().join("directory"), dir.path().join("link-to-directory")]);
     }
 
-    #[cfg(target_os = "linux")]
     #[test]
-    fn what_is_removed_is_not_written_before() {
-        const BYTES: usize = 16 << 20;
-        const ATTEMPTS: usize = 5;
-        let dir = tempfile::tempdir().expect("a folder");
+    fn allocating_extends_a_file_and_keeps_its_content() {
+        let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        let spared = || -> Option<usize> {
-            let counts = std::fs::read_to_string("/proc/self/io").ok()?;
-            counts.lines().find_map(|line| line.strip_prefix("cancelled_write_bytes: "))?.parse().ok()
-        };
-        // The system may write everything back at any moment, so that one attempt proves nothing.
-        let is_spared = (0..ATTEMPTS).any(|_| {
-            std::fs::write(&path, vec![1; BYTES]).expect("written");
-            let is_held_back = is_held_back(&std::fs::File::open(&path).expect("a file"));
-            let before = spared();
-            SystemDisk.remove_file(&path).expect("removed");
-            // Some file systems and kernels hold nothing back, or don't say so.
-            !is_held_back || spared().zip(before).is_none_or(|(after, before)| after - before > BYTES / 2)
-        });
-        assert!(is_spared, "files that were removed at once were written first");
+        let file = SystemDisk.open(&path, OpenMode::ReadWrite).unwrap();
+        file.write_all_at(b"kept", 0).unwrap();
+        file.allocate(100_000).unwrap();
+        assert_eq!(file.length().unwrap(), 100_000);
+        extend_with_zeros(&*file, 200_001).unwrap();
+        file.allocate(10).unwrap();
+        let content = fs::read(&path).unwrap();
+        assert!(content.len() == 200_001 && content.starts_with(b"kept"));
     }
 
     #[test]

@@ -6,13 +6,17 @@
 pub mod clock;
 mod descriptors;
 pub mod disk;
+mod file_lock;
 mod histogram;
 pub mod lock;
 mod meters;
 pub mod properties;
 pub mod random;
+mod removal;
+pub mod reserve;
 mod sparing;
 mod unflushed;
+mod whole_file;
 pub mod worker;
 
 use std::sync::Arc;

@@ -214,6 +214,10 @@ impl File for ClosableFile {
         self.write(|file| file.set_len(length))
     }
 
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.write(|file| file.allocate(length))
+    }
+
     fn length(&self) -> io::Result<u64> {
         self.descriptor()?.file.length()
     }

@@ -75,6 +75,10 @@ impl Disk for SparingDisk {
         SystemDisk.lock(path)
     }
 
+    fn read_file(&self, path: &Path, max: u64) -> io::Result<Vec<u8>> {
+        self.ledger.insist(|| SystemDisk.read_file(path, max))
+    }
+
     fn space(&self, path: &Path) -> io::Result<Space> {
         SystemDisk.space(path)
     }

@@ -1,0 +1,177 @@
+//! The reserve on a disk whose used space the test controls.
+use super::*;
+use crate::disk::{Entry, File, OpenMode, SystemDisk};
+
+const MIB: u64 = 1 << 20;
+const TOTAL: u64 = 64 * MIB;
+
+/// Its free space is what `used` and the ballast files leave.
+struct SmallDisk {
+    dirs: Vec<PathBuf>,
+    used: AtomicU64,
+    measurements: AtomicU64,
+    _root: tempfile::TempDir,
+}
+
+impl Disk for SmallDisk {
+    fn space(&self, _: &Path) -> io::Result<Space> {
+        self.measurements.fetch_add(1, Ordering::Relaxed);
+        let length = |dir: &PathBuf| std::fs::metadata(dir.join(BALLAST_FILE)).map_or(0, |found| found.len());
+        let used = self.used.load(Ordering::Relaxed) + self.dirs.iter().map(length).sum::<u64>();
+        Ok(Space { total: TOTAL, usable: TOTAL.saturating_sub(used) })
+    }
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        SystemDisk.open(path, mode)
+    }
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.create_dir_all(path)
+    }
+    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
+        SystemDisk.read_dir(path)
+    }
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        SystemDisk.rename(from, to)
+    }
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.remove_file(path)
+    }
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.remove_dir_all(path)
+    }
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.sync_dir(path)
+    }
+    fn exists(&self, path: &Path) -> bool {
+        SystemDisk.exists(path)
+    }
+    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
+        SystemDisk.modified_ms(path)
+    }
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
+        SystemDisk.lock(path)
+    }
+}
+
+impl SmallDisk {
+    fn with_directories(count: usize) -> Arc<SmallDisk> {
+        let root = tempfile::tempdir().unwrap();
+        let dirs: Vec<_> = (0..count).map(|number| root.path().join(number.to_string())).collect();
+        dirs.iter().for_each(|dir| std::fs::create_dir(dir).unwrap());
+        Arc::new(SmallDisk { dirs, used: 0.into(), measurements: 0.into(), _root: root })
+    }
+
+    fn reserves(self: &Arc<Self>, sizes: ReserveSizes) -> Vec<Arc<Reserve>> {
+        let disk: Arc<dyn Disk> = self.clone();
+        let reserves = Reserve::for_directories(&disk, &self.dirs, sizes);
+        reserves.iter().for_each(|reserve| reserve.refresh().unwrap());
+        reserves
+    }
+
+    fn usable(&self) -> u64 {
+        self.space(Path::new("")).unwrap().usable
+    }
+
+    fn write(&self, reserve: &Reserve, priority: Priority, bytes: u64) -> bool {
+        let admission = reserve.admit(priority, bytes);
+        self.used.fetch_add(if admission.is_some() { bytes } else { 0 }, Ordering::Relaxed);
+        admission.is_some()
+    }
+}
+
+#[test]
+fn each_priority_stops_at_its_level_with_few_measurements_and_resumes_with_a_margin() {
+    let disk = SmallDisk::with_directories(1);
+    let reserve = &disk.reserves(ReserveSizes::default())[0];
+    for (priority, left) in [(Priority::Low, 8 * MIB), (Priority::Medium, 6 * MIB), (Priority::High, 2 * MIB)]
+    {
+        while disk.write(reserve, priority, 1024) {}
+        assert_eq!(disk.usable(), left, "{priority:?}");
+        assert!(reserve.is_full() && reserve.status().unwrap().is_stopped(priority));
+    }
+    let measurements = disk.measurements.load(Ordering::Relaxed);
+    assert!(measurements < 60, "{measurements} measurements for 59,000 writes");
+    assert!(!disk.write(reserve, Priority::Low, 1));
+    assert_eq!(disk.measurements.load(Ordering::Relaxed), measurements, "a rejection needs none");
+    assert_eq!(reserve.status().unwrap().resumes_at(Priority::Low), 10 * MIB);
+    for (freed, resumes) in [(7 * MIB, false), (MIB, true)] {
+        disk.used.fetch_sub(freed, Ordering::Relaxed);
+        reserve.refresh().unwrap();
+        assert_eq!((disk.write(reserve, Priority::Low, 1), !reserve.is_full()), (resumes, resumes));
+    }
+}
+
+#[test]
+fn writes_in_progress_count_in_all_directories_of_a_file_system() {
+    let disk = SmallDisk::with_directories(2);
+    let reserves = disk.reserves(ReserveSizes::default());
+    let requests = reserves.iter().cycle().take(200);
+    let admitted: Vec<_> = requests.filter_map(|reserve| reserve.admit(Priority::Low, MIB)).collect();
+    // Two ballast files of 4 MiB and the reserve of 8 MiB.
+    assert_eq!(admitted.len(), 48);
+}
+
+#[test]
+fn concurrent_writers_do_not_overrun_the_reserve() {
+    let disk = SmallDisk::with_directories(2);
+    let reserves = disk.reserves(ReserveSizes::default());
+    std::thread::scope(|scope| {
+        for reserve in reserves.iter().cycle().take(8) {
+            scope.spawn(|| {
+                while !reserve.is_full() {
+                    disk.write(reserve, Priority::Low, 200_000);
+                }
+            });
+        }
+    });
+    assert!((8 * MIB..10 * MIB).contains(&disk.usable()), "{} bytes are left", disk.usable());
+}
+
+#[test]
+fn one_write_that_is_too_large_does_not_stop_the_others() {
+    let disk = SmallDisk::with_directories(1);
+    let reserve = &disk.reserves(ReserveSizes::default())[0];
+    assert!(!disk.write(reserve, Priority::Low, 60 * MIB));
+    assert!(disk.write(reserve, Priority::Low, MIB) && !reserve.is_full());
+}
+
+#[test]
+fn the_ballast_is_released_by_share_and_restored_before_writes_resume() {
+    let disk = SmallDisk::with_directories(1);
+    disk.reserves(ReserveSizes::default());
+    disk.used.store(60 * MIB, Ordering::Relaxed);
+    // A process that starts on the full disk.
+    let reserve = &disk.reserves(ReserveSizes::default())[0];
+    assert_eq!(disk.usable(), 0);
+    for (share, usable) in [(BallastShare::Half, 2 * MIB), (BallastShare::All, 4 * MIB)] {
+        while reserve.release_ballast(100_000, share) {}
+        assert_eq!(disk.usable(), usable);
+        assert!(!disk.write(reserve, Priority::High, 1), "released space is not for admitted writes");
+    }
+    reserve.refresh().unwrap();
+    assert_eq!(disk.usable(), RESTORE_LEAVES_BYTES);
+    disk.used.store(0, Ordering::Relaxed);
+    reserve.refresh().unwrap();
+    assert!(reserve.status().unwrap().ballast_bytes == 4 * MIB && !reserve.is_full());
+}
+
+#[test]
+fn the_ballast_follows_its_setting_and_is_replaced_when_it_is_deleted() {
+    let disk = SmallDisk::with_directories(1);
+    for ballast_bytes in [0, 3 * MIB, MIB] {
+        let sizes = ReserveSizes { reserve_bytes: Some(0), ballast_bytes: Some(ballast_bytes) };
+        let reserve = &disk.reserves(sizes)[0];
+        assert_eq!(disk.usable(), TOTAL - ballast_bytes);
+        assert_eq!(std::fs::remove_file(reserve.dir().join(BALLAST_FILE)).is_ok(), ballast_bytes > 0);
+        reserve.refresh().unwrap();
+        assert_eq!(disk.usable(), TOTAL - ballast_bytes);
+    }
+}
+
+#[test]
+fn a_file_system_of_unknown_size_admits_everything() {
+    let disk: Arc<dyn Disk> = Arc::new(SystemDisk);
+    let reserve =
+        &Reserve::for_directories(&disk, &["/no such directory".into()], ReserveSizes::default())[0];
+    reserve.refresh().unwrap();
+    assert!(reserve.admit(Priority::Low, 1 << 50).is_some() && reserve.status().is_none());
+}
