@@ -124,6 +124,8 @@ pub enum Origin {
     KafkaAuthorizer,
     /// Kafka before 4.0. Newer ones don't know the key, so no value of it stops a start.
     OlderKafka,
+    /// No Kafka has the key: a value that is not allowed stops the start.
+    Zoolog,
     /// ZooKeeper, in zoo.cfg alone: a value that is not allowed stops the start.
     ZooCfg,
     /// ZooKeeper, as a system property or in zoo.cfg: a value that can't be read counts as the default.

@@ -20,6 +20,7 @@ mod ssl;
 mod topic;
 mod transaction;
 mod zookeeper;
+mod zoolog;
 
 use super::def::ConfigDef;
 
@@ -195,6 +196,7 @@ pub const BROKER_SECTIONS: &[Section] = &[
     Section::new("TLS", &[ssl::SSL]),
     Section::new("Share groups", &[share::SHARE, share::SHARE_INTERNAL]),
     Section::new("Tiered storage", &[remote::REMOTE, remote::REMOTE_INTERNAL]),
+    Section::new("Keys that only Zoolog has", &[zoolog::ZOOLOG]),
     Section::new("Keys of Kafka before 4.0", &[legacy::LEGACY]),
 ];
 
@@ -206,8 +208,8 @@ pub(super) fn rows(sections: &'static [Section]) -> impl Iterator<Item = &'stati
     sections.iter().flat_map(|section| section.tables.iter().copied().flatten())
 }
 
-/// Whether Kafka 4.3's own set of broker keys lacks the key: it is dynamic-only, of ZooKeeper mode, or its authorizer's.
+/// Whether Kafka 4.3's own set of broker keys lacks the key: it is dynamic-only, of ZooKeeper mode, its authorizer's, or this server's own.
 pub(super) fn is_outside_kafka_config(name: &str) -> bool {
-    let outside = [legacy::LEGACY, quota::QUOTA_DYNAMIC_ONLY, sasl::AUTHORIZER];
+    let outside = [legacy::LEGACY, quota::QUOTA_DYNAMIC_ONLY, sasl::AUTHORIZER, zoolog::ZOOLOG];
     outside.into_iter().flatten().any(|def| def.name == name)
 }

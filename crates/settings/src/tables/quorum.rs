@@ -33,7 +33,7 @@ server_rows! { QUORUM, Kafka, Always, Acts;
         "The folder of the cluster's own metadata log. Unset means the first folder of log.dirs.";
     "metadata.log.max.record.bytes.between.snapshots", Long, Some("20971520"), AtLeast(1), ReadOnly,
         "How many bytes of new metadata records lead to a snapshot.",
-        Nothing(SNAPSHOTS);
+        Differs("It applies only if it is set; otherwise snapSizeLimitInKb does. If both are set, the smaller one applies.");
     "metadata.log.max.snapshot.interval.ms", Long, Some("3600000"), AtLeast(0), ReadOnly,
         "The longest time between snapshots while there are new metadata records, in milliseconds; 0 \
          turns the timer off.",

@@ -34,7 +34,7 @@ pub(super) const NO_REVOCATION: &str =
 /// Waiting lists.
 pub(super) const NO_PURGATORY: &str = "a request leaves its waiting list as soon as it is answered";
 /// Snapshots of the metadata.
-pub(super) const SNAPSHOTS: &str = "snapshots of __znodes are taken every snapCount transactions";
+pub(super) const SNAPSHOTS: &str = "snapshots of __znodes are taken by snapCount and snapSizeLimitInKb";
 /// What is kept of the metadata.
 pub(super) const SNAPSHOTS_KEPT: &str =
     "__znodes goes back to the oldest snapshot kept, and autopurge.snapRetainCount says how many are";

@@ -45,8 +45,8 @@ zookeeper_rows! { STORAGE, Nothing(OWN_LOG);
         "After how many transactions a snapshot is due.",
         Differs("The log must have grown by as many bytes as the last snapshot has, too.");
     "snapSizeLimitInKb", ZooKeeperProperty, Long, Some("4194304"), Any,
-        "After how many kilobytes of log a snapshot is due.",
-        Nothing("snapshots are taken by snapCount");
+        "After how many kilobytes of log a snapshot is due; 0 or less sets no limit.",
+        Differs("The log must also have grown by the size of the last snapshot.");
     "snapshot.compression.method", ZooKeeperProperty, String, Some(""), Any,
         "How snapshots are compressed: `gz` or `snappy`.",
         Nothing("snapshots are batches of records, without compression");

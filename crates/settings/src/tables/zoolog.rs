@@ -1,0 +1,20 @@
+//! Broker keys that Kafka does not have.
+use super::server_rows;
+
+server_rows! { ZOOLOG, Zoolog, WhenSet, Acts;
+    "log.dir.ballast.bytes", Long, Some("-1"), AtLeast(-1), ReadOnly,
+        "The size of the file `.zoolog_ballast` in each data directory, in bytes. The node truncates it to keep \
+         writing znodes when another program fills the disk. -1 means a sixteenth of the file system, at most 32 MiB.";
+    "log.dir.reserved.bytes", Long, Some("-1"), AtLeast(-1), ReadOnly,
+        "The free space of a data directory below which produce requests are rejected, in bytes. The rest is for \
+         znodes, offset commits and deletion. -1 means an eighth of the file system, at most 1 GiB.";
+    "log.scrub.bytes.per.second", Long, Some("8388608"), AtLeast(0), ClusterWide,
+        "How fast the background scrub reads and verifies logs, in bytes per second; 0 turns it off.";
+    "log.scrub.interval.ms", Long, Some("86400000"), AtLeast(1), ClusterWide,
+        "The pause between two passes of the background scrub, in milliseconds.";
+    "log.set.aside.retention.bytes", Long, Some("10737418240"), AtLeast(-1), ClusterWide,
+        "How much truncated or corrupt data each log directory keeps, in bytes; -1 sets no limit. The newest is kept whatever \
+         its size.";
+    "log.set.aside.retention.ms", Long, Some("604800000"), AtLeast(-1), ClusterWide,
+        "How long truncated or corrupt data is kept, in milliseconds; -1 sets no limit.";
+}
