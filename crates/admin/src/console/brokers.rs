@@ -103,7 +103,7 @@ impl Brokers<'_> {
                     topic: same[0].0.into(),
                     partitions: same.iter().map(|(_, partition)| *partition).collect(),
                 });
-            let request = DescribeLogDirsRequest { topics: Some(topics.collect()) };
+            let request = DescribeLogDirsRequest { topics: Some(topics.collect()), ..Default::default() };
             asking.push(async move { ask!(self, node, DescribeLogDirs 4, request) });
         }
         let folders = join_all(asking).await.into_iter().flatten().flat_map(|answer| answer.results);

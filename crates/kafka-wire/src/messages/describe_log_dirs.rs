@@ -1,4 +1,5 @@
-//! DescribeLogDirs, key 35: the tables of its request and its response.
+//! DescribeLogDirs, key 35: the tables of its request and its response. Kafka lacks `data_directories`, which also covers the
+//! directory of the znode log and says where writes have stopped for lack of space. It is sent only to a client that asks for it.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};
@@ -6,6 +7,7 @@ use crate::{ErrorCode, Str};
 messages! {
     DescribeLogDirsRequest [1-5] flexible [2+] {
         topics: Option<Vec<DescribableLogDirTopic>> [0+] null[0+];
+        include_data_directories: bool [4+] tag 10000 [4+], ignorable;
     }
 
     DescribableLogDirTopic {
@@ -17,6 +19,14 @@ messages! {
         throttle_time_ms: i32 [0+];
         error_code: ErrorCode [3+], ignorable;
         results: Vec<DescribeLogDirsResult> [0+];
+        data_directories: Vec<DataDirectory> [4+] tag 10000 [4+], ignorable;
+    }
+
+    DataDirectory {
+        path: Str [4+];
+        total_bytes: i64 [4+];
+        usable_bytes: i64 [4+];
+        is_full: bool [4+];
     }
 
     DescribeLogDirsResult {

@@ -292,7 +292,7 @@ async fn log_folders_are_described_in_every_version() {
     client.create_topic("t", 2).await;
     client.produce("t", 1, batch(&["a"])).await;
     for version in 1..=5 {
-        let all = ask!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: None });
+        let all = ask!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: None, ..Default::default() });
         assert_eq!((all.error_code, all.results.len()), (ErrorCode::NONE, 1));
         let topic = all.results[0].topics.iter().find(|topic| &*topic.name == "t").expect("the topic");
         assert_eq!(topic.partitions.len(), 2);
@@ -300,8 +300,7 @@ async fn log_folders_are_described_in_every_version() {
         let (total, usable) = (all.results[0].total_bytes, all.results[0].usable_bytes);
         assert_eq!((total > 0, usable > 0), (version >= 4, version >= 4));
         let wanted = DescribableLogDirTopic { topic: "t".into(), partitions: vec![0] };
-        let some =
-            ask!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: Some(vec![wanted]) });
+        let some = ask!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: Some(vec![wanted]), ..Default::default() });
         assert_eq!((some.results[0].topics.len(), some.results[0].topics[0].partitions.len()), (1, 1));
     }
     node.stop().await;
