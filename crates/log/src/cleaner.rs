@@ -25,7 +25,7 @@ use crate::records::{RecordView, Scratch};
 use crate::replay::read_snapshot;
 use crate::scan::{BatchScan, Step};
 use crate::segment::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX, Segment, with_suffix};
-use base::Space;
+use base::reserve::Priority;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -34,10 +34,6 @@ use transactions::Transactions;
 
 /// Bytes of rewritten batches that are written together.
 const WRITE_BYTES: usize = 1 << 20;
-/// What a compaction leaves of the disk to everybody else.
-const ROOM_LEFT: u64 = 256 << 20;
-/// Of a small disk, a part of so many.
-const ROOM_LEFT_SHARE: u64 = 20;
 
 /// What a log has for compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -292,7 +288,7 @@ impl Log {
                 pending_bytes += kept.size();
                 pending.push(kept);
                 if pending_bytes >= WRITE_BYTES {
-                    self.check_room()?;
+                    let _admission = self.admit(Priority::Low, pending_bytes as u64)?;
                     result
                         .append(&Piece::all_of(&pending).collect::<Vec<_>>(), config.index_interval_bytes)?;
                     pending.clear();
@@ -301,21 +297,12 @@ impl Log {
             }
         }
         if !pending.is_empty() {
+            let _admission = self.admit(Priority::Low, pending_bytes as u64)?;
             result.append(&Piece::all_of(&pending).collect::<Vec<_>>(), config.index_interval_bytes)?;
         }
         result.seal()?;
         result.sync(true)?;
         Ok(result)
-    }
-
-    /// A compaction that fills the disk takes every log offline that is written to meanwhile.
-    fn check_room(&self) -> Result<(), LogError> {
-        let is_short = |space: Space| space.usable < ROOM_LEFT.min(space.total / ROOM_LEFT_SHARE);
-        if self.world.disk.space(&self.dir).is_ok_and(is_short) {
-            let full = std::io::ErrorKind::StorageFull.into();
-            return Err(LogError::io("compacting", &self.dir, full));
-        }
-        Ok(())
     }
 
     /// Removes a result that isn't put in place.

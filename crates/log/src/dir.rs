@@ -6,9 +6,11 @@ use crate::checkpoint::{self, Offsets, TopicPartition};
 use crate::error::LogError;
 use crate::folder::{FolderName, PartitionMetadata};
 use crate::meta::MetaProperties;
+use base::reserve::Reserve;
 use base::{Mutex, World};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use thiserror::Error;
 
 const LOCK_FILE: &str = ".lock";
@@ -105,6 +107,13 @@ impl LogDir {
             io::ErrorKind::WouldBlock => LogDirError::Locked { path: path.to_owned() },
             _ => LogError::io("locking", &lock_file, error).into(),
         })?;
+        // Until the directory has an identity it may be new, even if this process did not create it.
+        if !world.disk.exists(&MetaProperties::path(path)) {
+            world
+                .disk
+                .sync_ancestors(path)
+                .map_err(|error| LogError::io("flushing the parent of", path, error))?;
+        }
         let was_clean = world.disk.exists(&path.join(CLEAN_SHUTDOWN_FILE));
         let (path, left_alone) = (path.to_owned(), Vec::new());
         Ok(LogDir { world, path, was_clean, left_alone, writing: Mutex::new(()), _lock: lock })
@@ -118,6 +127,11 @@ impl LogDir {
     /// The folder.
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The reserve of free space on its file system, if the disk keeps one.
+    pub fn reserve(&self) -> Option<Arc<Reserve>> {
+        self.world.disk.reserve(&self.path)
     }
 
     /// Whether the last process shut down cleanly; then logs are opened without recovery.

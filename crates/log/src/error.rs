@@ -6,7 +6,7 @@ use thiserror::Error;
 /// An operation of a log failed.
 #[derive(Debug, Error)]
 pub enum LogError {
-    /// A read or write failed. After a failed write or flush the log is offline.
+    /// A read or write failed. After a failed write or flush the log is offline, unless the write only found no space.
     #[error("{action} {} failed: {source}", path.display())]
     Io {
         /// What was tried.
@@ -141,6 +141,11 @@ impl LogError {
     /// Whether the folder must be considered gone: the disk failed, now or earlier.
     pub fn is_storage_failure(&self) -> bool {
         matches!(self, LogError::Io { .. } | LogError::Offline { .. })
+    }
+
+    /// Whether the file system or its reserve had no space for a write, which freeing some would cure.
+    pub fn is_out_of_space(&self) -> bool {
+        matches!(self, LogError::Io { source, .. } if base::disk::is_out_of_space(source))
     }
 
     /// Whether the disk had no room for what was to be written.

@@ -27,7 +27,7 @@ impl Log {
         let from = self.flushed_offset();
         let target = self.log_end_offset().min(limit);
         if target > from {
-            self.sync_range(from, target).map_err(|error| self.fail(error))?;
+            self.sync_range(from, target)?;
             self.flushed.fetch_max(target, Ordering::AcqRel);
         }
         self.flushed_at_ms.store(self.world.clock.monotonic_ms(), Ordering::Release);
@@ -39,11 +39,13 @@ impl Log {
         // The segment before may have been closed since its content was flushed; then its indexes are still due.
         for segment in self.segments_from(from.saturating_sub(1)) {
             if segment.base_offset < target {
-                segment.sync(segment.base_offset < active)?;
+                let sealed = segment.base_offset < active;
+                segment.write_before_sync(sealed).map_err(|error| self.fail_unless_out_of_space(error))?;
+                segment.sync(sealed).map_err(|error| self.fail(error))?;
             }
         }
         self.shorten_page_cache(target);
-        self.sync_new_files(from)
+        self.sync_new_files(from).map_err(|error| self.fail(error))
     }
 
     /// Leaves the system's memory with the last `page_cache_bytes` of the segments that begin below `flushed`.
@@ -87,7 +89,8 @@ impl Log {
     /// `flush.messages`.
     pub(crate) fn flush_after_append(&self, config: &LogConfig) -> Result<(), LogError> {
         if self.log_end_offset() - self.flushed_offset() >= config.flush_messages {
-            self.flush()?;
+            // Even for lack of space: the batch is in the log, and a retry would be acknowledged as a duplicate without a flush.
+            self.flush().map_err(|error| self.fail(error))?;
         }
         Ok(())
     }

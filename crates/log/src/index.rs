@@ -173,7 +173,7 @@ impl<E: IndexEntry> Index<E> {
             return Ok(());
         }
         if state.pending.len() + E::SIZE > PENDING_BYTES && !state.is_anew {
-            self.write_pending(&mut state)?;
+            self.write_pending_if_space(&mut state)?;
         }
         entry.encode(&mut state.pending);
         state.last = Some(entry);
@@ -193,6 +193,19 @@ impl<E: IndexEntry> Index<E> {
         state.written = state.count();
         state.pending = Vec::new();
         Ok(())
+    }
+
+    /// False if the disk is full: the entries then stay in memory, where searches find them. The size of a segment bounds their number.
+    fn write_pending_if_space(&self, state: &mut State<E>) -> io::Result<bool> {
+        match self.write_pending(state) {
+            Err(error) if base::disk::is_out_of_space(&error) => Ok(false),
+            written => written.map(|()| true),
+        }
+    }
+
+    /// As [`Index::write`], but a full disk is no error.
+    pub(crate) fn write_if_space(&self) -> io::Result<()> {
+        self.write_pending_if_space(&mut self.state.lock()).map(drop)
     }
 
     /// Writes what waits in memory.
@@ -325,9 +338,10 @@ impl<E: IndexEntry> Index<E> {
     /// Closes the file until it is used again. Not for an index whose file may be renamed.
     pub(crate) fn release(&self) -> io::Result<()> {
         let mut state = self.state.lock();
-        self.write_pending(&mut state)?;
-        state.file = None;
-        state.fences = Vec::new();
+        if self.write_pending_if_space(&mut state)? {
+            state.file = None;
+            state.fences = Vec::new();
+        }
         Ok(())
     }
 }

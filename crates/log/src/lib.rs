@@ -42,6 +42,7 @@ mod replay;
 mod retention;
 mod scan;
 mod segment;
+mod space;
 pub mod tail;
 pub mod timestamps;
 mod truncate;

@@ -191,6 +191,7 @@ impl Examined {
             last_aborted: AtomicI64::new(-1),
             flushed_at_ms: AtomicU64::new(world.clock.monotonic_ms()),
             dir_changed: AtomicBool::new(true),
+            reserve: world.disk.reserve(dir),
             offline: OnceLock::new(),
             closed: AtomicBool::new(false),
             config: RwLock::new(Arc::new(options.config)),

@@ -19,6 +19,7 @@ use crate::piece::Piece;
 use crate::producer::{Claim, Origin, ProducerEntry, Producers};
 use crate::segment::{FileKind, SEGMENT_SIZE_MIN, Segment};
 use crate::tail::{TailBudget, TailCache};
+use base::reserve::{Priority, Reserve};
 use base::{Mutex, OpenMode, RwLock, World};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -125,6 +126,7 @@ pub struct Log {
     pub(crate) flushed_at_ms: std::sync::atomic::AtomicU64,
     /// Whether files were created or removed since the folder was last synced.
     pub(crate) dir_changed: AtomicBool,
+    pub(crate) reserve: Option<Arc<Reserve>>,
     pub(crate) offline: OnceLock<String>,
     pub(crate) closed: AtomicBool,
 }
@@ -295,7 +297,9 @@ impl Log {
     pub(crate) fn mark(&self, writer: &mut Writer) -> Result<(), LogError> {
         if let Some(topic_id) = writer.unmarked {
             let metadata = PartitionMetadata { topic_id };
-            metadata.write(&*self.world.disk, &self.dir).map_err(|error| self.fail(error))?;
+            metadata
+                .write(&*self.world.disk, &self.dir)
+                .map_err(|error| self.fail_unless_out_of_space(error))?;
             writer.unmarked = None;
         }
         Ok(())
@@ -306,15 +310,19 @@ impl Log {
         if !self.epochs_unsaved.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.save_epochs(&self.epochs.write())
+        self.write_epochs(&self.epochs.write()).map_err(|error| self.fail_unless_out_of_space(error))
     }
 
     pub(crate) fn save_epochs(&self, epochs: &LeaderEpochs) -> Result<(), LogError> {
+        self.write_epochs(epochs).map_err(|error| self.fail(error))
+    }
+
+    fn write_epochs(&self, epochs: &LeaderEpochs) -> Result<(), LogError> {
         let path = self.dir.join(crate::load::EPOCHS_FILE);
         self.world
             .disk
             .write_file_atomic(&path, epochs.encode().as_bytes())
-            .map_err(|error| self.fail(LogError::io("writing", &path, error)))?;
+            .map_err(|error| LogError::io("writing", &path, error))?;
         self.epochs_unsaved.store(false, Ordering::Release);
         Ok(())
     }
@@ -438,8 +446,9 @@ impl Log {
         };
         let count = 1 + batches.array_windows().take_while(joins).count();
         let run = &mut batches[..count];
-        let mut offset = start;
+        let (mut offset, mut bytes) = (start, 0);
         for batch in &mut *run {
+            bytes += batch.size() as u64;
             batch.set_base_offset(offset);
             batch.set_leader_epoch(leader_epoch);
             if is_stamped {
@@ -447,9 +456,22 @@ impl Log {
             }
             offset = batch.header().next_offset();
         }
-        let rolled = self.write(&mut writer, &config, run)?;
-        let info = self.info(run, log_append_time, rolled);
-        drop(writer);
+        // Markers and coordinators' records are small, and consumers depend on them to make progress.
+        let priority =
+            if matches!(claim, Claim::Data(Origin::Client, _)) { Priority::Low } else { Priority::High };
+        let admission = self.admit(priority, bytes)?;
+        let info = match self.write(&mut writer, &config, run) {
+            Ok(rolled) => self.info(run, log_append_time, rolled),
+            Err(error) if self.log_end_offset() == start || self.offline_reason().is_some() => {
+                return Err(error);
+            }
+            // The space ran out within the run. The caller appends the rest again.
+            Err(_) => {
+                let written = run.partition_point(|batch| batch.header().base_offset < self.log_end_offset());
+                self.info(&run[..written], log_append_time, true)
+            }
+        };
+        drop((admission, writer));
         self.flush_after_append(&config)?;
         Ok(info)
     }
@@ -521,10 +543,6 @@ impl Log {
         active: &Arc<Segment>,
         group: &[Batch],
     ) -> Result<(), LogError> {
-        let epoch = |batch: &Batch| batch.header().partition_leader_epoch;
-        for first in group.chunk_by(|one, next| epoch(one) == epoch(next)).filter_map(<[Batch]>::first) {
-            self.assign_epoch(epoch(first), first.header().base_offset);
-        }
         let (of_one, of_all): (_, Vec<_>);
         let pieces = if group.len() == 1 {
             of_one = [Piece { batches: group, joined: None }];
@@ -535,8 +553,13 @@ impl Log {
         };
         let mut position = active.size();
         let bytes = group.iter().map(|batch| batch.size() as u64).sum();
+        active.write(pieces).map_err(|error| self.undo_write(active, error))?;
+        let epoch = |batch: &Batch| batch.header().partition_leader_epoch;
+        for first in group.chunk_by(|one, next| epoch(one) == epoch(next)).filter_map(<[Batch]>::first) {
+            self.assign_epoch(epoch(first), first.header().base_offset);
+        }
         active
-            .append(pieces, config.index_interval_bytes)
+            .publish(pieces, config.index_interval_bytes)
             .and_then(|()| active.zero_fill(bytes, config))
             .map_err(|error| self.fail(error))?;
         let now = self.world.clock.monotonic_ms();
@@ -601,22 +624,15 @@ impl Log {
         config: &LogConfig,
         base_offset: i64,
     ) -> Result<Arc<Segment>, LogError> {
-        let result = self.try_roll_to(writer, config, base_offset);
-        result.map_err(|error| self.fail(error))
-    }
-
-    fn try_roll_to(
-        &self,
-        writer: &mut Writer,
-        config: &LogConfig,
-        base_offset: i64,
-    ) -> Result<Arc<Segment>, LogError> {
         let old = self.active();
-        if old.size() > 0 {
-            old.seal()?;
-            self.write_producer_snapshot(writer, self.log_end_offset())?;
-        }
-        let fresh = self.create_segment(config, base_offset)?;
+        let mut prepare = || {
+            if old.size() > 0 {
+                old.seal()?;
+                self.write_producer_snapshot(writer, self.log_end_offset())?;
+            }
+            self.create_segment(config, base_offset)
+        };
+        let fresh = prepare().map_err(|error| self.undo_roll(writer, base_offset, error))?;
         {
             let mut segments = self.segments.write();
             if old.size() == 0 {
@@ -626,7 +642,7 @@ impl Log {
             segments.insert(base_offset, fresh.clone());
         }
         if old.size() == 0 {
-            self.doom_segment(writer, &old, config)?;
+            self.doom_segment(writer, &old, config).map_err(|error| self.fail(error))?;
         }
         writer.jitter_ms = self.draw_jitter(config);
         Ok(fresh)

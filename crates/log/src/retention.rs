@@ -1,6 +1,6 @@
 //! Removing old data: by age, by size, and below the log start offset.
 //!
-//! Files are renamed to `.deleted` at once and removed after `file.delete.delay.ms`; readers that still hold a segment
+//! Files are renamed to `.deleted` at once and removed after `file.delete.delay.ms`, or sooner on a full disk; readers that still hold a segment
 //! read on from the open file.
 use crate::config::LogConfig;
 use crate::error::LogError;
@@ -41,7 +41,7 @@ impl Log {
     /// Removes files whose delay has passed. Appends go on meanwhile: a gigabyte takes a good part of a second.
     pub fn remove_doomed_files(&self) -> Result<(), LogError> {
         self.check_open()?;
-        let now = self.world.clock.monotonic_ms();
+        let now = if self.is_disk_full() { u64::MAX } else { self.world.clock.monotonic_ms() };
         let next = || self.writer.lock().doomed.pop_front_if(|(due, _)| *due <= now);
         while let Some((_, path)) = next() {
             self.remove_file(&path).map_err(|error| self.fail(error))?;
@@ -60,6 +60,7 @@ impl Log {
             return Err(LogError::OffsetOutOfRange { offset, start, end });
         }
         self.raise_log_start(offset);
+        self.roll_if_all_deleted(&mut writer, &config)?;
         self.remove_segments(&mut writer, &config, self.below_log_start())?;
         Ok(self.log_start_offset())
     }
@@ -86,13 +87,15 @@ impl Log {
         let config = self.config();
         let mut writer = self.writer.lock();
         self.check_open()?;
+        self.roll_if_all_deleted(&mut writer, &config)?;
         let mut count = self.below_log_start();
         if config.cleanup.delete {
             count = count.max(self.expired(&config)?).max(self.oversized(&config));
         }
         let segments = self.segments.read().len();
         if count == segments {
-            self.roll_to(&mut writer, &config, self.log_end_offset())?;
+            self.roll_if_space(&mut writer, &config)?;
+            count = count.min(self.segments.read().len() - 1);
         }
         self.remove_segments(&mut writer, &config, count)?;
         Ok(count)

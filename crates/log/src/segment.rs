@@ -218,6 +218,12 @@ impl Segment {
 
     /// Appends batches with one vectored write. On an error the file may have a torn tail; the log must go offline.
     pub(crate) fn append(&self, pieces: &[Piece<'_>], index_interval: u64) -> Result<(), LogError> {
+        self.write(pieces)?;
+        self.publish(pieces, index_interval)
+    }
+
+    /// The first step of an append: writes the batches behind the end, where no reader looks yet.
+    pub(crate) fn write(&self, pieces: &[Piece<'_>]) -> Result<(), LogError> {
         let start = self.size.load(Ordering::Relaxed);
         let (of_one, of_all): (_, Vec<_>);
         let slices = if let [piece] = pieces {
@@ -228,8 +234,18 @@ impl Segment {
             &of_all[..]
         };
         self.synced.store(false, Ordering::Release);
-        self.file.write_all_vectored_at(slices, start).map_err(|error| self.io("writing", error))?;
-        let mut position = start;
+        self.file.write_all_vectored_at(slices, start).map_err(|error| self.io("writing", error))
+    }
+
+    /// Removes what a failed [`Segment::write`] left behind the end, durably: it may contain whole batches that were rejected.
+    pub(crate) fn discard_partial_write(&self) -> Result<(), LogError> {
+        self.zeroed.store(0, Ordering::Relaxed);
+        if self.length()? > self.size() { self.cut_tail() } else { Ok(()) }
+    }
+
+    /// The second step: indexes the written batches and moves the end behind them.
+    pub(crate) fn publish(&self, pieces: &[Piece<'_>], index_interval: u64) -> Result<(), LogError> {
+        let mut position = self.size.load(Ordering::Relaxed);
         for batch in pieces.iter().flat_map(|piece| piece.batches) {
             self.note_batch(batch.header(), position, index_interval)?;
             position += batch.size() as u64;
@@ -310,14 +326,30 @@ impl Segment {
     pub(crate) fn seal(&self) -> Result<(), LogError> {
         let max = self.max_timestamp()?;
         self.append_time(max)?;
-        self.offset_index.write().map_err(|error| Segment::index_io(error, self.offset_index.path()))?;
-        self.time_index.write().map_err(|error| Segment::index_io(error, self.time_index.path()))?;
+        self.write_sparse_indexes()?;
         self.aborted.write()?;
         let size = self.size();
         if self.file.length().map_err(|error| self.io("reading", error))? > size {
             self.file.set_len(size).map_err(|error| self.io("truncating", error))?;
         }
         Ok(())
+    }
+
+    /// Writes the offset index and the time index. Without space their entries stay in memory; a file that lacks some only slows reads down.
+    fn write_sparse_indexes(&self) -> Result<(), LogError> {
+        self.offset_index
+            .write_if_space()
+            .map_err(|error| Segment::index_io(error, self.offset_index.path()))?;
+        self.time_index.write_if_space().map_err(|error| Segment::index_io(error, self.time_index.path()))
+    }
+
+    /// Does the writes of [`Segment::sync`] alone, so that a lack of space can be told from a failed fsync.
+    pub(crate) fn write_before_sync(&self, sealed: bool) -> Result<(), LogError> {
+        if sealed {
+            self.offset_index.write().map_err(|error| Segment::index_io(error, self.offset_index.path()))?;
+            self.time_index.write().map_err(|error| Segment::index_io(error, self.time_index.path()))?;
+        }
+        self.aborted.write()
     }
 
     /// Makes the log file and the aborted transactions durable, and the other indexes too if `sealed` (those of the active segment can be rebuilt).

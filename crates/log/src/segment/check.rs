@@ -93,8 +93,7 @@ impl Segment {
 
     /// Writes the indexes that a check has made.
     pub(crate) fn keep_check(&self) -> Result<(), LogError> {
-        self.offset_index.write().map_err(|error| Segment::index_io(error, self.offset_index.path()))?;
-        self.time_index.write().map_err(|error| Segment::index_io(error, self.time_index.path()))
+        self.write_sparse_indexes()
     }
 
     /// The file's length.

@@ -1,12 +1,13 @@
 //! What the tests of this crate share: a world with a clock by hand and a disk that can fail, and small batches.
 
 use base::disk::Entry;
-use base::{Clock, Disk, File, Mutex, OpenMode, SystemDisk, World};
+use base::reserve::Reserve;
+use base::{Clock, Disk, File, Mutex, OpenMode, Space, SystemDisk, World};
 use log::{
     Batch, BatchBuilder, Compression, Log, LogConfig, LogOptions, Scratch, TailBudget, TopicPartition,
 };
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
@@ -50,6 +51,16 @@ pub(crate) struct Faults {
     pub(crate) reading: Gate,
     /// Take no new files' contents.
     pub(crate) is_full: AtomicBool,
+    /// Fail appends with ENOSPC, after `torn_bytes`.
+    pub(crate) appends_find_no_space: AtomicBool,
+    /// Fail the creation of time indexes, the last file of a new segment, with ENOSPC.
+    pub(crate) rolls_find_no_space: AtomicBool,
+    /// Fail fsync with ENOSPC.
+    pub(crate) syncs_find_no_space: AtomicBool,
+    /// What `space` reports as free, of 64 MiB.
+    pub(crate) usable_bytes: AtomicU64,
+    pub(crate) reserve: OnceLock<Arc<Reserve>>,
+    pub(crate) synced_dirs: Mutex<Vec<PathBuf>>,
 }
 
 /// Where the disk can be made to wait once.
@@ -117,17 +128,21 @@ impl File for FaultyFile {
 
     fn write_all_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         self.faults.vectored_writes.fetch_add(1, Ordering::Relaxed);
-        if self.faults.fail_writes.load(Ordering::Relaxed) {
+        let is_full = self.faults.appends_find_no_space.load(Ordering::Relaxed);
+        if is_full || self.faults.fail_writes.load(Ordering::Relaxed) {
             let all: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
             let torn = (self.faults.torn_bytes.load(Ordering::Relaxed) as usize).min(all.len());
             self.file.write_all_at(&all[..torn], offset)?;
-            return Err(refused());
+            return Err(if is_full { io::ErrorKind::StorageFull.into() } else { refused() });
         }
         self.file.write_all_vectored_at(slices, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.faults.syncs.fetch_add(1, Ordering::Relaxed);
+        if self.faults.syncs_find_no_space.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         if self.faults.fail_syncs.load(Ordering::Relaxed) { Err(refused()) } else { self.file.sync_data() }
     }
 
@@ -149,6 +164,10 @@ impl Disk for FaultyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         if mode != OpenMode::Read && self.0.fail_writes.load(Ordering::Relaxed) {
             return Err(refused());
+        }
+        let is_time_index = path.extension().is_some_and(|extension| extension == "timeindex");
+        if mode == OpenMode::Truncate && is_time_index && self.0.rolls_find_no_space.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::StorageFull.into());
         }
         if path.to_string_lossy().ends_with(".log.cleaned") {
             self.0.compactions.pass();
@@ -181,6 +200,7 @@ impl Disk for FaultyDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.0.synced_dirs.lock().push(path.to_owned());
         SystemDisk.sync_dir(path)
     }
 
@@ -194,6 +214,14 @@ impl Disk for FaultyDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         SystemDisk.lock(path)
+    }
+
+    fn space(&self, _: &Path) -> io::Result<Space> {
+        Ok(Space { total: 64 << 20, usable: self.0.usable_bytes.load(Ordering::Relaxed) })
+    }
+
+    fn reserves(&self) -> &[Arc<Reserve>] {
+        self.0.reserve.get().map_or(&[], std::slice::from_ref)
     }
 }
 
@@ -227,7 +255,7 @@ impl Bench {
         Bench { tail: TailBudget::new(0, 0), ..Bench::new() }
     }
 
-    pub(crate) fn log_path(&self) -> std::path::PathBuf {
+    pub(crate) fn log_path(&self) -> PathBuf {
         self.dir.path().join("events-0")
     }
 

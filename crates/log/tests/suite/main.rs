@@ -6,6 +6,7 @@ mod compaction;
 mod damage;
 mod fixture;
 mod folders;
+mod full_disk;
 mod identity;
 mod lending;
 mod maintenance;
