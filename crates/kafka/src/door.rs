@@ -4,6 +4,7 @@
 //! for a moment, and is closed soon whatever its connections do.
 use crate::access::Rights;
 use crate::budget::Budget;
+use crate::dynamic_sasl::DynamicSasl;
 use crate::entrance::{Entrance, Stage};
 use crate::exchange::Peer;
 use crate::guests::Reception;
@@ -102,6 +103,7 @@ pub(crate) struct Door {
     pub(crate) budget: Arc<Budget>,
     pub(crate) meters: Arc<Meters>,
     pub(crate) quotas: Arc<Quotas>,
+    pub(crate) logins: Arc<DynamicSasl>,
     /// Topics that a Metadata request is creating at the moment.
     pub(crate) auto_creating: Mutex<HashSet<Arc<str>>>,
     views: watch::Receiver<Arc<ClusterView>>,
@@ -120,6 +122,7 @@ impl Door {
             budget: entrance.budget.clone(),
             meters: entrance.meters.clone(),
             quotas: entrance.quotas.clone(),
+            logins: entrance.logins.clone(),
             auto_creating: Mutex::default(),
         }
     }
@@ -163,7 +166,7 @@ pub struct RunningDoor {
 pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: PeerGate) -> RunningDoor {
     let entrance = Arc::new(Entrance::new(config, &listeners, gate).await);
     let (limits, quotas) = (entrance.clone().follow_limits(), entrance.clone().follow_quotas());
-    let keys = entrance.logins.clone().follow_keys(entrance.world.clone());
+    let keys = entrance.logins.clone().run();
     let following = tokio::spawn(async { tokio::join!(limits, quotas, keys) });
     let accepting = listeners
         .into_iter()

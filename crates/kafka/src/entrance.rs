@@ -5,10 +5,10 @@
 //! is left out, so that whoever is to leave in one has left in the next.
 use crate::budget::Budget;
 use crate::door::{Door, PeerGate};
+use crate::dynamic_sasl::DynamicSasl;
 use crate::exchange::Peer;
 use crate::limits::{Limits, Pace, Register};
 use crate::listeners::Listeners;
-use crate::logins::Logins;
 use crate::meters::Meters;
 use crate::ports::BoundListener;
 use crate::quorum;
@@ -66,7 +66,7 @@ pub(crate) struct Entrance {
     /// Where other nodes come in.
     pub(crate) listeners: Listeners,
     /// Where clients log in, and how.
-    pub(crate) logins: Logins,
+    pub(crate) logins: Arc<DynamicSasl>,
     /// By what account nodes log in, if they do.
     node_account: Option<Principal>,
     /// What delegation tokens are signed with, if there are any.
@@ -91,6 +91,7 @@ impl Entrance {
         let request_bytes_max = usize::try_from(network.socket_request_max_bytes).unwrap_or(0);
         Entrance {
             quotas: Arc::new(Quotas::new(world.clock.clone(), config)),
+            logins: Arc::new(DynamicSasl::new(logins, config, world.clone())),
             world,
             ensemble,
             peers,
@@ -100,7 +101,6 @@ impl Entrance {
             register: Arc::default(),
             turned_away: Arc::new(Semaphore::new(TURNED_AWAY_MAX)),
             listeners: Listeners::new(config, bound),
-            logins,
             node_account,
             token_secret: token_secret(config),
             subjects: SubjectRules { super_users, ..config.access.subject_rules() },
@@ -153,6 +153,7 @@ impl Entrance {
 
     /// Lets clients in.
     pub(crate) fn serve(&self, door: Arc<Door>) {
+        self.logins.follow_views(door.node.controller.subscribe());
         self.door.send_replace(Some(door));
     }
 

@@ -118,7 +118,7 @@ impl Reception {
         let registry = Registry { entrance: &self.entrance, access: &access };
         self.within(reaches).filter(|listener| !self.demands_certificates(listener)).find_map(|listener| {
             let at = self.entrance.logins.at(listener)?;
-            let (subject, lifetime_ms) = login::by_password(at, name, password, &registry)?;
+            let (subject, lifetime_ms) = login::by_password(&at, name, password, &registry)?;
             Some(Pass { subject: Arc::new(subject), listener: listener.into(), lifetime_ms })
         })
     }

@@ -19,6 +19,7 @@ mod api;
 mod budget;
 mod connection;
 mod door;
+mod dynamic_sasl;
 mod entrance;
 mod errors;
 mod exchange;

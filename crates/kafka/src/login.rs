@@ -75,6 +75,10 @@ pub(crate) struct Login {
     known: Option<Known>,
     /// What software the client has said it is before the login.
     pub(crate) software: Software,
+    /// Whether `at` was chosen before the node had read its dynamic configuration, which may replace it.
+    pub(crate) is_provisional: bool,
+    /// Whether a request had a client id. Nodes authenticate without one.
+    pub(crate) has_client_id: bool,
 }
 
 #[derive(Debug)]
@@ -151,7 +155,31 @@ pub(crate) enum Admission {
 impl Login {
     /// The login of somebody who has just connected.
     pub(crate) fn new(at: Arc<ListenerLogins>) -> Login {
-        Login { at, state: State::Greeting, known: None, software: Software::default() }
+        Login {
+            at,
+            state: State::Greeting,
+            known: None,
+            software: Software::default(),
+            is_provisional: false,
+            has_client_id: false,
+        }
+    }
+
+    /// Uses the listener's current SASL configuration for the next handshake. An exchange that has begun keeps its own.
+    pub(crate) fn refresh(&mut self, entrance: &Entrance, listener: &str) {
+        if matches!(self.state, State::Proving { .. }) {
+            return;
+        }
+        self.is_provisional = entrance.door().is_none();
+        if let Some(current) = entrance.logins.at(listener) {
+            self.at = current;
+        }
+    }
+
+    /// Whether the client was checked against the configuration file and the dynamic configuration has replaced that since.
+    pub(crate) fn is_superseded(&self, entrance: &Entrance, listener: &str) -> bool {
+        self.is_provisional
+            && entrance.logins.at(listener).is_some_and(|current| !Arc::ptr_eq(&current, &self.at))
     }
 
     /// Whether the next frame can only be judged by what the tree says.
@@ -212,6 +240,7 @@ impl Login {
         registry: &Registry<'_>,
     ) -> Result<Turn, LoginFault> {
         let RequestHeader { api, version, correlation_id, .. } = header;
+        self.has_client_id |= header.client_id.is_some();
         let greets = matches!(self.state, State::Greeting);
         let (response, then) = match request {
             Request::ApiVersions(request) if greets => {
@@ -348,6 +377,7 @@ impl Login {
         let ends = [self.at.lifetime_ms(mechanism), login.expires_ms.map(left_ms)];
         // Nodes log in once: their account is in the files, and what they forward must not be cut off.
         let is_node = mechanism == Method::Password(Mechanism::Plain) && entrance.is_own_account(subject);
+        self.is_provisional &= !is_node;
         // To clients 0 means for ever.
         let lifetime_ms = ends.into_iter().flatten().min().map(|ms| ms.max(1)).filter(|_| !is_node);
         let since_ms = clock.monotonic_ms();

@@ -87,6 +87,9 @@ impl Method {
 #[derive(Clone, Debug, Default)]
 pub struct Logins {
     by_listener: HashMap<String, Arc<ListenerLogins>>,
+    /// Kept from the [`Sources`], so that a listener can be configured again.
+    pub(crate) file: Option<Arc<JaasFile>>,
+    pub(crate) kerberos: Option<OpenService>,
 }
 
 /// The logins at one listener.
@@ -179,7 +182,16 @@ impl Logins {
             let name = listener.name.clone();
             ListenerLogins::new(sources, &name).map(|logins| (name, Arc::new(logins)))
         });
-        Ok(Logins { by_listener: by_listener.collect::<Result<_, _>>()? })
+        Ok(Logins {
+            by_listener: by_listener.collect::<Result<_, _>>()?,
+            file: sources.file.cloned().map(Arc::new),
+            kerberos: sources.kerberos,
+        })
+    }
+
+    /// Replaces the SASL configuration of one listener.
+    pub(crate) fn replace(&mut self, listener: &str, logins: ListenerLogins) {
+        self.by_listener.insert(listener.to_owned(), Arc::new(logins));
     }
 
     /// Keeps the keys of OAuth services as these have them.
@@ -195,7 +207,7 @@ impl Logins {
 }
 
 impl ListenerLogins {
-    fn new(sources: &Sources<'_>, listener: &str) -> Result<ListenerLogins, LoginsError> {
+    pub(crate) fn new(sources: &Sources<'_>, listener: &str) -> Result<ListenerLogins, LoginsError> {
         let config = sources.config;
         let frame_bytes_max = match config.of_listener(listener, "sasl.server.max.receive.size") {
             Some(ConfigValue::Int(bytes)) => usize::try_from(bytes).unwrap_or(0),

@@ -9,14 +9,7 @@ use super::registry::{broker_config_or_listener_override, listener_override_base
 use super::value::parse_value;
 
 /// Broker settings that the server reads at start only, although Kafka changes them at run time.
-pub const STATIC_HERE: &[&str] = &[
-    "config.providers",
-    "listener.security.protocol.map",
-    "listeners",
-    "sasl.enabled.mechanisms",
-    "sasl.jaas.config",
-    "sasl.kerberos.principal.to.local.rules",
-];
+pub const STATIC_HERE: &[&str] = &["config.providers", "listener.security.protocol.map", "listeners"];
 
 /// Whether the server reads the key at start only, although Kafka changes it at run time; also if it is set for one listener.
 pub(super) fn is_static_here(key: &str) -> bool {

@@ -38,6 +38,7 @@ async fn replace(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: 
     let pairs: Vec<(&str, Option<&str>)> =
         wanted.configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
     let changes = ConfigChanges::Replacement(&pairs);
+    call.door.logins.validate(&resource, &changes)?;
     let altered =
         call.door.node.controller.alter_configs(&resource, changes, validate_only, TIMEOUT_MS).await;
     Ok(altered?)

@@ -52,6 +52,7 @@ async fn alter(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: bo
     }
     let resource = config_resources::from_wire(kind, name)?;
     let changes = ConfigChanges::Incremental(&changes);
+    call.door.logins.validate(&resource, &changes)?;
     let altered =
         call.door.node.controller.alter_configs(&resource, changes, validate_only, TIMEOUT_MS).await;
     Ok(altered?)

@@ -6,6 +6,7 @@
 //! Invariants: responses go out in the order of the requests; nothing is held while the connection waits, be it for bytes, for memory or for
 //! an answer; of clients one request or one run is in processing at a time (reference 2.4); whatever a
 //! client sends or leaves unsent ends this connection and harms no other; an idle connection is a task and a socket without buffers.
+mod authentication;
 mod run;
 
 use crate::api::{self, BadRequest, Inbound};
@@ -13,11 +14,10 @@ use crate::budget::{Purse, RequestShare};
 use crate::entrance::{Entrance, Stage};
 use crate::exchange::{self, Outcome, Peer};
 use crate::listeners::Takes;
-use crate::login::{Admission, Login, LoginFault, Registry, Then, Turn};
+use crate::login::{Admission, Login, LoginFault};
 use crate::outgoing::{Outgoing, SENDS_FILES, SendError, WRITE_SLICES};
 use crate::quorum;
 use bytes::Bytes;
-use controller::access::AccessView;
 use futures_util::future::{Either, join};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
@@ -40,8 +40,6 @@ const ARRIVAL_MS_WAITED_FOR: u64 = 30_000;
 const ARRIVAL_BYTES_WAITED_FOR: u64 = 2 << 20;
 /// How often that is looked at. Many may stand in line with requests that never come, and each gets so long; a lost packet takes less.
 const ARRIVAL_LOOK: Duration = Duration::from_millis(400);
-/// How long a login may take. Clients themselves give up after 30 seconds.
-const LOGIN_PATIENCE: Duration = Duration::from_secs(30);
 /// Up to this size a frame of a login gets its whole memory at once: nobody knows yet who it is that asks for it.
 const LOGIN_UPFRONT_BYTES: usize = 4 << 10;
 /// Up to this size a request gets its whole memory at once, so that its bytes are never moved. Producers' batches are rarely larger.
@@ -184,7 +182,7 @@ impl Connection {
         remote: SocketAddr,
         listener: Arc<str>,
     ) -> Option<Connection> {
-        let logins = entrance.logins.at(&listener).cloned();
+        let logins = entrance.logins.at(&listener);
         // Who logs in is who he says then, whatever certificate he has.
         let proof =
             if logins.is_some() { Ok(entrance.listeners.nobody()) } else { entrance.subject_of(&stream) };
@@ -280,95 +278,6 @@ impl Connection {
         }
     }
 
-    /// What becomes of a request, as far as the login is concerned.
-    fn admit(&self, api: ApiKey) -> Admission {
-        let Some(login) = &self.login else { return Admission::Served };
-        login.admit(api, self.entrance.world.clock.monotonic_ms())
-    }
-
-    /// Answers nothing but a login until that is through, beginning with the request that asks for another one, if there is one; false if the client
-    /// has gone or has to.
-    async fn log_in(&mut self, renewal: Option<Inbound>) -> Result<bool, Fault> {
-        let patience = LOGIN_PATIENCE.min(self.idle_patience());
-        let talked = tokio::time::timeout(patience, self.talk(renewal)).await;
-        let Some(Turn { response, then }) = talked.map_err(|_| LoginFault::Slow)?? else { return Ok(false) };
-        if let Then::Failed(fault) = then {
-            // Whoever guesses passwords is to wait for each answer; he keeps nobody else waiting.
-            let delay = self.entrance.config().network.failed_authentication_delay_ms;
-            let delay = Duration::from_millis(u64::try_from(delay).unwrap_or(0));
-            let leaving = self.stages.wait_for(|stage| *stage >= Stage::Closing);
-            let _left = tokio::time::timeout(delay, leaving).await;
-            self.held.push(in_memory(response));
-            return Err(fault.into());
-        }
-        self.held.push(in_memory(response));
-        self.flush().await?;
-        Ok(true)
-    }
-
-    /// Answers the frames of a login up to the last, whose answer is given back; `None` if the client goes or has to before that.
-    async fn talk(&mut self, renewal: Option<Inbound>) -> Result<Option<Turn>, Fault> {
-        let Some(mut login) = self.login.take() else { return Ok(None) };
-        let registry = Registry { entrance: &self.entrance, access: &AccessView::default() };
-        let mut begun = renewal.map(|request| login.renew(request, &registry)).transpose()?;
-        loop {
-            let turn = match begun.take() {
-                Some(turn) => turn,
-                None => match self.next_turn(&mut login).await? {
-                    Some(turn) => turn,
-                    None => return Ok(None),
-                },
-            };
-            match &turn.then {
-                Then::Continue => {
-                    self.held.push(in_memory(turn.response));
-                    self.flush().await?;
-                }
-                Then::Through(subject) => {
-                    self.peer.become_known(subject.clone());
-                    self.peer.software.adopt(&mut login.software);
-                    self.login = Some(login);
-                    return Ok(Some(turn));
-                }
-                Then::Failed(_) => return Ok(Some(turn)),
-            }
-        }
-    }
-
-    /// The answer to the next frame of a login; `None` if the client has gone or has to.
-    async fn next_turn(&mut self, login: &mut Login) -> Result<Option<Turn>, Fault> {
-        let Some(frame) = self.next_frame().await? else { return Ok(None) };
-        let entrance = self.entrance.clone();
-        let mut access = Arc::default();
-        if login.looks_into_the_tree() {
-            let Some(door) = self.unless_left(entrance.served()).await else { return Ok(None) };
-            access = door.node.controller.view().access.clone();
-        }
-        if let Some(oauth) = login.oauth()
-            && self.unless_left(oauth.ready()).await.is_none()
-        {
-            return Ok(None);
-        }
-        Ok(Some(login.take(frame, &Registry { entrance: &entrance, access: &access })?))
-    }
-
-    /// Reads until a whole frame of a login is there; `None` if the client has gone or has to.
-    async fn next_frame(&mut self) -> Result<Option<Bytes>, Fault> {
-        loop {
-            if let Some(frame) = self.frames.next_frame()? {
-                return Ok(Some(frame));
-            }
-            tokio::select! {
-                biased;
-                _ = self.stages.wait_for(|stage| *stage >= last_stage(self.is_client)) => return Ok(None),
-                readable = self.stream.readable() => readable?,
-            }
-            if self.read()? == Some(0) {
-                return Ok(None);
-            }
-        }
-    }
-
     /// Answers a client's request; false if that ends the connection.
     async fn answer_client(&mut self, arrived: Arrived) -> Result<bool, Fault> {
         match self.admit(arrived.inbound.header.api) {
@@ -385,8 +294,8 @@ impl Connection {
             None => {
                 self.flush().await?;
                 match self.unless_left(entrance.served()).await {
-                    Some(door) => door,
-                    None => return Ok(false),
+                    Some(door) if self.admit(inbound.header.api) != Admission::Expired => door,
+                    _ => return Ok(false),
                 }
             }
         };

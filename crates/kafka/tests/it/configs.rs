@@ -50,7 +50,7 @@ async fn value(client: &mut Client, kind: i8, name: &str, key: &str) -> Option<S
     described.configs.first()?.value.as_ref().map(|value| value.to_string())
 }
 
-async fn alter(
+pub(crate) async fn alter(
     client: &mut Client,
     kind: i8,
     name: &str,

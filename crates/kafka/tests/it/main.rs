@@ -5,6 +5,7 @@ mod cluster;
 mod configs;
 mod connections;
 mod credentials;
+mod dynamic_sasl;
 mod features;
 mod fetching;
 mod from_files;

@@ -146,9 +146,14 @@ impl Node {
 
     /// Stops the node and starts it with its data and other settings.
     pub(crate) async fn restart(self, settings: &[(&str, &str)]) -> Node {
+        self.reopen(settings).await.serve().await
+    }
+
+    /// The same, but the node does not serve clients yet.
+    pub(crate) async fn reopen(self, settings: &[(&str, &str)]) -> Opened {
         let Node { node, tree, folder, controller, broker, .. } = self;
         drop((tree, controller, broker));
         assert_eq!(node.stop().await, Ok(0), "connections were left behind");
-        Bound::on(folder, settings).await.open().await.serve().await
+        Bound::on(folder, settings).await.open().await
     }
 }

@@ -1,0 +1,129 @@
+//! The SASL exchange of a connection: the first authentication and re-authentication (KIP-368).
+//!
+//! Invariant: no request of a client is served on the basis of a SASL configuration that the broker's dynamic configuration had already
+//! replaced when the client authenticated.
+use super::{Connection, Fault, in_memory, last_stage};
+use crate::api::Inbound;
+use crate::entrance::Stage;
+use crate::login::{Admission, Login, LoginFault, Registry, Then, Turn};
+use bytes::Bytes;
+use controller::access::AccessView;
+use kafka_wire::ApiKey;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a login may take. Clients themselves give up after 30 seconds.
+const LOGIN_PATIENCE: Duration = Duration::from_secs(30);
+
+impl Connection {
+    /// What becomes of a request, as far as the login is concerned.
+    pub(super) fn admit(&self, api: ApiKey) -> Admission {
+        let Some(login) = &self.login else { return Admission::Served };
+        if login.is_superseded(&self.entrance, &self.peer.listener) {
+            return Admission::Expired;
+        }
+        login.admit(api, self.entrance.world.clock.monotonic_ms())
+    }
+
+    /// Answers nothing but a login until that is through, beginning with the request that asks for another one, if there is one; false if the client
+    /// has gone or has to.
+    pub(super) async fn log_in(&mut self, renewal: Option<Inbound>) -> Result<bool, Fault> {
+        let patience = LOGIN_PATIENCE.min(self.idle_patience());
+        let talked = tokio::time::timeout(patience, self.talk(renewal)).await;
+        let Some(Turn { response, then }) = talked.map_err(|_| LoginFault::Slow)?? else { return Ok(false) };
+        if let Then::Failed(fault) = then {
+            if Box::pin(self.may_succeed_later()).await {
+                return Ok(false);
+            }
+            // Whoever guesses passwords is to wait for each answer; he keeps nobody else waiting.
+            let delay = self.entrance.config().network.failed_authentication_delay_ms;
+            let delay = Duration::from_millis(u64::try_from(delay).unwrap_or(0));
+            let leaving = self.stages.wait_for(|stage| *stage >= Stage::Closing);
+            let _left = tokio::time::timeout(delay, leaving).await;
+            self.held.push(in_memory(response));
+            return Err(fault.into());
+        }
+        self.held.push(in_memory(response));
+        self.flush().await?;
+        Ok(true)
+    }
+
+    /// After a failed authentication: whether the dynamic configuration, which a starting node has not read yet, may accept the client. The
+    /// connection is then closed without a response, because clients retry a disconnect but not SASL_AUTHENTICATION_FAILED.
+    async fn may_succeed_later(&mut self) -> bool {
+        let Some(login) = self.login.take().filter(|it| it.is_provisional && it.has_client_id) else {
+            return false;
+        };
+        let entrance = self.entrance.clone();
+        let served = tokio::time::timeout(LOGIN_PATIENCE, self.unless_left(entrance.served())).await;
+        served.is_err() || login.is_superseded(&entrance, &self.peer.listener)
+    }
+
+    /// Answers the frames of a login up to the last, whose answer is given back; `None` if the client goes or has to before that.
+    async fn talk(&mut self, renewal: Option<Inbound>) -> Result<Option<Turn>, Fault> {
+        let Some(mut login) = self.login.take() else { return Ok(None) };
+        login.refresh(&self.entrance, &self.peer.listener);
+        let registry = Registry { entrance: &self.entrance, access: &AccessView::default() };
+        let mut begun = renewal.map(|request| login.renew(request, &registry)).transpose()?;
+        loop {
+            let turn = match begun.take() {
+                Some(turn) => turn,
+                None => match self.next_turn(&mut login).await? {
+                    Some(turn) => turn,
+                    None => return Ok(None),
+                },
+            };
+            match &turn.then {
+                Then::Continue => {
+                    self.held.push(in_memory(turn.response));
+                    self.flush().await?;
+                }
+                Then::Through(subject) => {
+                    self.peer.become_known(subject.clone());
+                    self.peer.software.adopt(&mut login.software);
+                    self.login = Some(login);
+                    return Ok(Some(turn));
+                }
+                Then::Failed(_) => {
+                    self.login = Some(login);
+                    return Ok(Some(turn));
+                }
+            }
+        }
+    }
+
+    /// The answer to the next frame of a login; `None` if the client has gone or has to.
+    async fn next_turn(&mut self, login: &mut Login) -> Result<Option<Turn>, Fault> {
+        let Some(frame) = self.next_frame().await? else { return Ok(None) };
+        let entrance = self.entrance.clone();
+        login.refresh(&entrance, &self.peer.listener);
+        let mut access = Arc::default();
+        if login.looks_into_the_tree() {
+            let Some(door) = self.unless_left(entrance.served()).await else { return Ok(None) };
+            access = door.node.controller.view().access.clone();
+        }
+        if let Some(oauth) = login.oauth()
+            && self.unless_left(oauth.ready()).await.is_none()
+        {
+            return Ok(None);
+        }
+        Ok(Some(login.take(frame, &Registry { entrance: &entrance, access: &access })?))
+    }
+
+    /// Reads until a whole frame of a login is there; `None` if the client has gone or has to.
+    async fn next_frame(&mut self) -> Result<Option<Bytes>, Fault> {
+        loop {
+            if let Some(frame) = self.frames.next_frame()? {
+                return Ok(Some(frame));
+            }
+            tokio::select! {
+                biased;
+                _ = self.stages.wait_for(|stage| *stage >= last_stage(self.is_client)) => return Ok(None),
+                readable = self.stream.readable() => readable?,
+            }
+            if self.read()? == Some(0) {
+                return Ok(None);
+            }
+        }
+    }
+}

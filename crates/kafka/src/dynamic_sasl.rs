@@ -1,0 +1,182 @@
+//! The SASL configuration of the listeners as the broker's dynamic configuration changes it (KIP-226).
+//!
+//! A change applies to the next authentication; established connections stay. A node starts with the configuration file and switches to the
+//! dynamic values before it serves clients.
+//!
+//! Invariants: a listener always has a usable configuration, so a change that gives it none is refused, or logged and ignored if it was written
+//! to the znode directly. The account that nodes authenticate with comes from the files, because nodes need it before there is a tree, and
+//! no dynamic value locks it out.
+use crate::errors::Failure;
+use crate::logins::{ListenerLogins, Logins, Sources, node_login};
+use base::{Mutex, World};
+use controller::ClusterView;
+use controller::admin::{ConfigChanges, ConfigResource};
+use controller::config::{AlteredResource, BrokerConfig, alter_incrementally, replace_all};
+use futures_util::FutureExt;
+use kafka_wire::ErrorCode;
+use net::NodeLogin;
+use std::sync::Arc;
+use tokio::sync::{Notify, watch};
+
+/// The SASL configuration of all listeners.
+pub(crate) struct DynamicSasl {
+    world: World,
+    /// The account that this node authenticates with at the others.
+    node_account: Option<NodeLogin>,
+    state: Mutex<State>,
+    has_views: Notify,
+    /// Changes under the lock of `state`.
+    current: watch::Sender<Logins>,
+}
+
+struct State {
+    /// The configuration that `current` was last derived from.
+    applied: Arc<BrokerConfig>,
+    /// None until the node serves clients.
+    views: Option<watch::Receiver<Arc<ClusterView>>>,
+}
+
+impl DynamicSasl {
+    /// Starts with `logins`, which were built from the configuration file `config`.
+    pub(crate) fn new(logins: Logins, config: &BrokerConfig, world: World) -> DynamicSasl {
+        DynamicSasl {
+            world,
+            // A single node needs no account.
+            node_account: node_login(config, logins.file.as_deref()).ok().flatten(),
+            state: Mutex::new(State { applied: Arc::new(config.clone()), views: None }),
+            has_views: Notify::new(),
+            current: watch::Sender::new(logins),
+        }
+    }
+
+    /// Takes the dynamic configuration from these views from now on.
+    pub(crate) fn follow_views(&self, views: watch::Receiver<Arc<ClusterView>>) {
+        self.state.lock().views = Some(views);
+        self.has_views.notify_one();
+    }
+
+    /// The configuration of a listener, including every change that the node has acknowledged; none for a listener without SASL.
+    pub(crate) fn at(&self, listener: &str) -> Option<Arc<ListenerLogins>> {
+        self.current.borrow().at(listener)?;
+        self.refresh();
+        self.current.borrow().at(listener).cloned()
+    }
+
+    /// Applies changes as they arrive and keeps the OAuth keys of the current configuration fresh, until the future is dropped.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let follow_views = async {
+            self.has_views.notified().await;
+            let Some(mut views) = self.state.lock().views.clone() else { return };
+            views.mark_changed();
+            while views.changed().await.is_ok() {
+                self.refresh();
+            }
+        };
+        let follow_keys = async {
+            let mut changes = self.current.subscribe();
+            loop {
+                let logins = changes.borrow_and_update().clone();
+                // It ends at once if no listener has keys.
+                let following =
+                    logins.follow_keys(self.world.clone()).then(|()| std::future::pending::<()>());
+                tokio::select! {
+                    biased;
+                    // The sender lives in `self`, so waiting can't fail.
+                    _changed = changes.changed() => {}
+                    () = following => {}
+                }
+            }
+        };
+        tokio::join!(follow_views, follow_keys);
+    }
+
+    /// Refuses a change of this broker's configuration that leaves a listener without a usable SASL configuration.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST, as for every refused broker configuration.
+    pub(crate) fn validate(
+        &self,
+        resource: &ConfigResource,
+        changes: &ConfigChanges<'_>,
+    ) -> Result<(), Failure> {
+        let config = self.refresh();
+        if *resource != ConfigResource::Broker(Some(config.node_id)) {
+            return Ok(());
+        }
+        let (kind, stored) = (AlteredResource::Broker, config.per_broker_values());
+        let wanted = match changes {
+            ConfigChanges::Incremental(changes) => alter_incrementally(&config, kind, stored, changes),
+            ConfigChanges::Replacement(pairs) => replace_all(&config, kind, stored, pairs),
+        };
+        // The controller reports all other errors.
+        let Ok(wanted) = wanted else { return Ok(()) };
+        let (wanted, _conflicts) = config.with_dynamic(config.cluster_default_values(), &wanted);
+        for listener in changed_listeners(&config, &wanted) {
+            self.build(&wanted, listener)
+                .map_err(|reason| Failure::new(ErrorCode::INVALID_REQUEST, reason))?;
+        }
+        Ok(())
+    }
+
+    /// Applies the newest configuration and returns it.
+    fn refresh(&self) -> Arc<BrokerConfig> {
+        let mut state = self.state.lock();
+        let newest = state.views.as_ref().map(|views| views.borrow().broker_config.clone());
+        let Some(newest) = newest.filter(|newest| !Arc::ptr_eq(newest, &state.applied)) else {
+            return state.applied.clone();
+        };
+        for listener in changed_listeners(&state.applied, &newest) {
+            match self.build(&newest, listener) {
+                Ok(built) => {
+                    self.current.send_modify(|logins| logins.replace(listener, built));
+                    tracing::info!(listener, "the listener uses the broker's dynamic SASL configuration");
+                }
+                Err(reason) => tracing::error!(
+                    listener,
+                    reason,
+                    "the broker's dynamic SASL configuration is ignored and the listener keeps its previous one; correct it with kafka-configs.sh"
+                ),
+            }
+        }
+        state.applied = newest.clone();
+        newest
+    }
+
+    fn build(&self, config: &BrokerConfig, listener: &str) -> Result<ListenerLogins, String> {
+        let current = self.current.borrow().clone();
+        let (file, kerberos) = (current.file.as_deref(), current.kerberos);
+        let sources = Sources { config, file, disk: &*self.world.disk, kerberos };
+        let built = ListenerLogins::new(&sources, listener).map_err(|error| error.to_string())?;
+        let is_for_nodes = listener == config.inter_broker_listener_name
+            || config.controller_listener_names.iter().any(|name| name == listener);
+        let Some(NodeLogin { name, password }) = self.node_account.as_ref().filter(|_| is_for_nodes) else {
+            return Ok(built);
+        };
+        let is_accepted = built.passwords.fit(name, password.expose());
+        let named = node_login(config, file).ok().flatten();
+        if is_accepted && named.is_none_or(|it| it.name == *name && it.password.is(password.expose())) {
+            return Ok(built);
+        }
+        Err(format!(
+            "nodes authenticate at the listener {listener} with PLAIN as {name}, so it must keep that mechanism and that account; \
+             change the account in the configuration files"
+        ))
+    }
+}
+
+/// The SASL listeners whose dynamic configuration differs between `before` and `after`.
+fn changed_listeners<'a>(before: &'a BrokerConfig, after: &'a BrokerConfig) -> impl Iterator<Item = &'a str> {
+    let with_sasl = after.listeners.iter().filter(|listener| listener.protocol.has_logins());
+    let names = with_sasl.map(|listener| listener.name.as_str());
+    names.filter(|listener| sasl_values(before, listener) != sasl_values(after, listener))
+}
+
+/// The dynamic values that the SASL configuration of a listener depends on. All of them are per-broker keys.
+fn sasl_values<'a>(config: &'a BrokerConfig, listener: &str) -> Vec<(&'a String, &'a String)> {
+    let prefix = format!("listener.name.{}.", listener.to_lowercase());
+    let applies = |key: &str| match key.strip_prefix(&prefix) {
+        Some(rest) => rest.contains("sasl.") || rest.ends_with("connections.max.reauth.ms"),
+        None => key.starts_with("sasl."),
+    };
+    config.per_broker_values().iter().filter(|(key, _)| applies(key)).collect()
+}
