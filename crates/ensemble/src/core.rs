@@ -23,12 +23,15 @@ use quorum::Event;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tree::{AuthId, Request, SessionId, Zxid};
 
 /// One node's part in the ensemble.
 pub(crate) struct Core {
     pub(crate) world: World,
+    /// The runtime that the node was started on. A task of the quorum runs there even if a thread of another runtime causes it.
+    pub(crate) runtime: Handle,
     pub(crate) config: EnsembleConfig,
     pub(crate) log: ZnodeLog,
     pub(crate) state: State,
@@ -58,6 +61,7 @@ impl Core {
     ) -> Core {
         Core {
             world,
+            runtime: Handle::current(),
             config,
             log,
             state,
@@ -270,7 +274,7 @@ impl Core {
     /// Waits for what comes of a request to another node, and hands that to the quorum.
     fn carry(self: &Arc<Self>, call: Call) {
         let core = self.clone();
-        tokio::spawn(async move {
+        self.runtime.spawn(async move {
             let ended = call.end(&core.replica, &core.log, || core.state.subscribe()).await;
             if core.stopped() {
                 return;

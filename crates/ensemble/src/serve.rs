@@ -88,8 +88,8 @@ fn hand_over(core: &Arc<Core>, asked: Asked) -> Option<oneshot::Receiver<quorum:
     }
     if core.wakes.is_behind(core.state.announced()) {
         // The answer goes out first: other nodes' clients wait for it.
-        let core = core.clone();
-        tokio::spawn(async move {
+        let (runtime, core) = (&core.runtime, core.clone());
+        runtime.spawn(async move {
             if let Err(error) = core.apply_if_calm() {
                 core.fail(error);
             }

@@ -48,6 +48,8 @@ pub struct PeerGate {
     pub logins: Logins,
     /// By what account nodes log in, if they do.
     pub node_account: Option<Principal>,
+    /// The runtime for requests to the broker, if it has one of its own. Requests of the quorum stay on the runtime that calls [`open`].
+    pub broker_runtime: Option<tokio::runtime::Handle>,
 }
 
 /// What clients are served with.

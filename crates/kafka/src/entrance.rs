@@ -4,6 +4,7 @@
 //! before its ensemble has found a leader; requests of clients wait for the [`Door`]; the stages of the end follow each other and none
 //! is left out, so that whoever is to leave in one has left in the next.
 use crate::budget::Budget;
+use crate::connection::Runtimes;
 use crate::door::{Door, PeerGate};
 use crate::dynamic_sasl::DynamicSasl;
 use crate::exchange::Peer;
@@ -56,6 +57,8 @@ pub(crate) struct Entrance {
     pub(crate) ensemble: Ensemble,
     /// How other nodes are asked; none in a cluster of one.
     pub(crate) peers: Option<Peers>,
+    /// None if one runtime serves all connections.
+    pub(crate) runtimes: Option<Runtimes>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) counters: Counters,
@@ -84,7 +87,7 @@ pub(crate) struct Entrance {
 
 impl Entrance {
     pub(crate) async fn new(config: &BrokerConfig, bound: &[BoundListener], gate: PeerGate) -> Entrance {
-        let PeerGate { world, ensemble, peers, logins, node_account } = gate;
+        let PeerGate { world, ensemble, peers, logins, node_account, broker_runtime } = gate;
         let network = &config.network;
         // Nodes do everything that super users do.
         let super_users = config.access.super_users.iter().chain(&node_account).cloned().collect();
@@ -95,6 +98,7 @@ impl Entrance {
             world,
             ensemble,
             peers,
+            runtimes: broker_runtime.map(Runtimes::beside_current),
             budget: Arc::new(Budget::new(network.queued_max_request_bytes, request_bytes_max)),
             counters: Counters::default(),
             meters: Arc::default(),

@@ -1,7 +1,7 @@
 //! The ports of a node: how they are opened, and how connections come in through them.
 //!
 //! Invariants: a port is open before anything is served, so that errors surface at start; a connection beyond a limit is not read.
-use crate::connection;
+use crate::connection::{self, Side};
 use crate::entrance::{Entrance, Stage};
 use crate::limits::{Entry, Full, Pace, delay};
 use crate::tls;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime::Handle;
 
 /// How long accepting rests after the kernel refused to give a connection, for instance for want of file descriptors, or while the door is full.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -194,7 +195,15 @@ impl Entrance {
             tracing::debug!(%remote, %error, "cannot switch off delayed sending");
         }
         let (entrance, listener, greeting) = (self.clone(), listener.name.clone(), listener.greeting.clone());
-        tokio::spawn(async move {
+        let side = self.first_side(&listener);
+        let (socket, runtime) = match self.runtimes.as_ref().filter(|_| side == Some(Side::Broker)) {
+            Some(runtimes) => match net::move_socket(socket, &runtimes.broker) {
+                Ok(socket) => (socket, runtimes.broker.clone()),
+                Err(error) => return tracing::warn!(%remote, %error, "a new connection cannot be registered"),
+            },
+            None => (socket, Handle::current()),
+        };
+        runtime.spawn(async move {
             let stream = match greeting {
                 Greeting::Plain => Stream::from(socket),
                 greeting => match Box::pin(greet(greeting, socket)).await {
@@ -205,8 +214,7 @@ impl Entrance {
                     }
                 },
             };
-            connection::run(entrance, stream, remote, listener).await;
-            drop(entry);
+            connection::run(entrance, stream, remote, listener, side, entry).await;
         });
     }
 }

@@ -20,7 +20,7 @@ pub use calls::{
 pub use greeting::Greeting;
 pub use listening::Sockets;
 pub use memory::MemoryStream;
-pub use stream::{Reader, Stream, Writer};
+pub use stream::{Reader, Stream, Writer, move_socket};
 pub use tls::{
     ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
 };

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::runtime::Handle;
 
 /// How long the last bytes of a connection may take.
 const FINISH_PATIENCE: Duration = Duration::from_secs(5);
@@ -38,7 +39,33 @@ impl From<TlsStream> for Stream {
     }
 }
 
+/// Registers a socket with the I/O driver of another runtime.
+///
+/// # Errors
+/// The system refuses the registration; the socket is closed.
+pub fn move_socket(socket: TcpStream, runtime: &Handle) -> io::Result<TcpStream> {
+    let socket = socket.into_std()?;
+    let _entered = runtime.enter();
+    TcpStream::from_std(socket)
+}
+
 impl Stream {
+    /// The same connection, driven by another runtime from now on.
+    ///
+    /// # Errors
+    /// As for [`move_socket`], or the TLS session is shared.
+    pub fn move_to(self, runtime: &Handle) -> io::Result<Stream> {
+        match self {
+            Stream::Plain(socket) => move_socket(socket, runtime).map(Stream::Plain),
+            Stream::Tls(stream) => {
+                let stream =
+                    Arc::into_inner(stream).ok_or_else(|| io::Error::other("the TLS session is shared"))?;
+                stream.move_to(runtime).map(Stream::from)
+            }
+            Stream::Memory(_) => Ok(self),
+        }
+    }
+
     /// Both ends of a connection without a socket.
     pub fn pair() -> [Stream; 2] {
         MemoryStream::pair().map(|end| Stream::Memory(Arc::new(end)))

@@ -24,26 +24,30 @@ impl Ways {
         Ways { to_quorum: peers.clone(), to_brokers: peers }
     }
 
-    /// Ways over sockets.
-    pub(crate) fn by_sockets(settings: &Settings, login: Option<&NodeLogin>) -> Result<Ways, TlsError> {
+    /// Ways over sockets. The quorum's connections run on the current runtime, those between brokers on `broker_runtime`.
+    pub(crate) fn by_sockets(
+        settings: &Settings,
+        login: Option<&NodeLogin>,
+        broker_runtime: &Handle,
+    ) -> Result<Ways, TlsError> {
         let broker = &settings.broker;
-        let way = |listener: &str| {
+        let way = |listener: &str, runtime: &Handle| {
             let logs_in = broker.listener_protocol(listener).is_some_and(SecurityProtocol::has_logins);
             let options = TcpOptions {
                 login: login.filter(|_| logs_in).cloned(),
                 tls: kafka::tls_between_nodes(broker, listener)?,
-                ..TcpOptions::new(settings.ensemble.node_id, Handle::current())
+                ..TcpOptions::new(settings.ensemble.node_id, runtime.clone())
             };
             Ok::<Peers, TlsError>(Arc::new(Tcp::new(options)))
         };
         let (of_quorum, of_brokers) = (quorum_listener(settings), &broker.inter_broker_listener_name);
-        let to_quorum = way(of_quorum)?;
+        let to_quorum = way(of_quorum, &Handle::current())?;
+        let at_lines = way(of_quorum, broker_runtime)?;
         if of_quorum == of_brokers {
-            return Ok(Ways::carried(to_quorum));
+            return Ok(Ways { to_quorum, to_brokers: at_lines });
         }
         let lines = settings.ensemble.cluster.places().map(|(_, address)| address.clone()).collect();
-        let to_brokers =
-            Arc::new(ByPlace { lines, at_lines: to_quorum.clone(), elsewhere: way(of_brokers)? });
+        let to_brokers = Arc::new(ByPlace { lines, at_lines, elsewhere: way(of_brokers, broker_runtime)? });
         Ok(Ways { to_quorum, to_brokers })
     }
 }

@@ -7,8 +7,10 @@
 //! last the other nodes are not answered any more.
 //!
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
+use crate::broker_runtime::{BrokerRuntime, within};
 use crate::calling::Ways;
 use crate::folders::{DataFolders, FolderError};
+use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
 use crate::ports::{Places, Ports, fill_in};
 use crate::settings::{Network, Settings};
@@ -126,6 +128,10 @@ pub struct Node {
     controller: Option<(Controller, JoinHandle<()>)>,
     levels: Option<LevelTasks>,
     broker: Option<Arc<Broker>>,
+    fence: Arc<Fence>,
+    /// None where the broker has no threads of its own.
+    _watchdog: Option<Watchdog>,
+    broker_runtime: BrokerRuntime,
 }
 
 impl Node {
@@ -145,7 +151,11 @@ impl Node {
         Box::pin(Node::assemble(world, network, settings))
     }
 
-    async fn assemble(world: World, network: Network, mut settings: Settings) -> Result<Node, StartError> {
+    async fn assemble(
+        mut world: World,
+        network: Network,
+        mut settings: Settings,
+    ) -> Result<Node, StartError> {
         let logins = kafka::Logins::new(&kafka::LoginSources {
             config: &settings.broker,
             file: settings.jaas.as_ref(),
@@ -153,6 +163,12 @@ impl Node {
             kerberos: settings.kerberos,
         })?;
         moving::move_in(&world, &network, &settings).await?;
+        let (broker_runtime, fence) = (BrokerRuntime::start(settings.is_broker)?, Arc::<Fence>::default());
+        let watchdog = broker_runtime.separate().map(|_| {
+            // No other broker can take over from a single node.
+            let fence = Some(fence.clone()).filter(|_| !settings.is_alone());
+            Watchdog::start(&mut world, settings.broker.zookeeper.session_timeout_ms, fence)
+        });
         let folders = DataFolders::open(&world, &settings)?;
         let node_id = settings.ensemble.node_id;
         let login = match kafka::node_login(&settings.broker, settings.jaas.as_ref()) {
@@ -161,7 +177,7 @@ impl Node {
             login => login?,
         };
         let node_account = login.as_ref().map(|login| Principal::user(&login.name));
-        let by_sockets = || Ways::by_sockets(&settings, login.as_ref()).map(Some);
+        let by_sockets = || Ways::by_sockets(&settings, login.as_ref(), broker_runtime.handle()).map(Some);
         let is_carried = matches!(network, Network::Carried(_));
         let (ports, ways) = match network {
             Network::Sockets => (Ports::open(&settings).await?, by_sockets()?),
@@ -192,6 +208,7 @@ impl Node {
             peers,
             logins,
             node_account,
+            broker_runtime: broker_runtime.separate(),
         };
         let kafka = kafka::open(ports.kafka, &settings.broker, gate).await;
         let zookeeper = match porch {
@@ -210,7 +227,11 @@ impl Node {
             peers: ways.as_ref().map(|ways| ways.to_brokers.clone()),
             hosts: settings.hosts(),
         };
-        let admin = ports.admin.into_iter().map(|port| admin::open(port, sources.clone()));
+        let admin = ports.admin.into_iter().map(|port| {
+            // Metrics and the console read partitions.
+            let _entered = broker_runtime.handle().enter();
+            admin::open(port, sources.clone())
+        });
         let admin = admin.collect::<io::Result<_>>()?;
         Ok(Node {
             world,
@@ -226,6 +247,9 @@ impl Node {
             controller: None,
             levels: None,
             broker: None,
+            fence,
+            _watchdog: watchdog,
+            broker_runtime,
         })
     }
 
@@ -246,7 +270,7 @@ impl Node {
             return Err(StartError::OtherCluster { own: own.unwrap_or_default(), theirs });
         }
         match self.settings.is_broker {
-            true => self.start_broker().await?,
+            true => within(self.broker_runtime.handle().clone(), self.start_broker()).await?,
             // Clients who take the port of the other nodes for a broker's needn't wait.
             false => self.kafka.dismiss_clients(),
         }
@@ -279,7 +303,7 @@ impl Node {
         };
         let place = self.until_failure(place::settle(self.ensemble(), &claim)).await?;
         let place = place.map_err(StartError::Failed)?;
-        let (controller, controlling) = start_controller(options, self.ensemble(), place);
+        let (controller, controlling) = start_controller(options, self.ensemble(), place, self.fence.clone());
         self.controller = Some((controller.clone(), controlling));
         controller.expect_brokers(self.settings.cluster_size);
         self.until_failure(controller.ready()).await?;
@@ -443,6 +467,7 @@ impl Node {
         let (closed, ()) = tokio::join!(leave, zookeeper);
         self.ensemble.stop().await?;
         let left = self.kafka.stop().await;
+        self.broker_runtime.stop().await;
         for dir in closed {
             dir.mark_clean().map_err(|error| error.to_string())?;
         }
@@ -454,7 +479,7 @@ impl Node {
     pub fn vanish(self) -> impl Sized {
         self.admin.iter().for_each(RunningAdmin::stop);
         self.kafka.abandon();
-        (self.ensemble, self.controller, self.broker, self.folders)
+        (self.ensemble, self.controller, self.broker, self.folders, self.broker_runtime)
     }
 
     /// Waits until the ensemble has a leader and this node serves; says now and then what it waits for.
@@ -535,18 +560,24 @@ fn start_controller(
     options: ControllerOptions,
     ensemble: &Ensemble,
     place: Chroot,
+    fence: Arc<Fence>,
 ) -> (Controller, JoinHandle<()>) {
     let (ensemble, timeout_ms) = (ensemble.clone(), options.config.zookeeper.session_timeout_ms);
     let closes_znodes = options.config.access.closes_znodes;
     let connect = move || -> controller::Connecting {
-        let (ensemble, place) = (ensemble.clone(), place.clone());
+        let (ensemble, place, fence) = (ensemble.clone(), place.clone(), fence.clone());
         Box::pin(async move {
+            if fence.is_fenced() {
+                return None;
+            }
             let mut client = EmbeddedClient::connect_below(&ensemble, timeout_ms, place).await.ok()?;
             if closes_znodes {
                 client = client.creating_with(layout::closed_acl);
                 client.close_znodes(&layout::CLOSED_ROOTS).await.ok()?;
             }
-            Some(Arc::new(client) as Arc<dyn Coordinator>)
+            let client = Arc::new(client);
+            fence.guard(&client);
+            Some(client as Arc<dyn Coordinator>)
         })
     };
     Controller::start(options, Arc::new(connect))

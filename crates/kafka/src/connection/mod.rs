@@ -7,12 +7,16 @@
 //! an answer; of clients one request or one run is in processing at a time (reference 2.4); whatever a
 //! client sends or leaves unsent ends this connection and harms no other; an idle connection is a task and a socket without buffers.
 mod authentication;
+mod placement;
 mod run;
+
+pub(crate) use placement::{Runtimes, Side, run};
 
 use crate::api::{self, BadRequest, Inbound};
 use crate::budget::{Purse, RequestShare};
 use crate::entrance::{Entrance, Stage};
 use crate::exchange::{self, Outcome, Peer};
+use crate::limits::Entry;
 use crate::listeners::Takes;
 use crate::login::{Admission, Login, LoginFault};
 use crate::outgoing::{Outgoing, SENDS_FILES, SendError, WRITE_SLICES};
@@ -85,22 +89,6 @@ impl From<LoginFault> for Fault {
     }
 }
 
-/// Serves a connection until it ends.
-pub(crate) fn run(
-    entrance: Arc<Entrance>,
-    stream: Stream,
-    remote: SocketAddr,
-    listener: Arc<str>,
-) -> impl Future<Output = ()> + Send {
-    // Made here and not in the future, which would keep room for what it is made of.
-    let mut connection = Connection::new(entrance, stream, remote, listener);
-    async move {
-        if let Some(connection) = &mut connection {
-            connection.run().await;
-        }
-    }
-}
-
 struct Connection {
     entrance: Arc<Entrance>,
     stream: Stream,
@@ -117,6 +105,12 @@ struct Connection {
     /// Whether it has brought a request of nodes through a listener for clients.
     is_turned_away: bool,
     stages: watch::Receiver<Stage>,
+    /// The runtime that serves it; none if the node has only one.
+    side: Option<Side>,
+    /// The request that has to be answered on the other runtime.
+    moving: Option<Box<Arrived>>,
+    /// Counts the connection against the limits until it is dropped.
+    _entry: Entry,
 }
 
 /// What is known of a request that has not arrived in full.
@@ -181,6 +175,8 @@ impl Connection {
         stream: Stream,
         remote: SocketAddr,
         listener: Arc<str>,
+        side: Option<Side>,
+        entry: Entry,
     ) -> Option<Connection> {
         let logins = entrance.logins.at(&listener);
         // Who logs in is who he says then, whatever certificate he has.
@@ -218,6 +214,9 @@ impl Connection {
             entrance,
             stream,
             stages,
+            side,
+            moving: None,
+            _entry: entry,
         })
     }
 
@@ -227,6 +226,9 @@ impl Connection {
             served = self.serve() => served,
             _ = cut.wait_for(|stage| *stage == Stage::Cut) => Ok(()),
         };
+        if self.moving.is_some() {
+            return;
+        }
         // What was answered before the end goes out, unless the client doesn't even take that.
         let _rest = write(&self.entrance, &self.stream, &mut self.held);
         if self.stream.tls().is_some() {
@@ -242,14 +244,14 @@ impl Connection {
     }
 
     async fn serve(&mut self) -> Result<(), Fault> {
-        if self.login.is_some() {
+        if self.login.is_some() && self.moving.is_none() {
             if !Box::pin(self.log_in(None)).await? {
                 return Ok(());
             }
             self.frames.allow(request_bytes_max(&self.entrance), UPFRONT_BYTES);
         }
         // Everything is boxed, so that an idle connection keeps room neither for the largest request nor for the largest handler.
-        let mut next: Option<Box<Arrived>> = None;
+        let mut next = self.moving.take();
         loop {
             let answering = {
                 let arrived = match next.take() {
@@ -259,6 +261,10 @@ impl Connection {
                         None => return Ok(()),
                     },
                 };
+                if self.is_misplaced(&arrived) {
+                    self.moving = Some(Box::new(arrived));
+                    return Ok(());
+                }
                 match arrived.is_for_ensemble() {
                     true => Either::Left(Box::pin(self.converse_with_ensemble(arrived))),
                     false if self.may_begin_run(&arrived) => {
@@ -403,6 +409,7 @@ impl Connection {
                 Step::Answered(None) => return Ok(next),
                 Step::Arrived(Some(arrived))
                     if arrived.is_for_ensemble()
+                        && !self.is_misplaced(&arrived)
                         && self.admit(arrived.inbound.header.api) == Admission::Served =>
                 {
                     under_way.push_back(start(self, *arrived));
@@ -681,20 +688,4 @@ async fn watch_while(stream: &Stream, frames: &mut Frames, may_read: impl Fn(&Fr
         }
     }
     std::future::pending().await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The size of the future that a function would return.
-    fn future_size<F>(_: impl FnOnce(Arc<Entrance>, Stream, SocketAddr, Arc<str>) -> F) -> usize {
-        size_of::<F>()
-    }
-
-    #[test]
-    fn an_idle_connection_is_small() {
-        let bytes = future_size(run);
-        assert!(bytes <= 2048, "{bytes} bytes");
-    }
 }

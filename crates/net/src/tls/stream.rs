@@ -82,6 +82,11 @@ impl TlsStream {
         super::name::subject(self.session.lock().certificates().first()?)
     }
 
+    /// The same session, driven by another runtime from now on.
+    pub(crate) fn move_to(self, runtime: &tokio::runtime::Handle) -> io::Result<TlsStream> {
+        Ok(TlsStream { socket: crate::move_socket(self.socket, runtime)?, ..self })
+    }
+
     /// The socket below.
     pub fn socket(&self) -> &TcpStream {
         &self.socket

@@ -1,0 +1,124 @@
+//! Which runtime serves a connection when the broker has a runtime of its own.
+//!
+//! The quorum, replication and clients may all share one listener, so the listener alone can't decide. A connection to a listener that takes
+//! requests of the quorum starts on the coordination runtime; all others start on the broker's. A connection moves, socket included, when it
+//! brings a request for the other side. Nodes use separate connections for the two sides, so a connection normally moves at most once.
+//!
+//! Invariant: no request that can wait for a partition's file or lock runs on the coordination runtime, and no request of the quorum waits
+//! for a thread of the broker's runtime.
+use super::{Arrived, Connection};
+use crate::entrance::Entrance;
+use crate::limits::Entry;
+use crate::{guests, quorum};
+use kafka_wire::Request;
+use net::Stream;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::runtime::Handle;
+
+/// One of the two runtimes of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Side {
+    Coordination,
+    Broker,
+}
+
+/// The two runtimes of a node.
+pub(crate) struct Runtimes {
+    coordination: Handle,
+    pub(crate) broker: Handle,
+}
+
+impl Runtimes {
+    /// The current runtime for coordination, and this one for the broker.
+    pub(crate) fn beside_current(broker: Handle) -> Runtimes {
+        Runtimes { coordination: Handle::current(), broker }
+    }
+}
+
+impl Entrance {
+    /// Where a new connection to this listener starts; none if the node has only one runtime.
+    pub(crate) fn first_side(&self, listener: &str) -> Option<Side> {
+        self.runtimes.as_ref()?;
+        let takes_quorum = self.listeners.takes(listener).of_ensemble
+            || self.ensemble.is_looked_for_at(self.listeners.ports(listener));
+        Some(if takes_quorum { Side::Coordination } else { Side::Broker })
+    }
+}
+
+/// Serves a connection until it ends or has moved to a task of the other runtime.
+pub(crate) fn run(
+    entrance: Arc<Entrance>,
+    stream: Stream,
+    remote: SocketAddr,
+    listener: Arc<str>,
+    side: Option<Side>,
+    entry: Entry,
+) -> impl Future<Output = ()> + Send {
+    // Made here and not in the future, which would keep room for what it is made of.
+    drive(Connection::new(entrance, stream, remote, listener, side, entry))
+}
+
+#[expect(clippy::manual_async_fn, reason = "an async fn would store its argument twice")]
+fn drive(mut connection: Option<Connection>) -> impl Future<Output = ()> + Send {
+    async move {
+        if let Some(connection) = &mut connection {
+            connection.run().await;
+        }
+        if let Some(connection) = connection.take_if(|connection| connection.moving.is_some()) {
+            connection.move_to_other_side();
+        }
+    }
+}
+
+impl Connection {
+    /// Whether the request belongs on the runtime that does not serve this connection.
+    pub(super) fn is_misplaced(&self, arrived: &Arrived) -> bool {
+        let Some(side) = self.side else { return false };
+        let is_for_broker = match &arrived.inbound.request {
+            // Sent before any other request, so they say nothing about the connection.
+            Request::ApiVersions(_) | Request::SaslHandshake(_) => return false,
+            Request::Envelope(envelope) => guests::is_of_guest(envelope),
+            _ => !arrived.is_for_ensemble(),
+        };
+        match side {
+            Side::Coordination => is_for_broker,
+            Side::Broker => {
+                !is_for_broker
+                    && quorum::is_for_nodes(arrived.inbound.header.api)
+                    && self.entrance.takes_for_node(&self.peer)
+            }
+        }
+    }
+
+    fn move_to_other_side(mut self) {
+        let Some(runtimes) = &self.entrance.runtimes else { return };
+        let (side, runtime) = match self.side {
+            Some(Side::Broker) => (Side::Coordination, runtimes.coordination.clone()),
+            _ => (Side::Broker, runtimes.broker.clone()),
+        };
+        self.side = Some(side);
+        match self.stream.move_to(&runtime) {
+            Ok(stream) => drop(runtime.spawn(drive(Some(Connection { stream, ..self })))),
+            Err(error) => {
+                tracing::warn!(remote = %self.peer.remote, %error, "a connection cannot be moved and is closed");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The size of the future that a function would return.
+    fn future_size<F>(_: impl FnOnce(Option<Connection>) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn an_idle_connection_is_small() {
+        let bytes = future_size(drive);
+        assert!(bytes <= 2048, "{bytes} bytes");
+    }
+}
