@@ -156,6 +156,7 @@ impl Broker {
             tokio::spawn(broker.shares.store.clone().keep_short()),
             tokio::spawn(broker.clone().move_replicas()),
             tokio::spawn(broker.groups.clone().expire_offsets()),
+            tokio::spawn(broker.groups.clone().check_consistency()),
             tokio::spawn(broker.transactions.clone().keep_order()),
         ];
         if let Some(keeper) = in_sync_replicas {

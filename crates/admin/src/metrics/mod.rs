@@ -4,6 +4,7 @@
 //! cluster by its controller; counters of topics have no total beside them.
 mod clients;
 mod cluster;
+mod consistency;
 mod exposition;
 mod groups;
 mod partitions;
@@ -31,6 +32,7 @@ pub(crate) async fn text(shown: &Shown, with_names: bool) -> String {
         let numbers = broker.numbers();
         cluster::put(&mut out, &view, own);
         partitions::put(&mut out, &view, &numbers, &broker, own);
+        consistency::put(&mut out, &broker);
         if with_names {
             clients::put(&mut out, &broker.telemetry().numbers());
         }

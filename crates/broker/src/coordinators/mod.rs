@@ -8,11 +8,13 @@
 //! | `shard` | one led partition: loads it, appends and applies under one lock, answers once committed, runs timers |
 //! | `shards` | all of them that this node leads, and the way from a key to its coordinator |
 //! | `brokers` | calls to other nodes |
+//! | `epoch_ends` | where leader epochs end in partitions of any broker |
 //! | `groups`, `share`, `transactions` | the coordinators themselves |
 //! | `scan` | a partition's records and markers from end to end |
 mod brokers;
 mod effects;
 mod entities;
+mod epoch_ends;
 pub mod groups;
 mod machine;
 mod scan;

@@ -11,7 +11,7 @@ use crate::ErrorCode;
 use crate::partition::{Appended, Marker, Partition};
 use crate::waiters::Waiter;
 use base::{Mutex, World};
-use log::BatchBuilder;
+use log::{BatchBuilder, ProducerEntry};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -157,6 +157,19 @@ impl<M: Machine> Shard<M> {
         let appended = self.partition.append_marker(marker)?;
         state.entities.decide(marker.producer_id, marker.commits, appended.last_offset);
         Ok(appended)
+    }
+
+    /// The same for [`Partition::append_marker_if`].
+    pub(crate) fn append_marker_if(
+        &self,
+        marker: Marker,
+        expected: &ProducerEntry,
+    ) -> Result<Option<Appended>, ErrorCode> {
+        let mut state = self.state.lock();
+        self.check_active()?;
+        self.check_epoch()?;
+        let appended = self.partition.append_marker_if(marker, expected)?;
+        Ok(appended.inspect(|it| state.entities.decide(marker.producer_id, marker.commits, it.last_offset)))
     }
 
     /// Has every entity decide; after the load if that is under way. The records of an entity may become several batches.

@@ -4,7 +4,7 @@
 use super::{Appended, Guard, Marker, Partition, error_code};
 use crate::ErrorCode;
 use crate::requests::Acks;
-use log::{BatchBuilder, Candidate};
+use log::{BatchBuilder, Candidate, ProducerEntry};
 
 impl Partition {
     /// What a transactional batch needs: nothing if its producer's transaction is open here at that epoch, which it is for a batch that
@@ -47,5 +47,27 @@ impl Partition {
     pub(crate) fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
         let appended = self.append(Acks::All, |epoch| self.log.append_marker(marker, epoch));
         appended.map(|(appended, _)| appended).map_err(|(code, _)| code)
+    }
+
+    /// The same, but only if the producer's state here is still `expected`; none if it has changed.
+    ///
+    /// # Errors
+    /// Those of [`Partition::append_marker`].
+    pub(crate) fn append_marker_if(
+        &self,
+        marker: Marker,
+        expected: &ProducerEntry,
+    ) -> Result<Option<Appended>, ErrorCode> {
+        // Every other append holds the read lock, so none comes between the comparison and the marker.
+        let leadership = self.leadership.write();
+        let epoch = self.check_append(&leadership, Acks::All)?;
+        if self.log.producer(marker.producer_id).as_ref() != Some(expected) {
+            return Ok(None);
+        }
+        let written = self.log.append_marker(marker, epoch);
+        drop(leadership);
+        // What remains of an append: followers are told, and a failure is noted.
+        let appended = self.append(Acks::Leader, |_| written);
+        appended.map(|(appended, _)| Some(appended)).map_err(|(code, _)| code)
     }
 }

@@ -20,6 +20,7 @@ mod node_logins;
 mod oauth;
 mod offsets;
 mod phases;
+mod power_loss;
 mod producing;
 mod quotas;
 mod requests;

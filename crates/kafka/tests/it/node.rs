@@ -7,6 +7,7 @@ use controller::config::BrokerConfig;
 use ensemble::{ConfiguredVoter, EmbeddedClient, Mode};
 use node::{Network, Ports, Settings};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -151,9 +152,15 @@ impl Node {
 
     /// The same, but the node does not serve clients yet.
     pub(crate) async fn reopen(self, settings: &[(&str, &str)]) -> Opened {
+        self.reopen_after(settings, |_| {}).await
+    }
+
+    /// The same; `change` gets the data directory while the node is stopped.
+    pub(crate) async fn reopen_after(self, settings: &[(&str, &str)], change: impl FnOnce(&Path)) -> Opened {
         let Node { node, tree, folder, controller, broker, .. } = self;
         drop((tree, controller, broker));
         assert_eq!(node.stop().await, Ok(0), "connections were left behind");
+        change(folder.path());
         Bound::on(folder, settings).await.open().await
     }
 }

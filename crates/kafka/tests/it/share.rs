@@ -2,6 +2,7 @@
 use crate::cluster::Cluster;
 use crate::connections::wait_until;
 use crate::node::Node;
+use crate::power_loss::lose_power;
 use crate::wire::{Client, PATIENCE, ask, batch};
 use controller::admin::{ConfigChanges, ConfigResource};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
@@ -427,4 +428,27 @@ async fn another_leader_goes_on_where_the_last_one_has_ended() {
     assert_eq!(b.take(100).await, [(0, 0, 2), (4, 5, 1)]);
     assert_eq!(b.say(&[(0, 0, &[ACCEPT]), (4, 5, &[ACCEPT])]).await, ErrorCode::NONE);
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_group_that_was_ahead_of_what_the_partition_kept_skips_no_new_record() {
+    let (node, topic_id) = furnished(&[]).await;
+    let mut a = Session::new(&node, "a", topic_id).await;
+    assert_eq!(a.take(100).await, [(0, 9, 1)]);
+    assert_eq!(a.say(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+    let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
+    assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 2])).await.base_offset, 5);
+    assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 6, 1)]);
+    assert_eq!(node.broker.groups().inconsistent_share_states(), 1);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_lost_state_is_initialized_again() {
+    let one = [("share.coordinator.state.topic.num.partitions", "1")];
+    let (node, topic_id) = furnished(&one).await;
+    let node = lose_power(node, &[SETTINGS, &one].concat(), &[("__share_group_state-0", 0)]).await;
+    wait_until(|| node.broker.groups().inconsistent_share_states() == 1).await;
+    assert_eq!(Session::new(&node, "a", topic_id).await.take(100).await, [(0, 9, 1)]);
+    node.stop().await;
 }

@@ -17,7 +17,7 @@ const SMALL: &[(&str, &str)] =
     &[("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];
 
 /// Tries something until its answer is not one that clients try again after.
-async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
+pub(crate) async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
     let answered = async {
         loop {
             match attempt().await {
@@ -30,7 +30,7 @@ async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T)) -> (Erro
 }
 
 /// The number of the coordinator of a group (0) or of a transactional id (1).
-async fn find(client: &mut Client, key_type: i8, key: &str) -> i32 {
+pub(crate) async fn find(client: &mut Client, key_type: i8, key: &str) -> i32 {
     let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
     let found = patiently(async || {
         let found = ask!(client, FindCoordinator 3, request.clone());
@@ -78,6 +78,11 @@ impl Writer {
         }
     }
 
+    /// The same producer after its coordinator has restarted.
+    pub(crate) fn reconnected(self, coordinator: Client) -> Writer {
+        Writer { coordinator, ..self }
+    }
+
     async fn announce(&mut self, topic: &str) -> ErrorCode {
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.name.clone(),
@@ -101,7 +106,7 @@ impl Writer {
     }
 
     /// Sends a record without a word to the coordinator; the error and its text.
-    async fn send(&mut self, leader: &mut Client, topic: &str) -> (ErrorCode, Option<Str>) {
+    pub(crate) async fn send(&mut self, leader: &mut Client, topic: &str) -> (ErrorCode, Option<Str>) {
         let request = self.request(topic, self.sequence);
         let version = if self.is_v2 { 12 } else { 9 };
         let sent = patiently(async || {
@@ -117,7 +122,7 @@ impl Writer {
         sent
     }
 
-    async fn write(&mut self, leader: &mut Client, topic: &str) {
+    pub(crate) async fn write(&mut self, leader: &mut Client, topic: &str) {
         if !self.is_v2 {
             assert_eq!(self.announce(topic).await, ErrorCode::NONE);
         }
@@ -160,7 +165,7 @@ impl Writer {
         staged.await.0
     }
 
-    async fn end(&mut self, committed: bool) -> ErrorCode {
+    pub(crate) async fn end(&mut self, committed: bool) -> ErrorCode {
         let request = EndTxnRequest {
             transactional_id: self.name.clone(),
             producer_id: self.id,
@@ -181,7 +186,7 @@ impl Writer {
 }
 
 /// What a reader of committed records sees of `t`: the last stable offset, and where aborted transactions begin.
-async fn committed(leader: &mut Client) -> (i64, Vec<i64>) {
+pub(crate) async fn committed(leader: &mut Client) -> (i64, Vec<i64>) {
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
     let request = FetchRequest { isolation_level: 1, topics, ..Default::default() };
@@ -197,7 +202,7 @@ async fn committed(leader: &mut Client) -> (i64, Vec<i64>) {
 }
 
 /// Waits until the markers have made so much of `t` stable; where aborted transactions begin.
-async fn aborted_below(leader: &mut Client, stable: i64) -> Vec<i64> {
+pub(crate) async fn aborted_below(leader: &mut Client, stable: i64) -> Vec<i64> {
     let seen = patiently(async || match committed(leader).await {
         (now, aborted) if now >= stable => (ErrorCode::NONE, aborted),
         _ => (ErrorCode::OFFSET_NOT_AVAILABLE, Vec::new()),
@@ -205,7 +210,7 @@ async fn aborted_below(leader: &mut Client, stable: i64) -> Vec<i64> {
     seen.await.1
 }
 
-async fn offset(coordinator: &mut Client, require_stable: bool) -> (ErrorCode, i64) {
+pub(crate) async fn offset(coordinator: &mut Client, require_stable: bool) -> (ErrorCode, i64) {
     let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
     let request = OffsetFetchRequest { group_id: GROUP.into(), topics, require_stable, ..Default::default() };
     let fetched = ask!(coordinator, OffsetFetch 7, request);
@@ -214,7 +219,7 @@ async fn offset(coordinator: &mut Client, require_stable: bool) -> (ErrorCode, i
     partition.map_or((fetched.error_code, -1), |partition| (partition.error_code, partition.committed_offset))
 }
 
-async fn stable_offset(coordinator: &mut Client) -> i64 {
+pub(crate) async fn stable_offset(coordinator: &mut Client) -> i64 {
     patiently(async || offset(coordinator, true).await).await.1
 }
 

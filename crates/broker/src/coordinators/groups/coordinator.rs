@@ -18,7 +18,7 @@ use crate::coordinators::share::Store;
 use crate::internal_topics::InternalTopics;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
-use base::World;
+use base::{Counter, World};
 use bytes::Bytes;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -33,6 +33,8 @@ pub struct Groups {
     pub(super) partitions: Arc<Partitions>,
     pub(super) shards: Shards<Entry>,
     pub(super) share_store: Arc<Store>,
+    /// Committed offsets that were found beyond the end of their partition.
+    pub(super) beyond_log_end: Counter,
 }
 
 impl Groups {
@@ -46,7 +48,7 @@ impl Groups {
         let errands: Errands<Entry> =
             Arc::new(move |shard, id, chores| Box::pin(super::share::tend(shard, store.clone(), id, chores)));
         let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
-        Arc::new(Groups { world, partitions, shards, share_store })
+        Arc::new(Groups { world, partitions, shards, share_store, beyond_log_end: Counter::default() })
     }
 
     /// This node leads a partition of `__consumer_offsets`: its groups are loaded in the background.

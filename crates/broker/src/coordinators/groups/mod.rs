@@ -2,9 +2,10 @@
 //!
 //! `coordinator` takes the requests. `entry` is the machine of one group id: its `offsets`, and its members, whose `kind` has a folder each.
 //! `members` brings the requests of the classic protocol to them, `heartbeats` those of consumer and streams groups, which share `modern`.
-//! `share` has share groups.
+//! `share` has share groups. `consistency` checks offsets and share state against other logs.
 pub mod api;
 mod classic;
+mod consistency;
 mod consumer;
 mod coordinator;
 mod entry;

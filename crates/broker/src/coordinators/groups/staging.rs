@@ -7,6 +7,7 @@ use crate::ErrorCode;
 use crate::coordinators::effects::{Effects, Within};
 use crate::coordinators::machine::{Context, Machine};
 use crate::partition::{Appended, Marker, Partition};
+use log::ProducerEntry;
 use std::sync::Arc;
 
 impl Groups {
@@ -41,6 +42,16 @@ impl Groups {
             }
             other => other,
         })
+    }
+
+    /// The same for [`Partition::append_marker_if`].
+    pub(crate) fn append_marker_if(
+        &self,
+        index: i32,
+        marker: Marker,
+        expected: &ProducerEntry,
+    ) -> Result<Option<Appended>, ErrorCode> {
+        self.shards.shard(index)?.append_marker_if(marker, expected)
     }
 }
 

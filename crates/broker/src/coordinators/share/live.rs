@@ -255,6 +255,9 @@ impl Live {
 
     /// Reads the state, and goes on from there unless it is the one that is loaded.
     async fn load(&self, doubts: u64) -> Result<(), ErrorCode> {
+        if self.inner.lock().loaded.is_none() {
+            self.store.rewind_if_ahead(&self.key, &self.partition, self.epoch).await?;
+        }
         let mut found = self.store.carry_one(&self.key, Order::Read { leader_epoch: self.epoch }).await?;
         let is_same = |(share, state_epoch): &(SharePartition, i32)| {
             *state_epoch == found.state_epoch && share.written_start() <= found.progress.start

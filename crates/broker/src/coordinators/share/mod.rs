@@ -17,6 +17,7 @@ mod partition_tests;
 mod progress;
 mod reading;
 mod records;
+mod repair;
 mod sessions;
 mod shares;
 mod spans;

@@ -15,7 +15,7 @@ use crate::internal_topics::InternalTopics;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 use crate::requests::Isolation;
-use base::{Mutex, World};
+use base::{Counter, Mutex, World};
 use kafka_wire::Response;
 use kafka_wire::messages::ListOffsetsRequest;
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -51,8 +51,10 @@ pub(crate) struct Store {
     pub(super) world: World,
     pub(super) partitions: Arc<Partitions>,
     pub(super) shards: Shards<ShareState>,
-    brokers: Brokers,
+    pub(crate) brokers: Brokers,
     outbox: Mutex<Outbox>,
+    /// States that were found in disagreement with their partition or their group.
+    pub(crate) inconsistent: Counter,
 }
 
 /// Whether an order may go well when it is sent again. Another node may not have heard of a new partition yet.
@@ -75,7 +77,14 @@ impl Store {
     ) -> Arc<Store> {
         let errands: Errands<ShareState> = Arc::new(|_, _, errand| match errand {});
         let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
-        Arc::new(Store { world, partitions, shards, brokers, outbox: Mutex::default() })
+        Arc::new(Store {
+            world,
+            partitions,
+            shards,
+            brokers,
+            outbox: Mutex::default(),
+            inconsistent: Counter::default(),
+        })
     }
 
     /// This node leads a partition of the topic: its states are loaded in the background.

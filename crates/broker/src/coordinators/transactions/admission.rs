@@ -86,21 +86,22 @@ impl Transactions {
             false => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
         };
         let mut guards: Vec<_> = candidates.iter().map(guard).collect();
-        let joining = match within.is_v2 {
-            true => Joining::Add,
-            false if self.partitions.view().broker_config.transactions.partition_verification_enable => {
-                Joining::Verify
-            }
-            false => return guards,
-        };
+        let joining = if within.is_v2 { Joining::Add } else { Joining::Verify };
+        let asks =
+            within.is_v2 || self.partitions.view().broker_config.transactions.partition_verification_enable;
         let (names, guarded): (Vec<PartitionName>, Vec<_>) = (candidates.iter().zip(&mut guards))
             .filter(|(_, guard)| matches!(guard, Ok(Some(_))))
             .map(|(one, guard)| ((one.partition.topic().clone(), one.partition.index()), guard))
             .unzip();
-        if !names.is_empty() {
+        if asks && !names.is_empty() {
             let answers = self.ask_coordinator(&within.id, producer, &names, joining).await;
             for (guard, error) in guarded.into_iter().zip(answers).filter(|(_, error)| error.is_error()) {
                 *guard = Err(for_partition(error));
+            }
+        }
+        for (one, guard) in candidates.iter().zip(&mut guards) {
+            if matches!(guard, Ok(Some(_))) && self.has_hanging_predecessor(&one.partition, producer) {
+                *guard = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
         }
         guards

@@ -4,6 +4,7 @@
 //! told to try again.
 use super::admission::Candidate;
 use super::api::{InTransaction, Joining, PartitionName, Producer, Status};
+use super::hanging::Hanging;
 use super::markers::Markers;
 use super::transaction::{Hindrance, Transaction};
 use crate::ErrorCode;
@@ -30,11 +31,12 @@ pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The transaction coordinator of this node.
 pub struct Transactions {
-    world: World,
+    pub(super) world: World,
     pub(super) partitions: Arc<Partitions>,
     pub(super) shards: Shards<Transaction>,
     pub(super) markers: Arc<Markers>,
     producer_ids: Arc<ProducerIds>,
+    pub(super) hanging: Hanging,
 }
 
 impl Transactions {
@@ -51,7 +53,14 @@ impl Transactions {
         let errands: Errands<Transaction> =
             Arc::new(move |shard, id, decision| Box::pin(carrier.clone().deliver(shard, id, decision)));
         let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
-        Arc::new(Transactions { world, partitions, shards, markers, producer_ids })
+        Arc::new(Transactions {
+            world,
+            partitions,
+            shards,
+            markers,
+            producer_ids,
+            hanging: Hanging::default(),
+        })
     }
 
     /// This node leads a partition of `__transaction_state`: its ids are loaded in the background.
@@ -241,12 +250,13 @@ impl Transactions {
         }
     }
 
-    /// Aborts transactions whose time is up and forgets idle ids, each at its interval, until the future is dropped.
+    /// Aborts transactions whose time is up, ends hanging ones and forgets idle ids, each at its interval, until the future is dropped.
     pub(crate) async fn keep_order(self: Arc<Transactions>) {
         let settings = self.partitions.view().broker_config.transactions.clone();
         tokio::join!(
             self.every(settings.abort_timed_out_interval_ms, Transactions::abort_late),
             self.every(settings.remove_expired_interval_ms, Transactions::expire),
+            self.end_hanging(settings.abort_timed_out_interval_ms),
         );
     }
 

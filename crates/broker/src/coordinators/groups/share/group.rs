@@ -227,7 +227,7 @@ impl ShareGroup {
     }
 
     /// The partitions in which it has a state.
-    pub(super) fn partitions(&self) -> Vec<PartitionId> {
+    pub(crate) fn partitions(&self) -> Vec<PartitionId> {
         topics::partitions(&self.lasting.topics.initialized).collect()
     }
 
