@@ -1,0 +1,86 @@
+"""The clusters of the suite, and the steps that its tests share."""
+
+from collections.abc import Iterable
+
+from confluent_kafka.admin import AdminClient, NewTopic
+from kazoo.client import KazooClient
+
+from harness.cluster import START_SECONDS, Cluster
+from harness.waiting import wait_until
+
+TOPIC = "orders"
+
+SETTINGS = {
+    "broker.session.timeout.ms": "4000",
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+}
+
+
+def new_cluster(proxied: bool, settings: dict[str, str] | None = None) -> Cluster:
+    """Three nodes that are not started yet. With `proxied`, every connection between them goes through the proxy."""
+    cluster = Cluster(3, SETTINGS | (settings or {}), proxied=proxied)
+    if proxied:
+        # A node tells the others the address of its own voter entry, so that must be the proxy's, too, or they would
+        # bypass a cut. The node must listen on that entry's port, which it can on another loopback address.
+        voters = ",".join(f"{number}@{cluster.address(number, 'kafka')}" for number in cluster.ids)
+        for number, node in cluster.nodes.items():
+            route = next(route for route in cluster.proxy.doors[number] if route[0] == node.kafka)
+            node.kafka = route[0] = f"127.0.0.2:{route[1]}"
+            node.settings["controller.quorum.voters"] = voters
+    return cluster
+
+
+def create_topic(cluster: Cluster, leader: int, config: dict[str, str] | None = None) -> None:
+    """Creates the topic with one partition that has a replica on every node and prefers this leader."""
+    replicas = sorted(cluster.ids, key=lambda number: number != leader)
+    admin = AdminClient({"bootstrap.servers": cluster.kafka, "log_level": 0})
+    cluster.wait_in_sync()
+    admin.create_topics([NewTopic(TOPIC, 1, replica_assignment=[replicas], config=config or {})])[TOPIC].result(30)
+    cluster.wait_in_sync([TOPIC])
+
+
+def kill_all(cluster: Cluster) -> None:
+    """Kills the running nodes at the same moment: none sees another one go."""
+    for node in cluster.nodes.values():
+        if node.alive():
+            node.pause()
+    for number in cluster.ids:
+        cluster.kill(number)
+
+
+def start(cluster: Cluster, numbers: Iterable[int]) -> None:
+    """Starts these nodes together and waits until all running nodes serve clients."""
+    for number in numbers:
+        cluster.launch(number)
+    for node in cluster.nodes.values():
+        if node.process is not None:
+            node.wait_ready(START_SECONDS)
+
+
+def addresses(cluster: Cluster, numbers: Iterable[int]) -> str:
+    """The bootstrap servers of a client that knows only these nodes."""
+    return ",".join(cluster.address(number, "kafka") for number in numbers)
+
+
+def start_as_first_broker(cluster: Cluster, first: int) -> None:
+    """Starts all nodes so that `first` registers as a broker before the others, which at first only form the quorum."""
+    others = [number for number in cluster.ids if number != first]
+    settings = {number: cluster.nodes[number].settings for number in others}
+    for number in others:
+        cluster.nodes[number].settings = settings[number] | {"listeners": "", "advertised.listeners": None}
+    start(cluster, others)
+    zk = KazooClient(cluster.address(others[0], "zk"))
+    zk.start(START_SECONDS)
+    try:
+        wait_until(lambda: not zk.get_children("/brokers/ids"), what="the old registrations to expire")
+    finally:
+        zk.stop()
+        zk.close()
+    start(cluster, [first])
+    for number in others:
+        assert cluster.terminate(number) == 0
+        cluster.nodes[number].settings = settings[number]
+        cluster.launch(number)
+        cluster.nodes[number].wait_ready(START_SECONDS)

@@ -1,0 +1,103 @@
+"""All nodes stop, and node 1, the leader, returns with less than it had acknowledged. The other two have every record."""
+
+import pytest
+
+from harness import topics
+from harness.waiting import wait_until
+from restarts import power, wire
+from restarts.nodes import TOPIC, addresses, create_topic, kill_all, start, start_as_first_broker
+
+VALUES = [b"%d" % number for number in range(100)]
+DAMAGED = 1
+
+
+def long(*values):
+    return pytest.param(*values, marks=pytest.mark.long)
+
+
+def write(cluster):
+    create_topic(cluster, leader=DAMAGED)
+    for half in (VALUES[:50], VALUES[50:]):
+        topics.produce(cluster.kafka, TOPIC, [(None, value) for value in half], acks="all")
+
+
+def stop(cluster, how):
+    if how == "followers first":
+        # The ISR shrinks while the high watermark stands still, and the followers flush everything.
+        assert (cluster.terminate(3), cluster.terminate(2)) == (0, 0)
+    elif how == "sigterm":
+        for node in cluster.nodes.values():
+            node.process.terminate()
+        for number in cluster.ids:
+            cluster.nodes[number].process.wait(30)
+    kill_all(cluster)
+
+
+def bring_back(cluster, order):
+    """`order` has groups of nodes that start together, such as "13 2"; "1 first" lets node 1 be the only broker for a while."""
+    if order == "1 first":
+        start_as_first_broker(cluster, DAMAGED)
+    else:
+        for together in order.split():
+            start(cluster, map(int, together))
+
+
+def assert_serves_everything(cluster, numbers):
+    def high_watermarks():
+        answers = [wire.latest_offset(cluster.address(number, "kafka"), TOPIC) for number in numbers]
+        return [offset for error, offset in answers if error == wire.Error.NONE and offset >= len(VALUES)]
+
+    assert wait_until(high_watermarks, 40, "a leader that has all acknowledged records", every=0.1) == [len(VALUES)]
+    assert [message.value() for message in topics.read_all(addresses(cluster, numbers), TOPIC)] == VALUES
+
+
+def assert_recovers(cluster):
+    assert_serves_everything(cluster, cluster.ids)
+    cluster.wait_in_sync([TOPIC])
+    assert topics.produce(cluster.kafka, TOPIC, [(None, b"next")], acks="all") == [len(VALUES)]
+    assert [power.log_end(node, TOPIC) for node in cluster.nodes.values()] == [len(VALUES) + 1] * 3
+
+
+@pytest.mark.parametrize(("how", "kept", "order"), [
+    ("kill", 0, "1 first"),
+    long("kill", 0, "12 3"),
+    long("kill", 50, "13 2"),
+    long("kill", 0, "123"),
+    long("kill", 50, "23 1"),
+    ("followers first", 50, "13 2"),
+    long("followers first", 0, "123"),
+    long("followers first", 0, "12 3"),
+    long("followers first", 50, "23 1"),
+])
+def test_one_node_loses_unflushed_records(cluster, how, kept, order):
+    write(cluster)
+    stop(cluster, how)
+    power.lose_records(cluster.nodes[DAMAGED], TOPIC, from_offset=kept)
+    bring_back(cluster, order)
+    assert_recovers(cluster)
+
+
+@pytest.mark.parametrize(("how", "order"), [
+    ("kill", "1 first"),
+    long("sigterm", "1 first"),
+    long("followers first", "1 first"),
+    long("followers first", "123"),
+    long("kill", "123"),
+    long("sigterm", "123"),
+    long("kill", "23 1"),
+    long("followers first", "23 1"),
+])
+def test_one_node_returns_with_an_empty_directory(cluster, how, order):
+    write(cluster)
+    stop(cluster, how)
+    cluster.nodes[DAMAGED].wipe()
+    bring_back(cluster, order)
+    assert_recovers(cluster)
+
+
+@pytest.mark.parametrize("how", [long("kill"), long("followers first")])
+def test_the_complete_replicas_do_not_wait_for_a_node_that_never_returns(cluster, how):
+    write(cluster)
+    stop(cluster, how)
+    start(cluster, [2, 3])
+    assert_serves_everything(cluster, [2, 3])
