@@ -4,6 +4,7 @@ use crate::coordinators::Brokers;
 use crate::fetch::{FetchLimits, FetchSessions, ReplicaSessions, fetch};
 use crate::groups::{Groups, OFFSETS_TOPIC};
 use crate::internal_topics::{InternalTopics, is_closed_to_producers};
+use crate::lease::follow_lease;
 use crate::partition::{Partition, Reader};
 use crate::partitions::{Change, Partitions, Step, log_config};
 use crate::producer_ids::{InitProducerId, ProducerIdBlocks, ProducerIds};
@@ -23,6 +24,7 @@ use crate::transactions::{TRANSACTIONS_TOPIC, Transactions};
 use crate::waiters::Waiter;
 use crate::znodes::{ZnodeFeed, Znodes};
 use base::{Mutex, World};
+use controller::Lease;
 use controller::config::TopicConfig;
 use controller::view::{BrokerView, ClusterView};
 use log::{LogDir, LogError, TailBudget, TopicPartition};
@@ -160,12 +162,28 @@ impl Broker {
             tokio::spawn(broker.transactions.clone().keep_order()),
         ];
         if let Some(keeper) = in_sync_replicas {
+            tasks.push(tokio::spawn(broker.partitions.clone().report_logs(keeper.clone())));
             tasks.push(tokio::spawn(carry_proposals(broker.partitions.clone(), keeper)));
             tasks.push(tokio::spawn(watch_lag(broker.partitions.clone())));
         }
         tasks.extend(znodes.map(|znodes| tokio::spawn(znodes.run())));
         *broker.tasks.lock() = tasks;
         Ok(broker)
+    }
+
+    /// From now on the broker answers clients only while it has a lease.
+    pub fn require_lease(&self, leases: watch::Receiver<Lease>) {
+        self.tasks.lock().push(tokio::spawn(follow_lease(self.partitions.clone(), leases)));
+    }
+
+    /// Whether the broker may answer clients from its view of the cluster.
+    pub fn has_lease(&self) -> bool {
+        self.partitions.lease().holds()
+    }
+
+    /// Whether a clean shutdown may count as proof that this broker's replicas are complete (KIP-966).
+    pub fn can_prove_completeness(&self) -> bool {
+        self.partitions.can_prove_completeness()
     }
 
     async fn follow_views(self: Arc<Broker>, mut views: watch::Receiver<Arc<ClusterView>>) {
@@ -413,8 +431,10 @@ impl Broker {
         may_have: impl FnOnce(&[FetchedPartition]) -> bool,
     ) -> FetchReply {
         let limits = self.fetch_limits(&request);
+        let is_replica = request.replica.is_some();
         let resolve = |partition: &crate::requests::FetchPartition| match may_read(&partition.topic) {
-            true => self.partitions.source(&partition.topic, partition.partition),
+            true if is_replica => self.partitions.source(&partition.topic, partition.partition),
+            true => self.partitions.source_for_client(&partition.topic, partition.partition),
             false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         };
         if let Some(replica) = request.replica {
@@ -564,7 +584,7 @@ impl Broker {
     }
 
     fn named_source(&self, topic: &Arc<str>, partition: i32) -> Result<Source, ErrorCode> {
-        self.partitions.source(&TopicKey::Name(topic.clone()), partition)
+        self.partitions.source_for_client(&TopicKey::Name(topic.clone()), partition)
     }
 
     /// Who leads a partition that this node has, and the leader's epoch, as reads and writes of it are checked against.

@@ -7,6 +7,7 @@ mod broker;
 mod coordinators;
 mod fetch;
 mod internal_topics;
+mod lease;
 mod partition;
 mod partitions;
 mod pattern;
@@ -31,7 +32,7 @@ pub use log::{Marker, ProducerEntry};
 pub use pattern::Pattern;
 pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks};
 pub use production::Production;
-pub use replication::{AlteredIsr, InSyncReplicas};
+pub use replication::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 pub use requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchPartition, FetchReply, FetchRequest,
     FetchedPartition, Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition,

@@ -4,6 +4,7 @@
 //! together with others, and waits for nothing of those behind it.
 use crate::ErrorCode;
 use crate::internal_topics::is_closed_to_producers;
+use crate::lease::BrokerLease;
 use crate::partition::{Appended, Guard, Partition};
 use crate::partitions::Partitions;
 use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition};
@@ -24,6 +25,7 @@ const CHECKED_BYTES_MAX: usize = 2 << 20;
 /// A request whose batches are in their partitions' logs, or refused.
 pub struct Production<'a> {
     clock: &'a dyn Clock,
+    lease: &'a BrokerLease,
     request: ProduceRequest,
     /// One for each of its partitions.
     replies: Vec<ProducedPartition>,
@@ -43,12 +45,12 @@ struct Route {
 impl<'a> Production<'a> {
     /// Appends the batches of one request. `admitted` is what the coordinator of its transaction says to each, if it has one.
     pub(crate) fn alone(
-        partitions: &Partitions,
+        partitions: &'a Partitions,
         clock: &'a dyn Clock,
         request: ProduceRequest,
         admitted: &[Result<Option<Guard>, ErrorCode>],
     ) -> Production<'a> {
-        let mut production = Production::new(clock, request);
+        let mut production = Production::new(partitions, clock, request);
         for place in 0..production.request.partitions.len() {
             let admission = admitted.get(place).copied().unwrap_or(Ok(None));
             if let Some((partition, batch)) = production.check_next(partitions, admission.err()) {
@@ -63,11 +65,12 @@ impl<'a> Production<'a> {
 
     /// Appends the batches of several requests.
     pub(crate) fn together(
-        partitions: &Partitions,
+        partitions: &'a Partitions,
         clock: &'a dyn Clock,
         requests: Vec<ProduceRequest>,
     ) -> Vec<Production<'a>> {
-        let mut all: Vec<_> = requests.into_iter().map(|request| Production::new(clock, request)).collect();
+        let mut all: Vec<_> =
+            requests.into_iter().map(|request| Production::new(partitions, clock, request)).collect();
         let (mut checked, mut bytes) = (Vec::with_capacity(all.len()), 0);
         for production in 0..all.len() {
             for place in 0..all[production].request.partitions.len() {
@@ -87,9 +90,16 @@ impl<'a> Production<'a> {
         all
     }
 
-    fn new(clock: &'a dyn Clock, request: ProduceRequest) -> Production<'a> {
+    fn new(partitions: &'a Partitions, clock: &'a dyn Clock, request: ProduceRequest) -> Production<'a> {
         let replies = Vec::with_capacity(request.partitions.len());
-        Production { clock, request, replies, for_tree: Vec::new(), uncommitted: Vec::new() }
+        Production {
+            clock,
+            lease: partitions.lease(),
+            request,
+            replies,
+            for_tree: Vec::new(),
+            uncommitted: Vec::new(),
+        }
     }
 
     /// Checks the first batch that has no reply, and gives it one. If it is for a partition's log, [`Production::note`] has to replace that.
@@ -175,7 +185,7 @@ impl<'a> Production<'a> {
                 in_time.unwrap_or_else(|_| ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None));
         }
         if !self.uncommitted.is_empty() {
-            wait_for_commits(&mut self.replies, self.uncommitted, timeout).await;
+            wait_for_commits(&mut self.replies, self.uncommitted, timeout, self.lease).await;
         }
         self.replies
     }
@@ -200,7 +210,7 @@ fn append_checked(all: &mut [Production<'_>], mut checked: Vec<(Route, Batch)>) 
 }
 
 fn source_of(partitions: &Partitions, wanted: &ProducePartition) -> Result<Source, ErrorCode> {
-    match partitions.source(&wanted.topic, wanted.partition)? {
+    match partitions.source_for_client(&wanted.topic, wanted.partition)? {
         Source::Partition(partition) if is_closed_to_producers(partition.topic()) => {
             Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
         }
@@ -222,13 +232,15 @@ async fn wait_for_commits(
     replies: &mut [ProducedPartition],
     mut uncommitted: Vec<Uncommitted>,
     timeout: Duration,
+    lease: &BrokerLease,
 ) {
     let waiter = Waiter::new();
     let wait = async {
         loop {
             uncommitted.retain(|one| {
                 let mark = one.partition.waiters().mark();
-                match one.partition.commit_outcome(one.last_offset, one.leader_epoch) {
+                let outcome = one.partition.commit_outcome(one.last_offset, one.leader_epoch);
+                match outcome.or_else(|| (!lease.holds()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))) {
                     Some(Ok(())) => false,
                     Some(Err(error)) => {
                         replies[one.reply] = ProducedPartition::refused(error, None);

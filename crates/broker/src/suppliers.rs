@@ -2,12 +2,12 @@
 //! replicas, the ensemble's topic is the feed of znodes.
 use crate::internal_topics::{Created, InternalTopics, NewTopic};
 use crate::producer_ids::{ProducerIdBlock, ProducerIdBlocks};
-use crate::replication::{AlteredIsr, InSyncReplicas};
+use crate::replication::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 use crate::znodes::{ZnodeFeed, ZnodeFeedError, ZnodeProduced, ZnodeRecords};
 use bytes::Bytes;
 use controller::admin::AdminError;
 use controller::layout::OfflineReplicas;
-use controller::{Controller, IsrChange};
+use controller::{Controller, IsrChange, ReplicaLog};
 use ensemble::{Identities, ZnodeProduceError, ZnodeReadError, ZnodeTopic};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -53,6 +53,10 @@ impl InSyncReplicas for Controller {
 
     fn report_offline(&self, replicas: OfflineReplicas) {
         Controller::report_offline(self, replicas);
+    }
+
+    fn report_logs(&self, logs: Vec<ReplicaLog>) -> UnreportedLogs<'_> {
+        Box::pin(Controller::report_logs(self, logs))
     }
 }
 

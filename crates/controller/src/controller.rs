@@ -4,13 +4,16 @@
 //! Invariants: acts only by writing znodes; what others see of the cluster is the published [`ClusterView`] and nothing else; when
 //! the coordination session is lost, everything starts over with a new one.
 use crate::config::{BrokerConfig, Listener};
+use crate::incarnation::Incarnation;
 use crate::layout::OfflineReplicas;
+use crate::lease::Lease;
 use crate::level::{ClusterLevel, MemberLevel};
 use crate::live::Command;
 use crate::view::ClusterView;
 use arc_swap::ArcSwapOption;
 use base::{Mutex, World};
 use ensemble::Coordinator;
+use log::id::{format_id, random_id};
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -44,6 +47,8 @@ pub struct ControllerOptions {
     pub advertised: Vec<Listener>,
     /// The cluster's id if the node was in a cluster before (`meta.properties`).
     pub cluster_id: Option<String>,
+    /// The broker epoch under which all log directories were closed, if the last shutdown was clean.
+    pub clean_shutdown_epoch: Option<i64>,
     /// [`ClusterLevel::LATEST`], unless a test lets the node stand in for an older version.
     pub supported_level: ClusterLevel,
 }
@@ -63,6 +68,11 @@ pub(crate) struct Shared {
     pub(crate) offline: watch::Sender<OfflineReplicas>,
     /// The levels that this node found for brokers that report none.
     pub(crate) probed: watch::Sender<BTreeMap<i32, MemberLevel>>,
+    /// A random id, by which this process recognizes its own earlier registrations.
+    pub(crate) process_id: String,
+    /// This process's last registration.
+    pub(crate) incarnation: Mutex<Option<Incarnation>>,
+    pub(crate) lease: watch::Sender<Lease>,
     /// Becomes true when the node stops.
     stopping: watch::Sender<bool>,
     /// Becomes true when nothing acts for this broker any more.
@@ -84,6 +94,9 @@ impl Controller {
         let empty = ClusterView { broker_config: Arc::new(options.config.clone()), ..ClusterView::default() };
         let (commands, received) = mpsc::channel(COMMANDS_MAX);
         let shared = Arc::new(Shared {
+            process_id: format_id(random_id(&*options.world.random)),
+            incarnation: Mutex::default(),
+            lease: watch::Sender::new(Lease::None),
             options,
             view: watch::Sender::new(Arc::new(empty)),
             coordinator: ArcSwapOption::empty(),
@@ -156,7 +169,7 @@ impl Controller {
         self.shared.options.config.node_id
     }
 
-    /// Waits until the picture shows this broker and the znode log.
+    /// Waits until the picture shows this broker and the znode log, and the broker has a lease.
     pub async fn ready(&self) {
         let id = self.node_id();
         let mut views = self.subscribe();
@@ -167,6 +180,7 @@ impl Controller {
                     && view.partition(ensemble::ZNODES_TOPIC, 0).is_some_and(|p| p.leader >= 0)
             })
             .await;
+        let _ = self.lease().wait_for(|lease| *lease != Lease::None).await;
     }
 }
 
@@ -204,6 +218,7 @@ impl Shared {
                     tracing::warn!(%error, "the broker lost its coordination session and opens a new one");
                 }
                 self.coordinator.store(None);
+                self.end_lease();
                 let mut given_up = self.given_up.lock();
                 given_up.push_back(session);
                 if given_up.len() > GIVEN_UP_MAX {

@@ -118,7 +118,7 @@ fn of_topic(electorate: &Electorate<'_>, topic: &TopicView, duties: &mut Vec<Dut
     }
     let mut completions = Vec::new();
     for (index, partition) in (0..).zip(&topic.partitions) {
-        if let Some(completion) = completion(electorate, index, partition) {
+        if let Some(completion) = completion(electorate, topic, index, partition) {
             completions.push(completion);
         } else if let Some(state) = electorate.next_state(topic, partition) {
             let (topic, version) = (topic.name.clone(), partition.partition_epoch);
@@ -147,10 +147,10 @@ fn of_requests(electorate: &Electorate<'_>, duties: &mut Vec<Duty>) {
             .iter()
             .filter(|named| !view.deleting.contains(named.topic.as_str()))
             .filter_map(|named| {
-                let topic = view.topic(&named.topic)?.name.clone();
-                let partition = view.partition(&named.topic, named.partition)?;
-                let state = electorate.preferred(partition).ok()?;
-                let version = partition.partition_epoch;
+                let topic = view.topic(&named.topic)?;
+                let partition = topic.partition(named.partition)?;
+                let state = electorate.preferred(topic, partition).ok()?;
+                let (topic, version) = (topic.name.clone(), partition.partition_epoch);
                 Some(Duty::Write(NextState { topic, partition: named.partition, version, state }))
             })
             .collect();

@@ -2,8 +2,12 @@
 //!
 //! Invariants: pure. The in-sync set is never emptied, because only its members can lead without loss. A broker that came back is
 //! another incarnation: what it acknowledged before may be gone with its disk, so while members are left that never went away, it leaves
-//! the in-sync set and neither leads nor counts until it has caught up.
+//! the in-sync set and neither leads nor counts until it has caught up. If no such member is left, the partition has no leader until its
+//! replicas have reported their logs: see `recovery`.
+use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::PartitionState;
+use crate::level::ClusterLevel;
+use crate::recovery::{Choice, Obstacle, Recovery};
 use crate::view::{BrokerView, ClusterView, PartitionView, TopicView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,6 +34,19 @@ fn says(state: &PartitionState, partition: &PartitionView) -> bool {
     state.leader == partition.leader
         && state.leader_epoch == partition.leader_epoch
         && state.isr == partition.isr
+}
+
+/// Whether only one broker has a log of the partition, so that there is nothing to compare.
+fn has_one_log(partition: &PartitionView) -> bool {
+    matches!(partition.isr[..], [only] if partition.replicas.iter().all(|id| *id == only))
+}
+
+/// The record that goes with the next ISR. Replicas that are no longer assigned delete their logs.
+fn evidence_after(partition: &PartitionView, isr: &[i32], stays_eligible: impl Fn(i32) -> bool) -> Evidence {
+    let transition = IsrTransition { from: &partition.isr, zxid: partition.state_zxid, to: isr };
+    let mut evidence = partition.evidence.after(transition, stays_eligible);
+    evidence.retain(|id| partition.replicas.contains(&id));
+    evidence
 }
 
 /// Why a requested election has nothing to write.
@@ -59,7 +76,10 @@ impl Electorate<'_> {
     /// Whether the broker lives in the incarnation that the state was written for, and can serve its replica.
     fn is_steady(&self, id: i32, partition: &PartitionView) -> bool {
         let is_same = |broker: &Arc<BrokerView>| broker.epoch < partition.state_zxid;
-        self.view.brokers.get(&id).is_some_and(is_same) && !partition.offline.contains(&id)
+        // A state that waits for reports was written for no incarnation.
+        !partition.evidence.awaits_reports()
+            && self.view.brokers.get(&id).is_some_and(is_same)
+            && !partition.offline.contains(&id)
     }
 
     fn state(&self, leader: i32, leader_epoch: i32, isr: Vec<i32>, recovering: bool) -> PartitionState {
@@ -70,7 +90,75 @@ impl Electorate<'_> {
             leader_epoch,
             isr,
             leader_recovery_state: i8::from(recovering),
+            evidence: Evidence::default(),
         }
+    }
+
+    /// The state with a leader that has every committed record.
+    ///
+    /// Replicas that leave the ISR enter the ELR if the ISR becomes too small, and also if there is doubt about the members that stay: after
+    /// all nodes have crashed, the registration of a dead broker outlives it for a moment. The leader empties the ELR before it commits more.
+    fn successor(
+        &self,
+        topic: &TopicView,
+        partition: &PartitionView,
+        (leader, leader_epoch): (i32, i32),
+        isr: Vec<i32>,
+    ) -> PartitionState {
+        let min_isr = usize::try_from(topic.config.min_insync_replicas).unwrap_or(0);
+        let has_restarted = |id: &i32| self.is_live(*id, partition) && !self.is_steady(*id, partition);
+        let keeps_elr = self.view.level >= ClusterLevel::ELIGIBLE_LEADERS
+            && (isr.len() < min_isr.max(2)
+                || !partition.evidence.elr.is_empty()
+                || partition.isr.iter().any(has_restarted));
+        let evidence = match &*topic.name == ensemble::ZNODES_TOPIC {
+            // The quorum decides who has the znode log.
+            true => Evidence::default(),
+            false => evidence_after(partition, &isr, |id| keeps_elr && !partition.offline.contains(&id)),
+        };
+        PartitionState { evidence, ..self.state(leader, leader_epoch, isr, partition.recovering) }
+    }
+
+    /// The state with a leader that may lack committed records. Its followers truncate to its log, so none of them stays eligible.
+    fn unproven(
+        &self,
+        partition: &PartitionView,
+        leader: i32,
+        isr: Vec<i32>,
+        recovering: bool,
+    ) -> PartitionState {
+        let evidence = evidence_after(partition, &isr, |_| false);
+        PartitionState {
+            evidence,
+            ..self.state(leader, partition.leader_epoch.saturating_add(1), isr, recovering)
+        }
+    }
+
+    /// The state without a leader. The last ISR stays on record, and replicas report their logs if there are several.
+    pub(crate) fn leaderless(&self, partition: &PartitionView) -> PartitionState {
+        let evidence = match has_one_log(partition) {
+            true => Evidence::default(),
+            false => partition.evidence.awaiting_reports(&partition.isr, partition.state_zxid),
+        };
+        let epoch = partition.leader_epoch.saturating_add(1);
+        PartitionState { evidence, ..self.state(-1, epoch, partition.isr.clone(), partition.recovering) }
+    }
+
+    /// The state with the leader that the reports have led to.
+    fn recovered(&self, topic: &TopicView, partition: &PartitionView, choice: Choice) -> PartitionState {
+        let Choice { leader, isr, is_proven } = choice;
+        match is_proven {
+            true => self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr),
+            false => self.unproven(partition, leader, isr, partition.recovering),
+        }
+    }
+
+    /// The state after an unclean election: the longest reported log leads, else any live replica. The new leader may lack acknowledged
+    /// records and says so until it has recovered (KIP-704).
+    fn unclean_state(&self, partition: &PartitionView) -> Option<PartitionState> {
+        let reported = Recovery::new(self.view, partition).longest_reported();
+        let leader = reported.or_else(|| self.any_replica(partition))?;
+        Some(self.unproven(partition, leader, vec![leader], true))
     }
 
     /// The first of `ids` that stays, else the first.
@@ -83,7 +171,7 @@ impl Electorate<'_> {
         let live: Vec<i32> =
             partition.isr.iter().filter(|id| self.is_live(**id, partition)).copied().collect();
         let steady: Vec<i32> = live.iter().filter(|id| self.is_steady(**id, partition)).copied().collect();
-        let members = if steady.is_empty() { live } else { steady };
+        let members = if has_one_log(partition) { live } else { steady };
         let assigned: Vec<i32> =
             members.iter().filter(|id| partition.replicas.contains(id)).copied().collect();
         if assigned.is_empty() { members } else { assigned }
@@ -93,8 +181,12 @@ impl Electorate<'_> {
     pub(crate) fn next_state(&self, topic: &TopicView, partition: &PartitionView) -> Option<PartitionState> {
         if partition.partition_epoch < 0 && partition.leader_epoch >= 0 {
             // The state was removed or makes no sense: what it said last tells who is in sync. Brokers take it in a later epoch only.
-            let leaderless = || self.state(-1, 0, partition.isr.clone(), partition.recovering);
-            let state = self.state_among_members(partition).unwrap_or_else(leaderless);
+            let state = match &*topic.name == ensemble::ZNODES_TOPIC {
+                true => self.next_state_of_znodes(&PartitionView { leader: -1, ..partition.clone() })?,
+                false => {
+                    self.state_among_members(topic, partition).unwrap_or_else(|| self.leaderless(partition))
+                }
+            };
             let leader_epoch = partition.leader_epoch.saturating_add(1);
             return Some(PartitionState { leader_epoch, ..state });
         }
@@ -107,34 +199,43 @@ impl Electorate<'_> {
         if &*topic.name == ensemble::ZNODES_TOPIC {
             return self.next_state_of_znodes(partition);
         }
-        if let Some(state) = self.state_among_members(partition) {
+        if let Some(state) = self.state_among_members(topic, partition) {
             return (!says(&state, partition)).then_some(state);
         }
-        let epoch = partition.leader_epoch.saturating_add(1);
-        if topic.config.unclean_leader_election_enable
-            && let Some(leader) = self.any_replica(partition)
-        {
-            // The new leader may lack what was acknowledged; it says so until it has recovered (KIP-704).
-            return Some(self.state(leader, epoch, vec![leader], true));
+        if !partition.evidence.awaits_reports() {
+            return (partition.leader != -1 || !has_one_log(partition)).then(|| self.leaderless(partition));
         }
-        // The last in-sync replicas stay on record: only they can be elected without loss.
-        (partition.leader != -1).then(|| self.state(-1, epoch, partition.isr.clone(), partition.recovering))
+        match Recovery::new(self.view, partition).choose() {
+            Ok(choice) => Some(self.recovered(topic, partition, choice)),
+            Err(Obstacle::Brokers(_) | Obstacle::Logs(_)) if topic.config.unclean_leader_election_enable => {
+                self.unclean_state(partition)
+            }
+            Err(_) => None,
+        }
     }
 
     /// The state in which a member leads: the present leader if it can, else another one in a new epoch.
-    pub(crate) fn state_among_members(&self, partition: &PartitionView) -> Option<PartitionState> {
+    pub(crate) fn state_among_members(
+        &self,
+        topic: &TopicView,
+        partition: &PartitionView,
+    ) -> Option<PartitionState> {
         let mut members = self.members(partition);
         let leads_on = self.is_steady(partition.leader, partition);
         if leads_on && members.is_empty() {
             members.push(partition.leader);
         }
         if leads_on && members.contains(&partition.leader) {
-            let (leader, epoch) = (partition.leader, partition.leader_epoch);
-            return Some(self.state(leader, epoch, members, partition.recovering));
+            return Some(self.successor(
+                topic,
+                partition,
+                (partition.leader, partition.leader_epoch),
+                members,
+            ));
         }
         let leader = self.candidate(partition, &members)?;
         let epoch = partition.leader_epoch.saturating_add(1);
-        Some(self.state(leader, epoch, members, partition.recovering))
+        Some(self.successor(topic, partition, (leader, epoch), members))
     }
 
     /// Who of the members is to lead, in the order of the assignment.
@@ -144,9 +245,11 @@ impl Electorate<'_> {
         self.pick(&ordered).or_else(|| self.pick(members))
     }
 
+    /// A live replica, of the last ISR if possible.
     fn any_replica(&self, partition: &PartitionView) -> Option<i32> {
-        let live: Vec<i32> =
+        let mut live: Vec<i32> =
             partition.replicas.iter().filter(|id| self.is_live(**id, partition)).copied().collect();
+        live.sort_by_key(|id| !partition.isr.contains(id));
         self.pick(&live)
     }
 
@@ -164,7 +267,11 @@ impl Electorate<'_> {
     }
 
     /// The election of the preferred leader.
-    pub(crate) fn preferred(&self, partition: &PartitionView) -> Result<PartitionState, NoElection> {
+    pub(crate) fn preferred(
+        &self,
+        topic: &TopicView,
+        partition: &PartitionView,
+    ) -> Result<PartitionState, NoElection> {
         let preferred = *partition.replicas.first().ok_or(NoElection::NoCandidate)?;
         if partition.leader == preferred {
             return Err(NoElection::NotNeeded);
@@ -178,21 +285,20 @@ impl Electorate<'_> {
         if !may_lead {
             return Err(NoElection::NoCandidate);
         }
-        Ok(self.state(preferred, partition.leader_epoch.saturating_add(1), members, partition.recovering))
+        Ok(self.successor(topic, partition, (preferred, partition.leader_epoch.saturating_add(1)), members))
     }
 
     /// The election of a leader for a partition without one, of an out-of-sync replica if there is no other.
-    pub(crate) fn unclean(&self, partition: &PartitionView) -> Result<PartitionState, NoElection> {
+    pub(crate) fn unclean(
+        &self,
+        topic: &TopicView,
+        partition: &PartitionView,
+    ) -> Result<PartitionState, NoElection> {
         if partition.leader != -1 {
             return Err(NoElection::NotNeeded);
         }
-        let epoch = partition.leader_epoch.saturating_add(1);
-        let members = self.members(partition);
-        if let Some(leader) = self.candidate(partition, &members) {
-            return Ok(self.state(leader, epoch, members, partition.recovering));
-        }
-        let leader = self.any_replica(partition).ok_or(NoElection::NoCandidate)?;
-        Ok(self.state(leader, epoch, vec![leader], true))
+        let clean = self.next_state(topic, partition).filter(|state| state.leader != -1);
+        clean.or_else(|| self.unclean_state(partition)).ok_or(NoElection::NoCandidate)
     }
 
     /// The preferred elections that are due because a broker leads too few of the partitions that prefer it
@@ -208,7 +314,7 @@ impl Electorate<'_> {
                 if partition.leader != preferred {
                     *away.entry(preferred).or_default() += 1;
                 }
-                if let (false, Ok(state)) = (partition.is_reassigning(), self.preferred(partition)) {
+                if let (false, Ok(state)) = (partition.is_reassigning(), self.preferred(topic, partition)) {
                     states.push(NextState {
                         topic: topic.name.clone(),
                         partition: index,
@@ -248,7 +354,7 @@ impl Electorate<'_> {
                     match self.candidate(partition, &steady) {
                         Some(leader) => {
                             let epoch = partition.leader_epoch.saturating_add(1);
-                            self.state(leader, epoch, others, partition.recovering)
+                            self.successor(topic, partition, (leader, epoch), others)
                         }
                         None => {
                             if partition.replicas.len() > 1 && &*topic.name != ensemble::ZNODES_TOPIC {
@@ -258,7 +364,7 @@ impl Electorate<'_> {
                         }
                     }
                 } else if partition.isr.contains(&broker) && !others.is_empty() {
-                    self.state(partition.leader, partition.leader_epoch, others, partition.recovering)
+                    self.successor(topic, partition, (partition.leader, partition.leader_epoch), others)
                 } else {
                     continue;
                 };

@@ -145,8 +145,7 @@ impl Executor<'_> {
         self.guarded
             .rewrite_assignment(topic, |assignment| {
                 for (index, target) in targets {
-                    let origin = Assignment::of(assignment, *index).origin();
-                    Assignment::towards(&origin, target).put_into(assignment, *index);
+                    Assignment::of(assignment, *index).towards(target).put_into(assignment, *index);
                 }
                 Some(Vec::new())
             })

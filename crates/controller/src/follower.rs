@@ -526,6 +526,7 @@ impl Follower {
             partition.state_zxid = stat.mzxid.0;
             partition.created_zxid = stat.czxid.0;
             partition.recovering = state.leader_recovery_state != 0;
+            partition.evidence = state.evidence;
         }
         Ok(())
     }

@@ -5,7 +5,9 @@
 //! version; the leader stays, unless it leaves itself out because its disk has failed: then the controller elects another one of the
 //! in-sync replicas; others change nothing but their own place among them; changes are independent, so one that fails takes no other with it.
 use crate::controller::Controller;
+use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::{self, PartitionState};
+use crate::level::ClusterLevel;
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write, Written};
 use std::collections::BTreeMap;
@@ -38,6 +40,9 @@ pub struct IsrChange {
     pub settles: bool,
     /// Whether the leader has recovered from its unclean election (KIP-704). False leaves the mark as it is.
     pub recovered: bool,
+    /// Whether the leader commits nothing with this ISR because it is below `min.insync.replicas`. Then replicas that leave it enter the ELR;
+    /// otherwise the ELR is emptied. A broker that leaves itself out does not decide this.
+    pub is_below_min_isr: bool,
 }
 
 /// Why a change of in-sync replicas was refused.
@@ -144,10 +149,23 @@ async fn prepare(
         return Err(IsrError::Conflict);
     }
     let recovery = if change.recovered { 0 } else { state.leader_recovery_state };
-    if !resigns && !change.settles && state.isr == change.isr && state.leader_recovery_state == recovery {
+    let transition = IsrTransition { from: &state.isr, zxid: stat.mzxid.0, to: &change.isr };
+    let evidence = match resigns {
+        true => after_resignation(&state.evidence, transition, node_id),
+        false => {
+            let keeps_elr = change.is_below_min_isr && view.level >= ClusterLevel::ELIGIBLE_LEADERS;
+            state.evidence.after(transition, |_| keeps_elr)
+        }
+    };
+    let mut next = PartitionState {
+        isr: change.isr.clone(),
+        leader_recovery_state: recovery,
+        evidence,
+        ..state.clone()
+    };
+    if !resigns && !change.settles && next == state {
         return Ok(Prepared::IsSo(stat.version));
     }
-    let mut next = PartitionState { isr: change.isr.clone(), leader_recovery_state: recovery, ..state };
     if resigns && !steps_out {
         next.leader = -1;
         next.leader_epoch = next.leader_epoch.saturating_add(1);
@@ -155,7 +173,18 @@ async fn prepare(
     Ok(Prepared::Write(Checked { place, path, data: layout::encode(&next), version: stat.version }))
 }
 
-async fn read_state(
+/// The record after a broker has left the ISR because its replica is missing or damaged. Such a replica is not eligible.
+fn after_resignation(evidence: &Evidence, transition: IsrTransition<'_>, node_id: i32) -> Evidence {
+    if !evidence.awaits_reports() {
+        return evidence.after(transition, |id| id != node_id && evidence.elr.contains(&id));
+    }
+    let mut next = evidence.clone();
+    next.elr.retain(|id| *id != node_id);
+    next
+}
+
+/// The state of a partition in the local tree.
+pub(crate) async fn read_state(
     coordinator: &dyn Coordinator,
     path: &str,
 ) -> Result<Option<(PartitionState, Stat)>, IsrError> {

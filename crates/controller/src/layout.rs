@@ -3,6 +3,7 @@
 //! Invariants: what is written is what Kafka's own tools of 3.x read; what is read may come from anyone's hand, so a payload
 //! that makes no sense is an error with its path, never a panic; fields that are unknown here are ignored.
 use crate::config::ConfigMap;
+use crate::evidence::Evidence;
 use crate::level::ClusterLevel;
 use log::id::{format_id, parse_id};
 use security::authorizer::{PatternType, ResourcePattern, ResourceType};
@@ -106,6 +107,8 @@ pub const CONTROLLER_EPOCH: &str = "/controller_epoch";
 pub const CLUSTER_ID: &str = "/cluster/id";
 /// The cluster level and the last known level of each member.
 pub const CLUSTER_LEVEL: &str = "/cluster/level";
+/// Parent of the records of each broker's last registration, by which a clean shutdown is recognized.
+pub const INCARNATIONS: &str = "/cluster/incarnations";
 /// The levels of features.
 pub const FEATURES: &str = "/feature";
 /// Parent of the settings of users. Its data is the secret that salts of unknown users are made of.
@@ -122,6 +125,11 @@ pub const DEFAULT_ENTITY: &str = "<default>";
 /// The path of a broker's registration.
 pub fn broker_path(id: i32) -> String {
     format!("{BROKER_IDS}/{id}")
+}
+
+/// The path of the record of a broker's last registration.
+pub fn incarnation_path(id: i32) -> String {
+    format!("{INCARNATIONS}/{id}")
 }
 
 /// The path of a topic's assignment.
@@ -331,6 +339,9 @@ pub struct PartitionState {
     /// 1 while the leader recovers from an unclean election (KIP-704).
     #[serde(skip_serializing_if = "is_zero", default)]
     pub leader_recovery_state: i8,
+    /// The ELR and the other replicas that can hold committed records (KIP-966).
+    #[serde(skip_serializing_if = "Evidence::is_empty", default)]
+    pub evidence: Evidence,
 }
 
 /// `/controller`, version 2.

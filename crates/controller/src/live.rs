@@ -15,6 +15,7 @@ use crate::guarded::{Done, Guarded};
 use crate::layout::{self, OfflineReplicas};
 use crate::registration::{create_persistent_paths, create_quietly, register_znodes_topic};
 use crate::view::ClusterView;
+use crate::warnings::Warnings;
 use ensemble::{Coordinator, CoordinatorError};
 use log::id::random_id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +71,7 @@ struct Live<'a> {
     next_balance_check: Instant,
     /// When to look for delegation tokens that have expired.
     next_token_check: Instant,
+    warnings: Warnings,
     /// The replicas that this broker can't serve.
     offline: watch::Receiver<OfflineReplicas>,
 }
@@ -88,6 +90,7 @@ impl Shared {
         };
         tokio::select! {
             ended = live.run(commands) => ended,
+            never = self.keep_lease(&*session) => match never {},
             // Whatever is under way in an ended session is of no use any more.
             () = session.closed() => Err(CoordinatorError::SessionExpired),
         }
@@ -146,6 +149,7 @@ impl<'a> Live<'a> {
             publishes: false,
             next_balance_check: Instant::now(),
             next_token_check: Instant::now(),
+            warnings: Warnings::new(),
             offline: shared.offline.subscribe(),
         };
         live.be_elected(elected);
@@ -183,6 +187,9 @@ impl<'a> Live<'a> {
             Some(command) = commands.recv() => self.obey(command).await?,
             () = tokio::time::sleep_until(self.next_balance_check), if balances => self.balance().await?,
             () = tokio::time::sleep_until(self.next_token_check), if has_tokens => self.check_tokens().await?,
+            () = tokio::time::sleep_until(self.warnings.next_check), if self.elected.is_some() => {
+                self.warnings.check(self.follower.picture());
+            }
         }
         Ok(true)
     }

@@ -1,13 +1,14 @@
 //! Moving the replicas of partitions (KIP-455), judged from a picture alone.
 //!
-//! A partition that is being moved has all its replicas, old and new, in its assignment; `adding` and `removing` tell which. Once every
-//! replica that is to stay is in sync, the others go, and the leadership with them if one of them had it.
+//! A partition that is being moved has all its replicas, old and new, in its assignment; `adding` and `removing` tell which. As in KRaft, the
+//! old replicas go once every new one is in the ISR, and the leadership with them if one of them had it. Only a reassignment that lowers the
+//! replication factor also waits for the replicas that stay (KAFKA-19975).
 //!
 //! Invariant: pure; and a partition that is being moved never has fewer in-sync replicas on record than can take over from it.
 use crate::admin::AdminError;
 use crate::election::Electorate;
 use crate::layout::{PartitionState, TopicAssignment, WantedReplicas};
-use crate::view::{ClusterView, PartitionView};
+use crate::view::{ClusterView, PartitionView, TopicView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -23,15 +24,14 @@ pub(crate) struct Assignment {
 }
 
 impl Assignment {
-    /// The assignment that leads to `target`. Replicas that an earlier reassignment was adding and this one does not want go at once.
-    pub(crate) fn towards(origin: &[i32], target: &[i32]) -> Assignment {
-        let without = |ids: &[i32], others: &[i32]| -> Vec<i32> {
-            ids.iter().filter(|id| !others.contains(id)).copied().collect()
-        };
-        let removing = without(origin, target);
+    /// The assignment that leads from this one to `target`. Replicas that an earlier reassignment was adding stay until this one is complete,
+    /// because one of them may be the leader or the only ISR member by now.
+    pub(crate) fn towards(&self, target: &[i32]) -> Assignment {
+        let origin = self.origin();
+        let removing: Vec<i32> = self.replicas.iter().filter(|id| !target.contains(id)).copied().collect();
         Assignment {
             replicas: target.iter().chain(&removing).copied().collect(),
-            adding: without(target, origin),
+            adding: target.iter().filter(|id| !origin.contains(id)).copied().collect(),
             removing,
         }
     }
@@ -127,14 +127,19 @@ pub(crate) fn check_target(view: &ClusterView, origin: &[i32], target: &[i32]) -
 /// Whether the reassignment of a partition is complete, and what that makes of it.
 pub(crate) fn completion(
     electorate: &Electorate<'_>,
+    topic: &TopicView,
     index: i32,
     partition: &PartitionView,
 ) -> Option<Completion> {
+    if !partition.is_reassigning() || partition.partition_epoch < 0 {
+        return None;
+    }
     let target = partition.target_replicas();
     // Who is on record as in sync may be gone since, or back with an emptied disk.
     let members = electorate.members(partition);
-    let is_in_sync = |id: &i32| members.contains(id);
-    if !partition.is_reassigning() || partition.partition_epoch < 0 || !target.iter().all(is_in_sync) {
+    let required =
+        if partition.removing.len() > partition.adding.len() { &target } else { &partition.adding };
+    if !required.iter().all(|id| members.contains(id)) {
         return None;
     }
     let only_target = PartitionView {
@@ -142,7 +147,7 @@ pub(crate) fn completion(
         isr: partition.isr.iter().filter(|id| target.contains(id)).copied().collect(),
         ..partition.clone()
     };
-    let state = electorate.state_among_members(&only_target)?;
+    let state = electorate.state_among_members(topic, &only_target)?;
     Some(Completion {
         partition: index,
         from: Assignment {
@@ -171,7 +176,7 @@ pub(crate) fn request_step(view: &ClusterView, request: &[WantedReplicas]) -> Re
         if partition.target_replicas() == wanted.replicas {
             under_way |= partition.is_reassigning();
         } else if &*topic.name != ensemble::ZNODES_TOPIC
-            && check_target(view, &partition.origin_replicas(), &wanted.replicas).is_ok()
+            && check_target(view, &partition.replicas, &wanted.replicas).is_ok()
         {
             starts.entry(topic.name.clone()).or_default().insert(wanted.partition, wanted.replicas.clone());
         }

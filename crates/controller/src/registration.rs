@@ -57,12 +57,16 @@ impl Shared {
             let touch = Write::Set { path: path.clone(), data: data.clone(), version: 0 };
             // Whoever judged without this incarnation must not count it in: see `Guarded::as_of`.
             let tell = Write::Set { path: layout::BROKER_IDS.to_owned(), data: None, version: -1 };
-            match coordinator.multi(vec![take, touch, tell]).await {
+            let incarnation = self.incarnation_write(coordinator).await?;
+            match coordinator.multi(vec![take, touch, tell, incarnation]).await {
+                Ok(_) => return self.note_incarnation(coordinator).await,
                 Err(error) if error.refused() == Some(TreeError::NodeExists) => {}
-                other => return other.map(|_| ()),
+                Err(error) => return Err(error),
             }
             match coordinator.get(&path).await? {
-                Some((_, stat)) if stat.ephemeral_owner == coordinator.session().0 => return Ok(()),
+                Some((_, stat)) if stat.ephemeral_owner == coordinator.session().0 => {
+                    return self.note_incarnation(coordinator).await;
+                }
                 Some((_, stat)) if self.gave_up(stat.ephemeral_owner) => {
                     remove_left_behind(coordinator, &path, &stat).await?;
                     continue;

@@ -1,6 +1,7 @@
 //! An immutable picture of Kafka's metadata at one moment, made from znodes and shared by everyone who asks.
 use crate::access::AccessView;
 use crate::config::{BrokerConfig, ConfigMap, GroupConfig, TopicConfig};
+use crate::evidence::Evidence;
 use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
 use crate::level::{ClusterLevel, MemberLevels};
@@ -83,6 +84,12 @@ impl ClusterView {
     pub fn knows_broker(&self, id: i32) -> bool {
         let known = self.partition(ensemble::ZNODES_TOPIC, 0);
         self.brokers.contains_key(&id) || known.is_some_and(|znodes| znodes.replicas.contains(&id))
+    }
+
+    /// Whether no other broker than the one that is registered belongs to the cluster.
+    pub fn has_one_broker(&self) -> bool {
+        let known = self.partition(ensemble::ZNODES_TOPIC, 0);
+        known.is_some_and(|znodes| self.brokers.len() == 1 && self.brokers.keys().eq(&znodes.replicas))
     }
 
     /// One partition of a topic.
@@ -193,6 +200,8 @@ pub struct PartitionView {
     pub recovering: bool,
     /// Live brokers that can't serve their replica of it.
     pub offline: Vec<i32>,
+    /// The ELR and the other replicas that can hold committed records (KIP-966).
+    pub evidence: Evidence,
 }
 
 impl PartitionView {
@@ -210,6 +219,7 @@ impl PartitionView {
             created_zxid: -1,
             recovering: false,
             offline: Vec::new(),
+            evidence: Evidence::default(),
         }
     }
 
@@ -221,11 +231,6 @@ impl PartitionView {
     /// The replicas that it will have once it has been moved; its replicas if it is not being moved.
     pub fn target_replicas(&self) -> Vec<i32> {
         self.replicas.iter().filter(|id| !self.removing.contains(id)).copied().collect()
-    }
-
-    /// The replicas that it had before it was being moved; its replicas if it is not being moved.
-    pub fn origin_replicas(&self) -> Vec<i32> {
-        self.replicas.iter().filter(|id| !self.adding.contains(id)).copied().collect()
     }
 }
 

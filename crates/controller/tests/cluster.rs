@@ -53,6 +53,7 @@ impl Node {
             config,
             advertised,
             cluster_id: None,
+            clean_shutdown_epoch: None,
             supported_level: ClusterLevel::LATEST,
         };
         let (controller, task) = Controller::start(options, connector(running.ensemble()));
@@ -318,6 +319,7 @@ async fn changes_of_in_sync_replicas_are_compared_and_set_one_by_one() {
         broker_epochs: BTreeMap::new(),
         settles: false,
         recovered: true,
+        is_below_min_isr: false,
     };
     let mut absent = change("t", 0, 0, 1);
     absent.isr = vec![0, 7];

@@ -27,6 +27,8 @@ pub struct EmbeddedClient {
     /// The server acts with all rights: what it writes is Kafka's metadata.
     auth: [AuthId; 1],
     keep_alive: tokio::task::JoinHandle<()>,
+    /// For how long after a contact with the quorum the session is certain to last, in milliseconds.
+    valid_ms: u64,
     chroot: Chroot,
     /// The ACL of a znode that this client creates, by its path.
     acl_of: fn(&str) -> AclList,
@@ -34,6 +36,8 @@ pub struct EmbeddedClient {
 
 /// How many ACLs are set in one transaction.
 const ACLS_TOGETHER: usize = 500;
+/// How often within its timeout the session is marked as alive.
+const TOUCHES_PER_TIMEOUT: i32 = 12;
 
 /// Where the events of one watch go.
 struct Receiver {
@@ -96,7 +100,11 @@ impl EmbeddedClient {
         let opened = ensemble.open_as(id, timeout_ms, inbox.clone()).await;
         let connected = opened.map_err(|_| ConnectError::NotServing)?;
         let keep_alive = tokio::spawn(keep_alive(id, ensemble.clone(), timeout_ms));
+        let expiry_ms =
+            u64::from(timeout_ms.max(0).unsigned_abs()).max(crate::tasks::lease_ms(ensemble.config()));
         Ok(EmbeddedClient {
+            // The rest covers the time between two touches, and clocks that drift.
+            valid_ms: expiry_ms * 3 / 4,
             ensemble: ensemble.clone(),
             session: connected.session,
             inbox,
@@ -251,7 +259,8 @@ async fn end_earlier_sessions(ensemble: &Ensemble) -> Result<(), ConnectError> {
 }
 
 async fn keep_alive(id: SessionId, ensemble: Ensemble, timeout_ms: i32) {
-    let mut interval = tokio::time::interval(Duration::from_millis((timeout_ms.max(3) / 3) as u64));
+    let period_ms = (timeout_ms / TOUCHES_PER_TIMEOUT).max(1).unsigned_abs();
+    let mut interval = tokio::time::interval(Duration::from_millis(period_ms.into()));
     loop {
         interval.tick().await;
         ensemble.core.state.touch(id);
@@ -334,6 +343,16 @@ impl Coordinator for EmbeddedClient {
             let outcome = answer.await.map_err(|_| CoordinatorError::ConnectionLost)?;
             outcome.result.map(|_| ()).map_err(|_| CoordinatorError::ConnectionLost)
         })
+    }
+
+    fn valid_until_ms(&self) -> u64 {
+        let core = &self.ensemble.core;
+        let now_ms = core.world.clock.monotonic_ms();
+        let contact_ms = match core.order.leading() {
+            Some(_) => core.replica.last_contact(now_ms).unwrap_or(0),
+            None => now_ms.saturating_sub(core.order.silent_for()),
+        };
+        contact_ms.saturating_add(self.valid_ms)
     }
 
     fn closed(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {

@@ -119,6 +119,8 @@ pub trait Coordinator: Send + Sync + 'static {
     fn watch<'a>(&'a self, path: &'a str) -> Answer<'a, mpsc::UnboundedReceiver<WatchEvent>>;
     /// Waits until everything that was written anywhere before this call is visible here (ZooKeeper's sync).
     fn sync(&self) -> Answer<'_, ()>;
+    /// The monotonic time in milliseconds before which the session does not expire, judged by the last contact with the quorum.
+    fn valid_until_ms(&self) -> u64;
     /// Ends when the session has ended.
     fn closed(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }

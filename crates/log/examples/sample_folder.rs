@@ -44,7 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     log.clean(&log.cleanable(None)?, 1 << 20)?;
     fill(&log, &world)?;
     log.close()?;
-    dir.mark_clean()?;
+    dir.mark_clean(None)?;
     Ok(())
 }
 

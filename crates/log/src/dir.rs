@@ -15,8 +15,10 @@ use thiserror::Error;
 
 const LOCK_FILE: &str = ".lock";
 const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
-/// What Kafka writes into the mark of a clean shutdown; a reader that doesn't know the broker's epoch needs nothing of it.
-const CLEAN_SHUTDOWN_CONTENT: &[u8] = b"{\"version\":0,\"brokerEpoch\":-1}";
+/// What precedes the broker epoch in Kafka's mark of a clean shutdown.
+const CLEAN_SHUTDOWN_PREFIX: &str = "{\"version\":0,\"brokerEpoch\":";
+/// The longest mark of a clean shutdown that is read.
+const CLEAN_SHUTDOWN_BYTES_MAX: u64 = 256;
 
 /// Why a data folder can't be used.
 #[derive(Debug, Error)]
@@ -52,16 +54,19 @@ pub enum Checkpoint {
     LogStart,
     /// First offsets that compaction has not seen.
     Cleaner,
+    /// The zxids of the partition states under which leaders ran fsync. Kafka has no such file.
+    FlushedState,
 }
 
 impl Checkpoint {
-    /// Kafka's file name.
+    /// The file's name.
     pub fn file_name(self) -> &'static str {
         match self {
             Checkpoint::RecoveryPoint => "recovery-point-offset-checkpoint",
             Checkpoint::HighWatermark => "replication-offset-checkpoint",
             Checkpoint::LogStart => "log-start-offset-checkpoint",
             Checkpoint::Cleaner => "cleaner-offset-checkpoint",
+            Checkpoint::FlushedState => ".zoolog_flushed_states",
         }
     }
 }
@@ -137,6 +142,15 @@ impl LogDir {
     /// Whether the last process shut down cleanly; then logs are opened without recovery.
     pub fn was_clean(&self) -> bool {
         self.was_clean
+    }
+
+    /// The broker epoch under which the last process shut down cleanly, if its mark names one and has not been removed yet.
+    pub fn clean_shutdown_epoch(&self) -> Option<i64> {
+        let mark =
+            self.world.disk.read_file(&self.path.join(CLEAN_SHUTDOWN_FILE), CLEAN_SHUTDOWN_BYTES_MAX).ok()?;
+        let epoch =
+            std::str::from_utf8(&mark).ok()?.strip_prefix(CLEAN_SHUTDOWN_PREFIX)?.strip_suffix('}')?;
+        epoch.parse().ok().filter(|epoch| *epoch >= 0)
     }
 
     /// Takes the mark of a clean shutdown away: from here on logs may change. To be called before the first one is opened.
@@ -229,11 +243,13 @@ impl LogDir {
     }
 
     /// Marks the folder as cleanly shut down. Only after every log in it was closed and the checkpoints were written.
-    pub fn mark_clean(&self) -> Result<(), LogError> {
+    /// With a broker epoch the mark also says that no write of that registration was lost (KIP-966).
+    pub fn mark_clean(&self, broker_epoch: Option<i64>) -> Result<(), LogError> {
         let path = self.path.join(CLEAN_SHUTDOWN_FILE);
+        let content = format!("{CLEAN_SHUTDOWN_PREFIX}{}}}", broker_epoch.unwrap_or(-1));
         self.world
             .disk
-            .write_file_atomic(&path, CLEAN_SHUTDOWN_CONTENT)
+            .write_file_atomic(&path, content.as_bytes())
             .map_err(|error| LogError::io("writing", &path, error))
     }
 }

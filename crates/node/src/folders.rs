@@ -113,6 +113,13 @@ impl DataFolders {
         Ok(held)
     }
 
+    /// The broker epoch under which all log directories were closed, if the last shutdown was clean.
+    pub(crate) fn clean_shutdown_epoch(&self) -> Option<i64> {
+        let mut epochs = self.logs.iter().map(|dir| dir.clean_shutdown_epoch());
+        let first = epochs.next()??;
+        epochs.all(|epoch| epoch == Some(first)).then_some(first)
+    }
+
     /// Whether any partition's folder holds anything.
     pub(crate) fn has_partitions(&self, world: &World) -> Result<bool, FolderError> {
         Ok(used_partition(world, &self.logs)?.is_some())

@@ -287,6 +287,7 @@ impl Node {
             config: self.settings.broker.clone(),
             advertised: self.settings.for_clients.clone(),
             cluster_id: self.folders.identity.cluster_id().map(str::to_owned).or(self.new_cluster_id.take()),
+            clean_shutdown_epoch: self.folders.clean_shutdown_epoch(),
             supported_level: self.settings.supported_level,
         };
         let claim = place::Claim {
@@ -328,6 +329,7 @@ impl Node {
         let broker = self.until_failure(starting).await??;
         // The tree knows all that is here by this node's number now; the rest are strays.
         self.folders.identity.forget_former_node_ids().map_err(FolderError::from)?;
+        broker.require_lease(controller.lease());
         self.broker = Some(broker.clone());
         self.admin.iter().for_each(|admin| admin.show_broker(controller.clone(), broker.clone()));
         self.kafka.serve(kafka::Node { world: self.world.clone(), controller, broker });
@@ -452,24 +454,27 @@ impl Node {
                 Some(broker) => broker.shutdown().await,
                 None => Vec::new(),
             };
+            let is_proof = self.broker.as_ref().is_some_and(|broker| broker.can_prove_completeness());
+            let mut broker_epoch = None;
             if let Some((controller, controlling)) = self.controller {
+                broker_epoch = controller.last_broker_epoch().filter(|_| is_proof);
                 controller.stop().await;
                 // It has ended already; that it did is all there is to know.
                 let _ended = controlling.await;
             }
-            closed
+            (closed, broker_epoch)
         };
         let zookeeper = async {
             if let Some(door) = self.zookeeper {
                 door.stop().await;
             }
         };
-        let (closed, ()) = tokio::join!(leave, zookeeper);
+        let ((closed, broker_epoch), ()) = tokio::join!(leave, zookeeper);
         self.ensemble.stop().await?;
         let left = self.kafka.stop().await;
         self.broker_runtime.stop().await;
         for dir in closed {
-            dir.mark_clean().map_err(|error| error.to_string())?;
+            dir.mark_clean(broker_epoch).map_err(|error| error.to_string())?;
         }
         Ok(left)
     }

@@ -68,7 +68,8 @@ fn led<'a>(
                     |(_, named)| Cow::Borrowed(named),
                 ),
                 state,
-                min_in_sync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
+                min_in_sync: (topic.config.min_insync_replicas.max(1).unsigned_abs() as usize)
+                    .min(state.replicas.len()),
                 offsets: found.map(|(one, _)| (one.high_watermark, one.log_start_offset)),
             });
         }

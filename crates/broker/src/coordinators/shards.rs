@@ -79,9 +79,10 @@ impl<M: Machine> Shards<M> {
     /// The shard of a partition.
     ///
     /// # Errors
-    /// 16 if this node does not lead it.
+    /// NOT_COORDINATOR if this node does not lead it or has no lease.
     pub(crate) fn shard(&self, index: i32) -> Result<Arc<Shard<M>>, ErrorCode> {
-        self.led.read().get(&index).cloned().ok_or(ErrorCode::NOT_COORDINATOR)
+        let shard = self.led.read().get(&index).cloned();
+        shard.filter(|_| self.partitions.lease().holds()).ok_or(ErrorCode::NOT_COORDINATOR)
     }
 
     /// Has an entity decide; see [`Shard::step`].
@@ -114,12 +115,17 @@ impl<M: Machine> Shards<M> {
     /// Shows every entity that this node coordinates to `visit`.
     ///
     /// # Errors
-    /// 14 while any shard is still being loaded.
+    /// COORDINATOR_LOAD_IN_PROGRESS while any shard is still being loaded, COORDINATOR_NOT_AVAILABLE without a lease.
     pub(crate) fn visit(&self, mut visit: impl FnMut(&M)) -> Result<(), ErrorCode> {
+        self.check_lease()?;
         self.all().iter().try_for_each(|shard| match shard.visit(&mut visit) {
             Err(ErrorCode::NOT_COORDINATOR) => Ok(()),
             visited => visited,
         })
+    }
+
+    fn check_lease(&self) -> Result<(), ErrorCode> {
+        if self.partitions.lease().holds() { Ok(()) } else { Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) }
     }
 
     fn all(&self) -> Vec<Arc<Shard<M>>> {
@@ -131,6 +137,7 @@ impl<M: Machine> Shards<M> {
     /// # Errors
     /// 15 while there is none.
     pub(crate) async fn find(&self, key: &str) -> Result<i32, ErrorCode> {
+        self.check_lease()?;
         if self.partitions.view().topic(M::TOPIC).is_none() {
             self.create_topic().await?;
         }

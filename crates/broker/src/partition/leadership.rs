@@ -30,6 +30,8 @@ pub(crate) struct Role {
     pub(crate) state_zxid: i64,
     /// Whether the leader was elected uncleanly and has not said yet that it has recovered (KIP-704).
     pub(crate) recovering: bool,
+    /// Whether the state has eligible leader replicas, which count as having every committed record (KIP-966).
+    pub(crate) has_elr: bool,
 }
 
 impl Role {
@@ -42,6 +44,7 @@ impl Role {
         partition_epoch: -1,
         state_zxid: -1,
         recovering: false,
+        has_elr: false,
     };
 }
 
@@ -111,6 +114,8 @@ struct Pending {
     isr: Vec<i32>,
     /// The broker epochs that its members had fetched with when it was judged, as far as they had named one (KIP-903).
     broker_epochs: BTreeMap<i32, i64>,
+    /// Whether the ISR that is written is below `min.insync.replicas`, so that the state may have an ELR.
+    is_below_min_isr: bool,
     /// Whether an attempt may have taken effect unseen.
     uncertain: bool,
     /// What to write instead, so that the attempt can't take effect any more: it was refused since, and would be forever.
@@ -244,7 +249,7 @@ impl Leadership {
         self.role.isr.contains(&id) || self.pending.as_ref().is_some_and(|pending| pending.isr.contains(&id))
     }
 
-    /// How far everything is committed, as this leader knows; none while too few replicas are in sync (KIP-966).
+    /// How far everything is committed, as this leader knows; none while too few replicas are in sync or the ELR has members (KIP-966).
     /// `may_join` says whether a replica that is not in sync may become so: alive, and fetching under its own broker epoch.
     pub(crate) fn committed(
         &self,
@@ -253,7 +258,7 @@ impl Leadership {
         lag_max_ms: u64,
         may_join: impl Fn(i32, &FollowerState) -> bool,
     ) -> Option<i64> {
-        if !self.is_leader() || self.is_under_min_insync() {
+        if !self.is_leader() || self.is_under_min_insync() || self.role.has_elr {
             return None;
         }
         let mut committed = log_end;
@@ -388,6 +393,20 @@ impl Leadership {
         true
     }
 
+    /// Proposes to empty the ELR, with the ISR as it is, if nothing else keeps the high watermark from advancing; true if that is to be carried out.
+    pub(crate) fn propose_empty_elr(&mut self) -> bool {
+        if !self.is_leader() || !self.role.has_elr || self.is_under_min_insync() || self.pending.is_some() {
+            return false;
+        }
+        self.open(self.role.isr.clone());
+        true
+    }
+
+    /// Whether the proposed ISR is below `min.insync.replicas`.
+    pub(crate) fn proposes_below_min_isr(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.is_below_min_isr)
+    }
+
     /// The other in-sync replicas, to which a replica whose disk has failed leaves the partition, whether it leads or not.
     pub(crate) fn successors(&self) -> Option<Vec<i32>> {
         let others: Vec<i32> = self.role.isr.iter().copied().filter(|id| *id != self.node_id).collect();
@@ -413,7 +432,9 @@ impl Leadership {
 
     fn open(&mut self, isr: Vec<i32>) {
         let broker_epochs = self.named_epochs(&isr);
-        self.pending = Some(Pending { isr, broker_epochs, uncertain: false, settling: None });
+        let is_below_min_isr = isr.len() < self.effective_min_insync();
+        self.pending =
+            Some(Pending { isr, broker_epochs, is_below_min_isr, uncertain: false, settling: None });
     }
 
     fn named_epochs(&self, isr: &[i32]) -> BTreeMap<i32, i64> {
@@ -427,6 +448,7 @@ impl Leadership {
             && self.role.partition_epoch <= partition_epoch
             && self.proposed() == Some(isr);
         if fits {
+            self.role.has_elr = self.proposes_below_min_isr();
             self.pending = None;
             self.role.isr = isr.to_vec();
             self.role.partition_epoch = partition_epoch;
@@ -453,7 +475,9 @@ impl Leadership {
         let stays = |id: &i32| !self.is_another(*id, high_watermark, registered(*id));
         let known: Vec<i32> = self.role.isr.iter().copied().filter(stays).collect();
         let broker_epochs = self.named_epochs(&known);
+        let is_below_min_isr = known.len() < self.effective_min_insync();
         let Some(pending) = &mut self.pending else { return false };
+        pending.is_below_min_isr = is_below_min_isr;
         pending.broker_epochs = broker_epochs;
         pending.settling.replace(known).is_none()
     }
@@ -483,6 +507,7 @@ mod tests {
             partition_epoch,
             state_zxid: 50,
             recovering: false,
+            has_elr: false,
         }
     }
 
@@ -505,6 +530,20 @@ mod tests {
 
     fn alive(_: i32, follower: &FollowerState) -> bool {
         follower.broker_epoch == Some(9)
+    }
+
+    #[test]
+    fn nothing_is_committed_until_the_leader_has_emptied_the_elr() {
+        let mut leadership = Leadership::new(1);
+        leadership.terms.min_insync = 2;
+        leadership.take_over(Role { has_elr: true, ..role(5, 7, &[1]) }, 10, 0);
+        assert!(!leadership.propose_empty_elr(), "below min.insync.replicas the ELR stays");
+        leadership.terms.min_insync = 1;
+        assert_eq!(leadership.committed(10, 1, LAG, alive), None, "the ELR would miss these records");
+        assert!(leadership.propose_empty_elr() && !leadership.proposes_below_min_isr());
+        assert_eq!(leadership.committed(10, 1, LAG, alive), None);
+        assert!(leadership.accept(5, &[1], 8));
+        assert_eq!(leadership.committed(10, 1, LAG, alive), Some(10));
     }
 
     #[test]

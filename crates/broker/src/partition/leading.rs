@@ -139,6 +139,16 @@ impl Partition {
         // A caught-up replica that was waited for may have fallen behind.
         self.advance();
         self.reconsider();
+        self.propose_empty_elr();
+    }
+
+    /// Proposes to empty the ELR if that is all that keeps records from being committed; true if it did.
+    pub(crate) fn propose_empty_elr(&self) -> bool {
+        let proposes = self.leadership.write().propose_empty_elr();
+        if proposes {
+            self.propose();
+        }
+        proposes
     }
 
     pub(super) fn propose(&self) {
@@ -164,6 +174,7 @@ impl Partition {
             broker_epochs,
             settles: !has_failed && leadership.settles(),
             recovered: !has_failed,
+            is_below_min_isr: leadership.proposes_below_min_isr(),
         })
     }
 

@@ -3,11 +3,12 @@
 //! `leadership` decides, `leading` and `following` act on it, `reading` serves, `transactions` lets producers' transactions in and ends them.
 //! Invariants: only the leader appends for clients and
 //! only a follower copies, each while the role's lock keeps the role as it is; the high watermark follows the in-sync replicas and
-//! goes back only with a truncation; it stays put while the ISR is smaller than `min.insync.replicas` (KIP-966). Whatever moves the
+//! goes back only with a truncation; it stays put while the ISR is smaller than `min.insync.replicas` or the ELR has members (KIP-966). Whatever moves the
 //! high watermark or the log start, or changes the role, tells the waiters after the fact.
 //!
 //! Errors of the disk take this partition offline (KAFKA_STORAGE_ERROR) and no other.
 mod following;
+mod integrity;
 mod leadership;
 mod leading;
 mod reading;
@@ -29,6 +30,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
 
 pub(crate) use following::Copied;
+use integrity::Integrity;
 use leadership::Leadership;
 pub(crate) use leadership::{FollowerFetch, FollowerState, Role, Terms, Turn};
 pub(crate) use log::{Guard, Marker};
@@ -50,6 +52,7 @@ pub(crate) struct Partition {
     unseen_bytes: AtomicU64,
     /// How often the log's end was taken back.
     cuts: AtomicU64,
+    integrity: Integrity,
     /// What went through it.
     traffic: Traffic,
     /// Set when the partition is deleted or moved away; whoever still holds it gets NOT_LEADER_OR_FOLLOWER.
@@ -94,6 +97,7 @@ impl Partition {
             followers: Waiters::default(),
             unseen_bytes: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
+            integrity: Integrity::default(),
             traffic: Traffic::default(),
             gone: AtomicBool::new(false),
         }
@@ -173,7 +177,7 @@ impl Partition {
                 tracing::error!(partition = %self, %error, "a new leader epoch cannot be followed");
             }
         }
-        let recovers = leadership.propose_recovery();
+        let recovers = leadership.propose_recovery() || leadership.propose_empty_elr();
         drop(leadership);
         if recovers || self.log.offline_reason().is_some() {
             self.propose();

@@ -5,6 +5,7 @@
 //! forgotten, so that a crash does not bring it back.
 use super::made::Made;
 use super::moving::COPY_SUFFIX;
+use crate::partition::Partition;
 use base::{Mutex, World};
 use controller::view::ClusterView;
 use log::{Checkpoint, FoundLog, Log, LogConfig, LogDir, LogError, LogOptions, TailBudget, TopicPartition};
@@ -25,6 +26,7 @@ struct Checkpoints {
     recovery: BTreeMap<TopicPartition, i64>,
     high_watermark: BTreeMap<TopicPartition, i64>,
     log_start: BTreeMap<TopicPartition, i64>,
+    flushed_states: BTreeMap<TopicPartition, i64>,
 }
 
 /// One folder of `log.dirs`.
@@ -88,13 +90,18 @@ impl Folders {
                 recovery: dir.read_checkpoint(Checkpoint::RecoveryPoint)?,
                 high_watermark: dir.read_checkpoint(Checkpoint::HighWatermark)?,
                 log_start: dir.read_checkpoint(Checkpoint::LogStart)?,
+                // Without these entries an election only waits for more replicas.
+                flushed_states: dir.read_checkpoint(Checkpoint::FlushedState).unwrap_or_default(),
             };
             listed.extend(checkpoints.recovery.keys().cloned());
             let own = |found: &FoundLog| found.partition.topic != crate::znodes::ZNODES_TOPIC;
             let found = dir.logs()?.into_iter().filter(own).map(|found| (found.partition.clone(), found));
             let found = Mutex::new(found.collect());
             let cleaned = dir.read_checkpoint(Checkpoint::Cleaner)?;
-            let written = HashMap::from([(Checkpoint::Cleaner.file_name(), cleaned.clone())]);
+            let written = HashMap::from([
+                (Checkpoint::Cleaner.file_name(), cleaned.clone()),
+                (Checkpoint::FlushedState.file_name(), checkpoints.flushed_states.clone()),
+            ]);
             all.push(Arc::new(Folder {
                 dir,
                 checkpoints,
@@ -351,6 +358,18 @@ impl Folder {
         std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
     }
 
+    /// Tells a replica that was found here whether its log reaches as far as the checkpoints say, and under which state it was flushed.
+    pub(super) fn check_against_checkpoints(&self, partition: &Partition) {
+        let (log, checkpoints) = (partition.log(), &self.checkpoints);
+        let noted =
+            |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(log.partition()).copied().unwrap_or(-1);
+        if log.log_end_offset() < noted(&checkpoints.recovery).max(noted(&checkpoints.high_watermark)) {
+            return partition.mark_damaged();
+        }
+        partition.mark_undamaged();
+        partition.set_flushed_zxid(noted(&checkpoints.flushed_states));
+    }
+
     /// Whether its disk seems to have failed: it takes no files, or has logs that can't be read.
     pub(super) fn has_failed(&self) -> bool {
         self.refuses.load(Ordering::Relaxed) || !self.broken.lock().is_empty()
@@ -371,7 +390,7 @@ impl Folder {
             Checkpoint::RecoveryPoint => Some(&self.checkpoints.recovery),
             Checkpoint::HighWatermark => Some(&self.checkpoints.high_watermark),
             Checkpoint::LogStart => Some(&self.checkpoints.log_start),
-            Checkpoint::Cleaner => None,
+            Checkpoint::Cleaner | Checkpoint::FlushedState => None,
         };
         for partition in &*self.unopened.lock() {
             if let Some(offset) = at_start.and_then(|known| known.get(partition)) {

@@ -297,6 +297,9 @@ impl Partitions {
                 let log = Arc::new(opened.log);
                 let neighbours = self.neighbours.clone();
                 let partition = Partition::new(topic.clone(), index, wanted.topic_id, log, neighbours);
+                if is_found {
+                    opened.folder.check_against_checkpoints(&partition);
+                }
                 Hosted::Online(Arc::new(Replica { partition: Arc::new(partition), folder: opened.folder }))
             }
             Err(error) => {
@@ -364,6 +367,7 @@ impl Partitions {
                 partition_epoch: state.partition_epoch,
                 state_zxid: state.state_zxid,
                 recovering: state.recovering,
+                has_elr: !state.evidence.elr.is_empty(),
             };
             let terms = Terms {
                 min_insync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
@@ -371,6 +375,7 @@ impl Partitions {
                 copies_throttled: topic.config.follower_throttled_replicas.contains(index, node_id),
             };
             let turn = partition.follow(role, config.clone(), terms);
+            self.note_state(&partition, state, view);
             if turn.resigned {
                 changes.push(Change::Resigned { topic: topic.name.clone(), index });
             }

@@ -1,9 +1,10 @@
 //! All partitions of this node: following the cluster's view, and the work on their logs in the background.
 //!
 //! `follow` opens, closes and reconfigures partitions when a view arrives; `upkeep` runs retention, compaction, flushes and
-//! checkpoints; `made` tells a folder that has gone from one that never was. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
+//! checkpoints; `evidence` reports logs for elections; `made` tells a folder that has gone from one that never was. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
 //! the partitions follow it; a partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and no other suffers.
 mod clean;
+mod evidence;
 mod folders;
 mod follow;
 mod made;
@@ -13,6 +14,7 @@ mod settings;
 mod upkeep;
 
 use crate::ErrorCode;
+use crate::lease::BrokerLease;
 use crate::partition::Partition;
 use crate::replication::Neighbours;
 use crate::requests::{LogDirDescription, ReplicaSize, TopicKey};
@@ -20,9 +22,9 @@ use crate::source::Source;
 use crate::traffic::PartitionNumbers;
 use crate::znodes::{ZNODES_TOPIC, Znodes};
 use base::{Mutex, RwLock, World};
-use controller::IsrChange;
 use controller::layout::OfflineReplicas;
 use controller::view::{ClusterView, PartitionView};
+use controller::{IsrChange, ReplicaLog};
 use folders::{Folder, Folders};
 use hashbrown::HashMap;
 use log::{Log, LogDir, LogError, TailBudget, TopicPartition};
@@ -84,6 +86,9 @@ pub(crate) struct Partitions {
     cleaner: clean::CleanerState,
     moves: moving::Moves,
     marks: marks::Marks,
+    due_reports: evidence::Queue<ReplicaLog>,
+    due_flushes: evidence::Queue<evidence::DueFlush>,
+    lease: BrokerLease,
     /// Held by whoever changes the set of partitions; true once it is closed for good.
     changing: Mutex<bool>,
     /// The view that the partitions follow.
@@ -105,6 +110,7 @@ impl Partitions {
         let folders = Folders::open(world.clone(), dirs, tail)?;
         let (applied, _) = watch::channel(Arc::new(ClusterView::default()));
         Ok(Partitions {
+            lease: BrokerLease::new(world.clock.clone()),
             world,
             neighbours,
             folders,
@@ -116,6 +122,8 @@ impl Partitions {
             cleaner: clean::CleanerState::default(),
             moves: moving::Moves::default(),
             marks: marks::Marks::new(),
+            due_reports: evidence::Queue::default(),
+            due_flushes: evidence::Queue::default(),
             changing: Mutex::new(false),
             applied,
         })
@@ -129,6 +137,22 @@ impl Partitions {
     /// Hears of each view after the partitions follow it.
     pub(crate) fn applied(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.applied.subscribe()
+    }
+
+    /// Whether clients may be answered from the view.
+    pub(crate) fn lease(&self) -> &BrokerLease {
+        &self.lease
+    }
+
+    /// The source of a partition for a client's request.
+    ///
+    /// # Errors
+    /// NOT_LEADER_OR_FOLLOWER without a lease, and those of [`Partitions::source`].
+    pub(crate) fn source_for_client(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
+        match self.lease.holds() {
+            true => self.source(topic, index),
+            false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        }
     }
 
     /// Where records of a partition come from and go to.
@@ -218,6 +242,7 @@ impl Partitions {
             broker_epochs: BTreeMap::new(),
             settles: false,
             recovered: false,
+            is_below_min_isr: false,
         })
     }
 

@@ -48,6 +48,7 @@ impl Partitions {
                 Partitions::checkpoint_high_watermarks,
             ),
             self.clone().flush_when_due(),
+            self.clone().flush_after_isr_changes(),
             self.clone().clean_when_due(),
         );
     }
@@ -166,6 +167,8 @@ impl Partitions {
     /// Writes all checkpoints of the partitions that there are now.
     pub(super) fn checkpoint_all(&self) {
         self.checkpointed.lock().clear();
+        // First, because a lowered recovery point would hide that a log has lost what it had flushed.
+        self.checkpoint_flushed_states();
         self.checkpoint_recovery_points();
         self.checkpoint_log_starts();
         self.checkpoint_high_watermarks();
@@ -176,7 +179,7 @@ impl Partitions {
         }
     }
 
-    fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) {
+    pub(super) fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) {
         // Held throughout, so that who comes later writes what is newer.
         let mut checkpointed = self.checkpointed.lock();
         let replicas = self.replicas();

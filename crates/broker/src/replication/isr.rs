@@ -4,7 +4,7 @@
 //! tried again. Invariant: one request at a time, so that a partition's attempts never overtake each other.
 use crate::partitions::Partitions;
 use controller::layout::OfflineReplicas;
-use controller::{IsrChange, IsrError};
+use controller::{IsrChange, IsrError, ReplicaLog};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,6 +13,9 @@ use std::time::Duration;
 /// The outcomes, in the order of the changes: the new partition epoch, or why not.
 pub type AlteredIsr<'a> = Pin<Box<dyn Future<Output = Vec<Result<i32, IsrError>>> + Send + 'a>>;
 
+/// The log reports that must be sent again.
+pub type UnreportedLogs<'a> = Pin<Box<dyn Future<Output = Vec<ReplicaLog>> + Send + 'a>>;
+
 /// Who keeps the in-sync replicas: the controller's znodes.
 pub trait InSyncReplicas: Send + Sync + 'static {
     /// Changes the in-sync replicas of partitions that this broker leads, or takes it out of them, by compare-and-set on the partition epoch.
@@ -20,6 +23,9 @@ pub trait InSyncReplicas: Send + Sync + 'static {
 
     /// Takes note of all replicas that this broker can't serve, in place of those that it named before.
     fn report_offline(&self, replicas: OfflineReplicas);
+
+    /// Reports logs to partitions that wait for them to elect a leader.
+    fn report_logs(&self, logs: Vec<ReplicaLog>) -> UnreportedLogs<'_>;
 }
 
 /// The most changes of one request.
@@ -62,6 +68,8 @@ pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn
                 // What could not be opened is asked about again with the next look for replicas that lag.
                 if let Some(partition) = partition {
                     partition.note_outcome(&change, outcome);
+                    // Nothing is committed until the ELR is empty, and a conflict with a registration brings no new state that would ask again.
+                    uncertain |= outcome == Err(IsrError::Conflict) && partition.propose_empty_elr();
                 }
             }
             proposals = later;

@@ -57,6 +57,8 @@ pub(super) struct Shared {
     pub(super) keeper: Mutex<Keeping>,
     /// What was asked for, in order.
     pub(super) altered: Mutex<Vec<IsrChange>>,
+    /// The last log report of each node.
+    pub(super) reported: Mutex<BTreeMap<i32, controller::ReplicaLog>>,
     /// The part of the path by which each node's disk fails.
     pub(super) broken: Mutex<BTreeMap<i32, Arc<Mutex<Option<String>>>>>,
     order: Mutex<Lanes>,
@@ -115,6 +117,7 @@ impl TestCluster {
             named_in_vain: Mutex::default(),
             keeper: Mutex::new(Keeping::Kept),
             altered: Mutex::default(),
+            reported: Mutex::default(),
             broken: Mutex::default(),
             order: Mutex::default(),
         });
@@ -272,6 +275,11 @@ impl TestCluster {
             self.content(one) == self.content(other) && self.high_watermark(one) == self.high_watermark(other)
         })
         .await;
+    }
+
+    /// The monotonic time of all nodes.
+    pub(super) fn now_ms(&self) -> u64 {
+        base::Clock::monotonic_ms(&*self.clock)
     }
 
     pub(super) fn isr(&self) -> Vec<i32> {
@@ -478,6 +486,11 @@ impl InSyncReplicas for Keeper {
         })
     }
 
+    fn report_logs(&self, logs: Vec<controller::ReplicaLog>) -> crate::UnreportedLogs<'_> {
+        self.shared.reported.lock().extend(logs.into_iter().map(|log| (self.node, log)));
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
     fn report_offline(&self, replicas: OfflineReplicas) {
         self.shared.change(|view| {
             let Some(broker) = view.brokers.get(&self.node) else { return };
@@ -502,6 +515,7 @@ impl Keeper {
             partition.isr = change.isr.clone();
             partition.partition_epoch += 1;
             partition.recovering &= !change.recovered;
+            partition.evidence.elr.retain(|_| change.is_below_min_isr);
             if partition.leader == self.node && !change.isr.contains(&self.node) {
                 partition.leader = -1;
                 partition.leader_epoch += 1;

@@ -89,6 +89,7 @@ async fn stable_member(node: &Node) -> (JoinReply, SyncReply) {
 /// `__consumer_offsets` led by a node in an epoch, with these replicas in sync.
 fn led_by(leader: i32, isr: &[i32], epoch: i32) -> Vec<PartitionView> {
     let partition = PartitionView {
+        evidence: Default::default(),
         replicas: vec![0, 1],
         adding: Vec::new(),
         removing: Vec::new(),
@@ -242,6 +243,7 @@ async fn kafka_2_23_a_coordinator_answers_only_after_the_commit() {
     let (joined, _) = stable_member(&node).await;
     let index = node.groups().partition_of("g");
     let led = |isr: Vec<i32>, index_is_slow: bool| PartitionView {
+        evidence: Default::default(),
         replicas: vec![0, 1],
         adding: Vec::new(),
         removing: Vec::new(),
@@ -346,6 +348,7 @@ async fn a_partition_that_moves_away_takes_its_groups_along() {
     let node = node_with_groups(&[]).await;
     node.groups().commit(commit_request("", -1, &[("t", 0, 1)])).await;
     let away = PartitionView {
+        evidence: Default::default(),
         replicas: vec![1],
         adding: Vec::new(),
         removing: Vec::new(),

@@ -1,8 +1,10 @@
 //! Tests of the broker's parts together: real logs in a temporary folder, a disk that can be made to fail, a clock that can be
 //! paused, and views made by hand in place of the controller.
 mod cluster;
+mod evidence;
 mod fetching;
 mod groups;
+mod lease;
 mod lost;
 mod moving;
 mod partition;
@@ -240,6 +242,7 @@ impl Cluster {
     /// Creates or replaces a topic that this node leads.
     fn put(&self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
         let led = PartitionView {
+            evidence: Default::default(),
             replicas: vec![NODE],
             adding: Vec::new(),
             removing: Vec::new(),

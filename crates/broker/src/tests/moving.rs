@@ -59,7 +59,7 @@ async fn a_replica_moves_while_it_is_written() {
     for clean in [true, false] {
         for dir in node.broker.shutdown().await {
             if clean {
-                dir.mark_clean().expect("the disk works");
+                dir.mark_clean(None).expect("the disk works");
             }
         }
     }

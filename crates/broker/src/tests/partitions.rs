@@ -112,7 +112,7 @@ async fn a_topic_created_again_under_its_name_starts_empty() {
 async fn restart(setup: &Setup, node: Node, clean: bool) -> Node {
     for dir in node.broker.shutdown().await {
         if clean {
-            dir.mark_clean().expect("the disk works");
+            dir.mark_clean(None).expect("the disk works");
         }
     }
     drop(node);

@@ -1,13 +1,16 @@
 //! Taking a broker out for good.
 use super::{AdminError, WantedReassignment};
 use crate::controller::Controller;
+use crate::election::{Electorate, NextState};
 use crate::guarded::{Done, Guarded};
 use crate::view::{BrokerView, ClusterView, PartitionView};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How often a change of the assignment that met another one is judged anew.
 const ATTEMPTS_MAX: usize = 5;
+/// How long an attempt waits for the view to show the change that it conflicted with, in milliseconds.
+const ATTEMPT_WAIT_MS: u64 = 200;
 
 impl Controller {
     /// Whether a broker is gone, so that it can be unregistered.
@@ -34,6 +37,27 @@ impl Controller {
     /// Those of [`Controller::check_gone`].
     pub async fn unregister_broker(&self, id: i32, timeout_ms: u64) -> Result<(), AdminError> {
         self.check_gone(id)?;
+        self.stop_waiting_for(id).await?;
+        self.forget_broker(id, timeout_ms).await
+    }
+
+    /// Takes a broker off the record of the partitions that wait for its log, unless it was their only eligible replica.
+    async fn stop_waiting_for(&self, id: i32) -> Result<(), AdminError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let view = self.view();
+            let states = states_without(&view, id);
+            if states.is_empty() || self.write_elections(&view, &states).await? == Done::Settled {
+                return Ok(());
+            }
+            // The next attempt needs the view with the conflicting change.
+            let _unchanged = self.wait_until(ATTEMPT_WAIT_MS, |newer| !Arc::ptr_eq(newer, &view)).await;
+        }
+        Err(AdminError::Unavailable(format!("the partitions of broker {id} keep changing; try again")))
+    }
+
+    /// Replaces a broker where other replicas have its partitions, and takes it out of the assignment of the znode log.
+    pub(super) async fn forget_broker(&self, id: i32, timeout_ms: u64) -> Result<(), AdminError> {
+        self.check_gone(id)?;
         let heirs = heirs(&self.view(), id);
         for moved in self.alter_partition_reassignments(heirs, false, timeout_ms).await? {
             moved.result?;
@@ -58,6 +82,26 @@ impl Controller {
         }
         Err(AdminError::Unavailable("the assignment of the znode log changes all the time".to_owned()))
     }
+}
+
+/// The states of the partitions that wait for the log of a broker, without that broker.
+fn states_without(view: &ClusterView, gone: i32) -> Vec<NextState> {
+    let leaving = BTreeSet::new();
+    let electorate = Electorate { view, leaving: &leaving };
+    let mut states = Vec::new();
+    for topic in view.topics.values() {
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            let evidence = &partition.evidence;
+            let is_awaited = evidence.awaits_reports() && evidence.former_isr.contains_key(&gone);
+            if is_awaited && partition.partition_epoch >= 0 && evidence.elr.iter().any(|id| *id != gone) {
+                let mut state = electorate.leaderless(partition);
+                state.evidence.retain(|id| id != gone);
+                let (topic, version) = (topic.name.clone(), partition.partition_epoch);
+                states.push(NextState { topic, partition: index, version, state });
+            }
+        }
+    }
+    states
 }
 
 /// Who takes the place of a broker that is gone: for each of its partitions one that has few of them and, if possible, a rack that the others lack. A partition

@@ -100,7 +100,11 @@ impl Controller {
             .collect())
     }
 
-    async fn write_elections(&self, view: &ClusterView, states: &[NextState]) -> Result<Done, AdminError> {
+    pub(super) async fn write_elections(
+        &self,
+        view: &ClusterView,
+        states: &[NextState],
+    ) -> Result<Done, AdminError> {
         let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
         let guarded = Guarded::by_present_controller(self.coordinator()?).await?.ok_or_else(none)?;
         Ok(guarded.as_of(view).each(states.iter().map(set).collect()).await?)
@@ -122,8 +126,8 @@ fn judge(view: &ClusterView, kind: ElectionKind, key: &(Arc<str>, i32)) -> Resul
     let leaving = BTreeSet::new();
     let electorate = Electorate { view, leaving: &leaving };
     let elected = match kind {
-        ElectionKind::Preferred => electorate.preferred(partition),
-        ElectionKind::Unclean => electorate.unclean(partition),
+        ElectionKind::Preferred => electorate.preferred(topic, partition),
+        ElectionKind::Unclean => electorate.unclean(topic, partition),
     };
     let state = elected.map_err(|error| match (error, kind) {
         (NoElection::NotNeeded, _) => AdminError::ElectionNotNeeded,

@@ -51,12 +51,13 @@ impl Controller {
             );
             return Ok(0);
         }
+        self.shared.inherit_incarnation(&*self.coordinator()?, former).await?;
         let mut inherited = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
             let view = self.view();
             let open = heirlooms(&view, former, held);
             if open.is_empty() {
-                if let Err(error) = self.unregister_broker(former, ATTEMPT_WAIT_MS).await {
+                if let Err(error) = self.forget_broker(former, ATTEMPT_WAIT_MS).await {
                     tracing::debug!(%error, "broker {former} stays on record");
                 }
                 return Ok(inherited.len());
@@ -85,7 +86,10 @@ impl Controller {
         former: i32,
         partitions: &[Heirloom],
     ) -> Result<(), AdminError> {
-        let Some((topic, _)) = partitions.first() else { return Ok(()) };
+        let Some(topic_view) = partitions.first().and_then(|(topic, _)| view.topic(topic)) else {
+            return Ok(());
+        };
+        let topic = &topic_view.name;
         let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
         let guarded =
             Guarded::by_present_controller(self.coordinator()?).await?.ok_or_else(none)?.as_of(view);
@@ -102,11 +106,12 @@ impl Controller {
                 let next = with_heir(present, former, own);
                 assignment_of(&next).put_into(assignment, *index);
                 is_changed = true;
-                let state = electorate.state_among_members(&next).filter(|_| present.partition_epoch >= 0);
-                states.extend(state.map(|state| {
+                if present.partition_epoch >= 0 {
+                    let state = electorate.state_among_members(topic_view, &next);
+                    let state = state.unwrap_or_else(|| electorate.leaderless(&next));
                     let (topic, version) = (topic.clone(), present.partition_epoch);
-                    set(&NextState { topic, partition: *index, version, state })
-                }));
+                    states.push(set(&NextState { topic, partition: *index, version, state }));
+                }
             }
             is_changed.then_some(states)
         });
@@ -151,7 +156,10 @@ fn with_heir(partition: &PartitionView, former: i32, heir: i32) -> PartitionView
         }
         renamed
     };
+    let mut evidence = partition.evidence.clone();
+    evidence.rename(former, heir);
     PartitionView {
+        evidence,
         replicas: renamed(&partition.replicas),
         adding: renamed(&partition.adding),
         removing: renamed(&partition.removing),

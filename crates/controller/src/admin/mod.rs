@@ -28,6 +28,7 @@ pub use quotas::QuotaChange;
 pub use reassignments::{OngoingReassignment, ReassignmentResult, WantedReassignment};
 pub use tokens::TokenChange;
 pub(crate) use tokens::remove_expired;
+pub(crate) use topics::INTERNAL_REPLICATION_KEYS;
 pub use topics::{CreatedTopic, NewTopic};
 
 use crate::config::ConfigError;

@@ -231,13 +231,13 @@ fn judge(
         }
         return Ok(Assignment { replicas: origin, ..Assignment::default() });
     };
-    check_target(view, &origin, target)?;
-    if !may_change_factor && target.len() != origin.len() {
+    check_target(view, &present.replicas, target)?;
+    let factor = present.replicas.iter().filter(|id| !present.removing.contains(id)).count();
+    if !may_change_factor && target.len() != factor {
         return Err(AdminError::InvalidReplicationFactor(format!(
-            "The replication factor is changed from {} to {}.",
-            origin.len(),
+            "The replication factor is changed from {factor} to {}.",
             target.len()
         )));
     }
-    Ok(Assignment::towards(&origin, target))
+    Ok(present.towards(target))
 }

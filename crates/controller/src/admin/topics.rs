@@ -16,6 +16,12 @@ use std::time::Duration;
 use tree::TreeError;
 use uuid::Uuid;
 
+/// The coordinators' topics, each with the key that sets its replication factor.
+pub(crate) const INTERNAL_REPLICATION_KEYS: [(&str, &str); 3] = [
+    ("__consumer_offsets", "offsets.topic.replication.factor"),
+    ("__transaction_state", "transaction.state.log.replication.factor"),
+    ("__share_group_state", "share.coordinator.state.topic.replication.factor"),
+];
 /// More partitions than this in one topic are refused: each is a folder and a znode of its own.
 const PARTITIONS_MAX: i32 = 10_000;
 
@@ -242,21 +248,35 @@ impl Controller {
         };
         if is_internal_topic(&topic.name) {
             // The brokers that they need are waited for.
-            let factor = self.factor_of_internal_topic(view, factor);
+            let factor = self.factor_of_internal_topic(view, &topic.name, factor)?;
             return assign(&view.brokers, 0, count, factor, self.random());
         }
         place(view, 0, count, factor, self.random())
     }
 
-    /// The factor of the server's own topics (offsets.topic.replication.factor and the like). A cluster of fewer brokers than that gives
-    /// them as many replicas as it has brokers, where Kafka would refuse for good; but brokers that are known and not there at the moment
-    /// are waited for, so that a cluster that starts does not give its offsets to the first broker alone.
-    fn factor_of_internal_topic(&self, view: &ClusterView, wanted: i16) -> i16 {
+    /// The replication factor of an internal topic. One that the configuration sets is never lowered (KIP-115). The default is lowered to the
+    /// size of a smaller cluster, counting brokers that are known and not running, so that the first broker to start does not get the only replica.
+    fn factor_of_internal_topic(
+        &self,
+        view: &ClusterView,
+        topic: &str,
+        wanted: i16,
+    ) -> Result<i16, AdminError> {
+        let key = INTERNAL_REPLICATION_KEYS.into_iter().find(|(name, _)| *name == topic).map(|(_, key)| key);
+        if let Some(key) = key.filter(|key| view.broker_config.file_value(key).is_some()) {
+            let brokers = view.brokers.len();
+            return match usize::try_from(wanted).is_ok_and(|wanted| wanted > brokers) {
+                true => Err(AdminError::InvalidReplicationFactor(format!(
+                    "{topic} needs {wanted} replicas, but only {brokers} broker(s) are registered. Start more brokers or lower {key}."
+                ))),
+                false => Ok(wanted),
+            };
+        }
         let registered = view.partition(ensemble::ZNODES_TOPIC, 0).map_or(0, |znodes| znodes.replicas.len());
         let named = view.broker_config.quorum_voters.len();
         let expected = self.shared.brokers_expected.load(std::sync::atomic::Ordering::Relaxed);
         let known = registered.max(named).max(expected).max(1);
-        wanted.clamp(1, i16::try_from(known).unwrap_or(i16::MAX))
+        Ok(wanted.clamp(1, i16::try_from(known).unwrap_or(i16::MAX)))
     }
 
     fn random(&self) -> u64 {

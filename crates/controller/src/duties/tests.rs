@@ -1,7 +1,10 @@
 //! Pictures and what the controller has to write in them.
+mod recovery;
+
 use super::*;
 use crate::config::{BrokerConfig, ConfigMap, TopicConfig};
 use crate::election::NoElection;
+use crate::evidence::LogReport;
 use crate::layout::{NamedPartition, PartitionState, WantedReplicas};
 use crate::reassignment::Assignment;
 use crate::view::{BrokerView, PartitionView};
@@ -53,6 +56,12 @@ fn led(leader: i32, isr: &[i32], replicas: &[i32]) -> PartitionView {
         state_zxid: WRITTEN,
         ..PartitionView::unelected(replicas.to_vec())
     }
+}
+
+/// The partition after its last ISR member has gone.
+fn awaiting(partition: PartitionView) -> PartitionView {
+    let evidence = partition.evidence.awaiting_reports(&partition.isr, partition.state_zxid);
+    PartitionView { leader: -1, evidence, state_zxid: AFTER + 1, ..partition }
 }
 
 fn judged(view: &ClusterView) -> Vec<Duty> {
@@ -110,11 +119,10 @@ fn a_gone_follower_leaves_the_in_sync_set_in_the_same_epoch() {
 fn the_last_in_sync_replicas_stay_on_record() {
     let gone = view(&[(2, BEFORE)], &[("t", vec![led(0, &[0, 1], &[0, 1, 2])])]);
     assert_eq!(only_state(&gone), (-1, 4, vec![0, 1], 0));
-    let recorded = PartitionView { leader: -1, ..led(-1, &[0, 1], &[0, 1, 2]) };
-    let waiting = view(&[(2, BEFORE)], &[("t", vec![recorded.clone()])]);
+    let waiting = view(&[(2, BEFORE)], &[("t", vec![awaiting(led(0, &[0, 1], &[0, 1, 2]))])]);
     assert_eq!(judged(&waiting), []);
-    let back = view(&[(1, AFTER), (2, BEFORE)], &[("t", vec![recorded])]);
-    assert_eq!(only_state(&back), (1, 4, vec![1], 0));
+    let only_log = view(&[(1, AFTER)], &[("t", vec![led(-1, &[1], &[1])])]);
+    assert_eq!(only_state(&only_log), (1, 4, vec![1], 0), "there is nothing to compare it with");
 }
 
 #[test]
@@ -124,12 +132,15 @@ fn another_incarnation_neither_leads_nor_counts_while_a_steady_member_is_left() 
     let follower_back = view(&[(0, BEFORE), (1, AFTER)], &[("t", vec![led(0, &[0, 1], &[0, 1])])]);
     assert_eq!(only_state(&follower_back), (0, 3, vec![0], 0));
     let all_back = view(&[(0, AFTER), (1, AFTER)], &[("t", vec![led(1, &[1, 0], &[0, 1])])]);
-    assert_eq!(only_state(&all_back), (0, 4, vec![1, 0], 0));
+    assert_eq!(only_state(&all_back), (-1, 4, vec![1, 0], 0), "neither has proven anything yet");
 }
 
 #[test]
 fn an_unclean_election_is_a_setting_of_the_topic_and_leaves_a_mark() {
-    let partitions = vec![led(0, &[0], &[0, 1, 2])];
+    let mut partition = awaiting(led(0, &[0], &[0, 1, 2]));
+    let empty = |broker_epoch| LogReport { broker_epoch, ..LogReport::default() };
+    partition.evidence.log_reports = Some([(1, empty(BEFORE)), (2, empty(BEFORE))].into());
+    let partitions = vec![partition];
     let setting = [("unclean.leader.election.enable", "true")];
     let unclean = view_with(&[(1, BEFORE), (2, BEFORE)], &[("t", partitions)], &setting);
     assert_eq!(only_state(&unclean), (1, 4, vec![1], 1));
@@ -182,7 +193,7 @@ fn the_preferred_leader_is_elected_if_it_is_steady_and_in_sync() {
     let elect = |brokers: &[(i32, i64)], partition: PartitionView, leaving: &BTreeSet<i32>| {
         let view = view(brokers, &[("t", vec![partition.clone()])]);
         Electorate { view: &view, leaving }
-            .preferred(&partition)
+            .preferred(view.topic("t").expect("the topic"), &partition)
             .map(|state| (state.leader, state.leader_epoch))
     };
     assert_eq!(elect(&THREE, led(1, &[1, 0], &[0, 1]), &leaving), Ok((0, 4)));
@@ -198,12 +209,14 @@ fn an_unclean_election_on_request_needs_a_partition_without_a_leader() {
     let leaving = BTreeSet::new();
     let elect = |partition: PartitionView| {
         let view = view(&[(1, AFTER)], &[("t", vec![partition.clone()])]);
-        let elected = Electorate { view: &view, leaving: &leaving }.unclean(&partition);
+        let elected = Electorate { view: &view, leaving: &leaving }
+            .unclean(view.topic("t").expect("the topic"), &partition);
         elected.map(|state| (state.leader, state.isr, state.leader_recovery_state))
     };
     assert_eq!(elect(led(1, &[1], &[0, 1])), Err(NoElection::NotNeeded));
     assert_eq!(elect(led(-1, &[0], &[0, 1])), Ok((1, vec![1], 1)));
-    assert_eq!(elect(led(-1, &[0, 1], &[0, 1])), Ok((1, vec![1], 0)));
+    assert_eq!(elect(led(-1, &[1], &[1])), Ok((1, vec![1], 0)));
+    assert_eq!(elect(awaiting(led(0, &[0, 1], &[0, 1]))), Ok((1, vec![1], 1)), "0 may have more");
     assert_eq!(elect(led(-1, &[0], &[0])), Err(NoElection::NoCandidate));
 }
 
@@ -276,15 +289,36 @@ fn kip_455_a_reassignment_is_complete_when_all_that_stay_are_in_sync() {
 }
 
 #[test]
-fn kip_455_a_reassignment_that_overrides_another_starts_from_the_origin() {
-    let first = Assignment::towards(&[0, 1], &[2, 1]);
+fn kip_455_a_reassignment_that_overrides_another_removes_no_replica_before_it_is_complete() {
+    let origin = Assignment { replicas: vec![0, 1], ..Assignment::default() };
+    let first = origin.towards(&[2, 1]);
     let [replicas, adding, removing] = [vec![2, 1, 0], vec![2], vec![0]];
     assert_eq!(first, Assignment { replicas, adding, removing });
-    let second = Assignment::towards(&first.origin(), &[3, 1]);
-    let [replicas, adding, removing] = [vec![3, 1, 0], vec![3], vec![0]];
-    assert_eq!(second, Assignment { replicas, adding, removing });
-    let order_only = Assignment::towards(&[0, 1], &[1, 0]);
-    assert_eq!(order_only, Assignment { replicas: vec![1, 0], ..Assignment::default() });
+    let [replicas, adding, removing] = [vec![3, 1, 2, 0], vec![3], vec![2, 0]];
+    assert_eq!(
+        first.towards(&[3, 1]),
+        Assignment { replicas, adding, removing },
+        "2 may be the leader by now"
+    );
+    let [replicas, adding, removing] = [vec![2, 0, 1], vec![2], vec![1]];
+    assert_eq!(first.towards(&[2, 0]), Assignment { replicas, adding, removing });
+    assert_eq!(origin.towards(&[1, 0]), Assignment { replicas: vec![1, 0], ..Assignment::default() });
+}
+
+#[test]
+fn kafka_19975_a_broker_that_is_down_delays_only_a_reassignment_to_fewer_replicas() {
+    let completed = |replicas: &[i32], adding: &[i32], removing: &[i32], isr: &[i32]| {
+        let partition =
+            PartitionView { adding: adding.to_vec(), removing: removing.to_vec(), ..led(1, isr, replicas) };
+        match judged(&view(&[(1, BEFORE), (3, BEFORE), (4, BEFORE)], &[("t", vec![partition])])).as_slice() {
+            [Duty::CompleteReassignments { completions, .. }] => Some(completions[0].state.isr.clone()),
+            _ => None,
+        }
+    };
+    assert_eq!(completed(&[1, 2, 4, 3], &[4], &[3], &[1, 3]), None);
+    assert_eq!(completed(&[1, 2, 4, 3], &[4], &[3], &[1, 4, 3]), Some(vec![1, 4]));
+    assert_eq!(completed(&[1, 2, 3, 4], &[4], &[], &[1, 3, 4]), Some(vec![1, 3, 4]));
+    assert_eq!(completed(&[1, 2, 3], &[], &[3], &[1, 3]), None);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 mod inheritance;
 mod levels;
 mod offline;
+mod recovery;
 
 use base::{Mutex, World};
 use controller::admin::{AdminError, ElectionKind, NewTopic, WantedReassignment};
@@ -64,6 +65,7 @@ impl Cluster {
             config,
             advertised,
             cluster_id: None,
+            clean_shutdown_epoch: None,
             supported_level: ClusterLevel::LATEST,
         };
         let (controller, task) = Controller::start(options, connect);
@@ -91,6 +93,11 @@ impl Cluster {
 
     /// A broker that may never be registered.
     fn candidate(&self, id: i32, pairs: &[(&str, &str)]) -> Broker {
+        self.restarted(id, pairs, None)
+    }
+
+    /// The same, with log directories that were closed cleanly under this broker epoch, if any.
+    fn restarted(&self, id: i32, pairs: &[(&str, &str)], clean_shutdown_epoch: Option<i64>) -> Broker {
         let id = id.to_string();
         let pairs = [("broker.id", id.as_str())].into_iter().chain(pairs.iter().copied());
         let (config, _) = BrokerConfig::from_file(pairs).expect("the settings are good");
@@ -100,6 +107,7 @@ impl Cluster {
             config,
             advertised,
             cluster_id: None,
+            clean_shutdown_epoch,
             supported_level: ClusterLevel::LATEST,
         };
         let session = Arc::new(Mutex::new(None));
@@ -185,6 +193,7 @@ impl Broker {
             broker_epochs: BTreeMap::new(),
             settles: false,
             recovered: false,
+            is_below_min_isr: false,
         };
         self.controller.alter_isr(vec![change]).await[0]
     }
@@ -259,6 +268,7 @@ async fn only_one_of_two_changes_of_one_state_is_made() {
         broker_epochs: BTreeMap::new(),
         settles: false,
         recovered: false,
+        is_below_min_isr: false,
     };
     first.until_partition("t", |partition| partition.partition_epoch == 2).await;
     first.controller.controlled_shutdown(0, -1).await.unwrap();
@@ -494,6 +504,9 @@ impl Coordinator for Troubled {
     fn sync(&self) -> Answer<'_, ()> {
         self.client.sync()
     }
+    fn valid_until_ms(&self) -> u64 {
+        self.client.valid_until_ms()
+    }
     fn closed(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         let mut cut = self.cut.clone();
         Box::pin(async move {
@@ -546,6 +559,7 @@ async fn kip_903_a_change_of_in_sync_replicas_names_the_incarnations_that_were_j
         broker_epochs: BTreeMap::from([(1, epoch)]),
         settles: false,
         recovered: false,
+        is_below_min_isr: false,
     };
     assert_eq!(first.controller.alter_isr(vec![change(judged)]).await, [Err(IsrError::Conflict)]);
     let now = view.brokers[&1].epoch;
@@ -581,6 +595,7 @@ async fn a_new_session_takes_over_what_the_given_up_one_left_behind() {
         config,
         advertised,
         cluster_id: None,
+        clean_shutdown_epoch: None,
         supported_level: ClusterLevel::LATEST,
     };
     let (controller, _task) = Controller::start(options, connect);

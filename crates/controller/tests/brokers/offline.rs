@@ -27,6 +27,7 @@ async fn a_replica_that_cant_be_served_is_shown_and_not_elected() {
     let state = first.until_partition("t", |partition| partition.leader == -1).await;
     assert_eq!(state.isr, [1]);
     second.controller.report_offline(OfflineReplicas::new());
+    second.report(0).await;
     let state = first.until_partition("t", |partition| partition.leader == 1).await;
     assert_eq!((state.isr, state.offline), (vec![1], vec![0]));
     // A new session says it again.
@@ -53,6 +54,7 @@ async fn a_follower_may_take_itself_out_of_the_isr_and_nobody_else() {
         broker_epochs: BTreeMap::new(),
         settles: false,
         recovered: false,
+        is_below_min_isr: false,
     };
     for isr in [&[0, 1][..], &[1], &[0], &[1, 2], &[]] {
         assert_eq!(second.controller.alter_isr(vec![change(isr)]).await, [Err(IsrError::Fenced)], "{isr:?}");

@@ -66,6 +66,8 @@ pub(crate) struct Order {
     following: watch::Sender<Option<(i32, i32)>>,
     /// When the leader was last known to hear of this node, in monotonic milliseconds.
     contact_ms: AtomicU64,
+    /// The last other node that this one has followed since it led itself.
+    last_leader: Mutex<Option<i32>>,
     service: Arc<Service>,
     /// The latest moment at which this node is known to have been the only leader, in monotonic milliseconds.
     led_ms: AtomicU64,
@@ -91,6 +93,7 @@ impl Order {
             elected: Mutex::new(None),
             leading: watch::Sender::new(None),
             following: watch::Sender::new(None),
+            last_leader: Mutex::new(None),
             service: Arc::new(Service::new()),
             led_ms: AtomicU64::new(0),
             renewed: Notify::new(),

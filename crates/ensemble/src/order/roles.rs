@@ -43,7 +43,8 @@ impl Order {
         let mut sequencer = self.sequencer.lock();
         sequencer.activate(epoch, log_end);
         self.measures.begins_to_lead(self.clock.monotonic_ms());
-        state.give_time();
+        let former_leader = self.last_leader.lock().take();
+        state.give_time(former_leader.map(|node| (node, self.contact_ms.load(Ordering::Relaxed))));
         if state.read().tree.get("/").is_none() {
             self.bootstrap(&mut sequencer)?;
         } else {
@@ -93,6 +94,9 @@ impl Order {
     /// The quorum has another leader, with its epoch, or none but this node.
     pub(crate) fn follow_leader(&self, state: &State, leader: Option<(i32, i32)>) {
         self.following.send_replace(leader);
+        if let Some((node, _)) = leader {
+            *self.last_leader.lock() = Some(node);
+        }
         {
             let mut sequencer = self.sequencer.lock();
             sequencer.forwards.pause();

@@ -186,8 +186,18 @@ impl State {
     }
 
     /// This node leads: every session has its full timeout from now on.
-    pub(crate) fn give_time(&self) {
-        self.sessions.lock().give_time(self.clock.monotonic_ms());
+    /// The own sessions of the former leader count from this node's last contact with it, which `former_leader` gives with its id.
+    pub(crate) fn give_time(&self, former_leader: Option<(i32, u64)>) {
+        let (mut sessions, now_ms) = (self.sessions.lock(), self.clock.monotonic_ms());
+        sessions.give_time(now_ms);
+        if let Some((node, contact_ms)) = former_leader {
+            sessions.count_from(node, contact_ms, now_ms);
+        }
+    }
+
+    /// The sessions of other nodes whose timeout has passed; they are marked as closing. If this node `stood_still`, they get a new timeout.
+    pub(crate) fn expired_of_nodes(&self, stood_still: bool) -> Vec<SessionId> {
+        self.sessions.lock().expired_of_nodes(self.clock.monotonic_ms(), stood_still)
     }
 
     /// This node stood still and could hear of nobody.

@@ -201,6 +201,34 @@ impl Sessions {
         }
     }
 
+    /// Lets a node's own sessions count as last heard of at an earlier time. At least half of their timeout is left, because the node may
+    /// have been in contact with others for longer than with this one.
+    pub(crate) fn count_from(&mut self, node: i32, heard_ms: u64, now_ms: u64) {
+        for id in self.of_nodes.get(&node).into_iter().flatten() {
+            if let Some(tracked) = self.tracked.get_mut(id) {
+                let half_ms = tracked.timeout_ms().max(self.lease_ms) / 2;
+                tracked.touched_ms = heard_ms.clamp(now_ms.saturating_sub(half_ms), now_ms);
+            }
+        }
+    }
+
+    /// The sessions of other nodes whose timeout has passed, without the rounding to ticks: partitions wait for these to fail over. They are
+    /// marked as closing. If this node `stood_still`, they get a new timeout instead.
+    pub(crate) fn expired_of_nodes(&mut self, now_ms: u64, stood_still: bool) -> Vec<SessionId> {
+        let mut expired = Vec::new();
+        for id in self.of_nodes.values().flatten() {
+            let is_open = |tracked: &&mut Tracked| !tracked.closing && tracked.attachment().is_none();
+            let Some(tracked) = self.tracked.get_mut(id).filter(is_open) else { continue };
+            if stood_still {
+                tracked.touch(now_ms);
+            } else if tracked.heard_ms() + tracked.timeout_ms().max(self.lease_ms) <= now_ms {
+                tracked.closing = true;
+                expired.push(*id);
+            }
+        }
+        expired
+    }
+
     /// This node stood still until now, so that it could hear of nobody: all have their full timeout again.
     pub(crate) fn excuse(&mut self, now_ms: u64) {
         for tracked in self.tracked.values_mut() {
@@ -520,6 +548,19 @@ mod tests {
         sessions.detach(SessionId(1), WatcherId(1));
         assert_eq!(sessions.take_heard_of(310), [SessionId(1)]);
         assert!(sessions.take_heard_of(320).is_empty(), "nothing new");
+    }
+
+    #[test]
+    fn a_silent_former_leader_loses_its_session_one_timeout_after_the_last_contact() {
+        let [former, follower] = [1, 2].map(|node| crate::state::own_session_id(node, 1));
+        let mut sessions = Sessions::new(2_000);
+        [former, follower].into_iter().for_each(|id| sessions.track(id, 6_000, 0));
+        sessions.give_time(12_500);
+        sessions.count_from(1, 10_000, 12_500);
+        assert_eq!(sessions.expired_of_nodes(15_999, false), []);
+        assert_eq!(sessions.expired_of_nodes(16_000, false), [former]);
+        assert_eq!(sessions.expired_of_nodes(18_500, true), [], "a leader that stood still has heard nobody");
+        assert_eq!(sessions.expired_of_nodes(24_500, false), [follower]);
     }
 
     #[test]

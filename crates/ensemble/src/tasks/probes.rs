@@ -10,6 +10,8 @@ use tree::Request;
 
 /// How often a leader looks.
 const PROBE_MS: u64 = 100;
+/// After a pause of this length between two looks it was this node that stood still, and not the others.
+const STOOD_STILL_MS: u64 = 1_000;
 
 /// What is known of the other nodes' processes.
 #[derive(Default)]
@@ -24,9 +26,19 @@ struct Known {
 pub(crate) async fn run(core: Arc<Core>) {
     let known = Arc::new(Mutex::new(Known::default()));
     let mut leading = core.order.subscribe_leading();
+    // The epoch and the time of the last look.
+    let mut looked = None;
     while !core.stopped() {
         let led = leading.wait_for(Option::is_some).await.map(|epoch| *epoch);
         let Ok(Some(epoch)) = led else { return };
+        let now_ms = core.world.clock.monotonic_ms();
+        let before = looked.replace((epoch, now_ms));
+        let stood_still =
+            before.is_some_and(|(led, at_ms)| led == epoch && now_ms.saturating_sub(at_ms) > STOOD_STILL_MS);
+        for id in core.state.expired_of_nodes(stood_still) {
+            tracing::info!(session = %id, "the session of a node expired");
+            core.submit_in_epoch(epoch, &Request::CloseSession { id });
+        }
         for node in core.state.nodes() {
             probe(&core, &known, node, epoch);
         }

@@ -48,6 +48,9 @@ pub(super) async fn handle(
         }
         match view.topic(name) {
             Some(topic) => page.add(topic, first),
+            None if !call.door.node.broker.has_lease() => {
+                page.topics.push(refused(name, ErrorCode::LEADER_NOT_AVAILABLE))
+            }
             None => page.topics.push(refused(name, unknown(name))),
         }
         if page.next.is_some() {
@@ -90,6 +93,10 @@ impl Page<'_> {
             .take(self.left)
             .map(|(partition_index, partition, (leader_id, leader_epoch))| {
                 let error_code = leader_error(self.call, self.view, leader_id);
+                let evidence = &partition.evidence;
+                // As in Kafka, the second list has the former members that may have lost records.
+                let (elr, last_known_elr): (Vec<i32>, Vec<i32>) =
+                    evidence.elr.iter().copied().partition(|id| evidence.is_eligible(*id));
                 DescribeTopicPartitionsResponsePartition {
                     error_code,
                     partition_index,
@@ -97,8 +104,8 @@ impl Page<'_> {
                     leader_epoch,
                     replica_nodes: partition.replicas.clone(),
                     isr_nodes: partition.isr.clone(),
-                    eligible_leader_replicas: Some(Vec::new()),
-                    last_known_elr: Some(Vec::new()),
+                    eligible_leader_replicas: Some(elr),
+                    last_known_elr: Some(last_known_elr),
                     offline_replicas: offline(self.call, self.view, partition),
                 }
             })

@@ -38,7 +38,8 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
         return refuse(request);
     }
     let readable = Readable::new(call, &rights, is_replica);
-    let (mut request, quotas) = (to_domain(call, request), &call.door.quotas);
+    let view = call.view();
+    let (mut request, quotas) = (to_domain(call, &view, request), &call.door.quotas);
     if !is_replica {
         request.max_bytes = request.max_bytes.min(quotas.fetch_bytes(call.client()));
     }
@@ -56,6 +57,12 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
         is_given
     };
     let mut reply = call.door.node.broker.fetch_as(request, |key| readable.has(key), may_have).await;
+    if !is_replica
+        && reply.partitions.iter().any(|partition| partition.error == ErrorCode::OFFSET_OUT_OF_RANGE)
+    {
+        // In a box, so that other fetches don't carry its state around.
+        Box::pin(confirm_out_of_range(call, &view, &mut reply.partitions)).await;
+    }
     // What is taken away while a fetch waits is taken away.
     let now = call.rights();
     if !now.are_as(&rights) {
@@ -72,6 +79,31 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
         }
     }
     FetchResponse { throttle_time_ms, ..to_wire(call, reply) }
+}
+
+/// OFFSET_OUT_OF_RANGE makes a consumer skip or repeat records, and a leader that was replaced a moment ago lacks the newest ones. So the
+/// error stands only if the quorum confirms the leader epoch of `view`, which was taken before the read.
+async fn confirm_out_of_range(call: &Call<'_>, view: &ClusterView, fetched: &mut [FetchedPartition]) {
+    if view.has_one_broker() {
+        return;
+    }
+    let out_of_range =
+        fetched.iter_mut().filter(|partition| partition.error == ErrorCode::OFFSET_OUT_OF_RANGE);
+    let (epochs, partitions): (Vec<_>, Vec<_>) = out_of_range
+        .filter_map(|partition| {
+            let topic = match &partition.topic {
+                TopicKey::Name(name) => view.topic(name),
+                TopicKey::Id(id) => view.topic_by_id(*id),
+            }?;
+            let epoch = topic.partition(partition.partition)?.leader_epoch;
+            Some(((topic.name.clone(), partition.partition, epoch), partition))
+        })
+        .unzip();
+    let confirmed = call.door.node.controller.confirm_leader_epochs(&epochs).await;
+    for (partition, _) in partitions.into_iter().zip(confirmed).filter(|(_, is_confirmed)| !is_confirmed) {
+        let (topic, index) = (partition.topic.clone(), partition.partition);
+        *partition = FetchedPartition::refused(topic, index, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    }
 }
 
 /// The answer to a replica that is none: no session, and nothing of what it names.
@@ -139,10 +171,9 @@ fn is_of_another_cluster(call: &Call<'_>, request: &FetchRequest) -> bool {
     named.is_some_and(|named| *named != *call.view().cluster_id)
 }
 
-fn to_domain(call: &Call<'_>, request: FetchRequest) -> broker::FetchRequest {
-    let view = call.view();
+fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> broker::FetchRequest {
     let by_id = call.version >= BY_ID_SINCE;
-    let key = |name: &str, id| topics::key(&view, by_id, name, id);
+    let key = |name: &str, id| topics::key(view, by_id, name, id);
     let mut partitions = Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &request.topics {
         let key = key(&topic.topic, topic.topic_id);
@@ -199,7 +230,7 @@ fn to_wire(call: &Call<'_>, mut reply: FetchReply) -> FetchResponse {
         let known = partition.current_leader.take();
         if call.version >= LEADER_SINCE {
             let (topic, index) = (&partition.topic, partition.partition);
-            partition.current_leader = nodes::leader(&view, partition.error, known, topic, index);
+            partition.current_leader = nodes::leader(call, &view, partition.error, known, topic, index);
         }
         if let Some((leader, _)) = partition.current_leader
             && !leaders.contains(&leader)

@@ -56,8 +56,15 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Metadat
         let name = topic.name.as_deref().unwrap_or_default();
         topic.topic_authorized_operations = operations::on_topic(&rights, asked, name);
     }
+    let (broker, own) = (&call.door.node.broker, call.door.node.controller.node_id());
+    let mut brokers = nodes::all_of_late(&view, &broker.just_departed(), &call.peer.listener);
+    if !broker.has_lease() && brokers.len() > 1 {
+        // As a fenced broker in Kafka, it is not listed, so that clients send their next requests to the others.
+        brokers.retain(|node| node.id != own);
+    }
+    let controller = view.controller.filter(|id| *id != own || broker.has_lease());
     MetadataResponse {
-        brokers: nodes::all_of_late(&view, &call.door.node.broker.just_departed(), &call.peer.listener)
+        brokers: brokers
             .into_iter()
             .map(|node| MetadataResponseBroker {
                 node_id: node.id,
@@ -67,7 +74,7 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Metadat
             })
             .collect(),
         cluster_id: Some(Str::from(&*view.cluster_id)),
-        controller_id: view.controller.unwrap_or(-1),
+        controller_id: controller.unwrap_or(-1),
         topics: answer,
         cluster_authorized_operations: operations::on_cluster(
             &rights,
@@ -126,6 +133,9 @@ async fn named(
                     refused(closed, None, topic_id)
                 }
                 Some(topic) => describe(call, view, topic, false),
+                None if !call.door.node.broker.has_lease() => {
+                    refused(ErrorCode::LEADER_NOT_AVAILABLE, None, topic_id)
+                }
                 None => refused(ErrorCode::UNKNOWN_TOPIC_ID, None, topic_id),
             },
             // Versions 10 and 11 have the fields but not the meaning.
@@ -142,6 +152,8 @@ async fn named(
 async fn missing(call: &Call<'_>, view: &ClusterView, name: Str, may_create: bool) -> MetadataResponseTopic {
     let error = match validate_topic_name(&name) {
         Err(error) => code(&error),
+        // The topic may have been created since this broker lost contact with the quorum.
+        Ok(()) if !call.door.node.broker.has_lease() => ErrorCode::LEADER_NOT_AVAILABLE,
         Ok(()) if may_create && !call.rights().on_cluster_or_topic(AclOperation::Create, &name) => {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
         }
@@ -258,7 +270,7 @@ pub(super) fn leaders<'a>(
 
 /// What is wrong with a partition's leader from the client's point of view.
 pub(super) fn leader_error(call: &Call<'_>, view: &ClusterView, leader: i32) -> ErrorCode {
-    let broker = view.brokers.get(&leader);
+    let broker = view.brokers.get(&leader).filter(|_| call.door.node.broker.has_lease());
     match broker {
         None => ErrorCode::LEADER_NOT_AVAILABLE,
         // Sent back to the broker that is gone, a client would ask again only after a while; told that there is no leader, it asks soon.

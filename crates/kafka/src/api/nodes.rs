@@ -1,4 +1,5 @@
 //! Brokers as the client sees them: under the address of the listener that it came to.
+use super::Call;
 use broker::TopicKey;
 use controller::view::{BrokerView, ClusterView};
 use kafka_wire::{ErrorCode, Str};
@@ -34,15 +35,18 @@ pub(super) fn one(view: &ClusterView, listener: &str, id: i32) -> Option<NodeAdd
 }
 
 /// Who leads a partition and in which epoch, for clients that came to the wrong broker (KIP-951): what the partition itself knows, else
-/// what the cluster shows.
+/// what the cluster shows. A broker without a lease names no leader, so that the client asks another broker.
 pub(super) fn leader(
+    call: &Call<'_>,
     view: &ClusterView,
     error: ErrorCode,
     known: Option<(i32, i32)>,
     topic: &TopicKey,
     partition: i32,
 ) -> Option<(i32, i32)> {
-    if !matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH) {
+    if !matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH)
+        || !call.door.node.broker.has_lease()
+    {
         return None;
     }
     let shown = || {

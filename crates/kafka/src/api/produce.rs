@@ -182,7 +182,8 @@ fn to_wire(call: &Call<'_>, request: ProduceRequest, results: Vec<ProducedPartit
         let partition_responses = partitions
             .map(|(partition, mut result)| {
                 let known = result.current_leader;
-                result.current_leader = nodes::leader(&view, result.error, known, &key, partition.index);
+                result.current_leader =
+                    nodes::leader(call, &view, result.error, known, &key, partition.index);
                 if let Some((leader, _)) = result.current_leader
                     && !leaders.contains(&leader)
                 {

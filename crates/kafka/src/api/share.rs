@@ -70,18 +70,19 @@ pub(super) fn may_read(call: &Call<'_>, topic: Uuid) -> bool {
 
 /// The leaders that a response sends its client to (KIP-951).
 pub(super) struct Leaders<'a> {
+    call: &'a Call<'a>,
     view: &'a ClusterView,
     named: BTreeSet<i32>,
 }
 
 impl<'a> Leaders<'a> {
-    pub(super) fn new(view: &'a ClusterView) -> Leaders<'a> {
-        Leaders { view, named: BTreeSet::new() }
+    pub(super) fn new(call: &'a Call<'a>, view: &'a ClusterView) -> Leaders<'a> {
+        Leaders { call, view, named: BTreeSet::new() }
     }
 
     /// Who leads a partition, and in which epoch, if the client came to the wrong node; else -1 for both.
     pub(super) fn of(&mut self, (topic, index): PartitionId, answered: &SharedRecords) -> (i32, i32) {
-        let leader = |error| nodes::leader(self.view, error, None, &TopicKey::Id(topic), index);
+        let leader = |error| nodes::leader(self.call, self.view, error, None, &TopicKey::Id(topic), index);
         let found = leader(answered.error).or_else(|| leader(answered.acknowledge_error));
         self.named.extend(found.map(|(leader, _)| leader));
         found.unwrap_or((-1, -1))

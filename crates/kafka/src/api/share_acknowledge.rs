@@ -24,7 +24,7 @@ async fn acknowledge(
     let reply =
         call.door.node.broker.shares().acknowledge(request, |topic| share::may_read(call, topic)).await?;
     let view = call.view();
-    let mut leaders = Leaders::new(&view);
+    let mut leaders = Leaders::new(call, &view);
     let partitions = reply.into_iter().map(|(id, answered)| {
         let (leader_id, leader_epoch) = leaders.of(id, &answered);
         let partition = PartitionData {

@@ -31,7 +31,7 @@ async fn fetch(call: &Call<'_>, request: ShareFetchRequest) -> Result<ShareFetch
     let bytes = || reply.values().map(|partition| partition.records.len()).sum();
     let throttle_time_ms = call.door.quotas.acquired(call.client(), bytes);
     let view = call.view();
-    let mut leaders = Leaders::new(&view);
+    let mut leaders = Leaders::new(call, &view);
     let partitions = reply.into_iter().map(|(id, answered)| (id.0, to_wire(id, answered, &mut leaders)));
     let topic = |(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions };
     let responses = share::by_topic(partitions).map(topic).collect();

@@ -18,7 +18,7 @@ fn a_clean_shutdown_counts_once() {
     let bench = Bench::new();
     let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("opens");
     assert!(!dir.was_clean());
-    dir.mark_clean().expect("marked");
+    dir.mark_clean(None).expect("marked");
     drop(dir);
     let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("opens");
     assert!(dir.was_clean());

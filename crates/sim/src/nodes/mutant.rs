@@ -202,6 +202,7 @@ async fn widen_in_sync_replicas(controller: Controller) {
                 broker_epochs: BTreeMap::new(),
                 settles: false,
                 recovered: false,
+                is_below_min_isr: false,
             })
         });
         let changes: Vec<IsrChange> = changes.collect();

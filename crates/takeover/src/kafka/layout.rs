@@ -85,6 +85,7 @@ impl Growing {
                 leader_epoch,
                 isr,
                 leader_recovery_state,
+                evidence: Default::default(),
             };
             self.put(
                 &layout::state_path(name, *index),

@@ -237,7 +237,7 @@ impl Shares {
         if !may_read(topic) {
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         }
-        match self.store.partitions.source(&TopicKey::Id(topic), index)? {
+        match self.store.partitions.source_for_client(&TopicKey::Id(topic), index)? {
             Source::Partition(partition) => partition.check_leader(-1).map(|_| partition),
             // Each reader sees other records of it, by the ACLs of the znodes, so there is nothing to be shared.
             Source::Znodes(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),

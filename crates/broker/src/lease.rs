@@ -1,0 +1,81 @@
+//! Whether this broker may answer clients from its view of the cluster.
+//!
+//! A broker that is cut off from the quorum does not see that others have taken over its partitions. Once its lease has run out it answers
+//! NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR. Replication and the coordinators' own work go on, because leader epochs fence them.
+//!
+//! Invariant: the lease is compared with the clock at each request, so it also runs out while the process is frozen.
+use crate::partition::Partition;
+use crate::partitions::Partitions;
+use base::Clock;
+use controller::{ClusterView, Lease};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The end of the lease that applies to the view which the partitions follow.
+pub(crate) struct BrokerLease {
+    clock: Arc<dyn Clock>,
+    until_ms: AtomicU64,
+}
+
+impl BrokerLease {
+    /// A lease without an end, until [`follow_lease`] sets one.
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> BrokerLease {
+        BrokerLease { clock, until_ms: AtomicU64::new(u64::MAX) }
+    }
+
+    /// Whether the lease holds now.
+    pub(crate) fn holds(&self) -> bool {
+        let until_ms = self.until_ms.load(Ordering::Relaxed);
+        until_ms == u64::MAX || self.clock.monotonic_ms() < until_ms
+    }
+
+    /// Takes over a lease, unless the view belongs to another registration. Returns how long it holds.
+    fn set(&self, lease: Lease, view: &ClusterView, node_id: i32) -> Duration {
+        let registered = view.brokers.get(&node_id).map(|broker| broker.epoch);
+        let until_ms = match lease {
+            Lease::Until { broker_epoch, .. } if registered != Some(broker_epoch) => 0,
+            lease => lease.until_ms(),
+        };
+        self.until_ms.store(until_ms, Ordering::Relaxed);
+        Duration::from_millis(until_ms.saturating_sub(self.clock.monotonic_ms()))
+    }
+}
+
+/// Applies the present lease at once, and later ones until the returned future is dropped.
+pub(crate) fn follow_lease(
+    partitions: Arc<Partitions>,
+    mut leases: watch::Receiver<Lease>,
+) -> impl Future<Output = ()> {
+    let (node_id, mut views) = (partitions.neighbours().node_id(), partitions.applied());
+    partitions.lease().set(*leases.borrow(), &views.borrow(), node_id);
+    async move {
+        let mut has_held = true;
+        loop {
+            let lease = *leases.borrow_and_update();
+            let left = partitions.lease().set(lease, &views.borrow_and_update(), node_id);
+            match (has_held, !left.is_zero()) {
+                (true, false) => {
+                    tracing::warn!(
+                        "the broker has lost contact with the quorum or its session; until that is restored it answers clients with \
+                         NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR"
+                    );
+                    // Producers that wait for a commit look for the new leader.
+                    partitions.each_partition(Partition::tell_everybody);
+                }
+                (false, true) => {
+                    tracing::info!("the broker is in contact with the quorum and serves clients again")
+                }
+                _ => {}
+            }
+            has_held = !left.is_zero();
+            tokio::select! {
+                renewed = leases.changed() => if renewed.is_err() { return },
+                // The sender lives in `partitions`, so waiting can't fail.
+                _ = views.changed() => {}
+                () = tokio::time::sleep(left), if has_held && lease != Lease::Unlimited => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! What a replica knows about whether its log has everything that it once had.
+use super::Partition;
+use controller::evidence::LogExtent;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+/// The facts that a replica reports when a partition compares logs.
+pub(super) struct Integrity {
+    /// True for a new log, until a state of the partition has it in the ISR.
+    is_damaged: AtomicBool,
+    /// The zxid of the last state under which this replica ran fsync as leader, or -1.
+    flushed_zxid: AtomicI64,
+}
+
+impl Default for Integrity {
+    fn default() -> Integrity {
+        Integrity { is_damaged: AtomicBool::new(true), flushed_zxid: AtomicI64::new(-1) }
+    }
+}
+
+impl Partition {
+    /// Whether the replica is known to lack records that it had, or never had any.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.integrity.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Notes that the replica has lost records, so that it does not report itself as complete.
+    pub(crate) fn mark_damaged(&self) {
+        self.integrity.is_damaged.store(true, Ordering::Release);
+        self.set_flushed_zxid(-1);
+    }
+
+    /// Notes that nothing is known to be missing: the log was found whole, or the replica is in the ISR.
+    pub(crate) fn mark_undamaged(&self) {
+        self.integrity.is_damaged.store(false, Ordering::Release);
+    }
+
+    /// The zxid of the last state under which this replica ran fsync as leader, or -1.
+    pub(crate) fn flushed_zxid(&self) -> i64 {
+        self.integrity.flushed_zxid.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_flushed_zxid(&self, zxid: i64) {
+        self.integrity.flushed_zxid.store(zxid, Ordering::Release);
+    }
+
+    /// The offsets and the last leader epochs of the log. An epoch without records says nothing about the log and is left out.
+    pub(crate) fn extent(&self) -> LogExtent {
+        let (start_offset, end_offset) = (self.log.log_start_offset(), self.log.log_end_offset());
+        let mut epochs = Vec::new();
+        let mut end = end_offset;
+        while end > start_offset
+            && epochs.len() < LogExtent::EPOCHS_MAX
+            && let Some(epoch) = self.log.epoch_at(end - 1)
+        {
+            epochs.push((epoch, end));
+            end = self.log.end_offset_for_epoch(epoch - 1).1;
+        }
+        LogExtent { start_offset, end_offset, epochs }
+    }
+}

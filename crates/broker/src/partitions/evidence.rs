@@ -1,0 +1,150 @@
+//! This broker's part in elections by evidence (KIP-966): it reports its logs to partitions that wait for them, and as leader it runs fsync
+//! after a replica has left the ISR, so that an election after a crash need not wait for that replica.
+//!
+//! Invariants: a log is measured after its replica has applied the state without a leader. The zxid of an fsync is written to disk only after
+//! the recovery point that it rests on.
+use super::{Hosted, Partitions};
+use crate::partition::Partition;
+use crate::replication::InSyncReplicas;
+use base::Mutex;
+use controller::ReplicaLog;
+use controller::view::{ClusterView, PartitionView};
+use log::Checkpoint;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The pause before reports that were not written are sent again.
+const REPORT_RETRY: Duration = Duration::from_millis(20);
+/// The least time between two rounds of fsync, each of which also rewrites two checkpoint files.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Work for a background task, at most one item for each partition.
+pub(super) struct Queue<T> {
+    items: Mutex<BTreeMap<(Arc<str>, i32), T>>,
+    added: Notify,
+}
+
+impl<T> Default for Queue<T> {
+    fn default() -> Queue<T> {
+        Queue { items: Mutex::default(), added: Notify::new() }
+    }
+}
+
+impl<T> Queue<T> {
+    fn put(&self, partition: &Partition, item: T) {
+        self.items.lock().insert((partition.topic().clone(), partition.index()), item);
+        self.added.notify_one();
+    }
+
+    async fn take_all(&self) -> Vec<T> {
+        loop {
+            let items = std::mem::take(&mut *self.items.lock());
+            if !items.is_empty() {
+                return items.into_values().collect();
+            }
+            self.added.notified().await;
+        }
+    }
+}
+
+/// A log to flush, with the zxid of the state that its leader has applied.
+pub(super) type DueFlush = (Weak<Partition>, i64);
+
+impl Partitions {
+    /// Does what the state of a partition asks of this replica, which has just applied it.
+    pub(super) fn note_state(&self, partition: &Arc<Partition>, state: &PartitionView, view: &ClusterView) {
+        let node_id = self.neighbours.node_id();
+        let Some(epoch) = view.brokers.get(&node_id).map(|own| own.epoch) else { return };
+        let evidence = &state.evidence;
+        if evidence.awaits_reports() {
+            if evidence.report(node_id, epoch).is_none() {
+                let log = ReplicaLog {
+                    topic: partition.topic().clone(),
+                    partition: partition.index(),
+                    leader_epoch: state.leader_epoch,
+                    log: partition.extent(),
+                    is_damaged: partition.is_damaged(),
+                    flushed_zxid: partition.flushed_zxid(),
+                };
+                self.due_reports.put(partition, log);
+            }
+        } else if state.isr.contains(&node_id) && epoch < state.state_zxid {
+            partition.mark_undamaged();
+            // An election waits for members of the ELR in any case.
+            let has_former_member = evidence.former_isr.keys().any(|id| !evidence.elr.contains(id));
+            if state.leader == node_id && has_former_member && partition.flushed_zxid() != state.state_zxid {
+                self.due_flushes.put(partition, (Arc::downgrade(partition), state.state_zxid));
+            }
+        }
+    }
+
+    /// Sends log reports until the future is dropped.
+    pub(crate) async fn report_logs(self: Arc<Partitions>, keeper: Arc<dyn InSyncReplicas>) {
+        loop {
+            let unreported = keeper.report_logs(self.due_reports.take_all().await).await;
+            if unreported.is_empty() {
+                continue;
+            }
+            for log in unreported {
+                // A newer report of the same partition may be waiting already.
+                self.due_reports.items.lock().entry((log.topic.clone(), log.partition)).or_insert(log);
+            }
+            tokio::time::sleep(REPORT_RETRY).await;
+        }
+    }
+
+    /// Flushes the logs that replicas have left, until the future is dropped.
+    pub(super) async fn flush_after_isr_changes(self: Arc<Partitions>) {
+        loop {
+            let (due, partitions) = (self.due_flushes.take_all().await, self.clone());
+            if let Err(error) = self.world.workers.blocking(move || partitions.flush_logs(due)).await {
+                tracing::error!(%error, "logs could not be flushed after an ISR change");
+            }
+            tokio::time::sleep(FLUSH_INTERVAL).await;
+        }
+    }
+
+    fn flush_logs(&self, due: Vec<DueFlush>) {
+        let mut flushed = Vec::new();
+        for (partition, zxid) in due {
+            let Some(partition) = partition.upgrade() else { continue };
+            match partition.log().flush() {
+                Ok(_) => flushed.push((partition, zxid)),
+                Err(error) => partition.note_failure(&error),
+            }
+        }
+        self.checkpoint_recovery_points();
+        for (partition, zxid) in flushed.into_iter().filter(|(partition, _)| !partition.is_damaged()) {
+            partition.set_flushed_zxid(zxid);
+        }
+        self.checkpoint_flushed_states();
+    }
+
+    pub(super) fn checkpoint_flushed_states(&self) {
+        self.checkpoint(Checkpoint::FlushedState, |replica| {
+            Some(replica.partition.flushed_zxid()).filter(|zxid| *zxid >= 0)
+        });
+    }
+
+    /// Whether a clean shutdown may count as proof that the replicas here are complete. It may not while a partition still has this broker in
+    /// its ISR or ELR for records that the broker may have lost: the next process would not know of the loss.
+    pub(crate) fn can_prove_completeness(&self) -> bool {
+        let (view, node_id) = (self.view(), self.neighbours.node_id());
+        let Some(epoch) = view.brokers.get(&node_id).map(|own| own.epoch) else { return false };
+        let is_doubtful = |state: &PartitionView, hosted: &Hosted| {
+            let Hosted::Online(replica) = hosted else { return false };
+            let is_member = state.isr.contains(&node_id);
+            let is_outdated = is_member && state.state_zxid < epoch && !state.evidence.awaits_reports();
+            is_outdated
+                || (replica.partition.is_damaged() && (is_member || state.evidence.elr.contains(&node_id)))
+        };
+        !self.topics.read().iter().any(|(name, topic)| {
+            let mut replicas = topic.partitions.iter();
+            replicas.any(|(index, hosted)| {
+                view.partition(name, *index).is_some_and(|state| is_doubtful(state, hosted))
+            })
+        })
+    }
+}

@@ -1,0 +1,87 @@
+//! What replicas report for an election, and what a leader does so that an election can trust it (KIP-966).
+use super::cluster::{TestCluster, record};
+use crate::ErrorCode;
+use crate::requests::Acks;
+use controller::ReplicaLog;
+use std::collections::BTreeMap;
+
+/// Brokers 1 and 2 with two records of `t` in epoch 0 and one in epoch 1, led by 1.
+async fn with_records() -> TestCluster {
+    let cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "60000")]).await;
+    cluster.create(&[1, 2], &[]).await;
+    for value in ["a", "b", "c"] {
+        if value == "c" {
+            cluster.elect(1, &[1, 2]).await;
+        }
+        assert_eq!(cluster.produce(1, Acks::All, record(value)).await.error, ErrorCode::NONE);
+    }
+    cluster
+}
+
+/// Takes the leader away and returns what a broker reports then.
+async fn report_of(cluster: &TestCluster, id: i32) -> ReplicaLog {
+    cluster.shared.change_partition("t", 0, |partition| {
+        (partition.leader, partition.leader_epoch) = (-1, partition.leader_epoch + 1);
+        partition.partition_epoch += 1;
+        partition.evidence.log_reports = Some(BTreeMap::new());
+    });
+    let epoch = cluster.shared.partition("t").leader_epoch;
+    let report = || cluster.shared.reported.lock().get(&id).filter(|log| log.leader_epoch == epoch).cloned();
+    cluster.until("the replica reports", || report().is_some()).await;
+    report().expect("it was just seen")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_reports_the_epochs_of_its_records() {
+    let cluster = with_records().await;
+    cluster.elect(1, &[1, 2]).await;
+    let report = report_of(&cluster, 1).await;
+    assert_eq!(
+        (report.log.end_offset, report.log.epochs),
+        (3, vec![(1, 3), (0, 2)]),
+        "epoch 2 has no records"
+    );
+    assert!(!report.is_damaged && cluster.broker(1).can_prove_completeness());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_runs_fsync_when_a_replica_leaves_and_reports_it_unless_records_are_missing() {
+    let mut cluster = with_records().await;
+    cluster.stop_node(2).await;
+    cluster.deregister(2).await;
+    cluster.shared.change_partition("t", 0, |partition| {
+        partition.evidence.former_isr.insert(2, partition.state_zxid);
+        (partition.isr, partition.partition_epoch) = (vec![1], partition.partition_epoch + 1);
+    });
+    let (zxid, leader) =
+        (cluster.shared.partition("t").state_zxid, cluster.broker(1).partition_for_test("t", 0));
+    cluster.until("the leader runs fsync", || leader.flushed_zxid() == zxid).await;
+    assert_eq!(leader.log().flushed_offset(), 3);
+    drop(leader);
+    cluster.stop_node(1).await;
+    cluster.start_node(1).await;
+    assert!(
+        !cluster.broker(1).can_prove_completeness(),
+        "the state still vouches for an earlier registration"
+    );
+    assert_eq!(report_of(&cluster, 1).await.flushed_zxid, zxid);
+    cluster.stop_node(1).await;
+    cluster.forget_last_batch(1);
+    cluster.start_node(1).await;
+    let report = report_of(&cluster, 1).await;
+    assert_eq!((report.is_damaged, report.flushed_zxid, report.log.end_offset), (true, -1, 2));
+    assert!(!cluster.broker(1).can_prove_completeness(), "the next process would not know of the loss");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_empties_the_elr_before_it_acknowledges_more() {
+    let cluster = with_records().await;
+    cluster.stop_node(2).await;
+    cluster.deregister(2).await;
+    cluster.shared.change_partition("t", 0, |partition| {
+        partition.evidence.elr = vec![2];
+        (partition.isr, partition.partition_epoch) = (vec![1], partition.partition_epoch + 1);
+    });
+    assert_eq!(cluster.produce(1, Acks::All, record("d")).await.error, ErrorCode::NONE);
+    assert_eq!(cluster.shared.partition("t").evidence.elr, [0; 0]);
+}

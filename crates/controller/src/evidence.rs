@@ -1,0 +1,150 @@
+//! The record, kept in a partition's state, of which replicas outside the ISR can hold committed records (KIP-966).
+//!
+//! Invariants: a replica that leaves the ISR stays on record until it rejoins or is no longer assigned. A leader does not advance the high
+//! watermark while the ELR has members, so each member has every committed record unless it lost data since it left the ISR. Only the
+//! leader, or an election that proves nothing about them, removes such members from the ELR.
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The field `evidence` of a partition's state. Kafka's tools and version 0.1.0 ignore it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Evidence {
+    /// The eligible leader replicas. While logs are compared, they include the last ISR.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub elr: Vec<i32>,
+    /// The replicas that have left the ISR, each with the zxid of the last state that had it there.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
+    pub former_isr: BTreeMap<i32, i64>,
+    /// The reports so far, by broker. Present only while the partition has no leader because all ISR members have been away.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub log_reports: Option<BTreeMap<i32, LogReport>>,
+}
+
+/// What a replica found in its log after the partition lost its leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogReport {
+    /// The report counts only while the broker is registered with this epoch.
+    pub broker_epoch: i64,
+    /// Where the log begins and ends.
+    pub log: LogExtent,
+    /// The replica is in the ELR, and its broker has not crashed since the replica left the ISR.
+    pub is_complete: bool,
+    /// The replica was the leader and ran fsync after the last ISR change, so it has what earlier ISR members had.
+    pub is_flushed: bool,
+    /// The replica is known to have lost records.
+    pub is_damaged: bool,
+}
+
+/// The offsets and leader epochs that a log covers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogExtent {
+    /// The log start offset.
+    pub start_offset: i64,
+    /// The log end offset.
+    pub end_offset: i64,
+    /// The last leader epochs that have records, newest first, each with the offset after its last record.
+    pub epochs: Vec<(i32, i64)>,
+}
+
+impl LogExtent {
+    /// The most leader epochs that a report lists.
+    pub const EPOCHS_MAX: usize = 8;
+
+    /// The leader epoch of the last record, or -1, and the log end offset.
+    pub(crate) fn position(&self) -> (i32, i64) {
+        (self.epochs.first().map_or(-1, |(epoch, _)| *epoch), self.end_offset)
+    }
+
+    /// Whether this log is longer than `other` and does not diverge from it.
+    pub(crate) fn extends(&self, other: &LogExtent) -> bool {
+        let (last_epoch, end_offset) = other.position();
+        let has_same_records = match self.epochs.iter().find(|(epoch, _)| *epoch <= last_epoch) {
+            Some((epoch, end)) => *epoch == last_epoch && *end >= end_offset,
+            // The other log has no records, or they are older than the epochs that this report lists.
+            None => last_epoch < 0 || self.epochs.len() >= LogExtent::EPOCHS_MAX,
+        };
+        // A log start offset never passes the high watermark, so everything before it was committed.
+        self.end_offset > end_offset && (has_same_records || self.start_offset >= end_offset)
+    }
+}
+
+/// A change of the ISR, as far as the record is concerned.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IsrTransition<'a> {
+    /// The ISR of the present state.
+    pub(crate) from: &'a [i32],
+    /// The zxid of the present state.
+    pub(crate) zxid: i64,
+    /// The next ISR.
+    pub(crate) to: &'a [i32],
+}
+
+impl Evidence {
+    /// Whether there is nothing on record.
+    pub fn is_empty(&self) -> bool {
+        *self == Evidence::default()
+    }
+
+    /// Whether the partition waits for its replicas to report their logs.
+    pub fn awaits_reports(&self) -> bool {
+        self.log_reports.is_some()
+    }
+
+    /// The report of a broker, if it was made under this broker epoch.
+    pub fn report(&self, broker: i32, broker_epoch: i64) -> Option<&LogReport> {
+        self.log_reports.as_ref()?.get(&broker).filter(|report| report.broker_epoch == broker_epoch)
+    }
+
+    /// Whether a replica is in the ELR and has not reported that it may have lost records.
+    pub fn is_eligible(&self, broker: i32) -> bool {
+        let report = self.log_reports.as_ref().and_then(|reports| reports.get(&broker));
+        self.elr.contains(&broker) && report.is_none_or(|report| report.is_complete)
+    }
+
+    /// The record of a partition that has lost its last ISR member. `zxid` is that of the state with this ISR.
+    pub(crate) fn awaiting_reports(&self, isr: &[i32], zxid: i64) -> Evidence {
+        let mut next = self.clone();
+        if !self.awaits_reports() {
+            next.former_isr.extend(isr.iter().map(|id| (*id, zxid)));
+            next.elr.extend(isr.iter().filter(|id| !self.elr.contains(id)));
+            next.log_reports = Some(BTreeMap::new());
+        }
+        next
+    }
+
+    /// The record that goes with the next ISR. `stays_eligible` selects who may be in the ELR.
+    pub(crate) fn after(
+        &self,
+        transition: IsrTransition<'_>,
+        stays_eligible: impl Fn(i32) -> bool,
+    ) -> Evidence {
+        let all = self.awaiting_reports(transition.from, transition.zxid);
+        let is_outside = |id: &i32| !transition.to.contains(id);
+        let is_eligible = |id: &i32| is_outside(id) && all.is_eligible(*id) && stays_eligible(*id);
+        Evidence {
+            elr: all.elr.iter().copied().filter(is_eligible).collect(),
+            former_isr: all.former_isr.into_iter().filter(|(id, _)| is_outside(id)).collect(),
+            log_reports: None,
+        }
+    }
+
+    /// Removes the replicas that `keeps` rejects from the record.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(i32) -> bool) {
+        self.elr.retain(|id| keeps(*id));
+        self.former_isr.retain(|id, _| keeps(*id));
+        if let Some(reports) = &mut self.log_reports {
+            reports.retain(|id, _| keeps(*id));
+        }
+    }
+
+    /// Puts `heir` in the place of `former`, whose logs it has.
+    pub(crate) fn rename(&mut self, former: i32, heir: i32) {
+        if let Some(zxid) = self.former_isr.get(&former).copied() {
+            self.former_isr.insert(heir, zxid);
+        }
+        if self.elr.contains(&former) && !self.elr.contains(&heir) {
+            self.elr.push(heir);
+        }
+        self.retain(|id| id != former);
+    }
+}

@@ -1,0 +1,82 @@
+//! A broker's reports of its logs, written into the states of partitions that wait for them.
+//!
+//! Invariant: a report is added by compare-and-set, and only to a state of the leader epoch in which the replica measured its log.
+use crate::controller::Controller;
+use crate::evidence::{LogExtent, LogReport};
+use crate::incarnation::Incarnation;
+use crate::isr::read_state;
+use crate::layout;
+use ensemble::{Coordinator, CoordinatorError, Write};
+use std::sync::Arc;
+
+/// The most reports in one transaction.
+const REPORTS_PER_WRITE: usize = 200;
+
+/// What a replica knows of its own log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaLog {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The partition.
+    pub partition: i32,
+    /// The epoch of the state without a leader that the replica has applied, so that its log no longer changes.
+    pub leader_epoch: i32,
+    /// Where the log begins and ends.
+    pub log: LogExtent,
+    /// Whether the replica is known to have lost records since it was last in the ISR.
+    pub is_damaged: bool,
+    /// The zxid of the last state under which the replica ran fsync as leader, or -1.
+    pub flushed_zxid: i64,
+}
+
+impl Controller {
+    /// Reports logs to the partitions that still wait for them. Returns those that must be reported again.
+    pub async fn report_logs(&self, logs: Vec<ReplicaLog>) -> Vec<ReplicaLog> {
+        let Ok(coordinator) = self.coordinator() else { return logs };
+        let mut unreported = Vec::new();
+        for chunk in logs.chunks(REPORTS_PER_WRITE) {
+            match self.write_reports(&*coordinator, chunk).await {
+                Ok(()) => {}
+                // Usually another replica has reported to one of these partitions meanwhile.
+                Err(error) => {
+                    tracing::debug!(%error, partitions = chunk.len(), "log reports will be written again");
+                    unreported.extend_from_slice(chunk);
+                }
+            }
+        }
+        unreported
+    }
+
+    async fn write_reports(
+        &self,
+        coordinator: &dyn Coordinator,
+        logs: &[ReplicaLog],
+    ) -> Result<(), CoordinatorError> {
+        let incarnation = self.shared.incarnation().ok_or(CoordinatorError::SessionExpired)?;
+        let Incarnation { broker_epoch, intact_since } = incarnation;
+        let (own, mut writes) = (self.node_id(), Vec::new());
+        for replica in logs {
+            let path = layout::state_path(&replica.topic, replica.partition);
+            // A state that is missing or unreadable is written again in a new epoch, to which the replica reports again.
+            let Ok(Some((mut state, stat))) = read_state(coordinator, &path).await else { continue };
+            let left_at = state.evidence.former_isr.get(&own).copied().filter(|_| !replica.is_damaged);
+            let report = LogReport {
+                broker_epoch,
+                log: replica.log.clone(),
+                is_complete: state.evidence.elr.contains(&own)
+                    && left_at.is_some_and(|zxid| intact_since < zxid),
+                is_flushed: left_at == Some(replica.flushed_zxid),
+                is_damaged: replica.is_damaged,
+            };
+            let reports =
+                state.evidence.log_reports.as_mut().filter(|_| state.leader_epoch == replica.leader_epoch);
+            if reports.is_some_and(|reports| reports.insert(own, report.clone()) != Some(report)) {
+                writes.push(Write::Set { path, data: Some(layout::encode(&state)), version: stat.version });
+            }
+        }
+        match writes.is_empty() {
+            true => Ok(()),
+            false => coordinator.multi(writes).await.map(|_| ()),
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Clean shutdowns, log reports and leases, with real znodes (KIP-966).
+use super::{Broker, Cluster, PATIENCE_MS};
+use controller::admin::{AdminError, NewTopic};
+use controller::evidence::{LogExtent, LogReport};
+use controller::{Lease, ReplicaLog};
+use ensemble::Coordinator;
+
+impl Broker {
+    /// Reports a log of `t` that ends at this offset, and returns the report as the state has it, if the partition still waits.
+    pub(super) async fn report(&self, end_offset: i64) -> Option<LogReport> {
+        let waiting = self.until_partition("t", |partition| partition.evidence.awaits_reports()).await;
+        let mut logs = vec![ReplicaLog {
+            topic: "t".into(),
+            partition: 0,
+            leader_epoch: waiting.leader_epoch,
+            log: LogExtent { start_offset: 0, end_offset, epochs: vec![(0, end_offset)] },
+            is_damaged: false,
+            flushed_zxid: -1,
+        }];
+        while !logs.is_empty() {
+            logs = self.controller.report_logs(logs).await;
+        }
+        let (id, epoch) = (self.controller.node_id(), self.controller.last_broker_epoch()?);
+        let shown = |partition: &super::PartitionView| {
+            partition.leader >= 0 || partition.evidence.report(id, epoch).is_some()
+        };
+        self.until_partition("t", shown).await.evidence.report(id, epoch).cloned()
+    }
+
+    /// Ends the process and returns the epoch that a clean shutdown would write.
+    async fn end(self) -> Option<i64> {
+        let epoch = self.controller.last_broker_epoch();
+        self.die().await;
+        epoch
+    }
+}
+
+/// Broker 0 watches; 1 and 2 had `t` and are gone. Returns their last broker epochs.
+async fn after_an_outage(cluster: &Cluster) -> (Broker, [Option<i64>; 2]) {
+    let [watcher, first, second] = cluster.brokers().await;
+    watcher.until(|view| view.level == controller::ClusterLevel::LATEST).await;
+    watcher.create("t", &[1, 2]).await;
+    watcher.until_partition("t", |partition| partition.isr == [1, 2]).await;
+    let second = second.end().await;
+    watcher.until_partition("t", |partition| partition.evidence.elr == [2]).await;
+    let first = first.end().await;
+    watcher.until_partition("t", |partition| partition.evidence.awaits_reports()).await;
+    (watcher, [first, second])
+}
+
+async fn restart(cluster: &Cluster, id: i32, clean_shutdown_epoch: Option<i64>) -> Broker {
+    let broker = cluster.restarted(id, &[], clean_shutdown_epoch);
+    broker.controller.ready().await;
+    broker
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_eligible_replica_that_stopped_cleanly_leads_instead_of_the_leader_that_crashed() {
+    let cluster = Cluster::start().await;
+    let (watcher, [_, clean]) = after_an_outage(&cluster).await;
+    let crashed = restart(&cluster, 1, None).await;
+    assert_eq!(crashed.report(50).await.map(|report| report.is_complete), Some(false));
+    // A second clean shutdown continues the first.
+    let clean = restart(&cluster, 2, clean).await.end().await;
+    restart(&cluster, 2, clean).await.report(100).await;
+    assert_eq!(watcher.until_partition("t", |partition| partition.leader >= 0).await.isr, [2]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_an_older_copy_nor_a_clean_shutdown_after_a_crash_proves_anything() {
+    let cluster = Cluster::start().await;
+    let (watcher, [older, _]) = after_an_outage(&cluster).await;
+    restart(&cluster, 1, older).await.end().await;
+    let restored = restart(&cluster, 1, older).await;
+    assert_eq!(restored.report(10).await.map(|report| report.is_complete), Some(false));
+    let again = restart(&cluster, 1, restored.end().await).await;
+    assert_eq!(again.report(10).await.map(|report| report.is_complete), Some(false));
+    let longer = restart(&cluster, 2, None).await;
+    longer.report(20).await;
+    assert_eq!(watcher.until_partition("t", |partition| partition.leader >= 0).await.isr, [2]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_only_lost_its_session_is_still_complete() {
+    let cluster = Cluster::start().await;
+    let [watcher, first, second] = cluster.brokers().await;
+    watcher.create("t", &[1, 2]).await;
+    second.die().await;
+    watcher.until_partition("t", |partition| partition.isr == [1]).await;
+    let session = first.session.lock().take().expect("a session");
+    session.close().await;
+    first.report(7).await;
+    watcher.until_partition("t", |partition| partition.leader == 1 && partition.leader_epoch > 0).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_election_does_not_wait_for_a_broker_that_was_unregistered() {
+    let cluster = Cluster::start().await;
+    let (watcher, _) = after_an_outage(&cluster).await;
+    let survivor = restart(&cluster, 1, None).await;
+    assert!(survivor.report(50).await.is_some(), "the partition waits for broker 2");
+    watcher.controller.unregister_broker(2, PATIENCE_MS).await.expect("it is gone");
+    watcher.until_partition("t", |partition| partition.leader == 1).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_belongs_to_one_registration_and_a_single_broker_needs_none() {
+    let cluster = Cluster::start().await;
+    let first = cluster.broker(0).await;
+    let mut leases = first.controller.lease();
+    leases.wait_for(|lease| *lease == Lease::Unlimited).await.expect("the controller lives");
+    let _second = cluster.broker(1).await;
+    let before = first.controller.last_broker_epoch().expect("it is registered");
+    let is_for = |lease: &Lease, is_meant: fn(&i64, &i64) -> bool| matches!(lease, Lease::Until { broker_epoch, .. } if is_meant(broker_epoch, &before));
+    leases.wait_for(|lease| is_for(lease, i64::eq)).await.expect("the controller lives");
+    let session = first.session.lock().take().expect("a session");
+    assert!(leases.borrow().until_ms() <= session.valid_until_ms());
+    session.close().await;
+    leases.wait_for(|lease| is_for(lease, i64::gt)).await.expect("the controller lives");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kip_115_a_configured_replication_factor_of_an_internal_topic_is_not_lowered() {
+    let cluster = Cluster::start().await;
+    let first = cluster.candidate(0, &[("offsets.topic.replication.factor", "2")]);
+    first.controller.ready().await;
+    let create = async |name: &str, replication_factor: i16| {
+        let topic =
+            NewTopic { name: name.to_owned(), partitions: 1, replication_factor, ..NewTopic::default() };
+        first.controller.create_topic(&topic, false, PATIENCE_MS).await?;
+        Ok(first.until_partition(name, |_| true).await.replicas.len())
+    };
+    let Err(AdminError::InvalidReplicationFactor(reason)) = create("__consumer_offsets", 2).await else {
+        panic!("one broker is not enough")
+    };
+    assert!(reason.contains("offsets.topic.replication.factor"), "{reason}");
+    assert_eq!(create("__transaction_state", 3).await, Ok(1), "the default fits the cluster");
+    let _second = cluster.broker(1).await;
+    first.until(|view| view.brokers.len() == 2).await;
+    assert_eq!(create("__consumer_offsets", 2).await, Ok(2));
+    cluster.stop().await;
+}
