@@ -1,6 +1,6 @@
 //! The part of `status` about the nodes: their versions, the cluster level, and voters that are missing.
 use crate::failure::explained;
-use client::kafka::{Cluster, Kafka, Levels, Quorum};
+use client::kafka::{Cluster, Kafka, Levels, Quorum, Replica};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -35,7 +35,8 @@ fn rows(cluster: &Cluster, quorum: Option<&Quorum>, levels: Option<&Levels>) -> 
         .collect();
     let rows = ids.into_iter().map(|id| {
         let member = members.iter().find(|member| member.id == id);
-        let role = replicas.iter().find(|replica| replica.id == id).map(|replica| match replica.is_voter {
+        let replica = quorum.and_then(|quorum| running_replica(quorum, id));
+        let role = replica.map(|replica| match replica.is_voter {
             true if quorum.is_some_and(|quorum| quorum.leader == id) => "leader",
             true => "voter",
             false => "observer",
@@ -51,30 +52,32 @@ fn rows(cluster: &Cluster, quorum: Option<&Quorum>, levels: Option<&Levels>) -> 
     rows.collect()
 }
 
+/// The replica that a node runs as. After a disk is replaced, the quorum lists the node's old directory and its new one.
+fn running_replica(quorum: &Quorum, id: i32) -> Option<&Replica> {
+    let replicas = quorum.replicas.iter().filter(|replica| replica.id == id);
+    replicas.min_by_key(|replica| replica.caught_up_ms_ago.unwrap_or(i64::MAX))
+}
+
 /// One problem for each node that should vote and can't.
 fn missing_voters(quorum: &Quorum, configured: &[i32]) -> Vec<String> {
-    let current = |id: i32, is_voter: bool| {
-        let mut replicas = quorum.replicas.iter().filter(|it| it.id == id && it.is_voter == is_voter);
-        replicas.any(|it| it.caught_up_ms_ago.is_some_and(|ms| ms <= CAUGHT_UP_WITHIN_MS))
-    };
     let voters: BTreeSet<i32> = quorum.replicas.iter().filter(|it| it.is_voter).map(|it| it.id).collect();
-    let expected: BTreeSet<i32> = voters.iter().chain(configured).copied().collect();
-    let problem = |id: i32| match (id == quorum.leader || current(id, true), current(id, false)) {
-        (false, true) => Some(format!(
+    let expected = voters.iter().chain(configured).copied().filter(|id| *id != quorum.leader);
+    let is_current = |it: &&Replica| it.caught_up_ms_ago.is_some_and(|ms| ms <= CAUGHT_UP_WITHIN_MS);
+    let problem = |id: i32| match running_replica(quorum, id).filter(is_current) {
+        Some(replica) if !replica.is_voter => Some(format!(
             "node {id} should be a voter but is only an observer; do not stop another voter until it has its vote"
         )),
-        (false, false) if voters.contains(&id) => Some(format!(
+        None if voters.contains(&id) => Some(format!(
             "voter {id} is missing: it is down or has not caught up; do not stop another voter until it is back"
         )),
         _ => None,
     };
-    expected.into_iter().filter_map(problem).collect()
+    expected.collect::<BTreeSet<i32>>().into_iter().filter_map(problem).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client::kafka::Replica;
 
     /// The problems of a quorum that node 1 leads, with node 2 as a current voter.
     fn problems(third: &[(bool, Option<i64>)], configured: &[i32]) -> Vec<String> {
@@ -103,8 +106,10 @@ mod tests {
     fn an_observer_is_a_problem_only_if_it_should_vote() {
         let observer = (false, Some(0));
         assert_eq!(problems(&[observer], &[1, 2]), [""; 0]);
-        // The second case is a node with a new disk, whose old directory still has the vote.
-        for found in [problems(&[observer], &[1, 2, 3]), problems(&[(true, None), observer], &[])] {
+        assert_eq!(problems(&[(true, Some(0)), (false, Some(900))], &[1, 2, 3]), [""; 0]);
+        // The old directory of a node with a new disk still has the vote, and may have been caught up a moment ago.
+        let replaced = |old| problems(&[(true, old), observer], &[]);
+        for found in [problems(&[observer], &[1, 2, 3]), replaced(None), replaced(Some(900))] {
             assert!(matches!(&found[..], [one] if one.starts_with("node 3 should be a voter")), "{found:?}");
         }
     }
