@@ -8,6 +8,7 @@ use crate::in_process::InProcessConnection;
 use crate::login::{self, Registry};
 use crate::tls;
 use bytes::Bytes;
+use controller::ClusterLevel;
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ApiKey, ErrorCode, Request, RequestHeader, Response, Str};
 use net::{CallError, Lane};
@@ -173,6 +174,10 @@ impl Guest {
         let answer = if node == self.entrance.ensemble.config().node_id {
             without_size(&self.connection.pass(frame).await.ok_or(GuestError::NotServed)?)
         } else {
+            // A node of level 1 takes every Envelope for forwarded znode writes.
+            let level = door.view().member_levels().get(&node).map_or(ClusterLevel::LATEST, |it| it.level);
+            let allowed = level.require(ClusterLevel::TRANSACTIONS, "Console requests to other nodes");
+            allowed.map_err(|reason| GuestError::Unreachable { node, reason })?;
             let mut places: Vec<_> = self.entrance.ensemble.address_of(node).into_iter().collect();
             places.extend(door.node.broker.places_of(node));
             places.dedup();
