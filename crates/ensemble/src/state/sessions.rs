@@ -206,14 +206,14 @@ impl Sessions {
     pub(crate) fn count_from(&mut self, node: i32, heard_ms: u64, now_ms: u64) {
         for id in self.of_nodes.get(&node).into_iter().flatten() {
             if let Some(tracked) = self.tracked.get_mut(id) {
-                let half_ms = tracked.timeout_ms().max(self.lease_ms) / 2;
+                let half_ms = tracked.timeout_ms().max(self.tick_ms) / 2;
                 tracked.touched_ms = heard_ms.clamp(now_ms.saturating_sub(half_ms), now_ms);
             }
         }
     }
 
     /// The sessions of other nodes whose timeout has passed, without the rounding to ticks: partitions wait for these to fail over. They are
-    /// marked as closing. If this node `stood_still`, they get a new timeout instead.
+    /// marked as closing. If this node `stood_still`, they get a new timeout instead. A timeout is at least a tick, which has four heartbeats.
     pub(crate) fn expired_of_nodes(&mut self, now_ms: u64, stood_still: bool) -> Vec<SessionId> {
         let mut expired = Vec::new();
         for id in self.of_nodes.values().flatten() {
@@ -221,7 +221,7 @@ impl Sessions {
             let Some(tracked) = self.tracked.get_mut(id).filter(is_open) else { continue };
             if stood_still {
                 tracked.touch(now_ms);
-            } else if tracked.heard_ms() + tracked.timeout_ms().max(self.lease_ms) <= now_ms {
+            } else if tracked.heard_ms() + tracked.timeout_ms().max(self.tick_ms) <= now_ms {
                 tracked.closing = true;
                 expired.push(*id);
             }
