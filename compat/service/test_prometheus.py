@@ -26,7 +26,7 @@ def cluster():
     """Three nodes with a topic of one copy, and a group that is 4 records behind in each partition."""
     if from_environment():
         pytest.skip("needs nodes of its own")
-    with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "1", "min.insync.replicas": "1"}) as nodes:
+    with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "1"}) as nodes:
         topics.create(nodes.kafka, "scraped", partitions=3, copies=1)
         for partition in range(3):
             topics.produce(nodes.kafka, "scraped", [(None, b"x")] * 5, partition)
