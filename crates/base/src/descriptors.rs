@@ -1,6 +1,7 @@
 //! How the descriptors of the process are shared out between files and connections.
 //!
 //! The system always gives the lowest free number. So the highest ones stay free for files if no client's connection may keep one of them.
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
 use std::os::fd::AsRawFd;
 
@@ -10,19 +11,15 @@ pub struct Descriptors(u64);
 
 impl Descriptors {
     /// As it is now.
-    pub fn of_process() -> io::Result<Descriptors> {
-        limits().map(|limits| Descriptors(limits.rlim_cur))
+    pub fn of_process() -> Descriptors {
+        Descriptors(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
     }
 
     /// Lets the process have as many as the machine's administrator allows.
     pub fn raise() -> io::Result<Descriptors> {
-        let mut limits = limits()?;
-        limits.rlim_cur = limits.rlim_max;
-        // SAFETY: the struct is initialized.
-        if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limits) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        Ok(Descriptors(limits.rlim_cur))
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+        Ok(Descriptors::of_process())
     }
 
     /// How many files may stay open, so that a quarter is left to connections.
@@ -40,15 +37,6 @@ impl Descriptors {
     }
 }
 
-fn limits() -> io::Result<libc::rlimit> {
-    let mut limits = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the struct is writable and of the type that the call fills.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limits) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    Ok(limits)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,6 +48,6 @@ mod tests {
             assert!(all.is_reserved(&(limit - reserve)) && !all.is_reserved(&(limit - reserve - 1)));
             assert_eq!(limit - reserve - all.for_files() as i32, limit / 4);
         }
-        assert!(!Descriptors(libc::RLIM_INFINITY).is_reserved(&i32::MAX));
+        assert!(!Descriptors(u64::MAX).is_reserved(&i32::MAX));
     }
 }

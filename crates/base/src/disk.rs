@@ -1,15 +1,15 @@
 //! Files and folders behind a trait, so that tests can make a disk fail and a simulator can own it.
 //!
 //! Reads and writes are positioned: a [`File`] has no cursor and can be shared by readers and one writer.
+#![allow(unsafe_code, reason = "sync_file_range, and reads into uninitialized memory")]
 use crate::reserve::Reserve;
 use crate::unflushed::Unflushed;
 use crate::{file_lock, removal, whole_file};
-use std::ffi::CString;
+use rustix::io::Errno;
 use std::fs;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -270,11 +270,8 @@ impl File for SystemFile {
     /// Without filling the memory first: catching up reads a lot.
     fn append_to(&self, buffer: &mut Vec<u8>, length: usize, offset: u64) -> io::Result<usize> {
         buffer.reserve(length);
-        let offset = libc::off_t::try_from(offset).map_err(|_| io::ErrorKind::InvalidInput)?;
-        let room = buffer.spare_capacity_mut();
-        // SAFETY: the descriptor is open as long as `self` is borrowed, and `reserve` made room for at least `length` bytes.
-        let read = unsafe { libc::pread(self.file.as_raw_fd(), room.as_mut_ptr().cast(), length, offset) };
-        let count = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
+        let count =
+            rustix::io::pread(&self.file, &mut buffer.spare_capacity_mut()[..length], offset)?.0.len();
         // SAFETY: the kernel has written so many bytes behind the old end.
         unsafe { buffer.set_len(buffer.len() + count) };
         Ok(count)
@@ -292,28 +289,14 @@ impl File for SystemFile {
         IoSlice::advance_slices(&mut rest, 0);
         while !rest.is_empty() {
             let count = rest.len().min(IO_SLICES_MAX);
-            // SAFETY: an IoSlice has the layout of an iovec (std guarantees it on Unix); the slices outlive the call
-            // and `count` is within `rest`.
-            let written = unsafe {
-                libc::pwritev(
-                    self.file.as_raw_fd(),
-                    rest.as_ptr().cast::<libc::iovec>(),
-                    count as libc::c_int,
-                    offset as libc::off_t,
-                )
-            };
-            match written {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                count if count > 0 => {
-                    offset += count as u64;
-                    IoSlice::advance_slices(&mut rest, count as usize);
+            match rustix::io::pwritev(&self.file, &rest[..count], offset) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => {
+                    offset += written as u64;
+                    IoSlice::advance_slices(&mut rest, written);
                 }
-                _ => {
-                    let error = io::Error::last_os_error();
-                    if error.kind() != io::ErrorKind::Interrupted {
-                        return Err(error);
-                    }
-                }
+                Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(())
@@ -325,12 +308,8 @@ impl File for SystemFile {
     }
 
     fn forget(&self, offset: u64, length: u64) {
-        let (Ok(offset), Ok(length)) = (libc::off_t::try_from(offset), libc::off_t::try_from(length)) else {
-            return;
-        };
-        // SAFETY: the descriptor is open as long as `self` is borrowed; the call takes no memory of this process.
-        let _unheeded =
-            unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, length, libc::POSIX_FADV_DONTNEED) };
+        let length = std::num::NonZeroU64::new(length);
+        let _advisory = rustix::fs::fadvise(&self.file, offset, length, rustix::fs::Advice::DontNeed);
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
@@ -339,15 +318,12 @@ impl File for SystemFile {
 
     #[cfg(target_os = "linux")]
     fn allocate(&self, length: u64) -> io::Result<()> {
-        let end = libc::off_t::try_from(length).map_err(|_| io::ErrorKind::InvalidInput)?;
-        // SAFETY: the descriptor is open as long as `self` is borrowed; the call takes no memory of this process.
-        if length == 0 || unsafe { libc::fallocate(self.file.as_raw_fd(), 0, 0, end) } == 0 {
+        if length == 0 {
             return Ok(());
         }
-        let error = io::Error::last_os_error();
-        match error.raw_os_error() {
-            Some(libc::EOPNOTSUPP | libc::ENOSYS) => extend_with_zeros(self, length),
-            _ => Err(error),
+        match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, length) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => extend_with_zeros(self, length),
+            result => Ok(result?),
         }
     }
 
@@ -408,15 +384,7 @@ impl Disk for SystemDisk {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        let path = CString::new(path.as_os_str().as_bytes())?;
-        let mut found = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-        // SAFETY: the path ends with a zero byte, and the place is large enough for what the call writes.
-        let outcome = unsafe { libc::statvfs(path.as_ptr(), found.as_mut_ptr()) };
-        if outcome != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: the call succeeded, so it has written the whole structure.
-        let found = unsafe { found.assume_init() };
+        let found = rustix::fs::statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         Ok(Space { total: bytes(found.f_blocks), usable: bytes(found.f_bavail) })
     }

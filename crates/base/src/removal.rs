@@ -1,6 +1,7 @@
 //! Removes files and directories of the machine without stalling the fsyncs of other files.
 //!
 //! Invariant: a file is truncated only if it has no name left and no process has it open. Hard links and open readers keep the content.
+#![allow(unsafe_code, reason = "rustix has neither file leases nor cachestat")]
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;

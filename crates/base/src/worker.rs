@@ -1,6 +1,7 @@
 //! Dedicated threads for loops that block on the disk (a log's writer, its cleaner).
 //!
 //! The loop is written as a future, so that a simulator can run the very same code as a task of its one thread.
+#![allow(unsafe_code, reason = "malloc_trim is a function of the C library")]
 use std::future::Future;
 use std::io;
 use std::pin::Pin;

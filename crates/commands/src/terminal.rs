@@ -1,8 +1,8 @@
 //! The terminal, if there is one: colour, questions, and keys one by one.
 use crate::failure::Failure;
 use crate::output::printable;
+use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
-use std::mem::MaybeUninit;
 
 /// The answer to a question that would otherwise be asked.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -74,28 +74,22 @@ pub(crate) fn next_byte() -> Option<u8> {
 
 /// The width of the terminal.
 pub(crate) fn columns() -> usize {
-    let mut size = libc::winsize { ws_row: 0, ws_col: 0, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: this request writes one winsize, or nothing.
-    unsafe { libc::ioctl(libc::STDERR_FILENO, libc::TIOCGWINSZ, &raw mut size) };
-    if size.ws_col == 0 { 80 } else { usize::from(size.ws_col) }
+    match termios::tcgetwinsize(io::stderr()) {
+        Ok(size) if size.ws_col > 0 => usize::from(size.ws_col),
+        _ => 80,
+    }
 }
 
 /// While this lives, the terminal hands over each key at once, Ctrl-C too, and shows none.
-pub(crate) struct Keys(libc::termios);
+pub(crate) struct Keys(Termios);
 
 impl Keys {
     pub(crate) fn one_by_one() -> io::Result<Keys> {
-        let mut before = MaybeUninit::uninit();
-        // SAFETY: tcgetattr fills the value if it succeeds, and only then it is read.
-        let before = unsafe {
-            if libc::tcgetattr(libc::STDIN_FILENO, before.as_mut_ptr()) != 0 {
-                return Err(io::Error::last_os_error());
-            }
-            before.assume_init()
-        };
-        let mut raw = before;
-        raw.c_lflag &= !(libc::ICANON | libc::ECHO | libc::ISIG);
-        (raw.c_cc[libc::VMIN], raw.c_cc[libc::VTIME]) = (1, 0);
+        let before = termios::tcgetattr(io::stdin())?;
+        let mut raw = before.clone();
+        raw.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
+        raw.special_codes[SpecialCodeIndex::VMIN] = 1;
+        raw.special_codes[SpecialCodeIndex::VTIME] = 0;
         set_modes(&raw).map(|()| Keys(before))
     }
 }
@@ -106,10 +100,6 @@ impl Drop for Keys {
     }
 }
 
-fn set_modes(modes: &libc::termios) -> io::Result<()> {
-    // SAFETY: tcsetattr only reads the value.
-    match unsafe { libc::tcsetattr(libc::STDIN_FILENO, libc::TCSANOW, modes) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
-    }
+fn set_modes(modes: &Termios) -> io::Result<()> {
+    Ok(termios::tcsetattr(io::stdin(), OptionalActions::Now, modes)?)
 }

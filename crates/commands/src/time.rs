@@ -1,19 +1,20 @@
 //! Times as people write them: ISO 8601, in UTC unless they say otherwise.
+use time::{Date, Duration, Month, UtcDateTime};
+
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
+/// The calendar repeats every 400 years.
+const CYCLE_MS: i64 = 146_097 * DAY_MS;
 
 /// Milliseconds since 1970 as `2026-03-01T08:30:00.000Z`.
 pub(crate) fn format(ms: i64) -> String {
-    let (days, rest) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
-    let mut year = 1970 + (days * 400).div_euclid(146_097) + 1;
-    while days_before(year, 1) > days {
-        year -= 1;
-    }
-    let month = (1..=12).rev().find(|month| days_before(year, *month) <= days).unwrap_or(1);
-    let day = days - days_before(year, month) + 1;
-    let (hour, minute, second) = (rest / HOUR_MS, rest / MINUTE_MS % 60, rest / 1000 % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", rest % 1000)
+    // A producer can set any timestamp, and the library ends at the year 9999.
+    let time = UtcDateTime::UNIX_EPOCH + Duration::milliseconds(ms % CYCLE_MS);
+    let year = i64::from(time.year()) + ms / CYCLE_MS * 400;
+    let (month, day) = (u8::from(time.month()), time.day());
+    let (hour, minute, second, ms) = time.as_hms_milli();
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
 /// Reads a date with or without a time, milliseconds since 1970, or a span before now such as `-15m`.
@@ -26,8 +27,9 @@ pub(crate) fn parse(text: &str, now_ms: i64) -> Option<i64> {
     }
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
     let [year, month, day] = numbers(date, '-')?[..] else { return None };
-    let first = days_before(year, month);
-    let is_date = (1..=12).contains(&month) && (1..=days_before(year, month + 1) - first).contains(&day);
+    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
+    let date = Date::from_calendar_date((year % 400) as i32, month, day.try_into().ok()?).ok()?;
+    let midnight_ms = date.midnight().as_utc().unix_timestamp() * 1000 + year / 400 * CYCLE_MS;
     let (time, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
     let ahead = match zone.split_at_checked(1) {
         None | Some(("Z", "")) => 0,
@@ -35,7 +37,7 @@ pub(crate) fn parse(text: &str, now_ms: i64) -> Option<i64> {
         Some(("-", span)) => -time_of_day(span)?,
         Some(_) => return None,
     };
-    is_date.then_some((first + day - 1) * DAY_MS + time_of_day(time)? - ahead)
+    Some(midnight_ms + time_of_day(time)? - ahead)
 }
 
 /// Reads `500ms`, `30s`, `15m`, `2h` or `7d` as milliseconds.
@@ -59,14 +61,6 @@ fn time_of_day(text: &str) -> Option<i64> {
 
 fn numbers(text: &str, separator: char) -> Option<Vec<i64>> {
     text.split(separator).map(|part| part.parse::<u16>().ok().map(i64::from)).collect()
-}
-
-/// The days from 1970 to the first of a month; month 13 is the next January.
-fn days_before(year: i64, month: i64) -> i64 {
-    // Years that begin with March have their leap day at the end.
-    let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    year * 365 + leap_days + (153 * month + 2) / 5 - 719_468
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Where counting begins and ends.
 //!
 //! Invariant: callgrind counts exactly while [`counted`] runs.
+#![allow(unsafe_code, reason = "callgrind finds a function by its exported name")]
 use anyhow::{Context, Result};
 
 /// How often a path is gone: first to warm up what is allocated or looked up once, then to be counted.

@@ -2,6 +2,7 @@
 //! table decide over some instructions.
 //!
 //! Invariant: nothing of this program needs to be unpredictable.
+#![allow(unsafe_code, reason = "replaces getrandom of the C library")]
 use std::ffi::{c_uint, c_void};
 
 /// What every random byte is.

@@ -8,7 +8,6 @@
 mod batches;
 mod client;
 mod counting;
-mod descriptors;
 mod entropy;
 mod partitions;
 mod parts;

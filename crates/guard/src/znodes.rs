@@ -1,7 +1,6 @@
 //! Creates, reads and watches of znodes from frame to frame, through the door of ZooKeeper; and the log applied to a tree.
 use crate::client::Client;
 use crate::counting::Rounds;
-use crate::descriptors;
 use crate::running::{self, Running};
 use anyhow::{Context, Result, ensure};
 use bytes::{Bytes, BytesMut};
@@ -21,7 +20,7 @@ const EVENTS: Rounds = Rounds { warm: 2, counted: 5 };
 /// How many watch one znode.
 const WATCHERS: usize = 1_000;
 /// Both ends of the watchers' connections, and what a node has open besides.
-const DESCRIPTORS: u64 = 2 * WATCHERS as u64 + 200;
+const DESCRIPTORS: usize = 2 * WATCHERS + 200;
 /// How many creates are in the log that is applied.
 const APPLIED: usize = 6_400;
 /// Bytes of a znode's data.
@@ -74,7 +73,11 @@ pub(crate) fn apply(folder: &Path) -> Result<u64> {
 
 /// A change of a znode that many sessions watch: what each of them costs.
 pub(crate) fn watch(folder: &Path) -> Result<u64> {
-    descriptors::need(DESCRIPTORS)?;
+    let available = base::Descriptors::raise()?.for_files();
+    anyhow::ensure!(
+        available >= DESCRIPTORS,
+        "{DESCRIPTORS} file descriptors are needed, but only {available} are available; raise ulimit -Hn"
+    );
     let mut setting = Setting::new(folder)?;
     let runtime = &setting.node.runtime;
     let mut watchers = runtime.block_on(connect_all(setting.address, WATCHERS))?;

@@ -1,5 +1,6 @@
 //! Owns `Text`: a string of the wire that shares the frame it was decoded from.
 //! Invariant: the bytes are valid UTF-8.
+#![allow(unsafe_code, reason = "text is validated as UTF-8 only once")]
 
 use std::borrow::Borrow;
 use std::fmt;

@@ -1,4 +1,5 @@
 //! A cheap, shared UTF-8 string: what protocol strings decode to.
+#![allow(unsafe_code, reason = "text is validated as UTF-8 only once")]
 
 use std::borrow::Borrow;
 use std::fmt;

@@ -1,5 +1,6 @@
 //! Reads an lz4 frame where it lies, with a context that a thread keeps. The library's own reader copies its input, makes new buffers for each
 //! frame, and takes a frame without an end for a whole one.
+#![allow(unsafe_code, reason = "calls liblz4")]
 use lz4::liblz4::{
     LZ4F_VERSION, LZ4F_createDecompressionContext, LZ4F_decompress, LZ4F_freeDecompressionContext,
     LZ4FDecompressionContext, check_error,

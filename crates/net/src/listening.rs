@@ -113,7 +113,7 @@ impl Sockets<TcpListener> {
                 accepted = second.accept() => accepted,
             },
         }?;
-        if Descriptors::of_process().is_ok_and(|all| all.is_reserved(&socket)) {
+        if Descriptors::of_process().is_reserved(&socket) {
             return Err(io::Error::other(format!(
                 "too many open files: {remote} is turned away, because logs need the last ones; raise the limit (ulimit -n, LimitNOFILE)"
             )));

@@ -2,6 +2,7 @@
 //!
 //! Several threads copy a write's path, and the last of them lets go of it. Memory of its own would cost more than applying the write, so a
 //! path of the usual length lies in place. The crates for short strings end at 23 bytes, which few paths keep to.
+#![allow(unsafe_code, reason = "text is validated as UTF-8 only once")]
 
 use std::borrow::{Borrow, Cow};
 use std::cmp::Ordering;

@@ -8,6 +8,7 @@
 //! Invariants: a socket is watched either here or by the runtime; a call that comes while a connection goes to rest, or
 //! rests, is never lost, because both are decided under the connection's lock; a call may come for one that doesn't rest (any
 //! more), which means nothing.
+#![allow(unsafe_code, reason = "registers a descriptor with the runtime")]
 use crate::connection::{Connection, SessionInfo};
 use crate::door::Door;
 use base::Mutex;

@@ -17,7 +17,7 @@ pub(crate) fn starts_a_node() -> bool {
 
 /// Whether the process has a terminal to itself; one in the background would be stopped by a question.
 fn is_typed() -> bool {
-    // SAFETY: both calls only read numbers of this process.
-    let is_in_front = unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) == libc::getpgrp() };
+    let is_in_front =
+        rustix::termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group == rustix::process::getpgrp());
     is_in_front && io::stderr().is_terminal()
 }

@@ -280,10 +280,11 @@ async fn attend(id: u16, mut child: Child, mut stop: watch::Receiver<u32>, event
 }
 
 fn terminate(child: &Child) {
-    let Some(pid) = child.id().and_then(|pid| libc::pid_t::try_from(pid).ok()) else { return };
-    // SAFETY: the process was not waited for yet, or it would have no id here, so the id is still its own.
-    if unsafe { libc::kill(pid, libc::SIGTERM) } != 0 {
-        tracing::warn!(pid, error = %std::io::Error::last_os_error(), "a node takes no signal");
+    use rustix::process::{Pid, Signal, kill_process};
+    // A child that has been reaped has no ID, so this ID cannot belong to another process.
+    let Some(pid) = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?)) else { return };
+    if let Err(error) = kill_process(pid, Signal::TERM) {
+        tracing::warn!(pid = child.id(), %error, "cannot send SIGTERM to a node");
     }
 }
 

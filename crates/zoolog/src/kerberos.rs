@@ -2,6 +2,7 @@
 //! to a KDC.
 //!
 //! Invariant: only the mechanism Kerberos is taken, whatever else the library has.
+#![allow(unsafe_code, reason = "calls the GSSAPI library")]
 use base::Mutex;
 use libgssapi::context::{SecurityContext, ServerCtx};
 use libgssapi::credential::Cred;

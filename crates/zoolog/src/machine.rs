@@ -1,12 +1,11 @@
 //! What the process asks of the machine itself: its name and addresses, more open files, which signals it was started to ignore.
+#![allow(unsafe_code, reason = "getaddrinfo, sigaction and pre_exec have no safe form")]
 use base::{Descriptors, SparingDisk, World};
-use std::ffi::{CStr, CString};
+use std::ffi::CStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
 use std::{io, ptr};
 
-/// The longest host name that systems have, and its end mark.
-const HOST_NAME_BYTES_MAX: usize = 256;
 /// A port to name where none is used.
 const ANY_PORT: u16 = 9;
 
@@ -15,7 +14,7 @@ const ANY_PORT: u16 = 9;
 /// # Errors
 /// The machine's own name does not resolve.
 pub(crate) fn canonical_host_name() -> io::Result<String> {
-    let name = host_name()?;
+    let name = rustix::system::uname().nodename().to_owned();
     // SAFETY: an all-zero addrinfo is what hints begin with: every pointer null, every number 0.
     let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
     hints.ai_flags = libc::AI_CANONNAME;
@@ -42,7 +41,7 @@ pub(crate) fn canonical_host_name() -> io::Result<String> {
 
 /// Whether a name is this machine's own, in its short or its full form.
 pub(crate) fn is_own_name(name: &str) -> bool {
-    let short = host_name().ok().and_then(|own| own.into_string().ok());
+    let short = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
     let is_same = |own: &str| own.eq_ignore_ascii_case(name);
     short.is_some_and(|own| is_same(&own)) || canonical_host_name().is_ok_and(|own| is_same(&own))
 }
@@ -59,16 +58,6 @@ pub(crate) fn has_address(host: &str) -> bool {
         socket.local_addr()
     });
     chosen.is_ok_and(|chosen| chosen.ip() == address)
-}
-
-fn host_name() -> io::Result<CString> {
-    let mut buffer = [0_u8; HOST_NAME_BYTES_MAX];
-    // SAFETY: the buffer is writable for its whole length.
-    if unsafe { libc::gethostname(buffer.as_mut_ptr().cast(), buffer.len()) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    let length = buffer.iter().position(|byte| *byte == 0).unwrap_or(buffer.len());
-    CString::new(&buffer[..length]).map_err(io::Error::other)
 }
 
 /// The machine, for a process that may have any number of partitions.
@@ -99,9 +88,8 @@ pub(crate) fn end_with_parent(command: &mut tokio::process::Command) {
     #[cfg(target_os = "linux")]
     // SAFETY: prctl is safe to call between fork and exec, and touches nothing but the new process itself.
     unsafe {
-        command.pre_exec(|| match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM as libc::c_ulong) {
-            0 => Ok(()),
-            _ => Err(io::Error::last_os_error()),
+        command.pre_exec(|| {
+            Ok(rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM))?)
         });
     }
     #[cfg(not(target_os = "linux"))]
@@ -130,6 +118,6 @@ mod tests {
     fn open_files_are_raised_to_the_hard_limit() {
         let limit = Descriptors::raise().expect("the limit can be set");
         assert!(limit.for_files() > 0);
-        assert_eq!(Descriptors::of_process().expect("the limit").for_files(), limit.for_files());
+        assert_eq!(Descriptors::of_process().for_files(), limit.for_files());
     }
 }

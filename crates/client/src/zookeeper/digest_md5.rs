@@ -6,16 +6,20 @@ use security::Secret;
 const REALM: &str = "zk-sasl-md5";
 const URI: &str = "zookeeper/zk-sasl-md5";
 
+fn md5_hex(input: impl AsRef<[u8]>) -> String {
+    format!("{:032x}", u128::from_be_bytes(Md5::digest(input).into()))
+}
+
 /// The response to a challenge, and what a server that knows the password answers to it. `None` if it is no challenge.
 pub(super) fn respond(challenge: &[u8], name: &str, password: &Secret) -> Option<(String, String)> {
     let parts = std::str::from_utf8(challenge).ok()?.split(',');
     let nonce = parts.map(str::trim).find_map(|part| part.strip_prefix("nonce=\"")?.strip_suffix('"'))?;
     let own = format!("{:032x}", u128::from_le_bytes(SystemRandom.bytes16()));
     let user = Md5::digest([hashed_form(name), REALM.into(), hashed_form(password.expose())].join(&b':'));
-    let key = Md5::digest([&user[..], nonce.as_bytes(), own.as_bytes()].join(&b':'));
+    let key = md5_hex([&user[..], nonce.as_bytes(), own.as_bytes()].join(&b':'));
     let proof = |verb: &str| {
-        let action = Md5::digest(format!("{verb}:{URI}"));
-        format!("{:x}", Md5::digest(format!("{key:x}:{nonce}:00000001:{own}:auth:{action:x}")))
+        let action = md5_hex(format!("{verb}:{URI}"));
+        md5_hex(format!("{key}:{nonce}:00000001:{own}:auth:{action}"))
     };
     let quoted = name.replace('\\', r"\\").replace('"', r#"\""#);
     let response = format!(

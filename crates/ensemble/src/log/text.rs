@@ -1,5 +1,6 @@
 //! Reads the texts of headers. Every follower reads several for each write, and nearly all are a few letters or digits: these take a short way,
 //! and the others that of the standard library.
+#![allow(unsafe_code, reason = "text is validated as UTF-8 only once")]
 
 /// The bytes as text, if they are UTF-8.
 #[inline(always)]

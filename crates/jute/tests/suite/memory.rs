@@ -1,4 +1,5 @@
 //! Owns the count of the memory that this thread asks for, so that tests can bound what hostile bytes cost.
+#![allow(unsafe_code, reason = "an allocator that counts")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

@@ -1,5 +1,6 @@
 //! Input made to hurt: truncations and lies about lengths, for every message in every version, with the memory that
 //! decoding takes counted by the allocator.
+#![allow(unsafe_code, reason = "an allocator that counts")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

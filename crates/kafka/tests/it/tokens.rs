@@ -6,7 +6,7 @@ use crate::wire::{Client, ask};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ensemble::Coordinator;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use kafka_wire::messages::create_delegation_token::CreatableRenewers;
 use kafka_wire::messages::{
     CreateAclsRequest, CreateDelegationTokenRequest, CreateDelegationTokenResponse,

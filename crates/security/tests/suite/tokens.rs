@@ -5,7 +5,7 @@ use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{self as ways, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use security::Proof;
 use security::jwt::{BadToken, Bearer, KeySet, KeySetError, Signer, TokenRules};
 use security::sasl::oauthbearer::OAuthBearerServer;

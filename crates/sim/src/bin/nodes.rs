@@ -3,6 +3,7 @@
 //!
 //! Every seed runs in a process of its own, because hash tables take their order from random keys and runtimes theirs from counters of the
 //! process; this binary answers for the machine's randomness itself (see [`getrandom`]), so that a seed always runs the same.
+#![allow(unsafe_code, reason = "replaces getrandom of the C library")]
 use clap::Parser;
 use sim::nodes::{Leg, Mutant, Options, panics, run, tour};
 use std::collections::VecDeque;

@@ -1,10 +1,6 @@
 //! How ZooKeeper's Java prints numbers, addresses and dates, because scripts parse them.
 use std::net::{IpAddr, SocketAddr};
-
-const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-const MONTHS: [&str; 12] =
-    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-const MS_PER_DAY: i64 = 86_400_000;
+use time::{Duration, UtcDateTime};
 
 /// Appends formatted text to a string, which cannot fail.
 macro_rules! put {
@@ -43,34 +39,10 @@ pub(super) fn java_address(address: SocketAddr) -> String {
 
 /// A time as `Date.toString` prints it in UTC: `Sat Nov 22 18:07:00 UTC 2025`.
 pub fn java_date(wall_ms: i64) -> String {
-    let days = wall_ms.div_euclid(MS_PER_DAY);
-    let seconds = wall_ms.rem_euclid(MS_PER_DAY) / 1000;
-    let (year, month, day) = civil(days);
-    let mut text = String::new();
-    put!(
-        text,
-        "{} {} {day:02} {:02}:{:02}:{:02} UTC {year}",
-        DAYS[days.rem_euclid(7) as usize],
-        MONTHS[(month - 1) as usize],
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    );
-    text
-}
-
-/// Year, month (1 to 12) and day of the month of a day counted from 1970-01-01, in the Gregorian calendar.
-fn civil(days: i64) -> (i64, i64, i64) {
-    // The year is taken to begin in March, so that the leap day is its last.
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let day_of_era = days.rem_euclid(146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    (era * 400 + year_of_era + i64::from(month <= 2), month, day)
+    let time = UtcDateTime::UNIX_EPOCH.saturating_add(Duration::milliseconds(wall_ms));
+    let (weekday, month) = (time.weekday().to_string(), time.month().to_string());
+    let (hour, minute, second) = time.as_hms();
+    format!("{weekday:.3} {month:.3} {:02} {hour:02}:{minute:02}:{second:02} UTC {}", time.day(), time.year())
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 //! `--run-as`: a process that was started as root hands its folders to a user and goes on as that one, since volumes come as root's.
+#![allow(unsafe_code, reason = "only the C library changes the user of all threads")]
 use crate::config::NodeConfig;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
@@ -6,8 +7,7 @@ use std::path::Path;
 
 /// Does nothing for anybody but root.
 pub(crate) fn run_as(user: u32, config: &NodeConfig) -> Result<(), String> {
-    // SAFETY: the call has no arguments and cannot fail.
-    if unsafe { libc::geteuid() } != 0 {
+    if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
     for folder in config.folders() {

@@ -1,4 +1,5 @@
 //! A zoolog process that a test owns.
+#![allow(unsafe_code, reason = "resets and sends signals")]
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;

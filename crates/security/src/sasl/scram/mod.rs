@@ -5,7 +5,7 @@ mod credential;
 mod messages;
 mod server;
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
 pub(super) use client::ScramClient;
