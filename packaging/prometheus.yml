@@ -1,6 +1,6 @@
-# Prometheus for a Zoolog cluster: scrapes /metrics of every node and sets the labels that ready-made boards demand.
+# Prometheus for a Zoolog cluster: scrapes /metrics of every node and sets the labels that existing dashboards require.
 #
-# Name your nodes below `targets`. The labels are those of Confluent's boards (job, env), Grafana Labs' (kafka_cluster) and Strimzi's (namespace,
+# List your nodes under `targets`. The labels are those of Confluent's dashboards (job, env), Grafana Labs' (kafka_cluster) and Strimzi's (namespace,
 # strimzi_io_cluster, kubernetes_pod_name).
 global:
   scrape_interval: 15s
@@ -8,7 +8,7 @@ global:
 rule_files: [alerts.yml]
 
 scrape_configs:
-  # One scrape serves the boards of both worlds; each job is the same nodes under the name that its boards look for.
+  # Both jobs scrape the same nodes, under the job names that ZooKeeper and Kafka dashboards expect.
   - job_name: kafka-broker
     static_configs: &nodes
       - targets: ["localhost:8080"]

@@ -24,9 +24,9 @@ struct Arguments {
 /// One subcommand each.
 #[derive(Subcommand)]
 enum Command {
-    /// What a node costs: start, memory, writes per flush, a million znodes
+    /// Measure a node's startup time, memory, writes per fsync and a tree of a million znodes
     Cost(cost::Arguments),
-    /// The server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi
+    /// Compare the server with Apache ZooKeeper, Apache Kafka, etcd and Nisshi
     Peers(peers::Arguments),
     /// Write the pages and plots again from the figures of earlier runs
     Report(peers::ReportArguments),

@@ -30,7 +30,7 @@ def test_a_new_cluster_has_the_highest_levels(node):
 def test_levels_go_down_and_up_and_lie_in_the_tree(node):
     assert "was downgraded to 1" in tool(node, "downgrade", "--feature", "transaction.version=1")
     assert "was disabled" in tool(node, "disable", "--feature", "share.version")
-    assert "Its levels are 0 to 2" in tool(node, "upgrade", "--feature", "transaction.version=3")
+    assert "Supported levels are 0 to 2" in tool(node, "upgrade", "--feature", "transaction.version=3")
     assert "was upgraded to 2" in tool(node, "upgrade", "--feature", "transaction.version=2")
     assert levels(node) == {**HIGHEST, "share.version": 0}
     client = KazooClient(hosts=node.zk)

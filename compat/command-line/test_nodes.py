@@ -35,10 +35,10 @@ def test_a_server_that_is_away_or_another_one_is_named(node):
     assert node.kafka in zoolog.fails(1, "ls", "--zk", node.kafka, "--timeout", 5)
     node.stop()
     for words in (["ls"], ["topic", "list"], ["status"], ["status", "--wait", 1]):
-        assert "no server listens there" in zoolog.fails(1, *words)
+        assert "connection refused" in zoolog.fails(1, *words)
     with zoolog.start("status", "--wait") as status:
         node.start()
-        assert status.line().split() == ["status", "well"]
+        assert status.line().split() == ["status", "healthy"]
 
 
 def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken(new_node):
@@ -55,7 +55,8 @@ def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken
         assert sorted(zoolog("read", "t").splitlines()) == sorted(lines)
         wait_until(lambda: [row["node"] for row in zoolog.json("node", "list") if row["kafka"]] == [1, 2], what="two brokers")
         status = json.loads(zoolog.run("status", "-o", "json", code=1).stdout)
-        assert (status["status"], status["brokers"]) == ("unwell", [1, 2]) and status["under_replicated"] >= 3
+        assert (status["status"], status["healthy"], status["brokers"]) == ("unwell", False, [1, 2])
+        assert status["under_replicated"] >= 3
         version = zoolog("--version").split()[1]
         assert [(node["version"], node["registered"]) for node in status["nodes"]] == [(version, n < 3) for n in (1, 2, 3)]
         assert {node["level"] for node in status["nodes"]} == {status["cluster_level"]}
@@ -108,8 +109,8 @@ def test_both_doors_are_entered_with_tls_and_logins(new_node, tmp_path):
     assert "offers SCRAM-SHA-256" in ann.fails(1, "read", "t", "--ca", certificate, "--mechanism", "PLAIN")
     assert "DIGEST-MD5" in ann.fails(2, "get", "/a", "--ca", certificate, "--mechanism", "SCRAM-SHA-256")
     ann.variables["ZOOLOG_PASSWORD"] = "wrong"
-    assert "ann cannot log in" in ann.fails(1, "read", "t", "--ca", certificate)
-    assert "ann cannot log in" in ann.fails(1, "get", "/a", *sasl)
+    assert "authentication failed for ann" in ann.fails(1, "read", "t", "--ca", certificate)
+    assert "authentication failed for ann" in ann.fails(1, "get", "/a", *sasl)
 
     properties = tmp_path / "client.properties"
     properties.write_text(

@@ -52,7 +52,7 @@ def test_a_configuration_is_checked_and_nothing_is_started(tmp_path):
 
 
 def test_a_mistyped_level_is_refused(tmp_path):
-    assert "debg is neither a level" in Zoolog().fails(2, "serve", "--log-level", "debg", tmp_path / "never-read")
+    assert "debg is neither a log level" in Zoolog().fails(2, "serve", "--log-level", "debg", tmp_path / "never-read")
 
 
 def test_a_person_is_asked_before_a_node_starts_in_a_new_folder(tmp_path):
@@ -93,7 +93,7 @@ def test_a_cluster_for_trying_out_says_and_writes_what_people_read(tmp_path):
 
 
 @pytest.mark.parametrize(("sent", "said"), [
-    (b"GET / HTTP/1.1\r\n\r\n", "an HTTP request"), (b"\x16\x03\x01\x02\x00", "a TLS handshake"), (b"ruok", "a four-letter word"),
+    (b"GET / HTTP/1.1\r\n\r\n", "an HTTP request"), (b"\x16\x03\x01\x02\x00", "a TLS handshake"), (b"ruok", "a four-letter command"),
 ])
 def test_another_protocol_at_the_kafka_port_is_named(node, sent, said):
     host, port = node.kafka.split(":")

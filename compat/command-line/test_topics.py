@@ -20,9 +20,9 @@ def records(zoolog, *words):
 
 def test_a_cluster_that_serves_is_well(zoolog, servers):
     status = zoolog.json("status", "--wait")
-    assert (status["status"], status["problems"], status["offline"]) == ("well", [], 0)
+    assert (status["status"], status["healthy"], status["problems"], status["offline"]) == ("well", True, [], 0)
     assert [server["server"] for server in status["zookeeper"]] == servers.zk.split(",")
-    assert zoolog("status", "--wait").split()[:2] == ["status", "well"]
+    assert zoolog("status", "--wait").split()[:2] == ["status", "healthy"]
     assert [node["node"] for node in zoolog.json("node", "list") if node["kafka"]] == status["brokers"]
 
 

@@ -10,10 +10,10 @@ def test_a_znode_from_its_creation_to_its_end(zoolog, kazoo, name):
     path = f"/{name}/a/b"
     assert "--parents" in zoolog.fails(3, "create", path)
     assert zoolog("create", "-p", path, "one") == f"Created {path}\n"
-    assert "exists already" in zoolog.fails(1, "create", path)
+    assert "already exists" in zoolog.fails(1, "create", path)
     assert (kazoo.get(path)[0], zoolog("get", path)) == (b"one", "one\n")
     zoolog("set", path, "-", "--if-version", 0, stdin=b"\xff\x00")
-    assert "another version" in zoolog.fails(1, "set", path, "x", "--if-version", 0)
+    assert "version mismatch" in zoolog.fails(1, "set", path, "x", "--if-version", 0)
     data, stat = kazoo.get(path)
     assert data == zoolog.run("get", path, "--raw").stdout == b"\xff\x00"
     shown = zoolog.json("get", path)
@@ -28,7 +28,7 @@ def test_a_znode_from_its_creation_to_its_end(zoolog, kazoo, name):
     assert zoolog("rm", "-ry", f"/{name}") == f"Deleted /{name} and 4 below it\n"
     for words in (["get", path], ["ls", path], ["set", path, "x"], ["rm", "-y", path], ["rm", "-ry", path]):
         assert "no such znode" in zoolog.fails(3, *words)
-    assert "begins with /" in zoolog.fails(2, "get", "a")
+    assert "must start with /" in zoolog.fails(2, "get", "a")
     zoolog.fails(2, "rm", "-ry", "/")
 
 
@@ -53,7 +53,7 @@ def test_a_login_opens_what_an_acl_closes(zoolog, name):
     del zoolog.variables["ZOOLOG_PASSWORD"]
     assert "ZOOLOG_PASSWORD" in zoolog.fails(2, "get", f"/{name}/closed", "--user", "ann")
     with Person(zoolog, "set", f"/{name}/closed", "--acl", "world:anyone:r", "--user", "ann") as person:
-        person.sees("Password of ann: ")
+        person.sees("Password for ann: ")
         person.types("secret\n")
         assert "secret" not in person.sees("Changed")
     assert zoolog("get", f"/{name}/closed") == "hers\n"

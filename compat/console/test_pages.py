@@ -96,7 +96,7 @@ def test_a_burst_leaves_no_gap_in_the_live_list(console, cluster):
     topics.produce(cluster.kafka, "burst", [(None, b"%d" % number) for number in range(1, 80)], linger_ms=200)
     expect(values.first).to_have_text("79")
     if values.count() < 80:
-        press(page, "Look further")
+        press(page, "Search further")
     expect(values).to_have_text([str(number) for number in reversed(range(80))])
 
 
@@ -104,14 +104,14 @@ def test_offsets_move_only_while_a_group_rests(console):
     page = console("groups")
     page.get_by_role("link", name="fulfilment").click()
     expect(page.get_by_text("fulfilment-1", exact=True)).to_have_count(7)
-    press(page, "Move offsets")
-    submit(page, "Move")
-    expect(page.get_by_role("alert")).to_contain_text("has members")
+    press(page, "Reset offsets")
+    submit(page, "Reset")
+    expect(page.get_by_role("alert")).to_contain_text("has active members")
     page = console("groups?name=billing")
     expect(page.get_by_text("nobody")).to_have_count(6)
-    press(page, "Move offsets")
-    page.get_by_label("Move to").select_option("newest")
-    submit(page, "Move")
+    press(page, "Reset offsets")
+    page.get_by_label("Reset to").select_option("newest")
+    submit(page, "Reset")
     expect(page.locator(".metered")).to_have_text(["0"] * 6)
 
 
@@ -125,7 +125,7 @@ def test_the_tree_is_live_and_a_znode_has_a_history(console, shop):
     press(page, "Edit")
     shop.zk.set("/live", b"second")
     submit(page, "Save", text="mine")
-    expect(page.get_by_role("alert")).to_contain_text("somebody has changed it")
+    expect(page.get_by_role("alert")).to_contain_text("modified by another client")
     press(page, "Cancel")
     expect(page.locator("pre.value")).to_have_text("second")
     press(page, "Edit")
@@ -139,7 +139,7 @@ def test_the_tree_is_live_and_a_znode_has_a_history(console, shop):
     with page.expect_download() as saved:
         press(page, "Export")
     press(page, "Delete")
-    page.get_by_label("Also everything below it").check()
+    page.get_by_label("Also delete all descendants").check()
     submit(page, "Delete")
     expect(page.get_by_role("treeitem", name="live")).to_have_count(0)
     press(page, "Import")
@@ -183,7 +183,7 @@ def test_a_digest_opens_what_names_it(console):
     page = console("znodes?name=/shop/vault")
     expect(page.get_by_role("alert").first).to_contain_text("not permitted")
     press(page, "Log in")
-    page.get_by_label("Only as a digest").check()
+    page.get_by_label("Use only for znode digest").check()
     submit(page, "Log in", name="ann", password="secret")
     expect(page.locator("pre.value")).to_have_text("gold")
 
@@ -198,7 +198,7 @@ def test_a_node_with_logins_asks_for_one(visit, new_console_node):
     })
     page = visit(node, "topics")
     page.get_by_label("Name").fill("ann")
-    for password, shown in [("wrong", "The name or the password is wrong."), ("secret", "__znodes")]:
+    for password, shown in [("wrong", "Invalid username or password."), ("secret", "__znodes")]:
         page.get_by_label("Password").fill(password)
         page.keyboard.press("Enter")
         expect(page.get_by_text(shown)).to_be_visible()

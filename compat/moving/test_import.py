@@ -95,7 +95,7 @@ def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
     first = owned(Import(tmp_path, file, "--from-kafka", old))
     first.says("3 partitions")
     first.close()
-    assert "holds partitions" in zoolog("serve", file, "--override", "clientPort=0").stderr, "no node starts on half a copy"
+    assert "contains partitions" in zoolog("serve", file, "--override", "clientPort=0").stderr, "no node starts on half a copy"
 
     second = owned(Import(tmp_path, file, "--from-kafka", old))
     create(old, "paid")
@@ -109,7 +109,7 @@ def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
             end(PATIENCE)
     sender.end()
     second.says("6 partitions")
-    second.says("both ends are equal")
+    second.says("caught up")
     second.interrupt()
     assert "transactions are open in paid-0" in zoolog("import", file, "--from-kafka", old, "--finish").stderr
     payer.commit_transaction(PATIENCE)
@@ -118,8 +118,8 @@ def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
     limit = ConfigEntry("max.message.bytes", "77777", incremental_operation=AlterConfigOpType.SET)
     results(admin.incremental_alter_configs([ConfigResource(ResourceType.TOPIC, "paid", incremental_configs=[limit])]))
     said = succeeded("import", file, "--from-kafka", old, "--finish")
-    assert "1 ACL" in said and "the offsets of 3 groups" in said and "set them anew for User:ann" in said, said
-    assert "it holds data" in zoolog("import", file, "--from-kafka", old).stderr
+    assert "1 ACL" in said and "the offsets of 3 groups" in said and "set them again for User:ann" in said, said
+    assert "it contains data" in zoolog("import", file, "--from-kafka", old).stderr
 
     new = owned(node_on(tmp_path, file)).start().kafka
     for topic in ("orders", "paid"):
@@ -141,7 +141,7 @@ def test_a_running_zookeeper_is_followed_until_it_stops(owned, kazoo, tmp_path):
     old = owned(ZooKeeperPlace(first, 1, {1: first + 2}))
     old.configure({"standaloneEnabled": "false"})
     new = owned(ZooKeeperPlace(first + 1))
-    assert "no leader lets an observer in" in zoolog("import", new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}").stderr
+    assert "no leader accepted an observer connection" in zoolog("import", new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}").stderr
     old.start_apache()
     client = kazoo(f"{old.address},{new.address}")
     client.create("/app/alive", b"yes", ephemeral=True, makepath=True)
@@ -149,21 +149,21 @@ def test_a_running_zookeeper_is_followed_until_it_stops(owned, kazoo, tmp_path):
     creator.progress(50)
     following = owned(Import(tmp_path, new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}"))
     following.says("znodes copied")
-    following.says("both ends are equal")
+    following.says("caught up")
     following.close()
     creator.progress(20)
     creator.end()
     following = owned(Import(tmp_path, new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}"))
-    following.says("went on from zxid")
-    following.says("both ends are equal")
+    following.says("resumed from zxid")
+    following.says("caught up")
     old.end_apache("kill")
-    following.says("the leader is gone")
+    following.says("the leader disconnected")
     old.start_apache()
-    wait_until(lambda: following.output.read_text().count("stop the old servers") == 2, PATIENCE, "the next leader")
+    wait_until(lambda: following.output.read_text().count("stop the source servers") == 2, PATIENCE, "the next leader")
     wait_until(lambda: client.connected, PATIENCE, "a connection")
     client.create("/after-the-election")
     old.end_apache()
-    wait_until(lambda: following.output.read_text().count("the leader is gone") == 2, PATIENCE, "the end")
+    wait_until(lambda: following.output.read_text().count("the leader disconnected") == 2, PATIENCE, "the end")
     following.interrupt()
     following.says("digest equals the leader's")
 

@@ -174,7 +174,7 @@ def test_a_kafka_moves_in_with_its_zookeeper(owned, nodes):
     zookeeper, kafka, load = kafka_with_zookeeper(owned, "/old")
     kafka.end_apache()
     zookeeper.end_apache()
-    assert "used as they lie" in succeeded("import", "--check", zookeeper.data, *kafka.dirs)
+    assert "used in place" in succeeded("import", "--check", zookeeper.data, *kafka.dirs)
     if nodes == 1:
         (zookeeper.data / "myid").unlink()
         del zookeeper.settings["server.7"]

@@ -25,7 +25,7 @@ def unpacked(name, folder):
     ("sample", "data", "said"),
     [
         ("zookeeper-3.9", "data", ["127 znodes, 2 sessions with 2 ephemerals, up to zxid 0x200000014", "digest equals Apache's"]),
-        ("zookeeper-3.3", "invalidsnap", ["2114 znodes, 1 session", "snapshot.639, not snapshot.83f, which is cut short"]),
+        ("zookeeper-3.3", "invalidsnap", ["2114 znodes, 1 session", "snapshot.639, not snapshot.83f, which is truncated"]),
         ("zookeeper-3.3", "buffersize/create", ["read from snapshot.0"]),
         ("zookeeper-3.3", "buffersize/set", ["read from snapshot.0"]),
         ("zookeeper-3.3", "buffersize/snapshot", ["read from snapshot.2"]),
@@ -61,7 +61,7 @@ def test_kraft_is_served(owned, kazoo, tmp_path):
     folder = unpacked("kafka-4.3", tmp_path)
     rehearsal = succeeded("import", "--check", folder / "d1", folder / "d2")
     assert "5 topics with 16 partitions" in rehearsal and "2 ACLs, 1 SCRAM credential" in rehearsal, rehearsal
-    assert "which no folder holds" in zoolog("import", "--check", folder / "d1").stderr
+    assert "no log directory contains the data" in zoolog("import", "--check", folder / "d1").stderr
     node = owned(node_on(folder, on_free_ports(folder)[0])).start(START_SECONDS)
     assert_records(node, 6001)
     found = dump(kazoo(node.zk), "/config/ips")

@@ -54,7 +54,7 @@ def test_there_and_back_again(owned, kazoo, how, compression, logs_apart):
     assert any(file.name.endswith(compression) for file in old_files)
     node = place.zoolog().wait_ready(START_SECONDS)
     creator.progress(50)
-    assert "took over Apache ZooKeeper's data" in node.said()
+    assert "migrated Apache ZooKeeper's data" in node.said()
     assert (client.client_id, quiet_part(client)) == (session, before)
     stranger = kazoo(place.address)
     assert not stranger.Lock("/app/lock").acquire(blocking=False)
@@ -89,9 +89,9 @@ def test_what_the_old_server_writes_later_is_not_passed_over(owned, kazoo):
     kazoo(place.address).create("/later")
     (place.data / "zookeeper_server.pid").write_text(str(place.process.pid))
     elsewhere = ["serve", place.file, "--override", "clientPort=0", "--override", "listeners="]
-    assert "has written here since" in zoolog(*elsewhere).stderr
+    assert "has written to this directory since" in zoolog(*elsewhere).stderr
     shutil.rmtree(place.data / "__znodes-0")
-    assert f"runs as process {place.process.pid}" in zoolog(*elsewhere).stderr
+    assert f"is running as process {place.process.pid}" in zoolog(*elsewhere).stderr
     place.end_apache("kill")
     place.zoolog().wait_ready(START_SECONDS)
     assert kazoo(place.address).exists("/later")

@@ -62,7 +62,7 @@ def test_kafka_clients_are_who_the_rules_make_of_their_tickets(new_node, realm, 
             options=[f"-Djava.security.krb5.conf={realm.configuration}"], check=False, merge=True).stdout
 
     assert " User:APP_HOST " in token("app/host")
-    assert f"no rule gives bob@{kdc.REALM} a name" in token("bob")
+    assert f"no principal mapping rule matches bob@{kdc.REALM}" in token("bob")
     assert "Authentication failed with SASL mechanism GSSAPI" in token("ann", service="other")
 
 

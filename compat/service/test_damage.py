@@ -47,7 +47,7 @@ def test_a_damaged_single_node_waits_for_its_operator(new_node) -> None:
     with pytest.raises(NodeError, match=r"ended at its start with 1\b") as refused:
         node.start()
     assert _files(node) == before, "a file has changed"
-    assert f"{log} can't be read from byte" in str(refused.value)
+    assert f"cannot read {log} at byte" in str(refused.value)
     # The bit is mended by hand.
     _flip(log, position)
     node.start()
@@ -57,7 +57,7 @@ def test_a_damaged_single_node_waits_for_its_operator(new_node) -> None:
     _flip(log, position)
     with pytest.raises(NodeError) as refused:
         node.start()
-    acceptance = re.search(r"create the empty file (\S+) and start again", str(refused.value))
+    acceptance = re.search(r"create the empty file (\S+) and restart", str(refused.value))
     assert acceptance
     Path(acceptance[1]).touch()
     node.start()

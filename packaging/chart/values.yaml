@@ -1,22 +1,22 @@
 image:
-  # Where you have pushed what `cargo xtask package image` builds.
+  # The repository to which you pushed the image from `cargo xtask package image`.
   repository: zoolog
-  # The chart's appVersion unless it is set.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# How many nodes there are, and how many of them vote: those with the lowest numbers.
+# The number of nodes and of voters. The nodes with the lowest IDs are the voters.
 replicas: 3
 voters: 3
 
-# Keys of zoo.cfg and server.properties, such as `num.partitions: "3"`. They count more than the chart's own.
+# Keys of zoo.cfg and server.properties, such as `num.partitions: "3"`. They override the chart's defaults.
 settings: {}
 
-# What Kafka clients are told. $HOST is the address of the pod, $POD_NAME its name.
+# The addresses advertised to Kafka clients. $HOST is the address of the pod, $POD_NAME its name.
 advertisedListeners: PLAINTEXT://$HOST:9092
 
-# A Secret whose files are mounted at /etc/zoolog/secrets. The node reads its file zoolog.properties, too, if there is one.
+# A Secret whose files are mounted at /etc/zoolog/secrets. If it contains zoolog.properties, the node also loads that file.
 secretName: ""
 
 storage:

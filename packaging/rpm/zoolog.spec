@@ -23,7 +23,7 @@ root=
 @PREPARE@
 
 %preun
-# The data and its user stay.
+# The data and the zoolog user are kept.
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl disable --now zoolog.service || true
 fi

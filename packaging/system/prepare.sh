@@ -1,4 +1,4 @@
-# Makes the user and its folders. Both packages run this after their files are in place; `root` is empty but in an installation elsewhere.
+# Creates the user and its directories. Both packages run this after their files are in place; `root` is empty unless installing into another root.
 if ! grep -q '^zoolog:' "$root/etc/passwd"; then
     useradd ${root:+--prefix "$root"} --system --user-group --no-create-home --home-dir /var/lib/zoolog --shell /usr/sbin/nologin zoolog
 fi
@@ -8,10 +8,10 @@ if [ ! -d "$root/var/lib/zoolog" ]; then
     chmod 750 "$root/var/lib/zoolog"
     chown "$ids" "$root/var/lib/zoolog"
 fi
-# The configuration may come to hold passwords.
+# The configuration may contain passwords.
 chgrp "${ids#*:}" "$root/etc/zoolog"
 chmod 750 "$root/etc/zoolog"
-# No node is started or restarted: the nodes of a cluster take turns, which only their operator can see to.
+# No node is started or restarted: the operator must do a rolling restart.
 if [ -z "$root" ] && [ -d /run/systemd/system ]; then
     systemctl daemon-reload || true
 fi

@@ -38,12 +38,10 @@ impl Catalog {
     pub(crate) async fn open(entrances: Entrances, registry: Registry) -> Result<Catalog> {
         let tree = match (entrances.names_zookeeper, entrances.names_kafka) {
             (true, _) => Tree::Session(session(&entrances).await?),
-            (false, true) => {
-                Tree::Absent("--kafka is given without --zk; name the ZooKeeper side, too".to_owned())
-            }
+            (false, true) => Tree::Absent("--kafka is given without --zk; specify both".to_owned()),
             (false, false) => session(&entrances).await.map_or_else(
                 |error| {
-                    crate::output::note(&format!("declarations are not looked up: {error}"));
+                    crate::output::note(&format!("cannot load declarations: {error}"));
                     Tree::Absent(error.to_string())
                 },
                 Tree::Session,
@@ -72,7 +70,7 @@ impl Catalog {
         let path = child_of(tree::TABLES, name);
         if let Some(znode) = self.tree.get(&path).await? {
             return serde_json::from_str(&znode.text)
-                .with_context(|| format!("{path} is no declaration; correct or DROP it"));
+                .with_context(|| format!("{path} is not a valid declaration; correct or DROP it"));
         }
         let job = self.tree.get(&child_of(tree::JOBS, name)).await?;
         Ok(job.and_then(|znode| Job::read(&znode.text).ok()?.output))

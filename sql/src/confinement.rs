@@ -30,7 +30,7 @@ pub(crate) fn enter(limits: &Limits) -> Result<()> {
     let mib = limits.max_memory;
     LAST_WORDS.get_or_init(|| {
         format!(
-            "zoolog: the query needs more than {mib} MiB of memory; let it keep less, or raise --max-memory\n"
+            "zoolog: the query needs more than {mib} MiB of memory; reduce its state or raise --max-memory\n"
         )
     });
     let bytes = mib.saturating_mul(1 << 20).saturating_add(OWN_BYTES);
@@ -42,7 +42,7 @@ pub(crate) fn enter(limits: &Limits) -> Result<()> {
             libc::setrlimit(libc::RLIMIT_DATA, &raw const limit) == 0
         }
     };
-    is_set.then_some(()).ok_or_else(io::Error::last_os_error).context("the limit of memory cannot be set")
+    is_set.then_some(()).ok_or_else(io::Error::last_os_error).context("cannot set the memory limit")
 }
 
 /// The system's allocator, which ends the process with a sentence where that has nothing to give.

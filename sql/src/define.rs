@@ -16,10 +16,10 @@ pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog
     let (name, noun, is_job) = (creation.name.clone(), creation.keeps.noun(), creation.query.is_some());
     let (folder, other) = if is_job { (JOBS, TABLES) } else { (TABLES, JOBS) };
     let path = child_of(folder, &name);
-    let taken = || anyhow!("{name} exists already; DROP it first, or use CREATE OR REPLACE");
+    let taken = || anyhow!("{name} already exists; DROP it first, or use CREATE OR REPLACE");
     ensure!(
         catalog.tree.get(&child_of(other, &name)).await?.is_none(),
-        "{name} exists already, below {other}; DROP it first"
+        "{name} already exists under {other}; DROP it first"
     );
     let former = catalog.tree.get(&path).await?;
     if former.is_some() && !creation.replaces {
@@ -50,7 +50,7 @@ pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog
     }
     let done = format!("{} the {noun} {name}", if former.is_some() { "replaced" } else { "created" });
     let lacks_worker = is_job && catalog.tree.children(tree::WORKERS).await?.is_empty();
-    Ok(if lacks_worker { format!("{done}; it waits for {}", crate::jobs::overview::NO_WORKER) } else { done })
+    Ok(if lacks_worker { format!("{done}; waiting for {}", crate::jobs::overview::NO_WORKER) } else { done })
 }
 
 /// What a declaration leaves open is guessed now, and stays.
@@ -85,14 +85,14 @@ async fn declaration(creation: Creation, catalog: &Catalog) -> Result<Table> {
         |text| avro::Schema::parse(text).map(|schema| schema.fields()).map_err(|reason| anyhow!(reason));
     let mut fields = match (&format, fields) {
         (Format::Text | Format::Bytes, Some(_)) => {
-            bail!("text and bytes have no fields; leave the columns out and use _value")
+            bail!("text and bytes have no fields; omit the columns and use _value")
         }
         (Format::Text | Format::Bytes, None) => Vec::new(),
         (Format::Avro(Some(schema)), fields) => fields.unwrap_or(of_schema(schema)?),
         (_, Some(fields)) => fields,
         (Format::Json, None) => sample.fields(),
         (Format::Avro(None), None) => catalog.avro_fields(&sample).await?,
-        (Format::Csv(_), None) => bail!("CSV has no names; list the columns"),
+        (Format::Csv(_), None) => bail!("CSV has no column names; list the columns"),
     };
     fields.retain(|field| !rows::OF_RECORD.contains(&&*field.name));
     Ok(Table {
@@ -104,13 +104,13 @@ async fn declaration(creation: Creation, catalog: &Catalog) -> Result<Table> {
 
 pub(crate) async fn remove(name: &str, may_be_missing: bool, catalog: &mut Catalog) -> Result<String> {
     if catalog.tree.delete(&child_of(TABLES, name)).await? {
-        return Ok(format!("dropped {name}; its topic stays"));
+        return Ok(format!("dropped {name}; its topic is kept"));
     }
     if catalog.tree.delete(&child_of(JOBS, name)).await? {
         let removed = crate::jobs::belongings::remove(&catalog.kafka, name).await;
         removed
-            .with_context(|| format!("the job {name} is dropped, but its offsets or its state are left"))?;
-        return Ok(format!("dropped {name}; its topic stays"));
+            .with_context(|| format!("dropped the job {name}, but could not delete its offsets or state"))?;
+        return Ok(format!("dropped {name}; its topic is kept"));
     }
     ensure!(may_be_missing, client::Error::Missing(format!("stream or table {name}")));
     Ok(format!("there is no stream or table {name}"))

@@ -78,5 +78,5 @@ fn take_limit(query: &mut Query) -> Result<usize> {
         }
         Some(_) => None,
     };
-    count.context("a query that goes on takes LIMIT with a number alone")
+    count.context("LIMIT must be a plain number in a continuous query")
 }

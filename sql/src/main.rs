@@ -42,28 +42,28 @@ Examples:
   zoolog sql \"CREATE STREAM failed AS SELECT * FROM orders WHERE status = 'failed'\"
   zoolog sql \"SHOW JOBS\"
 
-Exit codes: 0 done, 1 failed or incomplete, 2 wrong command line, 3 not there.";
+Exit codes: 0 success, 1 failed or incomplete, 2 usage error, 3 not found.";
 
 /// Asks topics in SQL, at once or continuously
 #[derive(Debug, Parser)]
 #[command(name = "zoolog-sql", bin_name = "zoolog sql", version, after_help = AFTER_HELP, max_term_width = 100)]
 struct Cli {
-    /// The statement. Without one they are read from the standard input, each up to a line that ends with ;
+    /// The statement. If omitted, statements are read from stdin, each terminated by ; at the end of a line
     statement: Option<String>,
 
-    /// Goes on with records as they come, as EMIT CHANGES does
+    /// Runs the query continuously, like EMIT CHANGES
     #[arg(short, long)]
     follow: bool,
 
-    /// The form of the output
-    #[arg(short, long, value_enum, default_value_t, value_name = "FORM")]
+    /// The output format
+    #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     output: output::Form,
 
-    /// Where the schemas of Avro are
+    /// The schema registry URL for Avro
     #[arg(long, value_name = "URL", env = "ZOOLOG_SCHEMA_REGISTRY", hide_env_values = true)]
     schema_registry: Option<String>,
 
-    /// Runs the cluster's jobs under this name, which no other worker has. A node's number makes it prefer that node's partitions
+    /// Runs the cluster's jobs as a worker with this unique name. A worker named after a node ID prefers that node's partitions
     #[arg(long, value_name = "NAME", conflicts_with = "statement", value_parser = tree::name)]
     worker: Option<String>,
 
@@ -71,7 +71,7 @@ struct Cli {
     #[arg(long, hide = true, requires = "worker")]
     job: Option<String>,
 
-    /// Ends when the standard input does.
+    /// Exits when stdin is closed.
     #[arg(long, hide = true, requires = "worker")]
     attached: bool,
 
@@ -89,7 +89,7 @@ struct Cli {
 fn main() -> ExitCode {
     let cli = Cli::parse();
     let ended = std::thread::Builder::new().stack_size(confinement::STACK_BYTES).spawn(move || run(cli));
-    match ended.context("no thread can be started").map(|thread| thread.join()) {
+    match ended.context("cannot start a thread").map(|thread| thread.join()) {
         Ok(Ok(Ok(code))) => code,
         Ok(Ok(Err(error))) | Err(error) => tell(&error),
         // The panic has been printed.

@@ -15,25 +15,25 @@ const NAMED_MAX: usize = 12;
 
 /// The flags that bound a query.
 #[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Limits (0 is none)")]
+#[command(next_help_heading = "Limits (0 means unlimited)")]
 pub(crate) struct Limits {
-    /// Rows of the answer [default: 10000; none while following]
+    /// Maximum result rows [default: 10000; unlimited with --follow]
     #[arg(long, value_name = "COUNT")]
     max_rows: Option<u64>,
 
-    /// Time of the query [default: 30; none while following]
+    /// Maximum query time [default: 30; unlimited with --follow]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=31_536_000))]
     max_seconds: Option<u64>,
 
-    /// What is read from the cluster [default: 1024; none while following]
+    /// Maximum data read from the cluster [default: 1024; unlimited with --follow]
     #[arg(long, value_name = "MIB")]
     max_read: Option<u64>,
 
-    /// Memory of the query, or of each job
+    /// Maximum memory of the query, or of each job
     #[arg(long, value_name = "MIB", default_value_t = 1024, env = "ZOOLOG_SQL_MAX_MEMORY")]
     pub(crate) max_memory: u64,
 
-    /// How readily it yields the processor, as with nice
+    /// The CPU scheduling priority (nice value)
     #[arg(long, value_name = "0..19", default_value_t = 10, env = "ZOOLOG_SQL_NICE", value_parser = clap::value_parser!(u8).range(..=19))]
     pub(crate) nice: u8,
 }
@@ -160,7 +160,7 @@ impl Meter {
     /// What is to be read, a line for each partition.
     pub(crate) fn planned(&self) -> Vec<String> {
         let line = |((topic, partition), reading): (&(String, i32), &Reading)| match &reading.offsets {
-            offsets if offsets.is_empty() => format!("reads nothing of {topic}-{partition}"),
+            offsets if offsets.is_empty() => format!("skips {topic}-{partition}"),
             offsets => format!("reads {topic}-{partition} from {} to {}", offsets.start, offsets.end - 1),
         };
         self.taken.lock().readings.iter().map(line).collect()
@@ -206,7 +206,7 @@ impl Taken {
         }
         parts.extend((!places.is_empty()).then(|| format!("read up to {}", places.join(", "))));
         let bad = |first| {
-            format!("NULL stands for what doesn't fit in {}, such as {first}", counted(self.bad, "record"))
+            format!("invalid values were read as NULL in {}, such as {first}", counted(self.bad, "record"))
         };
         parts.extend(self.first_bad.as_ref().map(bad));
         parts.join("; ")

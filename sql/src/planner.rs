@@ -119,7 +119,7 @@ pub(crate) fn for_people(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan
 pub(crate) fn explained(error: &DataFusionError) -> String {
     match error.find_root() {
         DataFusionError::SchemaError(error, _) if matches!(**error, SchemaError::FieldNotFound { .. }) => {
-            format!("{error} Columns are guessed from the newest records unless CREATE STREAM declares them")
+            format!("{error} Columns are inferred from the newest records unless CREATE STREAM declares them")
         }
         error => error.message().into_owned(),
     }

@@ -12,7 +12,7 @@ pub(crate) async fn run(password: Option<&str>) -> Result<ExitCode> {
     let is_terminal = io::stdin().is_terminal();
     let _interrupts = is_terminal.then(|| signal(SignalKind::interrupt())).transpose()?;
     if is_terminal {
-        eprintln!("A statement ends with ; and Ctrl-D leaves. Try SHOW TOPICS;");
+        eprintln!("End a statement with ; and press Ctrl-D to exit. Try SHOW TOPICS;");
     }
     while let Some(text) = next(is_terminal)? {
         let status = crate::again(password).args(["--", &text]).stdin(Stdio::null()).status();
@@ -31,7 +31,7 @@ fn next(is_terminal: bool) -> Result<Option<String>> {
             eprint!("{}", if text.trim().is_empty() { "sql> " } else { "...> " });
         }
         let has_ended = io::stdin().lock().take(TEXT_BYTES_MAX as u64 + 1).read_line(&mut text)? == 0;
-        ensure!(text.len() <= TEXT_BYTES_MAX, "a statement may have {TEXT_BYTES_MAX} bytes");
+        ensure!(text.len() <= TEXT_BYTES_MAX, "the statement exceeds {TEXT_BYTES_MAX} bytes");
         match is_whole(&text) {
             None if has_ended => return Ok(None),
             Some(is_whole) if is_whole || has_ended => return Ok(Some(text)),

@@ -67,7 +67,7 @@ impl Query {
         parser.expect_token(&Token::EOF)?;
         ensure!(
             tree.visit(&mut Depth(0)).is_continue(),
-            "expressions may lie {DEPTH_MAX} deep in each other; use IN for many ORs"
+            "expressions can be nested at most {DEPTH_MAX} deep; use IN for many ORs"
         );
         Ok(Query { tree, emit, tumbles, wording })
     }
@@ -95,7 +95,7 @@ pub(crate) fn span_ms(text: &str) -> Result<i64> {
             units.iter().find(|(name, _)| unit.trim().to_lowercase().trim_end_matches('s') == *name)?;
         count.parse::<i64>().ok()?.checked_mul(*ms).filter(|span| (0..=SPAN_MS_MAX).contains(span))
     });
-    span.with_context(|| format!("'{text}' is no span of time; write a whole number and milliseconds, seconds, minutes, hours or days"))
+    span.with_context(|| format!("invalid interval '{text}'; expected an integer followed by milliseconds, seconds, minutes, hours or days"))
 }
 
 /// Takes `EMIT CHANGES` or `EMIT FINAL` from the end, or from before a last LIMIT.
@@ -149,7 +149,7 @@ fn tumble(arguments: &[TokenWithSpan]) -> Result<Tumble> {
         ),
     };
     let size_ms = span_ms(&size)?;
-    ensure!(size_ms > 0, "a window must be longer than nothing");
+    ensure!(size_ms > 0, "the window size must be positive");
     Ok(Tumble { table: table.value.clone(), column: column.value.clone(), size_ms })
 }
 

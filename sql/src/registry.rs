@@ -30,7 +30,7 @@ impl Registry {
         let url = url.filter(|url| !url.is_empty()).map(|url| url.trim_end_matches('/').to_owned());
         ensure!(
             url.as_deref().is_none_or(|url| WebAddress::parse(url).is_some()),
-            "--schema-registry takes http://HOST:PORT or https://HOST:PORT, without a login"
+            "--schema-registry takes http://HOST:PORT or https://HOST:PORT, without credentials"
         );
         Ok(Registry { url, known: Arc::default() })
     }
@@ -54,7 +54,7 @@ impl Registry {
                 Err(Halt::Schema(id)) => {
                     ensure!(
                         known.len() < IDS_MAX,
-                        "topic {topic} has more than {IDS_MAX} ids of Avro schemas; check its format"
+                        "topic {topic} has more than {IDS_MAX} Avro schema IDs; check its format"
                     );
                     known.insert(id, self.schema(id).await?);
                 }
@@ -68,7 +68,7 @@ impl Registry {
         let Some(address) =
             self.url.as_ref().and_then(|url| WebAddress::parse(&format!("{url}/schemas/ids/{id}")))
         else {
-            bail!("Avro needs its schemas; name a registry with --schema-registry, or declare avro_schema");
+            bail!("Avro requires a schema; set --schema-registry, or declare avro_schema");
         };
         let mut properties = Properties::default();
         properties.push("security.protocol", if address.is_encrypted() { "SSL" } else { "PLAINTEXT" });
@@ -77,10 +77,10 @@ impl Registry {
             Err(error) if error.to_string().contains("status 404") => {
                 return Ok(Err(format!("the registry has no schema {id}")));
             }
-            answer => answer.with_context(|| format!("the schema registry gives nothing at {address}"))?,
+            answer => answer.with_context(|| format!("the schema registry request to {address} failed"))?,
         };
         let answer: serde_json::Value =
-            serde_json::from_slice(&answer).with_context(|| format!("{address} is no JSON"))?;
+            serde_json::from_slice(&answer).with_context(|| format!("{address} did not return JSON"))?;
         Ok(avro::Schema::parse(answer["schema"].as_str().unwrap_or_default())
             .map_err(|reason| format!("schema {id}: {reason}")))
     }

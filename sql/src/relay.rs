@@ -54,7 +54,7 @@ impl Relay {
     async fn ask(&self, question: Message) -> Message {
         let (asker, answer) = oneshot::channel();
         let _gone = self.0.send((question, asker)).await;
-        answer.await.unwrap_or((u8::MAX, Bytes::from_static(b"the node has ended the query")))
+        answer.await.unwrap_or((u8::MAX, Bytes::from_static(b"the node cancelled the query")))
     }
 
     pub(crate) async fn znode(&self, question: &Value) -> Result<Value> {

@@ -64,7 +64,7 @@ pub(crate) fn is_word(token: &Token, word: &str) -> bool {
 
 /// Reads one statement.
 pub(crate) fn parse(text: &str) -> Result<Statement> {
-    ensure!(text.len() <= TEXT_BYTES_MAX, "a statement may have {TEXT_BYTES_MAX} bytes");
+    ensure!(text.len() <= TEXT_BYTES_MAX, "the statement exceeds {TEXT_BYTES_MAX} bytes");
     let mut tokens = tokens(text)?;
     tokens.pop_if(|last| last.token == Token::SemiColon);
     ensure!(
@@ -127,7 +127,7 @@ impl Words {
         let query = self.takes("AS").then(|| self.query()).transpose()?;
         ensure!(
             fields.is_none() || query.is_none(),
-            "a job has the columns of its SELECT; leave the list of columns out"
+            "a job has the columns of its SELECT; omit the column list"
         );
         Ok(Creation { name, keeps, replaces, fields, options, query })
     }
@@ -144,10 +144,7 @@ impl Words {
         loop {
             let name = self.0.parse_identifier()?.value;
             ensure!(fields.iter().all(|it| it.name != name), "the column {name} is declared twice");
-            ensure!(
-                depth > 0 || !rows::OF_RECORD.contains(&&*name),
-                "every record has the column {name}; leave it out"
-            );
+            ensure!(depth > 0 || !rows::OF_RECORD.contains(&&*name), "{name} is a built-in column; omit it");
             fields.push(Field { name, kind: self.kind(depth)? });
             if !self.0.consume_token(&Token::Comma) {
                 return self.close(end).map(|()| fields);
@@ -156,7 +153,7 @@ impl Words {
     }
 
     fn kind(&mut self, depth: usize) -> Result<Kind> {
-        ensure!(depth < DEPTH_MAX, "types may lie {DEPTH_MAX} deep in each other");
+        ensure!(depth < DEPTH_MAX, "types can be nested at most {DEPTH_MAX} deep");
         if self.takes("STRUCT") {
             self.0.expect_token(&Token::Lt)?;
             return Ok(Kind::Struct(self.fields(&Token::Gt, depth + 1)?));
@@ -177,7 +174,7 @@ impl Words {
             DataType::Text | DataType::Varchar(_) | DataType::String(_) => Kind::Text,
             DataType::Timestamp(..) => Kind::Timestamp,
             other => bail!(
-                "there is no type {other}; choose BOOLEAN, BIGINT, DOUBLE, TEXT, TIMESTAMP, ARRAY<...> or STRUCT<...>"
+                "unknown type {other}; choose BOOLEAN, BIGINT, DOUBLE, TEXT, TIMESTAMP, ARRAY<...> or STRUCT<...>"
             ),
         })
     }

@@ -43,7 +43,11 @@ impl Options {
 
     pub(crate) fn number<T: FromStr>(&mut self, key: &str) -> Result<Option<T>> {
         self.text(key)
-            .map(|text| text.parse().ok().with_context(|| format!("{key} = {text} is no fitting number")))
+            .map(|text| {
+                text.parse()
+                    .ok()
+                    .with_context(|| format!("{key} = {text} is not a valid number for this option"))
+            })
             .transpose()
     }
 
@@ -53,7 +57,7 @@ impl Options {
         match choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(&text)) {
             Some((_, chosen)) => Ok(Some(chosen.clone())),
             None => bail!(
-                "there is no {key} '{text}'; choose {}",
+                "unknown {key} '{text}'; choose {}",
                 choices.iter().map(|it| it.0).collect::<Vec<_>>().join(", ")
             ),
         }
@@ -63,6 +67,6 @@ impl Options {
         self.0
             .keys()
             .next()
-            .map_or(Ok(()), |key| bail!("the option {key} has no meaning here; there are {known}"))
+            .map_or(Ok(()), |key| bail!("the option {key} is not valid here; valid options: {known}"))
     }
 }

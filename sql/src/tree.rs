@@ -24,7 +24,7 @@ pub(crate) fn name(text: &str) -> Result<String> {
     let fits = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     ensure!(
         fits && (1..=NAME_BYTES_MAX).contains(&text.len()) && !matches!(text, "." | ".."),
-        "{text:?} is no name; use up to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-'"
+        "invalid name {text:?}; use up to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-'"
     );
     Ok(text.to_owned())
 }

@@ -117,7 +117,7 @@ def test_who_is_at_another_machine_reads_and_changes_nothing(program):
             "DROP STREAM kept",
         ]
         for change in changes:
-            assert "may change something" in post(node, change, ELSEWHERE).error
+            assert "Changes require a login" in post(node, change, ELSEWHERE).error
         assert sql.ask("DESCRIBE new").code == 3 and sql.caught_up("kept")
 
 
@@ -182,7 +182,7 @@ def test_the_prompt_outlives_a_mistake_and_ctrl_c(program, node, shop, monkeypat
 
 def test_a_worker_with_a_login_runs_no_job_that_everybody_could_write(guarded):
     node, root, _, secret = guarded
-    assert child(node.process.pid, "--attached") is None and "starts no SQL worker" in node.said()
+    assert child(node.process.pid, "--attached") is None and "not starting an SQL worker" in node.said()
     flags = ("--mechanism", "PLAIN,digest")
 
     def status():
@@ -191,7 +191,7 @@ def test_a_worker_with_a_login_runs_no_job_that_everybody_could_write(guarded):
     with root.start("sql", "--worker", "w", *flags) as worker:
         try:
             root(f"CREATE STREAM copied AS SELECT n FROM {secret}", *flags)
-            wait_until(lambda: status() == [("failed", 1, "everybody may change /streams,")], PATIENCE, every=0.3)
+            wait_until(lambda: status() == [("failed", 1, "/streams is world-writable")], PATIENCE, every=0.3)
             for path in ["/streams", "/streams/jobs", "/streams/jobs/copied"]:
                 done = root.run("set", path, "--acl", "auth::cdrwa,world:anyone:r")
                 assert done.returncode == 0, done.stderr
@@ -226,7 +226,7 @@ def test_the_console_has_an_editor(sql, node):
         page.set_default_timeout(PATIENCE * 1000)
         page.on("pageerror", troubles.append)
         page.goto(f"http://{node.http}/console/#/topics?name={topic}")
-        page.get_by_role("button", name="Ask in SQL").click()
+        page.get_by_role("button", name="Query with SQL").click()
         page.get_by_role("button", name="Run").click()
         expect(page.locator("tbody td")).to_contain_text([str(2**62 + 1), "<img src=x>"])
         expect(page.get_by_role("status").first).to_contain_text(f"read up to {topic}-0@0")

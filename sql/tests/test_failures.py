@@ -171,7 +171,7 @@ def test_the_same_against_apache_kafka(program):
     with contextlib.closing(peers.Kafka()) as kafka, contextlib.closing(peers.Zookeeper()) as zookeeper:
         alone = User(program, kafka.kafka, None)
         assert alone(f"SELECT count(*) AS n FROM {alone.topic(orders(50), 3)}") == [{"n": 50}]
-        assert "name the ZooKeeper side" in alone.refused("SHOW JOBS")
+        assert "specify both" in alone.refused("SHOW JOBS")
         sql = User(program, kafka.kafka, zookeeper.zk)
         load = Load(sql, 1)
         sql.until("sums", state="waiting", waits_for="zoolog sql --worker")

@@ -117,4 +117,4 @@ def test_a_declaration_counts_before_a_guess(sql):
     sql(f'CREATE STREAM {topic} (n TEXT, later DOUBLE, "in" STRUCT<deep ARRAY<STRUCT<x BIGINT>>>)')
     assert_same(sql(f'SELECT n, later, "in" FROM {topic}'), [{"n": "1", "in": {"deep": [{"x": 2}]}}])
     assert {"column": "in", "type": "STRUCT<deep ARRAY<STRUCT<x BIGINT>>>"} in sql(f"DESCRIBE {topic}")
-    assert "exists already" in sql.refused(f"CREATE STREAM {topic} (n BIGINT)")
+    assert "already exists" in sql.refused(f"CREATE STREAM {topic} (n BIGINT)")

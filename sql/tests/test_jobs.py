@@ -122,7 +122,7 @@ def test_a_window_is_written_once_when_it_closes_and_late_records_are_counted(jo
     windows = f"TUMBLE({topic}, at_ms, INTERVAL '1 minute')"
     query = f"SELECT window_end, status, count(*) AS n FROM {windows} WHERE _partition <> 2 GROUP BY window_end, status"
     jobs(f"CREATE STREAM {name} WITH (delay = '3 seconds') AS {query} EMIT FINAL")
-    waiting = jobs.until(name, lag=0, waits_for="all partitions are silent")
+    waiting = jobs.until(name, lag=0, waits_for="all partitions are idle")
     assert "2023-11-14T22:19:03Z" in waiting["waits_for"] and waiting["late"] == 0
     closed = jobs(f"{query} HAVING window_end < TIMESTAMP '2023-11-14 22:19:00'")
     assert_same(values(jobs, name), closed)
@@ -197,7 +197,7 @@ def test_a_job_that_is_created_anew_inherits_nothing_and_one_that_is_replaced_ke
     topic, name = jobs.topic(numbers(1, 2)), fresh()
     jobs(f"CREATE TABLE {name} AS SELECT sum(n) AS s FROM {topic}")
     jobs.caught_up(name)
-    assert "DROP it" in jobs.refused(f"CREATE OR REPLACE TABLE {name} AS SELECT max(n) AS s FROM {topic}")
+    assert "DROP and recreate it" in jobs.refused(f"CREATE OR REPLACE TABLE {name} AS SELECT max(n) AS s FROM {topic}")
     assert jobs.run("rm", f"/streams/jobs/{name}", "--yes").returncode == 0
     jobs(f"CREATE TABLE {name} AS SELECT max(n) AS s FROM {topic}")
     jobs.caught_up(name)
@@ -225,7 +225,7 @@ def test_a_job_passes_over_no_loss(jobs, lost):
         (deleting,) = jobs.admin.delete_records([TopicPartition(topic, 0, 2)]).values()
         deleting.result(PATIENCE)
     jobs(f"RESUME {name}")
-    jobs.until(name, state="failed", waits_for="are gone" if lost == "offsets" else "was deleted before the job read it")
+    jobs.until(name, state="failed", waits_for="are missing" if lost == "offsets" else "was deleted before the job read it")
     assert values(jobs, name) == [{"n": 1}]
 
 
@@ -253,9 +253,9 @@ def test_a_job_that_takes_too_much_memory_harms_no_other(jobs, node):
         ("TABLE j AS SELECT count(DISTINCT id) FROM {0}", "DISTINCT"),
         ("TABLE j AS SELECT median(id) FROM {0}", "has no median"),
         ("TABLE j AS SELECT id FROM {0}", "needs aggregates"),
-        ("STREAM j AS SELECT id, _offset FROM {0}", "another name with AS"),
+        ("STREAM j AS SELECT id, _offset FROM {0}", "rename"),
         ("STREAM j WITH (topic = '{0}') AS SELECT id FROM {0}", "would read what it writes"),
-        ("STREAM j WITH (key = 'nope') AS SELECT id FROM {0}", "none of the selected"),
+        ("STREAM j WITH (key = 'nope') AS SELECT id FROM {0}", "not a selected column"),
     ],
 )
 def test_a_job_that_cannot_run_is_refused(jobs, shop, statement, reason):

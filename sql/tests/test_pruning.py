@@ -76,7 +76,7 @@ def test_little_is_read_where_little_is_asked_for(sql, shop):
     assert sql.ask(f"SELECT * FROM {topic} WHERE _partition = 1 AND _offset = 70").end["records"] == 1
     assert sql.ask(f"SELECT * FROM {topic} WHERE _timestamp > now() - INTERVAL '1 hour'").end["bytes"] == 0
     plan = [row["plan"] for row in sql(f"EXPLAIN SELECT id FROM {topic} WHERE _partition = 2 AND _offset BETWEEN 5 AND 9")]
-    assert plan[-3:] == [f"reads nothing of {topic}-0", f"reads nothing of {topic}-1", f"reads {topic}-2 from 5 to 9"]
+    assert plan[-3:] == [f"skips {topic}-0", f"skips {topic}-1", f"reads {topic}-2 from 5 to 9"]
     late = "SELECT id FROM {} WHERE _timestamp > TIMESTAMP '2023-11-14 22:23:00.000500'"
     assert_same(sql(late.format(topic)), judge(late.format("orders")))
     assert sql.ask(late.format(topic)).end["records"] < 600

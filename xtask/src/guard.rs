@@ -95,7 +95,7 @@ fn count(root: &Path, program: &Path, name: &str) -> Result<u64> {
     if data.exists() {
         fs::remove_dir_all(&data).context("cannot remove the data of an earlier run")?;
     }
-    fs::create_dir_all(&data).context("cannot create a folder for the data")?;
+    fs::create_dir_all(&data).context("cannot create a directory for the data")?;
     let profile = folder.join(format!("{name}.callgrind"));
     let mut command = Command::new("valgrind");
     // The size of the environment decides where the stack lies, and its variables what the C library does.

@@ -49,13 +49,13 @@ enum Command {
         #[arg(long)]
         list: bool,
     },
-    /// Run everything long with fresh seeds; what fails is named with the command that replays it
+    /// Run the long tests with new seeds, and print a command that reproduces each failure
     Soak(soak::Arguments),
     /// Run every check of SQL, whose workspace `test` leaves out
     Sql(sql::Arguments),
-    /// Build a static binary, and make of it a deb, an rpm, a container image and a Helm chart
+    /// Build a static binary and package it as a deb, an rpm, a container image and a Helm chart
     Package(package::Arguments),
-    /// Check the rules on source files that compilers don't know
+    /// Check the project's rules for source files and documentation
     Tidy,
     /// Measure the server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi, and write bench/results/peers.md and its plots
     Bench {
@@ -72,17 +72,17 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Exhaust small clusters that run the real consensus core: every state within the bounds is visited
+    /// Model-check the consensus core on small clusters, visiting every state within the bounds
     Model {
         /// Arguments for the checker, such as --large, --mutants or --only WORDS; --help lists them
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Run the consensus core, or whole nodes, through storms, one seed after another
+    /// Run randomized fault simulations of the consensus core or of whole nodes
     Sim(sim::Arguments),
     /// Count the instructions of the server's hot paths and compare them with crates/guard/baseline.txt
     Guard(guard::Arguments),
-    /// Strike three nodes under the load of real clients, repair them, and judge what the clients were told
+    /// Inject faults into three nodes under client load and validate the client histories
     Chaos {
         /// Arguments for the run, such as --rounds 100, --seed N or --fault NAME; --help lists them
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -106,9 +106,9 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Run the whole of the outside suites against the built server, or of one of them
+    /// Run all compatibility suites, or one of them, against the built server
     Compat {
-        /// The suite's folder below compat/; all of them unless told
+        /// The suite's directory under compat/ [default: all]
         suite: Option<String>,
         /// Arguments for pytest
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]

@@ -206,7 +206,7 @@ fn side_by_side(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Ent
     toolbox::python(root)?;
     install(root, suites)?;
     let logs = toolbox::target(root).join("suites");
-    fs::create_dir_all(&logs).context("cannot create the folder for what the suites print")?;
+    fs::create_dir_all(&logs).context("cannot create the directory for suite output")?;
     let log = |suite: &Suite| logs.join(format!("{}.txt", suite.name()));
     let ended = pool::map(suites, SUITES_AT_A_TIME, |suite| {
         let begun = now();

@@ -42,13 +42,13 @@ fn prometheus(root: &Path) -> Result<()> {
         return Ok(());
     }
     println!("unpacking Prometheus");
-    fs::create_dir_all(&folder).context("cannot create the folder for Prometheus")?;
+    fs::create_dir_all(&folder).context("cannot create the directory for Prometheus")?;
     let download = || process::run(apt().current_dir(&folder).args(["download", "prometheus"]));
     download()
         .or_else(|_| process::run(apt().arg("update")).and_then(|()| download()))
         .context("the suite `service` needs Prometheus; put it on the PATH")?;
-    for entry in fs::read_dir(&folder).context("cannot list the folder of Prometheus")? {
-        let package = entry.context("cannot list the folder of Prometheus")?.path();
+    for entry in fs::read_dir(&folder).context("cannot list the Prometheus directory")? {
+        let package = entry.context("cannot list the Prometheus directory")?.path();
         if package.extension().is_some_and(|extension| extension == "deb") {
             process::run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&folder))?;
         }

@@ -18,10 +18,10 @@ pub(crate) struct Arguments {
     /// How many seeds; for planted bugs, within how many each must be found
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first seed; a fresh one unless told, 0 for planted bugs
+    /// The first seed [default: random, or 0 for mutants]
     #[arg(long)]
     seed: Option<u64>,
-    /// How many seeds run at a time; as many as there are cores unless told
+    /// How many seeds run at a time [default: the number of CPUs]
     #[arg(long)]
     threads: Option<usize>,
     /// Print everything that happens; for one seed
@@ -36,13 +36,13 @@ pub(crate) struct Arguments {
     /// Run whole nodes instead of the core alone
     #[arg(long)]
     nodes: bool,
-    /// How many nodes there are; by the seed unless told
+    /// The number of nodes [default: derived from the seed]
     #[arg(long, requires = "nodes")]
     count: Option<usize>,
     /// No faults, but a loss, a rolling restart and a rebalance of so many nodes; prints what each costs
     #[arg(long, requires = "nodes", value_name = "NODES")]
     tour: Option<usize>,
-    /// Whether the nodes have a broker; by the seed unless told
+    /// Whether the nodes have a broker [default: derived from the seed]
     #[arg(long, requires = "nodes")]
     brokers: Option<bool>,
 }

@@ -27,23 +27,23 @@ pub(crate) struct Arguments {
 /// A part of the soak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
-    /// Storms over the consensus core
+    /// Randomized fault simulation of the consensus core
     Storms,
-    /// Whole nodes in virtual worlds
+    /// Deterministic simulation of whole nodes
     Nodes,
     /// Property tests
     Properties,
-    /// Three nodes struck under the load of real clients
+    /// Fault injection on three nodes under client load
     Chaos,
     /// Rolling upgrades from each release, under load
     Upgrade,
     /// SQL, which has a workspace of its own
     Sql,
-    /// The whole of the outside suites
+    /// The complete compatibility suites
     Suites,
     /// Planted bugs, each of which must be found
     Mutants,
-    /// Small clusters exhausted, the large ones among them
+    /// Exhaustive model checking, including the large configurations
     Model,
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Arguments {
     /// Mebibytes to produce in each way
     #[arg(long, default_value_t = 2_048)]
     produce_mib: usize,
-    /// The folder in which the nodes' data folders are made; it decides which disk is measured
+    /// The parent of the nodes' data directories; it selects the disk to measure
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
     /// Where the results go

@@ -41,37 +41,37 @@ pub(crate) struct Arguments {
     /// The server's binary
     #[arg(long)]
     binary: PathBuf,
-    /// The folder with the jars of Apache's servers, a folder for each
+    /// The directory with the jars of Apache's servers, one subdirectory each
     #[arg(long)]
     jars: PathBuf,
-    /// The program of bench/etcd; the workloads beside etcd fail without it
+    /// The binary built from bench/etcd; required for comparisons with etcd
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// Nisshi's program; the workloads beside it fail without it
+    /// The Nisshi binary; required for comparisons with Nisshi
     #[arg(long)]
     nisshi: Option<PathBuf>,
-    /// The folder in which the servers' data folders are made; it decides which disk is measured
+    /// The parent of the servers' data directories; it selects the disk to measure
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
-    /// Fewer workloads and shorter turns: less than ten minutes
+    /// Fewer workloads and shorter runs: less than ten minutes
     #[arg(long)]
     quick: bool,
     /// Only workloads whose name contains this; may be given several times
     #[arg(long, value_name = "SUBSTRING")]
     only: Vec<String>,
-    /// So many turns for each side of each workload; a difference of a tenth takes a dozen to show
+    /// Runs per server and workload; detecting a 10 % difference takes about twelve
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     turns: Option<u16>,
-    /// Go on with a run that was stopped: leave out what this version was measured with already
+    /// Resume an interrupted benchmark, skipping workloads already measured with this version
     #[arg(long)]
     resume: bool,
     /// Print the names of the workloads and stop
     #[arg(long)]
     list: bool,
-    /// Measure nothing, but sample our server's stacks with `perf` in one turn of each workload and draw them in bench/results/flames
+    /// Profile one run of each workload with `perf` and write flame graphs to bench/results/flames
     #[arg(long)]
     flames: bool,
-    /// An earlier build of ours, to take the peer's place: prints what has changed since, and writes nothing
+    /// Compare with an earlier Zoolog binary and print the differences without writing results
     #[arg(long, value_name = "BINARY", conflicts_with_all = ["flames", "resume"])]
     before: Option<PathBuf>,
     #[command(flatten)]

@@ -5,7 +5,7 @@ use crate::server::Shown;
 pub(crate) fn missing(shown: &Shown) -> Vec<String> {
     let mut reasons = Vec::new();
     if shown.sources.ensemble.leader().is_none() {
-        reasons.push("no leader: this node hears of no majority of the voters".to_owned());
+        reasons.push("no leader: this node cannot reach a majority of the voters".to_owned());
     }
     if shown.sources.zookeeper.as_ref().is_some_and(|door| !door.is_serving()) {
         reasons.push("ZooKeeper clients are not served yet".to_owned());

@@ -43,7 +43,7 @@ async fn whole(shown: &Shown, way: Way, request: Request<Incoming>) -> Page {
         return command.answer(shown, visitor, &head, body).await;
     }
     if !matches!(head.method, Method::GET | Method::HEAD) {
-        let refused = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET is answered here\n");
+        let refused = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD are allowed\n");
         return with(refused, ALLOW, "GET, HEAD");
     }
     if let Some(name) = of_console {
@@ -81,7 +81,7 @@ fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
 async fn command(shown: &Shown, visitor: Visitor, name: &str, head: &Parts) -> Page {
     let Some(commands) = &shown.sources.zookeeper else { return nothing() };
     if zookeeper::Commands::is_private(name) && !visitor.may_monitor(shown, &head.headers).await {
-        let refusal = "clients log in at this node, so that this command needs a name and a password, too\n";
+        let refusal = "this node requires authentication; send a username and password with this command\n";
         return with(
             page(StatusCode::UNAUTHORIZED, TEXT, refusal),
             WWW_AUTHENTICATE,
@@ -109,7 +109,11 @@ fn links(path: &str) -> String {
 }
 
 fn nothing() -> Page {
-    page(StatusCode::NOT_FOUND, TEXT, "there are /metrics, /livez, /readyz, /commands and /console/\n")
+    page(
+        StatusCode::NOT_FOUND,
+        TEXT,
+        "not found; available paths: /metrics, /livez, /readyz, /commands and /console/\n",
+    )
 }
 
 pub(crate) fn page(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Page {

@@ -216,7 +216,7 @@ async fn accept(listener: Sockets<TcpListener>, greeting: Greeting, shown: Arc<S
         let (socket, remote) = match accepted {
             Ok((socket, remote)) => (socket, SocketAddr::new(remote.ip().to_canonical(), remote.port())),
             Err(error) => {
-                tracing::warn!(%error, "cannot accept an HTTP client; trying again shortly");
+                tracing::warn!(%error, "cannot accept an HTTP connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -230,7 +230,7 @@ async fn accept(listener: Sockets<TcpListener>, greeting: Greeting, shown: Arc<S
         let (greeting, shown) = (greeting.clone(), shown.clone());
         let task = serving.spawn(async move {
             if let Err(error) = serve(socket, remote, greeting, shown).await {
-                tracing::debug!(%remote, %error, "an HTTP connection ended");
+                tracing::debug!(%remote, %error, "HTTP connection closed");
             }
         });
         addresses.insert(task.id(), remote.ip());
@@ -266,7 +266,7 @@ async fn serve(
     // The end of HTTP's half is what ends the other, so that it must be dropped as soon as it is done.
     let answering = async move {
         if let Err(error) = http.await {
-            tracing::debug!(%remote, %error, "a request of an HTTP client was not answered");
+            tracing::debug!(%remote, %error, "HTTP request failed");
         }
         Ok(())
     };

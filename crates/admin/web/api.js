@@ -27,12 +27,12 @@ function post(path, body, signal) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
   return fetch(path, { method: "POST", headers, body: JSON.stringify(body), signal }).catch(() => {
-    throw new Error("The node doesn't answer.");
+    throw new Error("The node is not responding.");
   });
 }
 
 async function answerOf(response) {
-  const answer = await response.json().catch(() => ({ error: `The answer makes no sense (status ${response.status}).` }));
+  const answer = await response.json().catch(() => ({ error: `Invalid response (status ${response.status}).` }));
   if (response.ok && !answer.error) return answer;
   if (response.status === 401 && sessionStorage.getItem(TOKEN)) setToken(null);
   throw Object.assign(new Error(answer.error), { status: response.status });

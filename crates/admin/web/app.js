@@ -58,21 +58,21 @@ function menu(current) {
     h("a.brand", { href: link("overview") }, h("img", { src: "logo.svg", alt: "" }), h("span", "Zoolog", h("small", `node ${me.node} · ${me.version}`))),
     h("nav", { "aria-label": "Pages" }, entries),
     h("footer",
-      !me.may_write && h("p.note", "You may read, not change."),
+      !me.may_write && h("p.note", "Read-only access"),
       me.name ? button([icon("user"), `Log out ${me.name}`], logOut, "plain") : button([icon("user"), "Log in"], () => dialog("Log in", "", login()), "plain"),
-      button([icon("theme"), "Light or dark"], switchTheme, "plain"),
-      button([h("kbd", "?"), "Keys"], help, "plain")),
+      button([icon("theme"), "Toggle theme"], switchTheme, "plain"),
+      button([h("kbd", "?"), "Keyboard shortcuts"], help, "plain")),
   ];
 }
 
-const gate = () => h("div.gate", card("Log in", h("p.note", "Clients log in at this node, and so do you."), login()));
+const gate = () => h("div.gate", card("Log in", h("p.note", "This node requires authentication."), login()));
 
 function login() {
   return form([
     field("Name", "name", { required: true, autocomplete: "username", autofocus: true }),
     field("Password", "password", { type: "password", autocomplete: "current-password" }),
-    me.has_zookeeper && field("Only as a digest for znodes, like addauth", "digest", { type: "checkbox" }),
-    !isSecureContext && notice("This page came without TLS, so the password travels in the clear."),
+    me.has_zookeeper && field("Use only for znode digest authentication (addauth)", "digest", { type: "checkbox" }),
+    !isSecureContext && notice("This connection does not use TLS, so the password is sent unencrypted."),
   ], h("button.primary", "Log in"), async ({ name, password, digest }) => {
     setToken((await call("login", { name, password, digest: Boolean(digest) })).token);
   });
@@ -87,9 +87,9 @@ function switchTheme() {
 
 function help() {
   const keys = (...names) => names.map((name) => h("kbd", name));
-  details("Keys", facts([
+  details("Keyboard shortcuts", facts([
     ...offered().map((page) => [page.title, keys("g", page.key)]),
-    ["Search", keys("/")], ["Next and previous row", keys("j", "k")], ["Open", keys("Enter")], ["Walk the tree", keys("←", "↑", "↓", "→")], ["Close", keys("Esc")],
+    ["Search", keys("/")], ["Next and previous row", keys("j", "k")], ["Open", keys("Enter")], ["Navigate the tree", keys("←", "↑", "↓", "→")], ["Close", keys("Esc")],
   ]));
 }
 

@@ -43,8 +43,8 @@ export function changesPage(signal) {
   const records = changes(signal, {});
   const find = (text) => records.read({ topic: TOPIC, filter: text.startsWith("/") ? { prefix: text } : { text } });
   return [
-    header("Changes", ["Every change of the tree, out of the topic ", h("a.path", { href: link("topics", TOPIC) }, TOPIC), "."]),
-    h("div.tools", search("Search text, or /the/beginning of paths", find), pause(records)),
+    header("Changes", ["Every znode change, read from the topic ", h("a.path", { href: link("topics", TOPIC) }, TOPIC), "."]),
+    h("div.tools", search("Search text, or /path/prefix", find), pause(records)),
     records,
   ];
 }

@@ -59,5 +59,5 @@ export function ask(title, verb, content, submit, kind = "primary") {
   }));
 }
 
-/** Asks before something is gone for good. */
+/** Asks before something is permanently deleted. */
 export const confirm = (title, text, submit, ...fields) => ask(title, "Delete", [h("p", text), fields], submit, "danger");

@@ -43,7 +43,7 @@ export function inline(blob, absent = "null") {
 /** All that is known of a value: JSON with its lines and colours, other bytes as digits. */
 export function whole(blob) {
   if (!blob?.size) return h("pre.value", inline(blob));
-  const rest = blob.cut && h("span.faint", `\n… ${bytes(blob.size)} in all`);
+  const rest = blob.cut && h("span.faint", `\n… ${bytes(blob.size)} in total`);
   if (blob.hex) return h("pre.value", pairs(blob.hex).replace(/(.{47}) /g, "$1\n"), rest);
   return h("pre.value", blob.size < COLOURED_MAX && isJson(blob.text) ? coloured(indented(blob.text)) : blob.text, rest);
 }

@@ -16,7 +16,7 @@ const lag = (rows) => {
 
 function all(signal) {
   const draw = ({ rows, silent }, search) => [
-    silent.length > 0 && notice(`The groups of node ${silent.join(", ")} are missing: it doesn't tell them at the moment.`),
+    silent.length > 0 && notice(`The groups of node ${silent.join(", ")} are missing: the coordinator is unavailable.`),
     rows.length ? table([
       ["Name", (row) => h("a.name", { href: link("groups", row.name), tabindex: -1 }, row.name), "clip"],
       ["State", (row) => state(row.state), "tight"],
@@ -24,7 +24,7 @@ function all(signal) {
       ["Topics", (row) => row.topics.map(topic), "clip"],
       lag(rows),
     ], rows, (row) => opening(row.name, () => (location.hash = link("groups", row.name))))
-      : empty(search ? "No group has that in its name." : "No consumer has joined a group yet."),
+      : empty(search ? "No matching groups." : "No consumer has joined a group yet."),
   ];
   return [header("Groups"), paged(signal, { name: "groups", label: "Search groups" }, draw)];
 }
@@ -45,14 +45,14 @@ function one(signal, name) {
       card("Partitions", group.rows.length ? table([
         ["Topic", (row) => topic(row.topic), "clip"],
         ["Partition", (row) => row.partition],
-        ["Read by", (row) => row.reader ?? h("span.faint", "nobody")],
+        ["Consumer", (row) => row.reader ?? h("span.faint", "nobody")],
         ["Committed", (row) => number(row.offset), "number"],
-        ["Next offset", (row) => number(row.end), "number"],
+        ["End offset", (row) => number(row.end), "number"],
         lag(group.rows),
-      ], group.rows) : empty("It has committed nothing.")),
+      ], group.rows) : empty("No committed offsets.")),
     ];
   });
-  const actions = [action("Delete", () => remove(name), "risky"), action("Move offsets", () => seek(name, topics, list.refresh), "primary")];
+  const actions = [action("Delete", () => remove(name), "risky"), action("Reset offsets", () => seek(name, topics, list.refresh), "primary")];
   return [header(crumb("Groups", link("groups"), name), null, actions), list];
 }
 
@@ -61,22 +61,22 @@ function seek(name, topics, refresh) {
   const reveal = (to) => Object.entries(at).forEach(([kind, label]) => (label.querySelector("input").required = !(label.hidden = kind !== to)));
   const options = [["oldest", "the oldest record"], ["newest", "the end"], ["time", "a time"], ["offset", "an offset"]];
   reveal(null);
-  ask(`Move ${name}`, "Move", [
-    h("p.note", "Stop the group's consumers first. They go on from there when they start again."),
+  ask(`Reset offsets of ${name}`, "Reset", [
+    h("p.note", "Stop the group's consumers first. They resume from the new offsets when they restart."),
     field("Topic", "topic", topics.length ? { options: topics.map((topic) => [topic, topic]) } : { required: true }),
     field("Partition", "partition", { type: "number", min: 0, placeholder: "all" }),
-    field("Move to", "to", { options, onchange: (event) => reveal(event.target.value) }),
+    field("Reset to", "to", { options, onchange: (event) => reveal(event.target.value) }),
     at.offset, at.time,
   ], async ({ topic, partition, to, offset, time }) => {
     const target = { offset: { offset: Number(offset) }, time: { time: new Date(time).getTime() } }[to] ?? to;
     const { moved } = await call("group/seek", { name, topic, partition: partition === "" ? null : Number(partition), to: target });
     refresh();
-    return `Moved ${count(moved, "partition")}.`;
+    return `Reset ${count(moved, "partition")}.`;
   });
 }
 
 function remove(name) {
-  confirm(`Delete ${name}`, "The group will forget where it was in every topic.", async () => {
+  confirm(`Delete ${name}`, "All committed offsets of the group will be deleted.", async () => {
     await call("group/delete", { name });
     location.hash = link("groups");
     return `Deleted ${name}.`;

@@ -6,11 +6,11 @@ import { badge, card, empty, header, notice, paged, table } from "./widgets.js";
 
 export function locksPage(signal) {
   const draw = ({ rows, is_cut }, search) => [
-    is_cut && notice("There are more ephemeral znodes than are looked at; some are missing here."),
-    rows.length ? rows.sort((one, other) => other.is_queue - one.is_queue).map(lock) : empty(search ? "No ephemeral znode has that in its path." : "Nobody holds anything."),
+    is_cut && notice("There are too many ephemeral znodes; this list is incomplete."),
+    rows.length ? rows.sort((one, other) => other.is_queue - one.is_queue).map(lock) : empty(search ? "No matching ephemeral znodes." : "No ephemeral znodes."),
   ];
   return [
-    header("Locks", "Locks, elections and memberships: znodes that go when their session ends."),
+    header("Locks", "Locks, elections and memberships: znodes that are deleted when their session ends."),
     paged(signal, { name: "locks", label: "Search paths", pauseMs: 1000 }, draw),
   ];
 }
@@ -21,7 +21,7 @@ function lock({ path, is_queue, total, entries }) {
   const title = [h("a.path", { href: link("znodes", path) }, path), h("span.more.note", is_queue ? `${number(waiting)} waiting` : count(total, "znode"))];
   const element = card(title, table([
     ["State", state, "state"],
-    ["Data", (entry) => inline(entry.data, entry.session ? "null" : "closed to you"), "clip"],
+    ["Data", (entry) => inline(entry.data, entry.session ? "null" : "access denied"), "clip"],
     ["Znode", (entry) => h("a.path.quiet", { href: link("znodes", childOf(path, entry.name)), title: entry.name }, entry.name.replace(/^(.{8}).{12,}(.{18})$/, "$1…$2")), "clip"],
     ["Session", (entry) => entry.session && h("a.path", { href: link("sessions", entry.session) }, entry.session), "id"],
     ["Client", (entry) => entry.address, "id.note"],

@@ -14,7 +14,7 @@ export function nodesPage(signal) {
     cluster.elections?.length > 0 && card("Elections", table([
       ["Epoch", (row) => row.epoch, "number.tight"],
       ["Elected", (row) => h("strong", `node ${row.leader}`)],
-      ["Votes of", (row) => row.votes.map((id) => badge(id))],
+      ["Voted by", (row) => row.votes.map((id) => badge(id))],
       ["Zxid", (row) => number(row.zxid), "number"],
       ["Time", (row) => time(row.time), "number"],
       ["", (row) => ago(row.time), "number.note"],
@@ -26,9 +26,9 @@ export function nodesPage(signal) {
 function node({ id, votes, behind, heard, broker, zookeeper }, { leader, now }) {
   const isSilent = id !== leader && heard !== undefined && (heard === null || now - heard > SILENT_MS);
   const role = id === leader ? badge("leader", "good.dot") : votes === undefined ? null : badge(votes ? "follower" : "observer");
-  const log = isSilent ? badge(heard ? `silent for ${span(now - heard)}` : "not heard of", "bad") : behind ? `${count(behind, "record")} behind` : "up to date";
+  const log = isSilent ? badge(heard ? `unresponsive for ${span(now - heard)}` : "no contact", "bad") : behind ? `${count(behind, "record")} behind` : "up to date";
   return h(`section.card.node.${id === leader ? "leads" : ""}`,
-    h("h2", `Node ${id}`, id === me.node && h("small", "this one"), h("span.more", broker?.controls && badge("controller", "info"), role)),
+    h("h2", `Node ${id}`, id === me.node && h("small", "this node"), h("span.more", broker?.controls && badge("controller", "info"), role)),
     facts([
       behind !== undefined && ["Znode log", log],
       me.sees_kafka && ["Kafka", broker ? h("code", broker.address) : badge("not registered", "bad")],

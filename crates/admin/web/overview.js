@@ -17,19 +17,19 @@ export function overviewPage(signal) {
     past.splice(0, past.length - POINTS - 1);
     return [top(now), h("div.halves", now.kafka && kafka(now.kafka, past), now.tree && zookeeper(now.tree, past))];
   };
-  const title = ["Changes of the tree", h("a.more", { href: link("changes") }, "All changes")];
+  const title = ["Znode changes", h("a.more", { href: link("changes") }, "All changes")];
   return [live(signal, PAUSE_MS, () => call("overview"), draw), me.sees_kafka && card(title, changes(signal, { prefix: "/" }, { rowsMax: 10 }))];
 }
 
 function top({ leader, voters, uptime, missing, kafka }) {
   const leads = voters === 1 ? "is the only voter" : `leads ${voters} voters`;
-  const part = leader == null ? "knows no leader" : leader === me.node ? leads : `follows node ${leader}`;
+  const part = leader == null ? "has no leader" : leader === me.node ? leads : `follows node ${leader}`;
   const troubles = [
     ...missing.map((reason) => badge(reason, "bad")),
     ...(kafka?.offline ? [badge(`${count(kafka.offline, "partition")} without a leader`, "bad")] : []),
     ...(kafka?.lagging ? [badge(`${count(kafka.lagging, "partition")} under-replicated`, "warn")] : []),
   ];
-  return header("Overview", `Node ${me.node} ${part} · up for ${span(uptime)}`, troubles.length ? troubles : badge("All is well", "good.dot"));
+  return header("Overview", `Node ${me.node} ${part} · up for ${span(uptime)}`, troubles.length ? troubles : badge("Healthy", "good.dot"));
 }
 
 const figure = (label, value, page) => h("a.figure", { href: link(page) }, h("strong", number(value)), h("span", label));
@@ -39,14 +39,14 @@ function kafka(now, past) {
   const [into, out] = ["bytes_in", "bytes_out"].map((name) => rates(past, (look) => look.kafka?.[name]).at(-1));
   return card("Kafka",
     h("div.figures", figure("topics", now.topics, "topics"), figure("partitions", now.partitions, "topics"), figure("brokers", now.brokers, "nodes")),
-    now.records_in != null && curve("kafka", records, "records a second into this node", `${bytes(into)}/s in · ${bytes(out)}/s out`));
+    now.records_in != null && curve("kafka", records, "records/s produced to this node", `${bytes(into)}/s in · ${bytes(out)}/s out`));
 }
 
 function zookeeper(now, past) {
   return card("ZooKeeper",
     h("div.figures", figure("znodes", now.znodes, "znodes"), figure("ephemeral", now.ephemerals, "locks"),
       figure("sessions", now.sessions, "sessions"), figure("watches", now.watches, "sessions")),
-    curve("zookeeper", rates(past, (look) => look.tree?.transactions), "transactions a second", `zxid ${number(now.zxid)} · ${bytes(now.bytes)}`));
+    curve("zookeeper", rates(past, (look) => look.tree?.transactions), "transactions/s", `zxid ${number(now.zxid)} · ${bytes(now.bytes)}`));
 }
 
 /** By how much a number has grown each second, from look to look. */

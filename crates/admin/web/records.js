@@ -30,12 +30,12 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
     const rest = Object.values(left ?? {}).reduce((sum, { start, end }) => sum + end - start, 0);
     show(element,
       error && problem(error),
-      silent.length > 0 && notice(`No leader answers for partition ${silent.join(", ")}.`),
+      silent.length > 0 && notice(`No leader is available for partition ${silent.join(", ")}.`),
       unread > 0 && notice(`${number(unread)} more partitions are not read. Choose one to see it.`),
       rows.length ? table(columns, rows, (row) => opening(keyOf(row), () => open(query.topic, row), fresh.has(row) ? "fresh" : ""))
-        : !error && empty(isBusy ? "Looking…" : rest ? "Nothing so far." : nothing),
+        : !error && empty(isBusy ? "Searching…" : rest ? "No matches yet." : nothing),
       !rowsMax && rest > 0 && h("footer.pager", h("span.note", `${number(rest)} more offsets`),
-        h("button", { disabled: isBusy, onclick: () => more(state) }, isBusy ? "Looking…" : "Look further")));
+        h("button", { disabled: isBusy, onclick: () => more(state) }, isBusy ? "Searching…" : "Search further")));
   };
 
   const more = async (own) => {
@@ -126,7 +126,7 @@ export function recordsTab(signal, topic) {
   const records = feed(signal, COLUMNS);
   const query = { topic };
   const read = (change) => records.read({ ...Object.assign(query, change) });
-  const at = h("input", { hidden: true, "aria-label": "Where to begin" });
+  const at = h("input", { hidden: true, "aria-label": "Start position" });
   const liveness = pause(records);
   const begin = () => {
     const kind = from.value;

@@ -6,12 +6,12 @@ import { badge, card, crumb, empty, facts, header, live, notice, opening, paged,
 
 export const sessionsPage = (signal, { name }) => (name ? one(signal, name) : all(signal));
 
-const client = (row) => row.address ?? (row.of_node ? badge("a node's own") : h("span.faint", "not known here"));
+const client = (row) => row.address ?? (row.of_node ? badge("internal") : h("span.faint", "unknown on this node"));
 const timeout = (row) => `${number(row.timeout / 1000)} s`;
 
 function all(signal) {
   const draw = ({ rows, sees_clients }) => [
-    !sees_clients && notice("Addresses and watches are shown at the node's own machine, to super users, and where cons and wchc are whitelisted."),
+    !sees_clients && notice("Addresses and watches are shown only on localhost, to super users, or if cons and wchc are whitelisted."),
     rows.length ? table([
       ["Session", (row) => h("a.path", { href: link("sessions", row.id), tabindex: -1 }, row.id)],
       ["Client", client],
@@ -23,8 +23,8 @@ function all(signal) {
     ], rows, (row) => opening(row.id, () => (location.hash = link("sessions", row.id)))) : empty("No sessions."),
   ];
   return [
-    header("Sessions", `All sessions of the ensemble. Node ${me.node} knows the addresses and watches of its own clients.`),
-    paged(signal, { name: "sessions", label: "Search ids and addresses" }, draw),
+    header("Sessions", `All sessions of the ensemble. Addresses and watches are available only for clients of node ${me.node}.`),
+    paged(signal, { name: "sessions", label: "Search IDs and addresses" }, draw),
   ];
 }
 
@@ -36,7 +36,7 @@ function one(signal, id) {
     facts([["Client", client(session)], ["Connected", ago(session.since)], ["Timeout", timeout(session)], ["Requests", number(session.requests)]]),
     h("div.halves",
       paths("Ephemeral znodes", session.owned, session.ephemerals, "Too many to show."),
-      paths("Watches", session.watched, session.watches, "Only the node that it is connected to knows them.")),
+      paths("Watches", session.watched, session.watches, "Available only on the node that the client is connected to.")),
   ];
   return [header(crumb("Sessions", link("sessions"), id)), live(signal, 1000, () => call("session", { id }), draw)];
 }

@@ -7,7 +7,7 @@ import { action, badge, empty, header, live, search, table } from "./widgets.js"
 const SOURCES = { topic: "this topic", broker: "this node", cluster: "all nodes", file: "file" };
 
 export function settingsPage(signal, { name = me.node }) {
-  const note = ["What the broker of ", h("a", { href: link("nodes") }, `node ${name}`), " runs with. Those that were set come first."];
+  const note = ["Broker configuration of ", h("a", { href: link("nodes") }, `node ${name}`), ". Explicit settings are listed first."];
   return [header("Settings", note), settingsTab(signal, { broker: Number(name) }, "broker")];
 }
 
@@ -23,7 +23,7 @@ export function settingsTab(signal, of, own) {
       ["Value", value, "wrap"],
       ["Source", (row) => (row.source === "default" ? h("span.faint", "default") : badge(SOURCES[row.source], row.source === "file" ? "" : "info")), "tight"],
       ["", (row) => !row.fixed && action("Change", () => change(of, own, row, list.refresh), "plain"), "tight"],
-    ], rows, (row) => ({ "data-key": row.name })) : empty("No key has that in its name.");
+    ], rows, (row) => ({ "data-key": row.name })) : empty("No matching keys.");
   };
   const list = live(signal, 5000, () => call("settings", { of }), draw);
   return [h("div.tools", search("Search keys", (text) => ((wanted = text.toLowerCase()), list.refresh()))), list];
@@ -34,8 +34,8 @@ function change(of, own, row, refresh) {
   ask(row.name, "Save", [
     h("p.note", row.about),
     field("Value", "value", { value: row.value, type: row.secret ? "password" : "text" }),
-    own === "broker" && field("For", "scope", { options: row.source === "broker" ? options : options.reverse() }),
-    [own, "cluster"].includes(row.source) && !(own === "topic" && row.source === "cluster") && field("Take it back to what it was before it was set", "reset", { type: "checkbox" }),
+    own === "broker" && field("Apply to", "scope", { options: row.source === "broker" ? options : options.reverse() }),
+    [own, "cluster"].includes(row.source) && !(own === "topic" && row.source === "cluster") && field("Remove this override", "reset", { type: "checkbox" }),
   ], async ({ value, scope, reset }) => {
     await call("setting/set", { of: scope === "cluster" ? "cluster" : of, name: row.name, value: reset ? null : value });
     refresh();

@@ -14,7 +14,7 @@ const newest = (topic) => `SELECT * FROM "${topic}" ORDER BY _timestamp DESC LIM
 const text = (value, indent) => (typeof value === "string" ? value : JSON.stringify(value, null, indent));
 
 /** A button that leads to the newest records of a topic in the editor. */
-export const askAbout = (topic) => button("Ask in SQL", () => (location.hash = link("sql", topic)));
+export const askAbout = (topic) => button("Query with SQL", () => (location.hash = link("sql", topic)));
 
 /** A link only ever fills the editor: nothing runs before its reader says so. */
 export function sqlPage(signal, { name }) {
@@ -42,7 +42,7 @@ export function sqlPage(signal, { name }) {
         for (const { row, ...rest } of events) row ? state.count++ < ROWS_MAX && state.rows.push(row) : Object.assign(state, rest);
         draw();
       }
-      if (!state.end) state.error ??= "The answer has broken off.";
+      if (!state.end) state.error ??= "The response was interrupted.";
     } catch (error) {
       Object.assign(state, own.signal.aborted ? { end: { incomplete: true, text: "Stopped." } } : { error: error.message });
     }

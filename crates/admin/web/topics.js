@@ -18,7 +18,7 @@ function health({ offline, lagging }) {
 const COLUMNS = [
   ["Name", (row) => [h("a.name", { href: link("topics", row.name), tabindex: -1 }, row.name), row.internal && badge("internal")], "clip"],
   ["Partitions", (row) => number(row.partitions), "number"],
-  ["Copies", (row) => number(row.copies), "number"],
+  ["Replicas", (row) => number(row.copies), "number"],
   ["Records", (row) => number(row.records), "number"],
   ["Size", (row) => bytes(row.bytes), "number"],
   ["State", health, "number"],
@@ -26,13 +26,13 @@ const COLUMNS = [
 
 function all(signal) {
   const draw = ({ rows }, search) => rows.length ? table(COLUMNS, rows, (row) => opening(row.name, () => (location.hash = link("topics", row.name))))
-    : empty(search ? "No topic has that in its name." : "No topics yet.");
+    : empty(search ? "No matching topics." : "No topics yet.");
   return [header("Topics", null, creation("New topic", create)), paged(signal, { name: "topics", label: "Search topics" }, draw)];
 }
 
 function create() {
-  const amount = { type: "number", min: 1, placeholder: "as the brokers' settings say" };
-  const fields = [field("Name", "name", { required: true }), field("Partitions", "partitions", amount), field("Copies of each", "copies", amount)];
+  const amount = { type: "number", min: 1, placeholder: "broker default" };
+  const fields = [field("Name", "name", { required: true }), field("Partitions", "partitions", amount), field("Replication factor", "copies", amount)];
   ask("New topic", "Create", fields, async ({ name, partitions, copies }) => {
     await call("topic/create", { name, partitions: Number(partitions) || null, copies: Number(copies) || null });
     location.hash = link("topics", name);
@@ -42,7 +42,7 @@ function create() {
 
 function one(signal, name, tab) {
   const summary = ({ topic }) => facts([
-    ["Records", number(topic.records)], ["Size", bytes(topic.bytes)], ["Partitions", number(topic.partitions)], ["Copies", number(topic.copies)], ["State", health(topic)],
+    ["Records", number(topic.records)], ["Size", bytes(topic.bytes)], ["Partitions", number(topic.partitions)], ["Replicas", number(topic.copies)], ["State", health(topic)],
   ]);
   const content = { partitions: partitionsTab, settings: (signal) => settingsTab(signal, { topic: name }, "topic") };
   return [
@@ -58,10 +58,10 @@ function partitionsTab(signal, name) {
   return paged(signal, { name: "topic", body: { name } }, ({ rows }) => table([
     ["Partition", (row) => row.partition, "number.tight"],
     ["Leader", (row) => (row.leader == null ? badge("none", "bad") : `node ${row.leader}`)],
-    ["Copies", (row) => row.replicas.map(copy(row))],
+    ["Replicas", (row) => row.replicas.map(copy(row))],
     ["State", (row) => badge(`${row.in_sync.length} in sync`, row.in_sync.length < row.replicas.length ? "warn" : "good.dot")],
-    ["First offset", (row) => number(row.start), "number"],
-    ["Next offset", (row) => number(row.end), "number"],
+    ["Start offset", (row) => number(row.start), "number"],
+    ["End offset", (row) => number(row.end), "number"],
     ["Size", (row) => bytes(row.bytes), "number"],
   ], rows));
 }
@@ -71,7 +71,7 @@ function write(topic) {
     field("Key", "key", { placeholder: "null" }),
     field("Value", "value", { lines: 7 }),
     field("Partition", "partition", { type: "number", min: 0, value: 0, required: true }),
-    field("No value: a tombstone", "isNull", { type: "checkbox" }),
+    field("Null value (tombstone)", "isNull", { type: "checkbox" }),
   ], async ({ key, value, partition, isNull }) => {
     const record = { topic, partition: Number(partition), key: key ? { text: key } : null, value: isNull ? null : { text: value } };
     return `Written at offset ${number((await call("record/create", record)).offset)}.`;
@@ -79,7 +79,7 @@ function write(topic) {
 }
 
 function remove(name) {
-  confirm(`Delete ${name}`, "The topic and all its records will be gone for good.", async ({ typed }) => {
+  confirm(`Delete ${name}`, "The topic and all its records will be permanently deleted.", async ({ typed }) => {
     if (typed !== name) throw new Error("That is not the topic's name.");
     await call("topic/delete", { name });
     location.hash = link("topics");

@@ -66,7 +66,7 @@ export function tree(signal, chosen) {
     const isElsewhere = toward && !search && page.total > page.rows.length && !page.rows.some((row) => row.name === toward);
     const rows = isElsewhere ? [{ name: toward, children: open.get(childOf(path, toward))?.page?.total }, ...page.rows] : page.rows;
     return [
-      (after || search) && step(search ? `All, not only “${search}”` : "From the beginning", {}),
+      (after || search) && step(search ? `Clear filter “${search}”` : "From the beginning", {}),
       rows.map((row) => znode(childOf(path, row.name), depth, row)),
       page.is_full && page.total > page.rows.length && step(`Next of ${number(page.total)}`, { search, after: page.rows.at(-1).name }),
     ].filter(Boolean);

@@ -53,12 +53,12 @@ function znode(signal, path, go) {
 }
 
 const lines = (text) => text.split("\n").map((line) => line.trim()).filter(Boolean);
-const aclField = (entries) => field("ACL", "acl", { lines: 3, value: entries.join("\n"), required: true, hint: "One scheme:id:perms a line." });
+const aclField = (entries) => field("ACL", "acl", { lines: 3, value: entries.join("\n"), required: true, hint: "One scheme:id:perms entry per line." });
 
 function create(parent, go) {
   ask(`New znode in ${parent}`, "Create", [
     field("Name", "name", { required: true }), field("Data", "text", { lines: 6 }), aclField([OPEN]),
-    field("Put a sequence number behind the name", "sequential", { type: "checkbox" }),
+    field("Append a sequence number", "sequential", { type: "checkbox" }),
   ], async ({ name, text, acl, sequential }) => {
     const { path } = await call("znode/create", { path: childOf(parent, name), data: { text }, acl: lines(acl), sequential: Boolean(sequential) });
     go(path);
@@ -87,11 +87,11 @@ function protect(path, { acl, aversion }, refresh) {
 }
 
 function remove(path, { children }, go) {
-  confirm(`Delete ${path}`, "Clients that watch it hear of it at once.", async ({ recursive }) => {
+  confirm(`Delete ${path}`, "Watching clients are notified immediately.", async ({ recursive }) => {
     const { deleted } = await call("znode/delete", { path, recursive: Boolean(recursive) });
     go(parentOf(path));
     return `Deleted ${count(deleted, "znode")}.`;
-  }, children > 0 && field("Also everything below it", "recursive", { type: "checkbox", required: true }));
+  }, children > 0 && field("Also delete all descendants", "recursive", { type: "checkbox", required: true }));
 }
 
 async function save(path) {
@@ -105,7 +105,7 @@ async function save(path) {
 }
 
 function restore(path, go) {
-  const file = field("File", "file", { type: "file", required: true, hint: "What Export has saved. All its znodes are created, or none." });
+  const file = field("File", "file", { type: "file", required: true, hint: "Select a file saved by Export. Its znodes are created atomically." });
   ask(`Import into ${path}`, "Import", file, async ({ file }) => {
     const { created } = await call("znode/import", { path, znodes: JSON.parse(await file.text()).znodes });
     go(path);

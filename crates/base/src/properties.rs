@@ -34,7 +34,7 @@ pub enum PropertiesError {
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
     /// The file is larger than [`FILE_BYTES_MAX`].
-    #[error("is larger than {FILE_BYTES_MAX} bytes, which no property file should be")]
+    #[error("is larger than {FILE_BYTES_MAX} bytes, the limit for a properties file")]
     TooLarge,
     /// A `\u` is not followed by four hexadecimal digits.
     #[error("line {line}: `\\u` needs four hexadecimal digits after it; write `\\\\u` for a plain backslash")]
@@ -43,7 +43,7 @@ pub enum PropertiesError {
         line: u32,
     },
     /// `\u` escapes name half of a surrogate pair.
-    #[error("line {line}: the `\\u` escapes are half of a surrogate pair, which is no character")]
+    #[error("line {line}: a `\\u` escape is an unpaired surrogate")]
     LoneSurrogate {
         /// The line that the entry starts at, from 1.
         line: u32,

@@ -41,7 +41,7 @@ pub(crate) fn read(path: &Path, max: u64) -> io::Result<Vec<u8>> {
 }
 
 pub(crate) fn too_long(path: &Path, length: impl std::fmt::Display, max: u64) -> io::Error {
-    let message = format!("{} has {length} bytes, more than the {max} that it may have", path.display());
+    let message = format!("{} has {length} bytes, which exceeds the limit of {max}", path.display());
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
@@ -68,9 +68,6 @@ mod tests {
     #[test]
     fn input_without_an_end_is_rejected_at_the_limit() {
         let error = read(Path::new("/dev/zero"), 1000).unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            "/dev/zero has at least 1001 bytes, more than the 1000 that it may have"
-        );
+        assert_eq!(error.to_string(), "/dev/zero has at least 1001 bytes, which exceeds the limit of 1000");
     }
 }

@@ -68,7 +68,7 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] LogError),
     /// Nobody publishes the cluster's metadata any more.
-    #[error("the cluster's metadata ended before the broker had seen any of it")]
+    #[error("metadata updates stopped before the broker received any")]
     NoView,
 }
 
@@ -218,7 +218,7 @@ impl Broker {
                 Ok(Step::Rest(rest)) => tokio::time::sleep(rest).await,
                 Ok(Step::Copied | Step::Done(_)) => {}
                 Err(error) => {
-                    tracing::error!(%error, "moving a replica to another folder failed; no other is moved before the next start");
+                    tracing::error!(%error, "moving a replica to another log directory failed; further moves are disabled until restart");
                     return;
                 }
             }
@@ -233,7 +233,7 @@ impl Broker {
         let changes = match followed {
             Ok(changes) => changes,
             Err(error) => {
-                tracing::error!(%error, "following the cluster's metadata failed");
+                tracing::error!(%error, "applying cluster metadata failed");
                 return;
             }
         };

@@ -58,8 +58,8 @@ pub(crate) fn follow_lease(
             match (has_held, !left.is_zero()) {
                 (true, false) => {
                     tracing::warn!(
-                        "the broker has lost contact with the quorum or its session; until that is restored it answers clients with \
-                         NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR"
+                        "the broker has lost contact with the quorum or its session; until that is \
+                         restored it returns NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR"
                     );
                     // Producers that wait for a commit look for the new leader.
                     partitions.each_partition(Partition::tell_everybody);

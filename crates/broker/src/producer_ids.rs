@@ -53,7 +53,7 @@ impl ProducerIds {
                 return Ok(id);
             }
             let block = self.blocks.next_block().await.map_err(|reason| {
-                tracing::warn!(reason, "no block of producer ids can be had");
+                tracing::warn!(reason, "cannot allocate a block of producer IDs");
                 ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
             })?;
             *left = Some(block);

@@ -261,7 +261,7 @@ impl Znodes {
             },
             Err(ZnodeFeedError::Refused { index, message }) => {
                 let index = i32::try_from(index).unwrap_or(i32::MAX);
-                let whole = format!("nothing of the batch was written: record {index}: {message}");
+                let whole = format!("the batch was not written: record {index}: {message}");
                 let mut reply = ProducedPartition::refused(ErrorCode::INVALID_RECORD, Some(whole));
                 reply.record_errors = vec![(index, message)];
                 reply
@@ -314,8 +314,9 @@ impl Znodes {
     fn decode(&self, bytes: &Bytes, now_ms: i64) -> Result<ZnodeRecords, ProducedPartition> {
         let batch = log::validate(bytes, &Rules::new(&self.config, now_ms)).map_err(refused_batch)?;
         if batch.header().is_transactional() {
-            let message = "__znodes takes no part in producers' transactions, because ZooKeeper clients see a write at once and no \
-                 abort could take it back; write with a producer that has no transactional.id, whose every batch is atomic";
+            let message = "__znodes does not support Kafka transactions, because a znode write is visible \
+                 immediately and cannot be aborted; use a producer without transactional.id (each batch \
+                 is atomic)";
             return Err(ProducedPartition::refused(ErrorCode::INVALID_RECORD, Some(message.to_owned())));
         }
         let mut scratch = Scratch::new();
@@ -340,7 +341,7 @@ impl Znodes {
         if errors.is_empty() {
             return Ok(writes);
         }
-        let message = "nothing of the batch was written: a record's key is no path".to_owned();
+        let message = "the batch was not written: a record key is not a valid znode path".to_owned();
         let mut reply = ProducedPartition::refused(ErrorCode::INVALID_RECORD, Some(message));
         reply.record_errors = errors;
         Err(reply)

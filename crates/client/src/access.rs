@@ -109,7 +109,7 @@ pub fn parse_servers(text: &str, port: u16) -> Result<Vec<Address>, Error> {
         // Kafka's clients take the name of a listener in front.
         let bare = text.split_once("://").map_or(text, |(_, bare)| bare).trim();
         let address = parse_address(bare).or_else(|| Some(Address { host: parse_host(bare)?, port }));
-        address.ok_or_else(|| Error::Settings(format!("{text:?} is no address; write it as host:port")))
+        address.ok_or_else(|| Error::Settings(format!("invalid address {text:?}; expected host:port")))
     };
     text.split(',').map(server).collect()
 }
@@ -129,7 +129,7 @@ fn kafka_login(properties: &Properties) -> Result<KafkaLogin, Error> {
         None => jaas_login(properties, "KafkaClient")?,
     };
     let (name, password) = login.ok_or_else(|| {
-        Error::Settings("a login needs username and password; give them in sasl.jaas.config".to_owned())
+        Error::Settings("SASL requires a username and password; set them in sasl.jaas.config".to_owned())
     })?;
     Ok(KafkaLogin { mechanism, name, password })
 }

@@ -92,17 +92,19 @@ fn explain(code: jute::ErrorCode) -> &'static str {
     use jute::ErrorCode as Code;
     match code {
         Code::NoNode => "there is no such znode",
-        Code::NodeExists => "the znode exists already",
+        Code::NodeExists => "the znode already exists",
         Code::NotEmpty => "the znode has children",
-        Code::NoAuth => "the ACL doesn't allow it; log in as somebody who may",
-        Code::BadVersion => "the znode has another version; somebody has changed it",
+        Code::NoAuth => "permission denied by the ACL; authenticate as a user with access",
+        Code::BadVersion => "version mismatch; the znode was modified by another client",
         Code::NoChildrenForEphemerals => "an ephemeral znode cannot have children",
-        Code::BadArguments => "the server takes no such path or request",
-        Code::InvalidAcl => "the ACL is not valid; `auth` needs a login",
-        Code::QuotaExceeded => "a quota is used up",
-        Code::Unimplemented => "the server cannot do this, or has it switched off",
-        Code::SessionClosedRequireSaslAuth => "the server wants a login by SASL",
-        Code::AuthFailed => "the login was refused",
-        _ => "the server has refused",
+        Code::BadArguments => "invalid path or arguments",
+        Code::InvalidAcl => "invalid ACL; the `auth` scheme requires an authenticated session",
+        Code::QuotaExceeded => "quota exceeded",
+        Code::Unimplemented => {
+            "the operation is unsupported or disabled on the server (TTL znodes require extendedTypesEnabled=true)"
+        }
+        Code::SessionClosedRequireSaslAuth => "the server requires SASL authentication",
+        Code::AuthFailed => "authentication failed",
+        _ => "the server rejected the request",
     }
 }

@@ -31,7 +31,7 @@ impl Link {
         let dialled = timeout(access.timeout.min(CONNECT_PATIENCE), dial(to)).await;
         let socket = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| {
             let reason = match error.kind() {
-                io::ErrorKind::ConnectionRefused => "no server listens there".to_owned(),
+                io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
                 _ => error.to_string(),
             };
             Error::Unreachable { to: to.clone(), reason }
@@ -61,7 +61,7 @@ impl Link {
             let frame = self.frames.next_frame().map_err(|_| {
                 Error::unfit(
                     &self.to,
-                    "the answer is none of this protocol; check the port, and whether it has TLS",
+                    "the response is not in the expected protocol; check the port and whether it uses TLS",
                 )
             })?;
             if let Some(frame) = frame {
@@ -69,7 +69,7 @@ impl Link {
             }
             self.ready(patience).await?;
             match self.frames.fill(|room| self.stream.try_read_buf(room)) {
-                Ok(0) => return Err(self.lost("the server has closed it")),
+                Ok(0) => return Err(self.lost("closed by the server")),
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(self.lost(error)),
                 _ => {}
             }
@@ -102,7 +102,7 @@ impl Link {
             let interest =
                 if is_sending { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
             let ready = timeout(patience, self.stream.ready(interest)).await;
-            let ready = ready.map_err(|_| self.lost(format!("no answer within {patience:?}")))?;
+            let ready = ready.map_err(|_| self.lost(format!("no response within {patience:?}")))?;
             let ready = ready.map_err(|error| self.lost(error))?;
             if is_sending {
                 match self.stream.try_write(&self.unsent) {
@@ -127,7 +127,7 @@ async fn dial(to: &Address) -> io::Result<TcpStream> {
     let addresses = tokio::net::lookup_host((to.host.as_str(), to.port)).await?;
     let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();
     if attempts.is_empty() {
-        return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve"));
     }
     let (socket, _) = select_ok(attempts).await?;
     socket.set_nodelay(true)?;

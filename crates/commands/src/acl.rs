@@ -7,7 +7,7 @@ const PERMISSIONS: [(char, i32); 5] = [('c', 4), ('d', 8), ('r', 1), ('w', 2), (
 pub(crate) const OPEN: &str = "world:anyone:cdrwa";
 
 pub(crate) fn parse(text: &str) -> Result<Acl, String> {
-    let wrong = || format!("write scheme:id:permissions, such as {OPEN} or auth::rw");
+    let wrong = || format!("expected scheme:id:permissions, such as {OPEN} or auth::rw");
     let (scheme, rest) = text.split_once(':').ok_or_else(wrong)?;
     let (id, letters) = rest.rsplit_once(':').ok_or_else(wrong)?;
     let mut perms = 0;

@@ -13,8 +13,8 @@ Examples:
 /// The arguments of `completions`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Completions {
-    /// Who reads it
-    #[arg(value_name = "FOR")]
+    /// The shell, or man for the man page
+    #[arg(value_name = "SHELL")]
     reader: Reader,
 }
 
@@ -54,7 +54,7 @@ fn manual(mut program: Command) -> String {
     );
     program.get_subcommands().for_each(|command| describe(command, &mut page));
     if let Some(status) = program.find_subcommand("status") {
-        page += ".SH CLUSTER OPTIONS\nEvery command that asks a cluster takes these.\n";
+        page += ".SH CLUSTER OPTIONS\nThese options apply to every command that connects to a cluster.\n";
         arguments(status, true, &mut page);
     }
     page

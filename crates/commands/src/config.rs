@@ -15,36 +15,36 @@ pub(crate) struct Configs {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Deed {
-    /// Shows what is set on a node, and by whom
+    /// Shows a node's settings and their sources
     Show {
-        /// Only keys that have this in them, also with their defaults
+        /// Only keys that contain this text, including those at their defaults
         part: Option<String>,
-        /// The node [default: the one with the lowest number]
+        /// The node ID [default: the lowest]
         #[arg(long, value_name = "NUMBER")]
         node: Option<i32>,
-        /// Also the keys that have their defaults
+        /// Includes keys that have their default value
         #[arg(short, long)]
         all: bool,
     },
-    /// Changes settings while the nodes run
+    /// Changes dynamic settings without a restart
     Set {
         #[command(flatten)]
         changes: Changes,
-        /// Of this node alone [default: of all]
+        /// Applies only to this node [default: cluster-wide]
         #[arg(long, value_name = "NUMBER")]
         node: Option<i32>,
     },
-    /// Says whether a node would take these files, and starts none
+    /// Validates configuration files without starting a node
     Check(Check),
 }
 
 /// Keys to be set, and keys to be taken back.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Changes {
-    /// What is to be set
+    /// The settings to change
     #[arg(value_name = "KEY=VALUE", value_parser = parse_setting)]
     settings: Vec<(String, String)>,
-    /// Gives a key its default back
+    /// Resets a key to its default
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
 }
@@ -55,7 +55,7 @@ pub struct Check {
     /// A zoo.cfg, a server.properties, or both
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// Sets one key, whatever the files say
+    /// Sets a key, overriding the files
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub overrides: Vec<(String, String)>,
 }
@@ -76,7 +76,7 @@ pub struct Verdict {
 pub fn parse_setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.trim().to_owned())),
-        _ => Err("it should be in the form key=value".to_owned()),
+        _ => Err("expected key=value".to_owned()),
     }
 }
 
@@ -94,7 +94,7 @@ impl Configs {
             Deed::Set { changes, node } => {
                 let (changes, of) = (changes.list(), node.map_or(Resource::Cluster, Resource::Broker));
                 if changes.is_empty() {
-                    return Err(Failure::Usage("say what is to change: KEY=VALUE or --unset".to_owned()));
+                    return Err(Failure::Usage("specify a change: KEY=VALUE or --unset".to_owned()));
                 }
                 context.kafka()?.change_settings(of, &changes).await?;
                 out.done(&format!("Changed the settings of {of}."), &json!({"node": node, "changed": true}))
@@ -107,7 +107,7 @@ impl Configs {
                     warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
                     errors.iter().for_each(|error| note(error));
                     if errors.is_empty() {
-                        out.line(&[b"A node takes this configuration."])?;
+                        out.line(&[b"The configuration is valid."])?;
                     }
                 }
                 if errors.is_empty() { Ok(()) } else { Err(Failure::Told(1)) }
@@ -119,14 +119,14 @@ impl Configs {
 async fn shown(kafka: &Kafka, part: Option<String>, node: Option<i32>, all: bool) -> Result<Value, Failure> {
     let lowest = kafka.cluster_with(&[]).await?.brokers.first().map(|broker| broker.id);
     let node =
-        node.or(lowest).ok_or_else(|| Failure::Failed("the cluster names no running node".to_owned()))?;
+        node.or(lowest).ok_or_else(|| Failure::Failed("the cluster reports no running node".to_owned()))?;
     let mut settings = kafka.settings(Resource::Broker(node)).await?;
     match part {
         None => settings.retain(|setting| all || setting.source != Source::Default),
         Some(part) => {
             settings.retain(|setting| setting.key.contains(&part));
             if settings.is_empty() {
-                return Err(Failure::Missing(format!("node {node} has no key with {part} in it")));
+                return Err(Failure::Missing(format!("node {node} has no key that contains {part}")));
             }
         }
     }

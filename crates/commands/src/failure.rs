@@ -64,10 +64,12 @@ impl From<io::Error> for Failure {
 pub fn explained(error: &client::Error) -> String {
     match error {
         client::Error::Unreachable { .. } => {
-            format!("{error}; start a node with `zoolog serve`, or name a cluster with --kafka and --zk")
+            format!("{error}; start a node with `zoolog serve`, or specify a cluster with --kafka and --zk")
         }
         client::Error::Lost { .. } => {
-            format!("{error}; check that it serves this protocol, and whether it wants --tls or --user")
+            format!(
+                "{error}; check that the port serves this protocol, and whether it requires --tls or --user"
+            )
         }
         _ => error.to_string(),
     }

@@ -19,13 +19,13 @@ pub(crate) struct Groups {
 enum Deed {
     /// Lists the groups
     List,
-    /// Shows the members of a group, and how far it is behind
+    /// Shows a group's members and consumer lag
     #[command(alias = "describe")]
     Show {
         /// The group
         group: String,
     },
-    /// Moves the offsets of a group whose consumers are stopped
+    /// Resets the offsets of a group whose consumers are stopped
     Seek(Seek),
     /// Deletes groups with their offsets
     Delete {
@@ -41,16 +41,16 @@ enum Deed {
 struct Seek {
     /// The group
     group: String,
-    /// Where to: start, end, an offset, -10, @2026-03-01T08:30, @-15m
+    /// The new position: start, end, an offset, -10, @2026-03-01T08:30, @-15m
     #[arg(allow_negative_numbers = true, value_parser = Position::parse)]
     place: Position,
-    /// The topics [default: all that the group has read]
+    /// The topics [default: all with committed offsets]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
     /// Only these partitions
     #[arg(short, long, value_name = "NUMBER", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Only shows what it would do
+    /// Shows the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
 }
@@ -147,7 +147,7 @@ impl Seek {
             topics.dedup();
         }
         if topics.is_empty() {
-            return Err(Failure::Usage(format!("the group {group} has no offsets yet; name a topic")));
+            return Err(Failure::Usage(format!("the group {group} has no offsets yet; specify a topic")));
         }
         let mut after = BTreeMap::new();
         for topic in topics {

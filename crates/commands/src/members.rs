@@ -65,7 +65,7 @@ fn missing_voters(quorum: &Quorum, configured: &[i32]) -> Vec<String> {
     let is_current = |it: &&Replica| it.caught_up_ms_ago.is_some_and(|ms| ms <= CAUGHT_UP_WITHIN_MS);
     let problem = |id: i32| match running_replica(quorum, id).filter(is_current) {
         Some(replica) if !replica.is_voter => Some(format!(
-            "node {id} should be a voter but is only an observer; do not stop another voter until it has its vote"
+            "node {id} should be a voter but is only an observer; do not stop another voter until it is promoted"
         )),
         None if voters.contains(&id) => Some(format!(
             "voter {id} is missing: it is down or has not caught up; do not stop another voter until it is back"

@@ -19,17 +19,17 @@ pub(crate) struct Nodes {
 enum Deed {
     /// Lists the nodes, with their roles
     List,
-    /// Gives a vote to a node that has joined with `zoolog serve --join`
+    /// Promotes a node that joined with `zoolog serve --join` to a voter
     Add {
-        /// Its number
+        /// The node ID
         id: i32,
-        /// Where the other nodes reach it [default: where this command does]
-        #[arg(value_name = "HOST:PORT", value_parser = |text: &str| net::parse_address(text).ok_or("write it as host:port"))]
+        /// The address that peers connect to [default: the one advertised to this client]
+        #[arg(value_name = "HOST:PORT", value_parser = |text: &str| net::parse_address(text).ok_or("expected host:port"))]
         address: Option<Address>,
     },
-    /// Takes a node's vote away; the cluster forgets one that is stopped
+    /// Demotes a voter to an observer, or unregisters a stopped node
     Remove {
-        /// Its number
+        /// The node ID
         id: i32,
         #[command(flatten)]
         consent: Consent,
@@ -43,14 +43,14 @@ impl Nodes {
             Deed::List => out.show(&list(&kafka).await?),
             Deed::Add { id, address } => {
                 add(&kafka, id, address).await?;
-                out.done(&format!("Node {id} votes."), &json!({"node": id, "votes": true}))
+                out.done(&format!("Node {id} is a voter."), &json!({"node": id, "votes": true}))
             }
             Deed::Remove { id, consent } => {
                 let is_gone = remove(&kafka, id, consent).await?;
                 let sentence = match is_gone {
                     true => format!("Removed node {id}."),
                     false => {
-                        format!("Node {id} has no vote. Once it is stopped, the same command removes it.")
+                        format!("Node {id} is an observer. To remove it, stop it and run this command again.")
                     }
                 };
                 out.done(&sentence, &json!({"node": id, "votes": false, "removed": is_gone}))
@@ -86,21 +86,26 @@ async fn list(kafka: &Kafka) -> Result<Value, Failure> {
 }
 
 async fn quorum(kafka: &Kafka) -> Result<Quorum, Failure> {
-    let none = || Failure::Failed("this cluster has no votes: a ZooKeeper keeps its metadata".to_owned());
+    let none = || {
+        Failure::Failed(
+            "this cluster has no voters: it stores its metadata in an external ZooKeeper".to_owned(),
+        )
+    };
     kafka.quorum().await?.ok_or_else(none)
 }
 
 async fn add(kafka: &Kafka, id: i32, address: Option<Address>) -> Result<(), Failure> {
     let quorum = quorum(kafka).await?;
-    let missing =
-        || Failure::Missing(format!("no node {id} follows the cluster; start it with `zoolog serve --join`"));
+    let missing = || {
+        Failure::Missing(format!("node {id} has not joined the cluster; start it with `zoolog serve --join`"))
+    };
     let node = quorum.replicas.iter().find(|replica| replica.id == id).ok_or_else(missing)?;
     if node.is_voter {
         return Ok(());
     }
     let address = address.or(kafka.cluster_with(&[]).await?.address_of(id).cloned());
     let address =
-        address.ok_or_else(|| Failure::Usage(format!("node {id} is no broker; say where it listens")))?;
+        address.ok_or_else(|| Failure::Usage(format!("node {id} is not a broker; specify its address")))?;
     Ok(kafka.add_voter(node, quorum.listener.as_deref().unwrap_or("CONTROLLER"), &address).await?)
 }
 
@@ -110,9 +115,9 @@ async fn remove(kafka: &Kafka, id: i32, consent: Consent) -> Result<bool, Failur
     let voter = quorum.replicas.iter().find(|replica| replica.id == id && replica.is_voter);
     let is_stopped = cluster.address_of(id).is_none();
     if is_stopped {
-        consent.to(&format!("remove node {id} for good"))?;
+        consent.to(&format!("permanently remove node {id}"))?;
     } else if voter.is_some() {
-        consent.to(&format!("take the vote of node {id} away"))?;
+        consent.to(&format!("demote node {id} to an observer"))?;
     }
     if let Some(voter) = voter {
         kafka.remove_voter(voter).await?;

@@ -29,7 +29,7 @@ impl Position {
                 .map(Position::Time),
         };
         parsed.ok_or_else(|| {
-            "write start, end, an offset, -10 for the last ten, or a time: @2026-03-01T08:30, @-15m"
+            "expected start, end, an offset, -10 for the last ten, or a time: @2026-03-01T08:30, @-15m"
                 .to_owned()
         })
     }

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
-  zoolog read orders -o -10          the last ten of each partition
-  zoolog read orders -o @-1h -o json those of the last hour, as JSON
-  zoolog read __znodes -f            every change of the tree";
+  zoolog read orders -o -10          the last ten records of each partition
+  zoolog read orders -o @-1h -o json records from the last hour, as JSON
+  zoolog read __znodes -f            every change to the tree";
 
 /// What stands for a key or a value that is null.
 const NULL: &[u8] = b"null";
@@ -30,15 +30,15 @@ pub(crate) struct Read {
     #[arg(short, long)]
     pub(crate) follow: bool,
 
-    /// Where to begin: start (default), end, an offset, -10, @2026-03-01T08:30, @-15m. Or json, as for --output
-    #[arg(short, long, value_name = "PLACE", allow_negative_numbers = true, value_parser = parse_either)]
+    /// The start position: start (default), end, an offset, -10, @2026-03-01T08:30, @-15m. `-o json` means --output json
+    #[arg(short, long, value_name = "POSITION", allow_negative_numbers = true, value_parser = parse_either)]
     offset: Vec<Either>,
 
-    /// Ends after so many records
+    /// Exits after this many records
     #[arg(short = 'n', long, value_name = "COUNT")]
     count: Option<u64>,
 
-    /// Only records whose key, value or a header has this regular expression in it
+    /// Only records whose key, value or headers match this regular expression
     #[arg(long, value_name = "PATTERN", value_parser = Regex::new)]
     grep: Option<Regex>,
 
@@ -50,7 +50,7 @@ pub(crate) struct Read {
     #[arg(short, long)]
     long: bool,
 
-    /// Prints no keys
+    /// Prints only values
     #[arg(long, conflicts_with = "long")]
     values: bool,
 
@@ -58,7 +58,7 @@ pub(crate) struct Read {
     #[arg(long)]
     uncommitted: bool,
 
-    /// Lines for people, or one line of JSON for each record
+    /// The output format: text, or one JSON line per record
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: Format,
 

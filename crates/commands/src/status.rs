@@ -19,9 +19,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The arguments of `status`.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_help = "With --kafka alone or --zk alone, only that side is looked at.")]
+#[command(after_help = "If only --kafka or only --zk is given, only that protocol is checked.")]
 pub(crate) struct Status {
-    /// Waits until it is well, for 60 seconds or so many
+    /// Waits until the cluster is healthy, for at most SECONDS (60 if omitted)
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "60")]
     #[arg(value_parser = clap::value_parser!(u64).range(..=SECONDS_MAX))]
     wait: Option<u64>,
@@ -46,8 +46,11 @@ impl Status {
             tokio::time::sleep(PAUSE).await;
         };
         drop(progress);
-        facts["status"] = if problems.is_empty() { "well" } else { "unwell" }.into();
+        facts["status"] = if problems.is_empty() { "healthy" } else { "unhealthy" }.into();
         if out.is_json {
+            // Scripts depend on the released values of `status`.
+            facts["status"] = if problems.is_empty() { "well" } else { "unwell" }.into();
+            facts["healthy"] = problems.is_empty().into();
             facts["problems"] = json!(problems);
         }
         let shown = out.show(&facts).and_then(|()| out.flush());
@@ -97,11 +100,12 @@ async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), cli
     facts["offline"] = offline.into();
     facts["under_replicated"] = short.into();
     if cluster.address_of(cluster.controller).is_none() {
-        problems.push("the cluster has no controller; `zoolog node list` shows who runs".to_owned());
+        problems.push("the cluster has no controller; `zoolog node list` shows the running nodes".to_owned());
     }
-    for (count, lack) in [(offline, "a leader"), (short, "a copy in sync")] {
+    for (count, state) in [(offline, "offline"), (short, "under-replicated")] {
         if count > 0 {
-            problems.push(format!("partitions that miss {lack}: {count}; `zoolog topic list` shows whose"));
+            problems
+                .push(format!("{state} partitions: {count}; `zoolog topic list` shows the affected topics"));
         }
     }
     problems.extend(look_at_members(kafka, &cluster, facts).await);
@@ -124,7 +128,7 @@ async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Re
     let fact = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let number = |name| fact(name).and_then(|text| text.trim().parse::<u64>().ok());
     match fact("Mode") {
-        Some("read-only") => Err(format!("{server} is cut off from the others, and serves reads alone")),
+        Some("read-only") => Err(format!("{server} has lost contact with the quorum and is read-only")),
         Some(mode) => Ok(json!({
             "server": server.to_string(),
             "mode": mode,
@@ -134,10 +138,10 @@ async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Re
             "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
         })),
         None if said.contains("not currently serving") => {
-            Err(format!("{server} doesn't serve: it has no leader"))
+            Err(format!("{server} is not serving requests: it has no leader"))
         }
         None => Err(format!(
-            "{server} doesn't answer as a ZooKeeper does; check the port, and whether it wants --tls"
+            "{server} did not send a ZooKeeper response; check the port, and whether it requires --tls"
         )),
     }
 }

@@ -19,7 +19,7 @@ pub(crate) const SECONDS_MAX: u64 = 86_400;
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub struct Target {
-    /// Kafka servers [env: ZOOLOG_KAFKA] [default: localhost:9092]
+    /// Kafka bootstrap servers [env: ZOOLOG_KAFKA] [default: localhost:9092]
     #[arg(long, global = true, alias = "bootstrap-server", value_name = "HOST:PORT")]
     pub(crate) kafka: Option<String>,
 
@@ -31,27 +31,27 @@ pub struct Target {
     #[arg(long, global = true)]
     tls: bool,
 
-    /// With TLS, and trusts the authorities in this file
+    /// Trusts the CA certificates in this file; implies --tls
     #[arg(long, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
 
-    /// With TLS, and shows the key and the certificate in this file
+    /// Uses the client key and certificate in this file (mTLS); implies --tls
     #[arg(long, global = true, value_name = "FILE")]
     cert: Option<PathBuf>,
 
-    /// Logs in; the password is ZOOLOG_PASSWORD, or is asked for [env: ZOOLOG_USER]
+    /// Authenticates as this user, with ZOOLOG_PASSWORD or a password prompt [env: ZOOLOG_USER]
     #[arg(long, global = true, value_name = "NAME")]
     user: Option<String>,
 
-    /// Kafka's: PLAIN, SCRAM-SHA-256 (default), SCRAM-SHA-512. ZooKeeper's: digest (default), DIGEST-MD5
+    /// For Kafka: PLAIN, SCRAM-SHA-256 (default), SCRAM-SHA-512. For ZooKeeper: digest (default), DIGEST-MD5
     #[arg(long, global = true, value_name = "NAME", value_delimiter = ',')]
     mechanism: Vec<String>,
 
-    /// A client.properties of Apache's tools [env: ZOOLOG_COMMAND_CONFIG]
+    /// A client.properties file, as used by Apache's tools [env: ZOOLOG_COMMAND_CONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) command_config: Option<PathBuf>,
 
-    /// How long a server may take [default: 30]
+    /// The request timeout [default: 30]
     #[arg(long, global = true, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) timeout: Option<u64>,
 }
@@ -166,7 +166,8 @@ impl<P> Context<P> {
             if !self.target.mechanism.is_empty()
                 && !self.target.mechanism.iter().any(|name| is_zookeepers(name))
             {
-                let advice = "ZooKeeper's logins are digest and DIGEST-MD5; add one of them to --mechanism";
+                let advice =
+                    "ZooKeeper authentication requires digest or DIGEST-MD5; add one of them to --mechanism";
                 return Err(Failure::Usage(advice.to_owned()));
             }
             access.login = Some(ZooKeeperLogin { by_sasl, name, password: password.as_str().into() });
@@ -212,8 +213,7 @@ impl<P> Context<P> {
         if self.password.is_none() && terminal::is_there() {
             self.password = terminal::ask_password(&user);
         }
-        let missing =
-            || Failure::Usage(format!("the password of {user} is missing; put it into ZOOLOG_PASSWORD"));
+        let missing = || Failure::Usage(format!("no password for {user}; set ZOOLOG_PASSWORD"));
         let password = self.password.clone().ok_or_else(missing)?;
         Ok(Some((user, password)))
     }

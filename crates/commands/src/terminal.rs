@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 /// The answer to a question that would otherwise be asked.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Consent {
-    /// Doesn't ask
+    /// Skips the confirmation prompt
     #[arg(short, long)]
     yes: bool,
 }
@@ -19,7 +19,7 @@ impl Consent {
             return Ok(());
         }
         if !is_there() {
-            return Err(Failure::Usage(format!("to {deed} without a terminal to ask at, add --yes")));
+            return Err(Failure::Usage(format!("to {deed} non-interactively, add --yes")));
         }
         if agrees(deed) { Ok(()) } else { Err(Failure::Failed("nothing was changed".to_owned())) }
     }
@@ -52,7 +52,7 @@ pub(crate) fn prompt(text: &str) {
 /// Asks for a password, which is not shown. `None` if the user gives up.
 pub(crate) fn ask_password(user: &str) -> Option<String> {
     let _keys = Keys::one_by_one().ok()?;
-    prompt(&format!("Password of {user}: "));
+    prompt(&format!("Password for {user}: "));
     let mut typed = Vec::new();
     let is_whole = loop {
         match next_byte() {

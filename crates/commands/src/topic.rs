@@ -18,7 +18,7 @@ pub(crate) struct Topics {
 enum Deed {
     /// Lists the topics
     List {
-        /// Also those that the cluster keeps for itself
+        /// Includes internal topics
         #[arg(short, long)]
         all: bool,
     },
@@ -27,19 +27,19 @@ enum Deed {
     Show {
         /// The topic
         topic: String,
-        /// Also the settings that have their defaults
+        /// Includes settings that have their default value
         #[arg(short, long)]
         all: bool,
     },
     /// Creates a topic
     Create(Create),
-    /// Changes the settings of a topic, or gives it more partitions
+    /// Changes a topic's settings or adds partitions
     Set {
         /// The topic
         topic: String,
         #[command(flatten)]
         changes: Changes,
-        /// How many partitions it is to have; keys go to other partitions from then on
+        /// The new partition count; this changes the mapping of keys to partitions
         #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
     },
@@ -55,18 +55,18 @@ enum Deed {
 
 #[derive(Clone, Debug, clap::Args)]
 struct Create {
-    /// Its name
+    /// The topic name
     topic: String,
-    /// Its settings, such as retention.ms=60000
+    /// Topic settings, such as retention.ms=60000
     #[arg(value_name = "KEY=VALUE", value_parser = parse_setting)]
     settings: Vec<(String, String)>,
-    /// How many partitions it has [default: the cluster's]
+    /// The number of partitions [default: num.partitions]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many copies each has [default: the cluster's]
+    /// The replication factor [default: default.replication.factor]
     #[arg(short, long, alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
-    /// Is content with a topic that is there already
+    /// Succeeds if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
 }
@@ -85,7 +85,7 @@ impl Topics {
                 let changes = changes.list();
                 if changes.is_empty() && partitions.is_none() {
                     return Err(Failure::Usage(
-                        "say what is to change: KEY=VALUE, --unset or --partitions".to_owned(),
+                        "specify a change: KEY=VALUE, --unset or --partitions".to_owned(),
                     ));
                 }
                 if !changes.is_empty() {
@@ -163,7 +163,7 @@ async fn details(kafka: &Kafka, name: &str, has_defaults: bool) -> Result<Value,
         }
         // Who may read a topic need not see its settings.
         Err(error @ client::Error::Kafka { .. }) => {
-            crate::output::note(&format!("the settings are left out: {error}"))
+            crate::output::note(&format!("cannot show the topic configuration: {error}"))
         }
         Err(error) => return Err(error.into()),
     }

@@ -17,17 +17,17 @@ pub enum Verb {
 
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Known {
-    /// Says whether a cluster is well
+    /// Checks the health of a cluster
     Status(Aimed<status::Status>),
     /// Lists, shows, creates, changes and deletes topics
     Topic(Aimed<topic::Topics>),
     /// Prints the records of a topic
     #[command(after_help = read::EXAMPLES)]
     Read(read::Read),
-    /// Writes records to a topic: the arguments, or the lines of the input
+    /// Writes records to a topic, from arguments or stdin
     #[command(after_help = write::EXAMPLES)]
     Write(Aimed<write::Write>),
-    /// Lists consumer groups, shows their lag, moves and deletes them
+    /// Lists and deletes consumer groups, shows lag and resets offsets
     Group(Aimed<group::Groups>),
     /// Lists the children of a znode
     Ls(Aimed<znodes::Ls>),
@@ -39,15 +39,15 @@ pub(crate) enum Known {
     Create(Aimed<znodes::Create>),
     /// Deletes znodes
     Rm(Aimed<znodes::Rm>),
-    /// Prints what happens to a znode and to those below it, until Ctrl-C
+    /// Prints changes to a znode and its descendants, until Ctrl-C
     Watch(Aimed<watch::Watch>),
-    /// Lists the nodes, gives and takes votes
+    /// Lists nodes, and adds and removes voters
     Node(Aimed<node::Nodes>),
     /// Shows and changes the settings of nodes, and checks files
     Config(Aimed<config::Configs>),
-    /// Takes one command after the other, in one session
+    /// Runs commands interactively in one session
     Shell(Target),
-    /// Prints what completes commands in a shell, or the manual page
+    /// Prints a shell completion script or the man page
     #[command(after_help = completions::EXAMPLES)]
     Completions(completions::Completions),
 }
@@ -58,7 +58,7 @@ pub(crate) struct Aimed<A: Args> {
     #[command(flatten)]
     what: A,
 
-    /// Tables for people, or JSON for programs
+    /// The output format
     #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
 

@@ -22,7 +22,7 @@ pub(crate) struct Watch {
     /// The znode; it need not exist yet
     #[arg(value_parser = parse_path)]
     path: String,
-    /// Ends after so many changes
+    /// Exits after this many changes
     #[arg(short = 'n', long, value_name = "COUNT")]
     count: Option<u64>,
 }
@@ -49,7 +49,9 @@ impl Watch {
                 match self.follow(&mut session, out).await {
                     Ok(()) => return Ok(()),
                     Err(Stop::Failed(failure)) => return Err(failure),
-                    Err(Stop::Lost(error)) => note(&format!("{error}; changes are missed until it is back")),
+                    Err(Stop::Lost(error)) => {
+                        note(&format!("{error}; changes are missed until the connection is restored"))
+                    }
                 }
                 session = connect_again(&ensemble, &access).await?;
             }

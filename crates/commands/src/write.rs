@@ -16,7 +16,7 @@ use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read};
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   zoolog write orders apples pears   two records
-  zoolog write orders < orders.txt   one for each line
+  zoolog write orders < orders.txt   one record per line
   zoolog write __znodes -k /a hello  creates or changes the znode /a";
 
 /// How much of the input is sent at once.
@@ -28,10 +28,10 @@ const LINE_BYTES_MAX: u64 = 100 << 20;
 /// The arguments of `write`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Write {
-    /// The topic; the cluster may create it
+    /// The topic; it is created if auto.create.topics.enable is true
     topic: String,
 
-    /// One record each; without any, the lines of the standard input
+    /// The record values [default: one per line of stdin]
     #[arg(value_name = "VALUE", allow_negative_numbers = true)]
     values: Vec<OsString>,
 
@@ -43,15 +43,15 @@ pub(crate) struct Write {
     #[arg(long, conflicts_with = "key")]
     keyed: bool,
 
-    /// Writes the key with null, which deletes it from a compacted topic
+    /// Writes a null value, which deletes the key from a compacted topic
     #[arg(long, requires = "key", conflicts_with = "values")]
     tombstone: bool,
 
-    /// A header of all records
+    /// Adds a header to every record
     #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = parse_setting)]
     headers: Vec<(String, String)>,
 
-    /// The partition [default: by the key, as Java's producer chooses]
+    /// The partition [default: by key hash, like the Java producer]
     #[arg(short, long, value_name = "NUMBER")]
     partition: Option<i32>,
 
@@ -89,7 +89,7 @@ impl Write {
     async fn write_input(&self, writer: &mut Writer) -> Result<(), Failure> {
         let is_typed = io::stdin().is_terminal();
         if is_typed {
-            note("each line is a record; Ctrl-D ends");
+            note("each line is a record; press Ctrl-D to finish");
         }
         let mut input = BufReader::with_capacity(LOT_BYTES, io::stdin());
         let mut progress = Progress::new(!is_typed);
@@ -117,7 +117,7 @@ impl Write {
         let records: Vec<Record> = lines.into_iter().map_while(record).collect();
         send(writer, &records).await?;
         if records.len() < count {
-            return Err(stopped(writer, &format!("line {} has no tab behind its key", writer.written() + 1)));
+            return Err(stopped(writer, &format!("line {} has no tab after its key", writer.written() + 1)));
         }
         Ok(())
     }
@@ -141,7 +141,7 @@ async fn send(writer: &mut Writer, records: &[Record]) -> Result<(), Failure> {
 }
 
 fn stopped(writer: &Writer, reason: &str) -> Failure {
-    Failure::Failed(format!("{reason}; records that are acknowledged: {}", writer.written()))
+    Failure::Failed(format!("{reason}; acknowledged records: {}", writer.written()))
 }
 
 /// The next line and those that have come with it, without their ends; none at the end of the input.

@@ -24,9 +24,9 @@ pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
 }
 
 fn parse_new_path(text: &str) -> Result<String, &'static str> {
-    let names = text.strip_prefix('/').ok_or("the path of a znode begins with /")?;
+    let names = text.strip_prefix('/').ok_or("a znode path must start with /")?;
     match names.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
-        true => Err("no name in a path may be empty, . or .."),
+        true => Err("a path component cannot be empty, . or .."),
         false => Ok(text.to_owned()),
     }
 }
@@ -37,10 +37,10 @@ pub(crate) struct Ls {
     /// The znode
     #[arg(default_value = "/", value_parser = parse_path)]
     path: String,
-    /// The paths of all znodes below it
+    /// Lists the paths of all descendants
     #[arg(short, short_alias = 'R', long)]
     recursive: bool,
-    /// With size, version, time and owner
+    /// Includes size, version, time and owner
     #[arg(short, long)]
     long: bool,
 }
@@ -120,10 +120,10 @@ pub(crate) struct Get {
     /// The znode
     #[arg(value_parser = parse_path)]
     path: String,
-    /// Its versions, times and ACL instead
+    /// Prints the stat and ACL instead of the data
     #[arg(short, long)]
     stat: bool,
-    /// The bytes alone, without the end of a line behind them
+    /// Prints the raw bytes without a trailing newline
     #[arg(long, conflicts_with = "stat")]
     raw: bool,
 }
@@ -191,13 +191,13 @@ pub(crate) struct Set {
     /// The znode
     #[arg(value_parser = parse_path)]
     path: String,
-    /// Its data; - is the standard input
+    /// The data; - reads stdin
     #[arg(required_unless_present = "acl", allow_negative_numbers = true)]
     data: Option<OsString>,
     /// Only if its data has this version
     #[arg(short = 'v', long, value_name = "NUMBER", requires = "data")]
     if_version: Option<i32>,
-    /// Its ACL, such as world:anyone:r,auth::cdrwa
+    /// The ACL, such as world:anyone:r,auth::cdrwa
     #[arg(long, value_delimiter = ',', value_parser = acl::parse)]
     acl: Vec<Acl>,
 }
@@ -228,26 +228,26 @@ pub(crate) struct Create {
     /// The znode
     #[arg(value_parser = parse_new_path)]
     path: String,
-    /// Its data; - is the standard input
+    /// The data; - reads stdin
     #[arg(allow_negative_numbers = true)]
     data: Option<OsString>,
     /// Creates the parents that are missing, with the same ACL
     #[arg(short, long)]
     parents: bool,
-    /// Appends a number to its name
+    /// Appends a sequence number to the name
     #[arg(short, long)]
     sequential: bool,
-    /// It lives until Ctrl-C, or as long as the shell
+    /// Creates an ephemeral znode, which exists until Ctrl-C or the end of the shell
     #[arg(short, long)]
     ephemeral: bool,
-    /// It goes with its last child
+    /// Creates a container znode, which is deleted after its last child
     #[arg(short, long, conflicts_with_all = ["ephemeral", "sequential"])]
     container: bool,
-    /// It goes after such a time without changes and children: 30s, 15m, 7d
+    /// Deletes the znode when it has no children and is unmodified for this long: 30s, 15m, 7d
     #[arg(long, value_name = "TIME", conflicts_with_all = ["ephemeral", "container"])]
-    #[arg(value_parser = |text: &str| time::parse_span(text).ok_or("write it as 500ms, 30s, 15m, 2h or 7d"))]
+    #[arg(value_parser = |text: &str| time::parse_span(text).ok_or("expected a duration such as 500ms, 30s, 15m, 2h or 7d"))]
     ttl: Option<i64>,
-    /// Its ACL
+    /// The ACL
     #[arg(long, value_delimiter = ',', default_value = acl::OPEN, value_parser = acl::parse)]
     acl: Vec<Acl>,
 }
@@ -279,7 +279,7 @@ impl Create {
         }
         let holding = async {
             tell()?;
-            note("it lives until Ctrl-C");
+            note("the znode exists until you press Ctrl-C");
             Err(keep_alive(session).await.into())
         };
         crate::verb::until_interrupted(holding).await.unwrap_or(Ok(()))
@@ -323,7 +323,7 @@ pub(crate) struct Rm {
     /// The znodes
     #[arg(required = true, value_name = "PATH", value_parser = parse_path)]
     paths: Vec<String>,
-    /// With all znodes below them
+    /// Also deletes all descendants
     #[arg(short, short_alias = 'R', long)]
     recursive: bool,
     /// Only if the data has this version
@@ -336,7 +336,7 @@ pub(crate) struct Rm {
 impl Rm {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         if self.paths.iter().any(|path| path == "/") {
-            return Err(Failure::Usage("the root cannot be deleted; name the znodes below it".to_owned()));
+            return Err(Failure::Usage("the root cannot be deleted; specify its children".to_owned()));
         }
         let more = if self.recursive { " and everything below" } else { "" };
         self.consent.to(&format!("delete {}{more}", self.paths.join(", ")))?;
@@ -365,7 +365,7 @@ async fn delete_below(session: &mut ZooKeeper, root: &str) -> Result<usize, Fail
         let answers = session.delete(lot, None).await?;
         count += answers.iter().filter(|answer| answer.is_ok()).count();
         if let Some(error) = answers.into_iter().filter_map(Result::err).find(|error| !error.is_missing()) {
-            return Err(Failure::Failed(format!("{error}; znodes that are deleted: {count}")));
+            return Err(Failure::Failed(format!("{error}; deleted znodes: {count}")));
         }
         progress.show(|| format!("deleted {count} of {}", paths.len()));
     }

@@ -59,7 +59,7 @@ impl AccessView {
         match data.map(|data| DelegationToken::decode(id, data)) {
             Some(Ok(token)) => drop(self.tokens.insert(id.to_owned(), Arc::new(token))),
             Some(Err(error)) => {
-                tracing::warn!(%error, "nobody can log in with this delegation token");
+                tracing::warn!(%error, "ignoring an invalid delegation token");
                 self.tokens.remove(id);
             }
             None => drop(self.tokens.remove(id)),
@@ -68,11 +68,11 @@ impl AccessView {
 
     /// Takes in the data of the znode above the users.
     pub(crate) fn set_users(&mut self, data: Option<&[u8]>) {
-        let decode = |data| layout::decode::<UsersSecret>("secret of users", layout::USERS, data);
+        let decode = |data| layout::decode::<UsersSecret>("SCRAM secret", layout::USERS, data);
         let secret = data.filter(|data| !data.is_empty()).map(decode).transpose();
         // Without it nobody is kept out or let in; unknown users can be told from known ones.
         let secret = secret.unwrap_or_else(|error| {
-            tracing::warn!(%error, "whoever tries to log in can find out who has a SCRAM credential; delete the data, and a start writes it anew");
+            tracing::warn!(%error, "clients can discover which users have SCRAM credentials; clear the znode's data and restart to regenerate it");
             None
         });
         self.salt_secret = secret.map(|secret| secret.salt_secret.into_bytes()).unwrap_or_default().into();
@@ -91,7 +91,7 @@ impl AccessView {
     pub(crate) fn set_user(&mut self, name: &str, data: Option<&[u8]>) {
         let path = layout::config_path(&format!("users/{name}"));
         let Some(user) = layout::desanitized(name) else {
-            tracing::warn!("{path} stands for no user: its name is not URL-encoded");
+            tracing::warn!("ignoring {path}: the username is not URL-encoded");
             return;
         };
         let config = match data
@@ -100,7 +100,7 @@ impl AccessView {
         {
             Some(Ok(ConfigEntity { config, .. })) => config,
             Some(Err(error)) => {
-                tracing::warn!(%error, "{user} can't log in with SCRAM until this is mended");
+                tracing::warn!(%error, "{user} cannot authenticate with SCRAM until this is corrected");
                 ConfigMap::new()
             }
             None => ConfigMap::new(),
@@ -112,7 +112,7 @@ impl AccessView {
                     credentials.insert(mechanism, credential);
                 }
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "{user} can't log in with {} until {path} is mended", mechanism.name());
+                    tracing::warn!(%error, "{user} cannot authenticate with {} until {path} is corrected", mechanism.name());
                 }
                 None => {}
             }
@@ -130,7 +130,7 @@ impl AccessView {
             Ok(entries) => self.authorizer.set(pattern, entries),
             Err(error) => {
                 let path = layout::acl_path(pattern);
-                tracing::warn!(%error, "what {path} covers is closed to all but super users until it is mended");
+                tracing::warn!(%error, "only super users can access the resources covered by {path} until it is corrected");
                 self.authorizer.set_unreadable(pattern);
             }
         }

@@ -200,9 +200,7 @@ impl Shared {
             let withdrawal = self.withdraw(&**coordinator);
             let ended = tokio::time::timeout(Duration::from_millis(WITHDRAWAL_MS), withdrawal).await;
             if !matches!(ended, Ok(Ok(()))) {
-                tracing::warn!(
-                    "the broker's registration could not be removed and ends by its session's timeout"
-                );
+                tracing::warn!("cannot remove the broker registration; it will expire with the session");
             }
         }
         self.coordinator.store(None);
@@ -215,7 +213,7 @@ impl Shared {
                 self.coordinator.store(Some(Arc::new(coordinator.clone())));
                 let session = coordinator.session();
                 if let Err(error) = self.live(coordinator, commands).await {
-                    tracing::warn!(%error, "the broker lost its coordination session and opens a new one");
+                    tracing::warn!(%error, "the broker lost its coordination session; opening a new one");
                 }
                 self.coordinator.store(None);
                 self.end_lease();

@@ -39,7 +39,7 @@ impl Executor<'_> {
                 Duty::GiveId { topic } => self.give_id(view, topic).await?,
                 Duty::Delete { topic } => self.delete(view, topic).await?,
                 Duty::RefuseDeletion { topic } => {
-                    tracing::warn!(%topic, "the topic must not be deleted (delete.topic.enable, or it is the znode log)");
+                    tracing::warn!(%topic, "the topic cannot be deleted: delete.topic.enable is false, or it is the znode log");
                     self.guarded.together(vec![delete(layout::delete_topic_path(topic))]).await?
                 }
                 Duty::AssignZnodes { replicas } => self.assign_znodes(replicas).await?,
@@ -184,7 +184,7 @@ impl Executor<'_> {
                 return Ok(done);
             }
         }
-        tracing::info!(topic, partitions = completions.len(), "partitions have their new replicas");
+        tracing::info!(topic, partitions = completions.len(), "partition reassignment completed");
         Ok(Done::Settled)
     }
 

@@ -95,7 +95,7 @@ impl FeatureLevels {
             let level = self.level(name);
             if !(0..=highest).contains(&level) {
                 tracing::warn!(
-                    "the znode /feature gives {name} the level {level}, but this node has 0 to {highest} only"
+                    "the znode /feature sets {name} to level {level}, but this node supports only 0 to {highest}"
                 );
             }
             level.clamp(0, highest)

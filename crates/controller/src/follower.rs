@@ -385,8 +385,9 @@ impl Follower {
         match self.read::<BrokerRegistration>("broker registration", &path).await? {
             Some((registration, stat)) if is_foreign(&stat) => {
                 tracing::warn!(
-                    "a broker that is no node of this cluster has registered as {id}, at {}; it gets no partitions. A Kafka of its own needs a \
-                     place of its own in the tree: set zookeeper.connect=HOST:PORT/PATH there",
+                    "an external broker registered as {id} at {}; it will not be assigned partitions. A \
+                     separate Kafka cluster needs its own chroot: set zookeeper.connect=HOST:PORT/PATH \
+                     on that broker",
                     registration.endpoints.join(", ")
                 );
                 self.view.brokers.remove(&id);
@@ -446,7 +447,7 @@ impl Follower {
                 tracing::warn!(
                     topic = name,
                     partition = index,
-                    "partition {expected} is missing in {path}; the ones behind it are left out"
+                    "partition {expected} is missing in {path}; ignoring higher partitions"
                 );
                 break;
             }
@@ -551,7 +552,7 @@ impl Follower {
             return Ok(());
         };
         if let Err(error) = validate_group_config(&self.view.broker_config, &overrides) {
-            tracing::warn!(group = name, %error, "a setting of the group is not allowed; the nearest value that is, or the default, counts");
+            tracing::warn!(group = name, %error, "invalid group setting; using the nearest valid value or the default");
         }
         let config = effective_group_config(&self.view.broker_config, &overrides);
         Arc::make_mut(&mut self.view.groups).insert(name.to_owned(), GroupView { overrides, config });
@@ -568,7 +569,7 @@ impl Follower {
     }
 
     async fn refresh_features(&mut self) -> Result<(), CoordinatorError> {
-        match self.read::<FeatureLevels>("levels of features", layout::FEATURES).await? {
+        match self.read::<FeatureLevels>("feature level data", layout::FEATURES).await? {
             Some((levels, stat)) => self.features = levels.features(stat.mzxid.0),
             None => {
                 let data = self.coordinator.get(layout::FEATURES).await?.and_then(|(data, _)| data);
@@ -595,7 +596,7 @@ impl Follower {
         let (config, errors) =
             self.static_config.with_dynamic(&of(DEFAULT_ENTITY), &of(&self.node_id.to_string()));
         for error in errors {
-            tracing::warn!(%error, "a dynamic broker setting is not allowed and has no effect");
+            tracing::warn!(%error, "ignoring an invalid dynamic broker setting");
         }
         if config == *self.view.broker_config {
             return;
@@ -617,7 +618,7 @@ impl Follower {
     fn effective(&self, topic: &str, overrides: &ConfigMap) -> Arc<TopicConfig> {
         let (config, errors) = TopicConfig::effective(&self.view.broker_config, overrides);
         for error in errors {
-            tracing::warn!(topic, %error, "a setting of the topic is not allowed and has no effect");
+            tracing::warn!(topic, %error, "ignoring an invalid topic setting");
         }
         Arc::new(config)
     }
@@ -660,7 +661,7 @@ impl Follower {
 }
 
 fn report(error: &LayoutError) {
-    tracing::warn!(%error, "a znode of Kafka's metadata makes no sense and is ignored until it is mended");
+    tracing::warn!(%error, "ignoring an invalid Kafka metadata znode until it is corrected");
 }
 
 /// What a change of this znode makes necessary to read again.

@@ -131,7 +131,7 @@ impl Guarded {
             Err(CoordinatorError::Refused { index: 0, .. }) => Ok(Attempt::Deposed),
             Err(CoordinatorError::Refused { index, .. }) if index < guard_count => Ok(Attempt::Outdated),
             Err(CoordinatorError::Refused { path, index, error }) => {
-                tracing::info!(path, %error, "a write of Kafka's metadata met another one");
+                tracing::info!(path, %error, "conflicting Kafka metadata write");
                 Ok(Attempt::Refused(index - guard_count))
             }
             Err(error) => Err(error),

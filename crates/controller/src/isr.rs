@@ -53,9 +53,7 @@ pub enum IsrError {
     Fenced,
     /// The partition's state changed meanwhile, or a replica in the change is not alive or is another incarnation: the next picture shows
     /// what to judge anew.
-    #[error(
-        "the partition's state has changed, or a replica that is to be in sync is not alive, or has registered anew"
-    )]
+    #[error("the partition state has changed, or a proposed ISR member is offline or has a new broker epoch")]
     Conflict,
     /// Coordination can't be reached at the moment; whether the change was made is unknown.
     #[error("coordination is not available; whether the change was made is unknown")]

@@ -238,7 +238,7 @@ pub fn group_of_entity(name: &str) -> String {
 
 /// A payload that makes no sense.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the znode {path} holds no {what}: {reason}")]
+#[error("the znode {path} contains no valid {what}: {reason}")]
 pub struct LayoutError {
     /// The znode.
     pub path: String,
@@ -489,7 +489,7 @@ mod by_number {
         text.into_iter()
             .map(|(key, value)| {
                 let number =
-                    key.parse().map_err(|_| D::Error::custom(format!("{key:?} is no partition number")))?;
+                    key.parse().map_err(|_| D::Error::custom(format!("invalid partition number {key:?}")))?;
                 Ok((number, value))
             })
             .collect()

@@ -315,7 +315,7 @@ impl<'a> Live<'a> {
         };
         let states = electorate.imbalanced(tolerated);
         let Some(executor) = self.executor().filter(|_| !states.is_empty()) else { return Ok(()) };
-        tracing::info!(partitions = states.len(), "leaderships go back to the preferred leaders");
+        tracing::info!(partitions = states.len(), "electing preferred leaders");
         if executor.write_states(&view, states.iter()).await? == Done::Deposed {
             self.be_elected(None);
         }
@@ -398,7 +398,7 @@ impl<'a> Live<'a> {
         tracing::info!(
             broker,
             remaining = remaining.len(),
-            "a broker is about to stop; its leaderships have moved"
+            "moved partition leadership for a controlled shutdown"
         );
         Ok(Ok(remaining))
     }

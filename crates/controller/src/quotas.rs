@@ -150,7 +150,7 @@ pub(crate) fn values_in(entity: &QuotaEntity, config: &ConfigMap) -> Result<Quot
 pub(crate) fn take_in(quotas: &mut Arc<QuotaView>, path: &str, data: Option<&[u8]>) {
     let at = layout::config_path(path);
     let Some(entity) = QuotaEntity::at(path) else {
-        tracing::warn!("{at} has no effect on quotas: its name is not URL-encoded as Kafka does it");
+        tracing::warn!("ignoring the quotas in {at}: the name does not use Kafka's URL encoding");
         return;
     };
     let config = match data.filter(|data| !data.is_empty()) {
@@ -158,7 +158,7 @@ pub(crate) fn take_in(quotas: &mut Arc<QuotaView>, path: &str, data: Option<&[u8
         Some(data) => match layout::decode::<ConfigEntity>("configuration", &at, data) {
             Ok(entity) => entity.config,
             Err(error) => {
-                tracing::warn!(%error, "quotas stay as they are until this is mended");
+                tracing::warn!(%error, "keeping the previous quotas until this is corrected");
                 return;
             }
         },
@@ -169,7 +169,7 @@ pub(crate) fn take_in(quotas: &mut Arc<QuotaView>, path: &str, data: Option<&[u8
             // It has just been read without an error.
             let _set = Arc::make_mut(quotas).set(&entity, &config);
         }
-        Err(error) => tracing::warn!(%error, "quotas stay as they are until {at} is mended"),
+        Err(error) => tracing::warn!(%error, "keeping the previous quotas until {at} is corrected"),
     }
 }
 

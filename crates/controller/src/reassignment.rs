@@ -114,11 +114,11 @@ pub(crate) fn check_target(view: &ClusterView, origin: &[i32], target: &[i32]) -
         return refuse(format!("The assignment has the invalid broker id {negative}."));
     }
     if BTreeSet::from_iter(target).len() != target.len() {
-        return refuse(format!("The assignment {target:?} names a broker twice."));
+        return refuse(format!("The assignment {target:?} includes a broker more than once."));
     }
     match target.iter().find(|id| !view.knows_broker(**id) && !origin.contains(id)) {
         Some(absent) => refuse(format!(
-            "The assignment {target:?} names broker {absent}, but no such broker is registered."
+            "The assignment {target:?} includes broker {absent}, but no such broker is registered."
         )),
         None => Ok(()),
     }

@@ -107,7 +107,7 @@ impl Shared {
         let place =
             other.map_or_else(|_| "an unknown address".to_owned(), |other| other.endpoints.join(", "));
         let reason = format!(
-            "another live broker is registered with the id {id}, at {place}; give this node an id of its own (node.id, broker.id) or stop the other one"
+            "another live broker is registered with the id {id}, at {place}; set a unique node.id (broker.id) or stop the other broker"
         );
         tracing::error!("{reason}");
         self.failure.send_replace(Some(reason));
@@ -178,9 +178,7 @@ impl Shared {
         if let Some((_, stat)) = coordinator.get(layout::CONTROLLER).await?
             && is_foreign(&stat)
         {
-            tracing::warn!(
-                "a broker that is no node of this cluster took /controller; this node takes its place"
-            );
+            tracing::warn!("an external broker claimed /controller; this node is replacing it");
             writes.push(Write::Delete { path: layout::CONTROLLER.to_owned(), version: stat.version });
         }
         let next = epoch.saturating_add(1).to_string();

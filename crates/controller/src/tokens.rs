@@ -111,11 +111,11 @@ impl DelegationToken {
         let payload: Payload =
             layout::decode("delegation token", &path, data).map_err(|error| error.to_string())?;
         if payload.token_id != id {
-            return Err(format!("the znode {path} holds another token"));
+            return Err(format!("the znode {path} contains a different token ID"));
         }
         let principal = |text: &String| {
             let decoded = layout::desanitized(text).and_then(|text| text.parse().ok());
-            decoded.ok_or_else(|| format!("the znode {path} names somebody who is no principal"))
+            decoded.ok_or_else(|| format!("the znode {path} contains an invalid principal"))
         };
         let owner: Principal = principal(&payload.owner)?;
         let requester = payload.token_requester.as_ref().map_or_else(|| Ok(owner.clone()), principal)?;

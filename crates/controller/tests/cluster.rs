@@ -41,7 +41,7 @@ impl Node {
         let world = World::system();
         let config = EnsembleConfig::new(dir.to_owned(), 0, uuid::Uuid::from_u128(9));
         let running = RunningEnsemble::start(world.clone(), config, None).expect("the node starts");
-        running.ensemble().serving().await.expect("the node serves");
+        running.ensemble().serving().await.expect("the node is serving requests");
         let (config, _) = BrokerConfig::from_file(pairs.iter().copied()).expect("the settings are good");
         let mut advertised = config.advertised_listeners.clone();
         for listener in &mut advertised {

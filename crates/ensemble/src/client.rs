@@ -149,7 +149,7 @@ impl EmbeddedClient {
             tracing::warn!(
                 znodes = with_names,
                 example,
-                "ACLs of Kafka's znodes give rights to others than nodes; see to it that an administrator has chosen them"
+                "ACLs on Kafka metadata znodes grant permissions to identities other than the nodes; verify that this is intended"
             );
         }
         Ok(())
@@ -188,7 +188,7 @@ impl EmbeddedClient {
                 Write::Create { path: znode.to_owned(), data: None, mode: CreateMode::Persistent, acl: None };
             match client.multi(vec![create]).await {
                 Err(error) if error.refused() != Some(TreeError::NodeExists) => {
-                    tracing::warn!(%error, "the path {chroot} cannot be made");
+                    tracing::warn!(%error, "cannot create the chroot {chroot}");
                     return Err(ConnectError::NotServing);
                 }
                 // Another node may have made it.

@@ -29,7 +29,7 @@ pub enum CoordinatorError {
     #[error("the coordination session has expired")]
     SessionExpired,
     /// The outcome is unknown: the connection or the node's leadership was lost while the request was under way.
-    #[error("coordination was lost while a request was under way; its outcome is unknown")]
+    #[error("coordination was lost while a request was in progress; its outcome is unknown")]
     ConnectionLost,
 }
 

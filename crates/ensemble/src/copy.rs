@@ -17,7 +17,7 @@ impl Ensemble {
     pub fn copy_tree(&self, take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
         self.core.write_alone(|| {
             let mut snapshot =
-                self.core.state.begin_snapshot().ok_or("a snapshot is under way already")?.snapshot;
+                self.core.state.begin_snapshot().ok_or("a snapshot is already in progress")?.snapshot;
             let copied = self.hand_out(&mut snapshot, take);
             self.core.state.end_snapshot(snapshot);
             copied
@@ -36,7 +36,7 @@ impl Ensemble {
                 return Ok(snapshot.at());
             }
         }
-        Err("the node stops, or takes over another node's snapshot".to_owned())
+        Err("the node is stopping or installing a snapshot".to_owned())
     }
 
     /// The last transaction of the newest snapshot in the node's folder, and when that was written.
@@ -52,7 +52,7 @@ impl Ensemble {
     pub fn write_snapshot(&self) -> Result<(Zxid, u64), String> {
         let core = &self.core;
         core.write_alone(|| core.timed(&core.measures().snapshot_ms, || tasks::write_snapshot(core)))?;
-        let newest = core.log.newest_snapshot_file().ok_or("the snapshot is gone")?;
+        let newest = core.log.newest_snapshot_file().ok_or("the snapshot no longer exists")?;
         Ok((newest.last_zxid, newest.size))
     }
 }

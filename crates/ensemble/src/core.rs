@@ -114,7 +114,7 @@ impl Core {
 
     /// The node can't keep its promises any more: nobody is answered from now on, and the process is told to end.
     pub(crate) fn fail(&self, reason: String) {
-        tracing::error!(%reason, "the node can't go on and stops");
+        tracing::error!(%reason, "fatal error; stopping the node");
         self.failure.send_modify(|failure| {
             failure.get_or_insert(reason);
         });
@@ -388,9 +388,9 @@ impl Core {
             return Ok(Event::SnapshotRejected);
         };
         let (end, bytes, voters) = (snapshot.end.offset, snapshot.size, snapshot.voters.clone());
-        tracing::info!(end, bytes, "starting over from another node's snapshot");
+        tracing::info!(end, bytes, "installing a snapshot from another node");
         let replaced = self.state.start_over(restored, || self.log.start_over(snapshot));
-        let replaced = replaced.map_err(|error| format!("starting the log over: {error}"))?;
+        let replaced = replaced.map_err(|error| format!("resetting the log: {error}"))?;
         self.order.start_over(&self.state);
         self.remove_later(replaced);
         Ok(Event::SnapshotInstalled { voters })
@@ -402,12 +402,12 @@ impl Core {
         let removing = async move {
             for old in replaced {
                 if let Err(error) = disk.remove_file(&old) {
-                    tracing::warn!(file = %old.display(), %error, "a replaced snapshot can't be removed");
+                    tracing::warn!(file = %old.display(), %error, "cannot delete an obsolete snapshot");
                 }
             }
         };
         if let Err(error) = self.world.workers.spawn("znodes-removal", removing) {
-            tracing::warn!(%error, "replaced snapshots stay: no thread can be started for their removal");
+            tracing::warn!(%error, "cannot start a thread to delete obsolete snapshots");
         }
     }
 }

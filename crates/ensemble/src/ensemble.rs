@@ -55,7 +55,7 @@ pub enum ConnectError {
     #[error("the client has seen a later transaction than this node has")]
     AheadOfServer,
     /// The node can't open sessions at the moment.
-    #[error("the node does not serve at the moment")]
+    #[error("the node is not currently serving requests")]
     NotServing,
 }
 
@@ -145,7 +145,7 @@ impl Ensemble {
         }
         let attached = self.attach(params, subscriber).await;
         if is_ahead && matches!(attached, Err(ConnectError::Expired)) {
-            tracing::info!(%seen, "a client of another ensemble, or of this one before it lost its data, learns that its session has expired");
+            tracing::info!(%seen, "expiring a session that belongs to another ensemble or predates a data loss");
         }
         attached
     }

@@ -37,15 +37,15 @@ pub enum StartError {
     },
     /// No data where an operator expects some.
     #[error(
-        "{dir} holds no znodes, and db.autocreate is false, so this server doesn't begin with an empty tree; mount the volume or put the data back, or \
-         create the file initialize in dataDir if there never was any"
+        "{dir} contains no znodes, and db.autocreate is false; mount the volume or restore the data, or \
+         create the file initialize in dataDir to start with an empty tree"
     )]
     NoData {
         /// The configured folder.
         dir: String,
     },
     /// The snapshot's records make no whole tree.
-    #[error("the newest snapshot of __znodes is damaged: {0}")]
+    #[error("the newest snapshot of __znodes is corrupt: {0}")]
     Snapshot(#[from] tree::RestoreError),
     /// The quorum's settings can't work.
     #[error(transparent)]

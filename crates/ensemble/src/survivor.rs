@@ -80,7 +80,7 @@ impl Survivor {
         let local = self.local();
         let known = self.vote.epoch.max(LogView::end(&self.log).epoch);
         let epoch = known.checked_add(EPOCHS_AHEAD).ok_or_else(|| {
-            io::Error::other(format!("epoch {known} leaves no room for another quorum; too many were made"))
+            io::Error::other(format!("epoch {known} is too high for another quorum recovery"))
         })?;
         let vote = VoteState { epoch, voted_for: Some(local), leader: None };
         Replica::note_vote(&*self.world.disk, self.log.dir(), &vote)?;

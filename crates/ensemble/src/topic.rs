@@ -57,7 +57,7 @@ pub enum ZnodeProduceError {
         error: TreeError,
     },
     /// The node does not take writes at the moment.
-    #[error("the node does not take writes at the moment")]
+    #[error("the node is not currently accepting writes")]
     NotServing,
 }
 

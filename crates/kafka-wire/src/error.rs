@@ -16,7 +16,7 @@ pub enum DecodeError {
         left: usize,
     },
     /// Input is left after the message's last field.
-    #[error("{left} bytes are left behind the message's last field at byte {at}")]
+    #[error("{left} trailing bytes after the last field of the message at byte {at}")]
     Trailing {
         /// Offset behind the last field.
         at: usize,
@@ -60,7 +60,7 @@ pub enum DecodeError {
         end: usize,
     },
     /// The decoded arrays would need more memory than a message of this size may take.
-    #[error("arrays need more than the {limit} bytes of memory that a message of this size may take")]
+    #[error("arrays exceed the memory limit of {limit} bytes for a message of this size")]
     TooMuchMemory {
         /// The limit in bytes.
         limit: usize,
@@ -72,7 +72,7 @@ pub enum DecodeError {
         key: i16,
     },
     /// The message has no such version.
-    #[error("{message} has no version {version}, it has {versions}")]
+    #[error("{message} has no version {version}; supported versions: {versions}")]
     Version {
         /// The message's name.
         message: &'static str,
@@ -87,7 +87,7 @@ pub enum DecodeError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     /// The message has no such version.
-    #[error("{message} has no version {version}, it has {versions}")]
+    #[error("{message} has no version {version}; supported versions: {versions}")]
     Version {
         /// The message's name.
         message: &'static str,
@@ -117,7 +117,7 @@ pub enum EncodeError {
         len: usize,
     },
     /// Records lie in a file, and whoever wants the frame can do with bytes only.
-    #[error("{len} bytes of records lie in a file, but are wanted in memory")]
+    #[error("{len} bytes of records are in a file, but are required in memory")]
     InFile {
         /// How many.
         len: usize,

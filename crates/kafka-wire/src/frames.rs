@@ -17,7 +17,7 @@ const PREFIX_BYTES: usize = 4;
 
 /// A size that no frame may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a frame of {size} bytes was announced, allowed are 0 to {max}")]
+#[error("invalid frame size {size}; the allowed range is 0 to {max}")]
 pub struct BadSize {
     /// The size as sent.
     pub size: i32,

@@ -227,14 +227,14 @@ impl RunningDoor {
         }
         let register = &self.entrance.register;
         if tokio::time::timeout(STOP_PATIENCE, register.below(1)).await.is_err() {
-            tracing::debug!(connections = register.count(), "cutting off who has not left");
+            tracing::debug!(connections = register.count(), "closing the remaining connections");
             self.entrance.go_on_to(Stage::Cut);
             // Those that don't go in time are counted below.
             let _in_time = tokio::time::timeout(CUT_PATIENCE, register.below(1)).await;
         }
         let connections = register.count();
         if connections > 0 {
-            tracing::warn!(connections, "Kafka clients left behind at shutdown");
+            tracing::warn!(connections, "Kafka connections are still open at shutdown");
         }
         self.entrance.close();
         connections

@@ -102,7 +102,7 @@ impl Outcome {
             Answer::Response(response) => Outcome::Respond(response.to_pieces(version, correlation_id)?),
             Answer::Silence(_) => Outcome::Silence,
             Answer::Close(reason) => {
-                tracing::debug!(remote = %peer.remote, %api, version, reason, "the connection is closed in place of an answer");
+                tracing::debug!(remote = %peer.remote, %api, version, reason, "the connection was closed without a response");
                 Outcome::End
             }
         })

@@ -67,10 +67,10 @@ pub struct Guest {
 #[derive(Debug, thiserror::Error)]
 pub enum GuestError {
     /// This node doesn't answer.
-    #[error("this node serves no Kafka clients at the moment")]
+    #[error("this node is not currently serving Kafka clients")]
     NotServed,
     /// Another one doesn't.
-    #[error("node {node} cannot be asked: {reason}")]
+    #[error("the request to node {node} failed: {reason}")]
     Unreachable {
         /// Which one.
         node: i32,
@@ -78,7 +78,7 @@ pub enum GuestError {
         reason: String,
     },
     /// The request or its answer makes no sense.
-    #[error("a request of {0} cannot be carried: {1}")]
+    #[error("cannot forward a {0} request: {1}")]
     Unreadable(ApiKey, String),
 }
 
@@ -191,7 +191,7 @@ impl Guest {
 
     /// Asks at one place after the other, as long as it is sure that the request was not carried out.
     async fn carry(&self, places: &[net::Address], frame: Bytes) -> Result<Bytes, String> {
-        let peers = self.entrance.peers.as_ref().ok_or("this node knows no others")?;
+        let peers = self.entrance.peers.as_ref().ok_or("this node has no peers")?;
         let Peer { subject, remote, .. } = &self.connection.peer;
         let envelope = EnvelopeRequest {
             request_data: frame,
@@ -205,10 +205,10 @@ impl Guest {
         for place in places {
             match peers.call(place, Lane::Broker, 0, envelope.clone().into(), PATIENCE).await {
                 Ok(Response::Envelope(answer)) if answer.error_code.is_error() => {
-                    reason = format!("{place} answers {}", answer.error_code);
+                    reason = format!("{place} returned {}", answer.error_code);
                 }
                 Ok(Response::Envelope(answer)) => return Ok(answer.response_data.unwrap_or_default()),
-                Ok(_) => return Err(format!("{place} answers something else")),
+                Ok(_) => return Err(format!("{place} sent an unexpected response")),
                 Err(error @ CallError::Refused(_)) => reason = error.to_string(),
                 Err(error) => return Err(error.to_string()),
             }

@@ -50,7 +50,7 @@ impl InProcessConnection {
     /// request wants no response; `None` if the connection ends in place of an answer, as a socket would be closed.
     pub async fn call(&self, frame: Bytes) -> Option<Vec<Bytes>> {
         if self.entrance.logins.at(&self.peer.listener).is_some() {
-            tracing::info!(listener = %self.peer.listener, "nobody can log in without a socket");
+            tracing::info!(listener = %self.peer.listener, "SASL is not supported on in-process connections");
             return None;
         }
         self.pass(frame).await
@@ -62,7 +62,7 @@ impl InProcessConnection {
             Ok(Ok(inbound)) => inbound,
             Ok(Err(response)) => return Some(response),
             Err(error) => {
-                tracing::info!(remote = %self.peer.remote, %error, "a connection of a Kafka client is closed");
+                tracing::info!(remote = %self.peer.remote, %error, "closing a Kafka client connection");
                 return None;
             }
         };

@@ -66,7 +66,7 @@ impl Limits {
             match tokio::net::lookup_host((host.as_str(), 0)).await {
                 Ok(found) => overrides.extend(found.map(|at| (at.ip().to_canonical(), count(*limit)))),
                 Err(error) => {
-                    tracing::warn!(host, %error, "max.connections.per.ip.overrides names an unknown host; it has no effect");
+                    tracing::warn!(host, %error, "ignoring an unknown host in max.connections.per.ip.overrides");
                 }
             }
         }

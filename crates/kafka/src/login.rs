@@ -34,9 +34,9 @@ const RENEWAL_PAUSE_MS: u64 = 1_000;
 /// Why a login ends its connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoginFault {
-    #[error("a request of {0} came before the login")]
+    #[error("unexpected {0} request before authentication")]
     TooEarly(ApiKey),
-    #[error("a request of {0} came out of turn in the login")]
+    #[error("unexpected {0} request during SASL authentication")]
     OutOfTurn(ApiKey),
     #[error("the SASL mechanism {0:?} is not enabled at this listener (sasl.enabled.mechanisms)")]
     Mechanism(String),
@@ -44,11 +44,11 @@ pub(crate) enum LoginFault {
     Refused(#[from] SaslError),
     #[error(transparent)]
     Nobody(#[from] NoRuleFits),
-    #[error("{now} cannot take the place of {before} on a connection")]
+    #[error("cannot change from {before} to {now} during re-authentication")]
     SomebodyElse { before: Principal, now: Principal },
-    #[error("the login was not renewed in time (connections.max.reauth.ms, or the end of its token)")]
+    #[error("the SASL session expired without re-authentication (connections.max.reauth.ms or token expiry)")]
     Expired,
-    #[error("the login took too long")]
+    #[error("authentication timed out")]
     Slow,
     #[error(transparent)]
     Unreadable(#[from] BadRequest),

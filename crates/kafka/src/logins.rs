@@ -111,9 +111,7 @@ pub(crate) struct ListenerLogins {
 #[derive(Debug, thiserror::Error)]
 pub enum LoginsError {
     /// A mechanism that there isn't, or that lacks something.
-    #[error(
-        "clients of the listener {listener} could not log in with {mechanism} (sasl.enabled.mechanisms): {reason}"
-    )]
+    #[error("cannot enable {mechanism} on the listener {listener} (sasl.enabled.mechanisms): {reason}")]
     Mechanism {
         /// The listener.
         listener: String,
@@ -123,7 +121,7 @@ pub enum LoginsError {
         reason: String,
     },
     /// No mechanism at all.
-    #[error("clients of the listener {0} could not log in: sasl.enabled.mechanisms names no mechanism")]
+    #[error("the listener {0} uses SASL, but sasl.enabled.mechanisms is empty")]
     NoMechanism(String),
     /// A JAAS configuration that can't be read.
     #[error("{key}: {error}")]
@@ -136,8 +134,9 @@ pub enum LoginsError {
     },
     /// Nodes could not log in at each other.
     #[error(
-        "the other nodes would not let this one in: they log in at the listener {listener} with PLAIN, so set {mechanism_key}=PLAIN, and in \
-         {jaas_key} username=\"NAME\" password=\"PASSWORD\" and the same as user_NAME=\"PASSWORD\""
+        "inter-node authentication on the listener {listener} requires PLAIN; set \
+         {mechanism_key}=PLAIN, and in {jaas_key} set username=\"NAME\" password=\"PASSWORD\" and a \
+         matching user_NAME=\"PASSWORD\""
     )]
     Nodes {
         /// Where nodes come.
@@ -149,12 +148,12 @@ pub enum LoginsError {
     },
     /// Nodes have one account.
     #[error(
-        "nodes log in as {0} at one listener and as {1} at another; give them the same username and password at both"
+        "nodes authenticate as {0} on one listener and as {1} on another; use the same username and password on both"
     )]
     TwoNames(String, String),
     /// Nobody has a password.
     #[error(
-        "clients of the listener {listener} could not log in with PLAIN: no user has a password; set {key} to \
+        "cannot enable PLAIN on the listener {listener}: no user has a password; set {key} to \
          org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";"
     )]
     NoPasswords {
@@ -227,7 +226,7 @@ impl ListenerLogins {
         let refuse = |reason: String| LoginsError::of(listener, method, reason);
         let handler = value(HANDLER_KEY).map(|class| class.to_string()).filter(|class| !class.is_empty());
         if let Some(class) = handler.as_deref().filter(|class| !method.handlers().contains(class)) {
-            return Err(refuse(format!("Java classes can't be loaded; take {class} out of {HANDLER_KEY}")));
+            return Err(refuse(format!("Java classes can't be loaded; remove {class} from {HANDLER_KEY}")));
         }
         let module = || login_module(sources.config, sources.file, listener, method);
         let [jaas_key, ..] = jaas_keys(listener, method);
@@ -280,10 +279,7 @@ fn enabled(config: &BrokerConfig, listener: &str) -> Result<Vec<Method>, LoginsE
         Method::all().find(|method| method.name() == name).ok_or_else(|| LoginsError::Mechanism {
             listener: listener.to_owned(),
             mechanism: name,
-            reason: format!(
-                "choose among {}",
-                Method::all().map(Method::name).collect::<Vec<_>>().join(", ")
-            ),
+            reason: format!("use one of {}", Method::all().map(Method::name).collect::<Vec<_>>().join(", ")),
         })
     };
     match config.of_listener(listener, MECHANISMS_KEY) {
@@ -420,7 +416,7 @@ mod tests {
             (&[OAUTH, ("sasl.oauthbearer.jwt.validator.class", "our.Validator")], "take our.Validator out"),
             (&[("sasl.enabled.mechanisms", "PLAIN"), (HANDLER_KEY, "our.Ldap")], "take our.Ldap out"),
             (&[("sasl.enabled.mechanisms", "PLAIN,NTLM")], "NTLM"),
-            (&[("sasl.enabled.mechanisms", "")], "names no mechanism"),
+            (&[("sasl.enabled.mechanisms", "")], "sasl.enabled.mechanisms is empty"),
             (
                 &[("sasl.enabled.mechanisms", "SCRAM-SHA-256,PLAIN")],
                 "listener.name.sasl_plaintext.plain.sasl.jaas.config",
@@ -472,7 +468,7 @@ mod tests {
             ("listener.name.sasl_plaintext.plain.sasl.jaas.config", other.as_str()),
         ];
         let error = login(&[&[plain, jaas], &controllers[..]].concat()).expect_err("two accounts");
-        assert!(error.contains("as node at one") && error.contains("as other at another"), "{error}");
+        assert!(error.contains("as node at one") && error.contains("as other on another"), "{error}");
     }
 
     #[test]

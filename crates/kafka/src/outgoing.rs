@@ -23,7 +23,7 @@ pub(crate) const SENDS_FILES: bool = cfg!(target_os = "linux");
 /// Why a response cannot be sent on.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
-    #[error("the log was cut where {left} bytes of a response were still to be sent from")]
+    #[error("the log was truncated while {left} bytes of a response were still unsent")]
     Cut { left: usize },
     #[error("{0}")]
     Io(#[from] io::Error),

@@ -126,7 +126,7 @@ impl Entrance {
             let (stream, remote) = match listener.sockets.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::warn!(listener = &*listener.name, %error, "cannot accept a Kafka client; trying again shortly");
+                    tracing::warn!(listener = &*listener.name, %error, "cannot accept a Kafka connection; retrying");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -192,7 +192,7 @@ impl Entrance {
         self.counters.accepted.fetch_add(1, Relaxed);
         // Responses are whole when they are written, so there is nothing that delaying could join.
         if let Err(error) = socket.set_nodelay(true) {
-            tracing::debug!(%remote, %error, "cannot switch off delayed sending");
+            tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
         }
         let (entrance, listener, greeting) = (self.clone(), listener.name.clone(), listener.greeting.clone());
         let side = self.first_side(&listener);

@@ -18,7 +18,7 @@ pub enum ParseFault {
     #[error(transparent)]
     Header(#[from] HeaderFault),
     /// The batch ends after the bytes that are there.
-    #[error("a record batch declares {declared} bytes, only {available} are there")]
+    #[error("a record batch declares {declared} bytes, but only {available} are available")]
     Incomplete {
         /// The size that the batch declares, header included.
         declared: usize,

@@ -48,7 +48,7 @@ pub(crate) fn lines(text: &str) -> Result<Vec<&str>, String> {
     let count: usize = count.parse().map_err(|_| format!("{count:?} is not a count"))?;
     let entries: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
     if entries.len() != count {
-        return Err(format!("{count} entries are announced, {} are there", entries.len()));
+        return Err(format!("expected {count} entries, found {}", entries.len()));
     }
     Ok(entries)
 }

@@ -24,7 +24,7 @@ const CLEAN_SHUTDOWN_BYTES_MAX: u64 = 256;
 #[derive(Debug, Error)]
 pub enum LogDirError {
     /// Another process has it.
-    #[error("{} is in use by another process (its file .lock is locked); stop that process or choose another folder",
+    #[error("{} is in use by another process (its .lock file is locked); stop that process or choose another directory",
         path.display())]
     Locked {
         /// The folder.

@@ -32,7 +32,7 @@ pub enum LogError {
         path: PathBuf,
     },
     /// An offset outside of the log.
-    #[error("offset {offset} is outside of the log, which has {start} to {end}")]
+    #[error("offset {offset} is outside the log's range, {start} to {end}")]
     OffsetOutOfRange {
         /// The offset asked for.
         offset: i64,
@@ -58,7 +58,9 @@ pub enum LogError {
         limit: u64,
     },
     /// A producer's sequence leaves a gap (error 45).
-    #[error("producer {producer_id} sent sequence {got} where {expected} was due, at offset {offset}")]
+    #[error(
+        "out-of-order sequence number for producer {producer_id} at offset {offset}: received {got}, expected {expected}"
+    )]
     OutOfOrderSequence {
         /// The producer.
         producer_id: i64,
@@ -70,7 +72,7 @@ pub enum LogError {
         expected: i32,
     },
     /// A producer's epoch is older than one that this partition has seen (error 47).
-    #[error("producer {producer_id} has epoch {current}, a batch came with {got}")]
+    #[error("producer {producer_id} has epoch {current}, but the batch has epoch {got}")]
     InvalidProducerEpoch {
         /// The producer.
         producer_id: i64,
@@ -96,7 +98,7 @@ pub enum LogError {
         first_offset: i64,
     },
     /// A marker comes from a coordinator that has been replaced (error 52).
-    #[error("the coordinator of producer {producer_id} has epoch {current}, a marker came with {got}")]
+    #[error("the coordinator of producer {producer_id} has epoch {current}, but the marker has epoch {got}")]
     CoordinatorFenced {
         /// The producer.
         producer_id: i64,

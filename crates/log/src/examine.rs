@@ -56,7 +56,7 @@ pub struct Damage {
 impl std::fmt::Display for Damage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Damage { file, position, offset, reason } = self;
-        write!(f, "{} can't be read from byte {position} on, at offset {offset}: {reason}", file.display())
+        write!(f, "cannot read {} at byte {position}, offset {offset}: {reason}", file.display())
     }
 }
 
@@ -99,7 +99,7 @@ impl Log {
     pub fn examine(options: LogOptions, trust: Trust) -> Result<Examined, LogError> {
         let stored_epochs = match load_epochs(&options) {
             Err(error @ LogError::BadFile { .. }) if trust != Trust::Flushed => {
-                tracing::error!(%error, "the leader epochs are taken from the log itself");
+                tracing::error!(%error, "rebuilding the leader epoch checkpoint from the log");
                 LeaderEpochs::default()
             }
             result => result?,
@@ -387,7 +387,7 @@ impl Examined {
     fn begin_behind(&mut self, damage: &Damage, offset: i64) {
         tracing::error!(
             partition = %self.options.partition, %damage, begins = offset,
-            "a log is damaged where nobody needs it any more, and begins behind that now; the disk loses data"
+            "found corruption in an obsolete part of a log and advanced the log start offset past it; check the disk"
         );
         self.begins = offset;
     }
@@ -456,11 +456,11 @@ impl Examined {
             tracing::error!(
                 partition = %self.options.partition, %damage, flushed,
                 batches_behind = behind.batches, bytes_behind = behind.bytes, end_behind = behind.next_offset,
-                "a log lost records that were flushed: the disk is damaged. The log ends before the damage now; its files from there on \
-                 are set aside in its folder under the ending .damaged"
+                "a log lost records that were flushed; check the disk. The log was truncated at the \
+                 corruption, and the remaining data is kept in files with the suffix .damaged"
             );
         } else {
-            tracing::warn!(partition = %self.options.partition, %damage, set_aside = is_kept, "cutting off a torn tail");
+            tracing::warn!(partition = %self.options.partition, %damage, set_aside = is_kept, "truncating a torn write at the end of the log");
         }
         let is_damaged = |segment: &&Arc<Segment>| segment.path() == damage.file;
         let Some(damaged) = self.segments.values().find(is_damaged).cloned() else { return Ok(()) };
@@ -474,7 +474,7 @@ impl Examined {
                 let (path, aside) = (segment.path(), self.free_name(segment.path())?);
                 world.disk.rename(path, &aside).map_err(|error| LogError::io("renaming", path, error))?;
             } else {
-                tracing::warn!(%partition, segment = base, "removing a segment behind a torn tail");
+                tracing::warn!(%partition, segment = base, "removing a segment after a torn write");
             }
             remove_segment_files(world, dir, *base)?;
         }
@@ -516,7 +516,7 @@ impl Examined {
             _ => with_suffix(path, &format!("{DAMAGED_SUFFIX}-{number}")),
         };
         let free = (1..=NAMES_MAX).map(name).find(|name| !self.options.world.disk.exists(name));
-        free.ok_or_else(|| LogError::io("setting aside", path, std::io::ErrorKind::AlreadyExists.into()))
+        free.ok_or_else(|| LogError::io("renaming", path, std::io::ErrorKind::AlreadyExists.into()))
     }
 
     fn sync_dir(&self) -> Result<(), LogError> {

@@ -137,7 +137,7 @@ fn common_node(found: &[Found]) -> Result<Option<i32>, LogDirError> {
             id == owner || meta.former_node_ids.contains(owner) || last.former_node_ids.contains(id);
         if !is_same {
             let reason = format!(
-                "it belongs to node {id}, but {} to node {owner}; all folders of a node must be its own, so leave one of the two out",
+                "it belongs to node {id}, but {} belongs to node {owner}; remove one of the two directories from the configuration",
                 decisive.path().display()
             );
             return Err(mismatch(dir, reason));
@@ -153,7 +153,7 @@ fn common_cluster(found: &[Found]) -> Result<Option<String>, LogDirError> {
         let Some(cluster) = written.as_ref().and_then(|meta| meta.cluster_id.as_ref()) else { continue };
         if let Some(common) = common.filter(|common| *common != cluster) {
             let reason = format!(
-                "it belongs to cluster {cluster}, but another folder of this node to cluster {common}"
+                "it belongs to cluster {cluster}, but another directory of this node belongs to cluster {common}"
             );
             return Err(mismatch(dir, reason));
         }

@@ -57,7 +57,7 @@ impl Read for Lz4Reader<'_> {
             match (missing, consumed + produced) {
                 (0, _) => CONTEXT.set(Some(context)),
                 (_, 0) => {
-                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the lz4 frame has no end"));
+                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "truncated lz4 frame"));
                 }
                 _ => self.context = Some(context),
             }

@@ -73,7 +73,7 @@ impl MetaProperties {
             Some("0" | "1") => Ok(meta),
             // Kafka reads a file without a version as one of version 0.
             None if meta.node_id.is_some() => Ok(meta),
-            version => Err(format!("version {:?} is unknown; 0 and 1 are", version.unwrap_or("(none)"))),
+            version => Err(format!("version {:?} is unknown; expected 0 or 1", version.unwrap_or("(none)"))),
         }
     }
 

@@ -350,7 +350,7 @@ impl Log {
     /// Takes the log offline if `error` means that the disk failed.
     pub(crate) fn fail(&self, error: LogError) -> LogError {
         if matches!(error, LogError::Io { .. }) && self.offline.set(error.to_string()).is_ok() {
-            tracing::error!(partition = %self.partition, error = %error, "log goes offline");
+            tracing::error!(partition = %self.partition, error = %error, "taking the log offline");
         }
         error
     }

@@ -46,7 +46,7 @@ pub(crate) fn decode(file: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, String> {
     }
     let crc = u32::from_be_bytes(prefix.take()?);
     if crc != crc_fast::crc32_iscsi(body) {
-        return Err("the CRC does not fit the content".to_owned());
+        return Err("CRC mismatch".to_owned());
     }
     let mut fields = Fields(body);
     let count = u32::from_be_bytes(fields.take()?) as usize;
@@ -81,7 +81,7 @@ struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], String> {
-        let (field, rest) = self.0.split_first_chunk().ok_or("the file ends early")?;
+        let (field, rest) = self.0.split_first_chunk().ok_or("the file is truncated")?;
         self.0 = rest;
         Ok(*field)
     }

@@ -87,7 +87,7 @@ impl<'a> HeaderScan<'a> {
         };
         let found = Located { position: self.position, header };
         if found.end() > self.end {
-            return Ok(Step::Broken(format!("a batch of {} bytes is cut off after {left}", header.size())));
+            return Ok(Step::Broken(format!("a batch of {} bytes is truncated after {left}", header.size())));
         }
         self.position = found.end();
         self.ahead = if found.header.size() < LARGE_BATCH { HEADER_WINDOW } else { HEADER_SIZE };
@@ -155,7 +155,7 @@ impl<'a> BatchScan<'a> {
             Err(fault) => return Ok(Step::Broken(fault.to_string())),
         };
         if size as u64 > left {
-            return Ok(Step::Broken(format!("a batch of {size} bytes is cut off after {left}")));
+            return Ok(Step::Broken(format!("a batch of {size} bytes is truncated after {left}")));
         }
         if !self.fill(size)? {
             return Ok(shortened());

@@ -110,7 +110,7 @@ pub fn validate(bytes: &Bytes, rules: &Rules) -> Result<Batch, BatchError> {
     if !batch.crc_is_valid() {
         let header = batch.header();
         return Err(BatchError::Corrupt(format!(
-            "its CRC-32C is {:#010x}, the content's is {:#010x}",
+            "the stored CRC-32C is {:#010x}, but the computed one is {:#010x}",
             header.crc,
             batch.computed_crc()
         )));
@@ -252,7 +252,7 @@ impl<'a> RecordCheck<'a> {
         let (list, message) = if !ordered && !is_renumbered {
             (
                 &mut faults.invalid,
-                format!("record {index} has relative offset {offset_delta}, {index} is due"),
+                format!("record {index} has relative offset {offset_delta}, expected {index}"),
             )
         } else if !keyed {
             (&mut faults.invalid, "a compacted topic needs a key in every record".to_owned())
@@ -276,7 +276,7 @@ impl<'a> RecordCheck<'a> {
         if refused == 0 {
             return Ok(Found { max_timestamp, is_misnumbered });
         }
-        let message = format!("{refused} records of the batch were refused");
+        let message = format!("{refused} records of the batch were rejected");
         if invalid.is_empty() {
             return Err(BatchError::InvalidTimestamp { message, records: untimely });
         }

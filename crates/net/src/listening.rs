@@ -45,7 +45,7 @@ impl<S> Sockets<S> {
         if host.eq_ignore_ascii_case(LOCAL_HOST) {
             return Sockets::at_localhost(port, open, address);
         }
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
         for address in tokio::net::lookup_host((host, port)).await? {
             match open(address) {
                 Ok(socket) => return Ok(socket.into()),
@@ -76,7 +76,7 @@ impl<S> Sockets<S> {
             Err(error) => {
                 if error.kind() == io::ErrorKind::AddrInUse {
                     tracing::warn!(
-                        "{twin} is in use: clients that take localhost for {} find another program there",
+                        "{twin} is in use: clients that resolve localhost to {} will reach another process",
                         twin.ip()
                     );
                 }
@@ -115,7 +115,7 @@ impl Sockets<TcpListener> {
         }?;
         if Descriptors::of_process().is_reserved(&socket) {
             return Err(io::Error::other(format!(
-                "too many open files: {remote} is turned away, because logs need the last ones; raise the limit (ulimit -n, LimitNOFILE)"
+                "too many open files: rejecting {remote} because the remaining file descriptors are reserved for logs; raise the limit (ulimit -n, LimitNOFILE)"
             )));
         }
         Ok((socket, remote))

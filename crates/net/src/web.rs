@@ -64,7 +64,7 @@ impl WebAddress {
         let stream = match (self.is_encrypted, tls) {
             (false, _) => Stream::from(socket),
             (true, Some(tls)) => Stream::from(tls.connect(socket, &self.server.host).await?),
-            (true, None) => return Err(io::Error::other("no authority is trusted")),
+            (true, None) => return Err(io::Error::other("no CA is trusted")),
         };
         let WebAddress { target, authority, .. } = self;
         let request = format!(
@@ -75,11 +75,11 @@ impl WebAddress {
         loop {
             let has_ended = stream.read_buf(&mut answer).await? == 0;
             if answer.len() > bytes_max {
-                return Err(invalid(format!("the answer has more than {bytes_max} bytes")));
+                return Err(invalid(format!("the response exceeds {bytes_max} bytes")));
             }
             match document(&answer, has_ended)? {
                 Some(document) => return Ok(document),
-                None if has_ended => return Err(invalid("the answer breaks off")),
+                None if has_ended => return Err(invalid("the response is truncated")),
                 None => {}
             }
         }
@@ -98,25 +98,25 @@ impl fmt::Display for WebAddress {
 fn document(answer: &[u8], has_ended: bool) -> io::Result<Option<Vec<u8>>> {
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut head = httparse::Response::new(&mut headers);
-    let parsed = head.parse(answer).map_err(|error| invalid(format!("the answer is no HTTP: {error}")))?;
+    let parsed = head.parse(answer).map_err(|error| invalid(format!("invalid HTTP response: {error}")))?;
     let Status::Complete(head_bytes) = parsed else { return Ok(None) };
     let header = |name: &str| {
         let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         Some(String::from_utf8_lossy(found.value).trim().to_owned())
     };
     if let Some(status) = head.code.filter(|status| *status != 200) {
-        let moved = header("location").map(|to| format!("; if {to:?} is right, name that address"));
-        return Err(invalid(format!(
-            "the server answers with the status {status}{}",
-            moved.unwrap_or_default()
-        )));
+        let moved =
+            header("location").map(|to| format!("; to follow the redirect, configure {to:?} as the URL"));
+        return Err(invalid(format!("the server returned status {status}{}", moved.unwrap_or_default())));
     }
     let body = &answer[head_bytes..];
     if header("transfer-encoding").is_some() {
         return chunks(body);
     }
     Ok(match header("content-length") {
-        Some(length) => body.get(..length.parse().map_err(|_| invalid("the answer's length is no number"))?),
+        Some(length) => {
+            body.get(..length.parse().map_err(|_| invalid("invalid Content-Length in the response"))?)
+        }
         None => Some(body).filter(|_| has_ended),
     }
     .map(<[u8]>::to_vec))
@@ -127,7 +127,7 @@ fn chunks(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let mut document = Vec::new();
     loop {
         let size =
-            httparse::parse_chunk_size(body).map_err(|_| invalid("a chunk of the answer has no size"))?;
+            httparse::parse_chunk_size(body).map_err(|_| invalid("invalid chunk size in the response"))?;
         let Status::Complete((skipped, size)) = size else { return Ok(None) };
         if size == 0 {
             return Ok(Some(document));
@@ -209,6 +209,6 @@ mod tests {
         };
         let address = WebAddress::parse(&address).expect("an address");
         let (got, ()) = tokio::join!(address.get(None, 10_000), serving);
-        assert_eq!(got.expect_err("too long").to_string(), "the answer has more than 10000 bytes");
+        assert_eq!(got.expect_err("too long").to_string(), "the response exceeds 10000 bytes");
     }
 }

@@ -17,25 +17,26 @@ const ZNODES_FOLDER: &str = "__znodes-0";
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     /// Locked, of another node, or on a disk that fails.
-    #[error("cannot use a data folder: {error}")]
+    #[error("cannot use a data directory: {error}")]
     Unusable {
         /// What is wrong.
         #[source]
         error: LogDirError,
     },
     /// A folder cannot be listed.
-    #[error("cannot read a data folder: {0}")]
+    #[error("cannot read a data directory: {0}")]
     Log(#[from] LogError),
     /// No znodes where some should be.
-    #[error("{} holds no znodes; say where the data is, by the files and overrides that the node is started with", path.display())]
+    #[error("{} contains no znodes; pass the configuration files and overrides that the node runs with", path.display())]
     NoZnodes {
         /// The folder.
         path: PathBuf,
     },
     /// Partitions without their metadata.
     #[error(
-        "{} holds partitions ({example}, ...), but {} holds no znodes that know of them: say where they are, by dataDir or \
-         metadata.log.dir, also if they are those of an Apache Kafka; or choose another folder in log.dirs",
+        "{} contains partitions ({example}, ...), but {} contains no metadata for them; set dataDir or \
+         metadata.log.dir to the location of the Zoolog or Apache Kafka metadata, or choose another \
+         directory in log.dirs",
         path.display(), znodes.display()
     )]
     ForeignPartitions {
@@ -86,8 +87,8 @@ impl DataFolders {
             let (former, folder) = (identity.former_node_ids(), absolute(znodes.path()));
             tracing::warn!(
                 ?former,
-                folder = %folder.display(),
-                "this node, {node_id}, takes over data that was another node's, or its own under another number"
+                dir = %folder.display(),
+                "node {node_id} is adopting data that was written under another node ID"
             );
         }
         Ok(DataFolders { identity, logs, znodes })

@@ -35,10 +35,10 @@ pub(crate) async fn move_in(world: &World, network: &Network, settings: &Setting
     let Report { taken, left } = folders.take_over(world)?;
     world.workers.give_memory_back();
     for (index, line) in taken.iter().enumerate() {
-        tracing::info!("{}{line}", if index == 0 { "took over " } else { "" });
+        tracing::info!("{}{line}", if index == 0 { "migrated " } else { "" });
     }
     for line in left {
-        tracing::warn!("not taken over: {line}");
+        tracing::warn!("not migrated: {line}");
     }
     Ok(())
 }

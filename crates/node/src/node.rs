@@ -58,12 +58,12 @@ pub enum StartError {
     #[error(transparent)]
     KafkaPort(#[from] kafka::BindError),
     /// What the other nodes are greeted with.
-    #[error("the other nodes can't be greeted with TLS: {0}")]
+    #[error("cannot configure TLS for connections to peers: {0}")]
     Tls(#[from] TlsError),
     /// The port for the other nodes.
     #[error(
-        "cannot listen for the other nodes at {own}, where this node's own line says: {error}; correct the line, or set \
-         quorumListenOnAllIPs=true if its host is no address of this machine itself"
+        "cannot listen for peers at {own}, the address in this node's server entry: {error}; correct \
+         the entry, or set quorumListenOnAllIPs=true if the address is not local to this host"
     )]
     PeerPort {
         /// The address of the line.
@@ -88,8 +88,8 @@ pub enum StartError {
     Ensemble(#[from] ensemble::StartError),
     /// The others are of another cluster.
     #[error(
-        "this node's data belongs to cluster {own}, but the nodes that it was told of are of cluster {theirs}; correct their \
-         addresses, or choose an empty folder to begin anew"
+        "this node's data belongs to cluster {own}, but its configured peers belong to cluster \
+         {theirs}; correct their addresses, or start with an empty data directory"
     )]
     OtherCluster {
         /// The cluster of this node's folders.
@@ -101,7 +101,7 @@ pub enum StartError {
     #[error("the partitions cannot be opened: {0}")]
     Broker(#[from] broker::StartError),
     /// The node failed before it served.
-    #[error("the node failed at its start: {0}")]
+    #[error("the node failed during startup: {0}")]
     Failed(String),
     /// The system refused something small.
     #[error("the node cannot start: {0}")]
@@ -352,7 +352,7 @@ impl Node {
             let held = self.folders.held_logs()?;
             let inherited = self.until_failure(controller.inherit(*former, &held)).await?;
             let partitions = inherited.map_err(|error| StartError::Failed(error.to_string()))?;
-            tracing::info!(former, partitions, "partitions follow this node's new number");
+            tracing::info!(former, partitions, "reassigned partitions to this node's new ID");
         }
         Ok(())
     }
@@ -497,7 +497,7 @@ impl Node {
                 Ok(outcome) => return outcome.map_err(StartError::Failed),
                 Err(_) => match ensemble.leader() {
                     Some(leader) => {
-                        tracing::warn!("the node follows node {leader} and is not up to date yet");
+                        tracing::warn!("the node is catching up with leader {leader}");
                     }
                     None => {
                         tracing::warn!(
@@ -522,7 +522,7 @@ impl Node {
     fn use_up_permissions(&self) {
         for file in self.settings.permissions.iter().filter(|file| self.world.disk.exists(file)) {
             if let Err(error) = self.world.disk.remove_file(file) {
-                tracing::warn!(file = %file.display(), %error, "remove this file: it would let the node begin without its data");
+                tracing::warn!(file = %file.display(), %error, "remove this file: it allows the node to start without its data");
             }
         }
     }

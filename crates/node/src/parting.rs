@@ -36,7 +36,10 @@ async fn hand_over(controller: &Controller, broker: &Broker, peers: &Peers) {
         None => Err("there is no controller".to_owned()),
     };
     if let Err(reason) = outcome {
-        tracing::info!(reason, "leaderships of this broker move when it is gone");
+        tracing::info!(
+            reason,
+            "controlled shutdown failed; partition leadership will move after this broker stops"
+        );
     }
 }
 
@@ -48,13 +51,13 @@ async fn ask(
     request: ControlledShutdownRequest,
 ) -> Result<(), String> {
     let places = broker.places_of(id);
-    let to = places.first().ok_or_else(|| format!("the controller, {id}, has no listener for brokers"))?;
+    let to = places.first().ok_or_else(|| format!("controller {id} has no inter-broker listener"))?;
     match peers.call(to, Lane::Broker, CONTROLLED_SHUTDOWN_VERSION, request.into(), PATIENCE).await {
         Ok(kafka_wire::Response::ControlledShutdown(response)) => match response.error_code {
             ErrorCode::NONE => Ok(()),
-            error => Err(format!("the controller refused: {error}")),
+            error => Err(format!("the controller rejected the request: {error}")),
         },
-        Ok(_) => Err("the controller answered something else".to_owned()),
+        Ok(_) => Err("unexpected response from the controller".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -46,16 +46,17 @@ impl Claim<'_> {
         }
         if self.has_partitions {
             return Err(format!(
-                "log.dirs holds partitions, but their metadata is not at {told} in the tree; let zookeeper.connect end with the path that \
-                 their Kafka had, and name the nodes that took over its ZooKeeper"
+                "log.dirs contains partitions, but their metadata is not under the chroot {told}; set \
+                 zookeeper.connect to the migrated ZooKeeper nodes, with the chroot that Kafka used"
             ));
         }
         if self.is_named || !told.is_root() {
             return match has(layout::TOPICS) {
                 false => Ok(told.clone()),
                 true => Err(format!(
-                    "the metadata of another Kafka lies at {told} in the tree, and log.dirs holds none of its data; name that Kafka's \
-                     folders to take it over, or let zookeeper.connect end with another path"
+                    "the chroot {told} contains another Kafka cluster's metadata, but log.dirs contains \
+                     none of its data; set log.dirs to that cluster's directories to migrate it, or use \
+                     another chroot in zookeeper.connect"
                 )),
             };
         }
@@ -66,7 +67,7 @@ impl Claim<'_> {
         while tree.get(&path).is_some() {
             path.push('_');
         }
-        tracing::info!("others use {taken}, so the metadata of this cluster's own Kafka goes below {path}");
+        tracing::info!("{taken} is already in use; storing this cluster's Kafka metadata under {path}");
         Chroot::parse(&path).ok_or(path)
     }
 }
@@ -91,7 +92,7 @@ pub(crate) async fn settle(ensemble: &Ensemble, claim: &Claim<'_>) -> Result<Chr
         if is_settled {
             if !told.is_root() && place != *told {
                 tracing::warn!(
-                    "zookeeper.connect ends with {told}, but Kafka's metadata of this cluster lies at {place} in the tree and stays there"
+                    "ignoring the chroot {told} in zookeeper.connect: this cluster's Kafka metadata is already stored under {place}"
                 );
             }
             return Ok(place);
@@ -105,7 +106,7 @@ pub(crate) async fn settle(ensemble: &Ensemble, claim: &Claim<'_>) -> Result<Chr
         };
         if let Err(error) = write(ensemble, Op::Create(note)).await {
             // Another node was faster, or nobody leads at the moment.
-            tracing::debug!(%error, "the place of Kafka's metadata is looked up again");
+            tracing::debug!(%error, "retrying the lookup of the Kafka chroot");
             tokio::time::sleep(RETRY).await;
         }
     }

@@ -42,7 +42,7 @@ impl Ports {
                 Err(error) if config.is_default && error.kind() == io::ErrorKind::AddrInUse => {
                     let port = config.port;
                     tracing::info!(
-                        "port {port} is in use, so this node answers no HTTP; set admin.serverPort to choose another"
+                        "port {port} is in use, so HTTP is disabled; set admin.serverPort to another port"
                     );
                 }
                 Err(error) => return Err(StartError::AdminPort { port: config.port, error }),
@@ -68,7 +68,7 @@ async fn bind_zookeeper(
         Err(error) if is_default && error.error.kind() == io::ErrorKind::AddrInUse => {
             let port = config.client_port;
             tracing::warn!(
-                "port {port} is in use, so this node serves no ZooKeeper clients; set clientPort to another port if it should"
+                "port {port} is in use, so the ZooKeeper listener is disabled; set clientPort to another port"
             );
             Ok(None)
         }
@@ -93,8 +93,8 @@ async fn bind_kafka(settings: &Settings) -> Result<Vec<BoundListener>, kafka::Bi
             let got =
                 bound.first().and_then(|port| port.local_addr().ok()).map_or(0, |address| address.port());
             tracing::warn!(
-                "port {} is in use, so Kafka clients find this node at port {got}; set listeners to choose one, or listeners= (nothing) for \
-                 a ZooKeeper alone",
+                "port {} is in use, so Kafka listens on port {got}; set listeners to choose a port, or \
+                 listeners= (empty) to serve only ZooKeeper",
                 first.port
             );
             Ok(bound)

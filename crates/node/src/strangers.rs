@@ -30,9 +30,11 @@ pub(crate) async fn other_cluster(ensemble: &Ensemble, peers: &Peers, own: Optio
     }
     let named = named(cluster);
     match cluster.follows_files {
-        true => tracing::info!("this node leads its cluster, {own}, alone until the others join it: {named}"),
+        true => {
+            tracing::info!("this node is the only voter of cluster {own} until these peers join: {named}")
+        }
         false => tracing::warn!(
-            "by this node's data it is the only voter of its cluster, {own}; the nodes that it was told of are not asked: {named}"
+            "the stored membership makes this node the only voter of cluster {own}; ignoring the configured peers: {named}"
         ),
     }
     None
@@ -52,7 +54,7 @@ async fn cluster_of(peers: &Peers, node: &Address) -> Option<String> {
         Ok(kafka_wire::Response::DescribeCluster(response)) => Some(response.cluster_id.to_string()),
         Ok(_) => None,
         Err(error) => {
-            tracing::debug!(%error, "a node of the configuration does not say which cluster it is of");
+            tracing::debug!(%error, "a configured peer did not report its cluster ID");
             None
         }
     }

@@ -6,25 +6,25 @@ use ensemble::{ClusterConfig, OtherVoter, Outlook, Presence};
 pub(crate) fn for_whom(cluster: &ClusterConfig, outlook: &Outlook) -> String {
     if cluster.voters.is_empty() && outlook.others.is_empty() {
         return format!(
-            "the node waits for a cluster that it can join at {}; if there is none yet, name its first voters on each of them, by \
-             controller.quorum.voters or server.N",
+            "waiting to join a cluster at {}; to bootstrap a new cluster, list its initial voters in \
+             controller.quorum.voters or server.N on each of them",
             strangers::named(cluster)
         );
     }
-    let mut text = "the node waits for a leader of its cluster".to_owned();
+    let mut text = "waiting for a quorum leader".to_owned();
     if outlook.lacks_data {
         text += match outlook.has_data {
-            true => "; it lost some of its data and doesn't vote before it has that from the others",
+            true => "; this node lost data and does not vote until it has caught up",
             false => {
-                "; it has no data and db.autocreate is false, so it doesn't vote before it has a copy of the others'. If there never was any, create \
-                 the file initialize in dataDir and start it again"
+                "; this node has no data and db.autocreate is false, so it does not vote until it has \
+                 caught up. For a new cluster, create the file initialize in dataDir and restart"
             }
         };
     }
     let of_another_cluster = with(outlook, Presence::OtherCluster);
     if !of_another_cluster.is_empty() {
         text += &format!(
-            "; {of_another_cluster} has the data of another cluster: correct the address, or empty the folder of the one whose data nobody needs"
+            "; {of_another_cluster} has the data of another cluster: correct the address, or empty the data directory of the node whose data is not needed"
         );
     }
     let silent = with(outlook, Presence::Silent);
@@ -32,15 +32,15 @@ pub(crate) fn for_whom(cluster: &ClusterConfig, outlook: &Outlook) -> String {
         let all: Vec<String> = outlook.others.iter().map(name).collect();
         return format!("{text}; the other voters are {}", all.join(", "));
     }
-    text += &format!("; no answer from {silent}. ");
+    text += &format!("; no response from {silent}. ");
     text += match outlook.needs_everybody {
         true => {
-            "All servers must be there once before the first leader, because each may have data: start it, or take its line out of the files of the others"
+            "The first election requires all servers, because any of them may have data: start the missing servers, or remove their server entries on the other nodes"
         }
         false => "A majority of the voters is needed: start them",
     };
     if outlook.has_data && !outlook.lacks_data {
-        text += ". If their data is lost for good, stop this node and run zoolog recover";
+        text += ". If their data is permanently lost, stop this node and run zoolog recover";
     }
     text
 }
@@ -92,8 +92,12 @@ mod tests {
         use Presence::{Answers, OtherCluster, Silent};
         let new = Outlook { needs_everybody: true, ..Outlook::default() };
         let text = said([Answers, Silent], new.clone());
-        assert!(text.contains("no answer from 3@c:9093. All servers") && !text.contains("2@"), "{text}");
-        assert!(text.contains("take its line out") && !text.contains("recover"), "{text}");
+        assert!(
+            text.contains("no response from 3@c:9093. The first election requires all servers")
+                && !text.contains("2@"),
+            "{text}"
+        );
+        assert!(text.contains("remove their server entries") && !text.contains("recover"), "{text}");
         let text = said([Answers, Silent], Outlook { has_data: true, ..new.clone() });
         assert!(text.contains("zoolog recover"), "{text}");
         let known = Outlook { has_data: true, ..Outlook::default() };

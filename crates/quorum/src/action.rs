@@ -98,8 +98,9 @@ pub enum Action {
 pub enum Fatal {
     /// The leader asked to drop entries that are committed.
     #[error(
-        "leader {leader} of epoch {epoch} asked to truncate to offset {offset}, below the high watermark {high_watermark}; \
-         committed entries would be lost, so this node stops: compare the logs of the voters"
+        "leader {leader} of epoch {epoch} requested truncation to offset {offset}, below the high \
+         watermark {high_watermark}; committed entries would be lost, so this node stops: compare the \
+         logs of the voters"
     )]
     TruncationBelowHighWatermark {
         /// Who asked.
@@ -113,14 +114,15 @@ pub enum Fatal {
     },
     /// The only voter lost flushed entries; nobody has a copy.
     #[error(
-        "the log lost flushed entries and names this node as the only voter, so there is no copy to fetch: restore the log \
-         directory from a backup, or, if other voters exist, empty it and let the node join them again"
+        "the log lost flushed entries and this node is the only voter, so there is no replica to \
+         recover from: restore the log directory from a backup, or, if other voters exist, empty it and \
+         let the node rejoin"
     )]
     OnlyCopyDamaged,
     /// Another process runs under this node's id: the leader hears it, and refuses this one.
     #[error(
-        "node id {id} is taken by a live replica with another log directory (this one has directory id {directory}); give \
-         this node an id of its own (node.id or myid), or stop the other process if this one is to take its place"
+        "node id {id} is taken by a live replica with another log directory (this one has directory id \
+         {directory}); set a unique node.id (myid), or stop the other process to replace it"
     )]
     NodeIdTaken {
         /// The id.
@@ -129,6 +131,6 @@ pub enum Fatal {
         directory: Uuid,
     },
     /// Epochs ran out.
-    #[error("epoch {0} is the highest that the protocol can carry; no election is possible any more")]
+    #[error("epoch {0} is the protocol's maximum; no further election is possible")]
     EpochsExhausted(i32),
 }

@@ -109,7 +109,7 @@ pub enum ConfigError {
     Zero(&'static str),
     /// A fetch may wait longer than the follower would believe the leader alive.
     #[error(
-        "a fetch may wait {wait} ms, which isn't below controller.quorum.fetch.timeout.ms ({timeout} ms)"
+        "the maximum fetch wait ({wait} ms) must be less than controller.quorum.fetch.timeout.ms ({timeout} ms)"
     )]
     FetchWait {
         /// The configured wait.

@@ -59,7 +59,7 @@ impl Quorum {
             }
             self.is_left_out(voter.replica).then_some((
                 ErrorCode::InvalidRequest,
-                "the files of this node name the voters, and it is none of them; change them and restart it",
+                "the node is not listed as a voter in its own configuration; update the configuration and restart it",
             ))
         });
         if let Some((error, message)) = refusal {
@@ -78,14 +78,11 @@ impl Quorum {
         let voters = self.voters().with(Voter { replica, endpoints: request.endpoints });
         let refusal = self.refuse_change().or_else(|| {
             if request.id < 0 || self.voters().get(request.id).is_some() {
-                return Some((
-                    ErrorCode::DuplicateVoter,
-                    "a voter has this id already, or nobody can have it",
-                ));
+                return Some((ErrorCode::DuplicateVoter, "the ID is invalid or already belongs to a voter"));
             }
             (!self.can_do_with(&voters, step.now)).then_some((
                 ErrorCode::InvalidRequest,
-                "too few voters are heard of for another one that may not be there",
+                "too few voters are reachable to add a voter that may be offline",
             ))
         });
         match refusal {
@@ -110,7 +107,7 @@ impl Quorum {
             }
             self.is_contested(request.voter, step.now).then_some((
                 ErrorCode::DuplicateVoter,
-                "two live replicas claim this node id; stop the one that is not to have it",
+                "two live replicas use this node ID; stop one of them",
             ))
         });
         if let Some((error, message)) = refusal {
@@ -130,7 +127,7 @@ impl Quorum {
         if wrong_epoch.is_none() && request.named.len() <= MAX_NAMED {
             self.note_said(&request, step.now);
         }
-        let refusal = wrong_epoch.map(|error| (error, "the request is of another leader epoch"));
+        let refusal = wrong_epoch.map(|error| (error, "the request has a different leader epoch"));
         let refusal = refusal.or_else(|| self.refuse_change()).or_else(|| {
             if request.voter.directory.is_nil() {
                 return Some((ErrorCode::InvalidRequest, "the voter has no directory id"));
@@ -166,15 +163,12 @@ impl Quorum {
         if self.told_high_watermark() < 0 {
             return Some((
                 ErrorCode::RequestTimedOut,
-                "nothing of the leader's epoch is committed yet; try again",
+                "the leader has not committed an entry in its epoch yet; try again",
             ));
         }
         let uncommitted = self.voters.last_offset().is_none_or(|offset| offset >= self.high_watermark);
         if leader.change.is_some() || uncommitted {
-            return Some((
-                ErrorCode::RequestTimedOut,
-                "another change of the voters is under way; try again",
-            ));
+            return Some((ErrorCode::RequestTimedOut, "another voter change is in progress; try again"));
         }
         None
     }
@@ -212,7 +206,7 @@ impl Quorum {
         if change.deadline <= step.now {
             let change = leader.change.take();
             if let Some(change) = change {
-                self.reply_change(change, ErrorCode::RequestTimedOut, "the change took too long", step);
+                self.reply_change(change, ErrorCode::RequestTimedOut, "the voter change timed out", step);
             }
             return;
         }

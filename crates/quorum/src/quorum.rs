@@ -406,7 +406,7 @@ impl Quorum {
             }
             assert!(
                 self.role_changes < MAX_ROLE_CHANGES_PER_STEP,
-                "roles pass the ball for ever: {:?}",
+                "role transitions do not terminate: {:?}",
                 self.role
             );
         }

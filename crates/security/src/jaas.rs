@@ -101,16 +101,16 @@ impl JaasFile {
         let mut reader = Reader { text: text.trim_start_matches('\u{feff}'), at: 0 };
         let mut sections = BTreeMap::new();
         while reader.skip_blanks()?.is_some() {
-            let name = reader.word("the name of a section")?;
-            reader.sign('{', "behind the name of a section")?;
+            let name = reader.word("a section name")?;
+            reader.sign('{', "after the section name")?;
             let mut modules = Vec::new();
             while !matches!(reader.skip_blanks()?, Some('}') | None) {
                 modules.push(reader.module(Form::File)?);
             }
             reader.sign('}', "at the end of a section")?;
-            reader.sign(';', "behind the } of a section")?;
+            reader.sign(';', "after the } of a section")?;
             if sections.insert(name.clone(), modules).is_some() {
-                return Err(reader.fault(&format!("the section {name} is there twice")));
+                return Err(reader.fault(&format!("duplicate section {name}")));
             }
         }
         Ok(JaasFile(sections))
@@ -130,7 +130,7 @@ impl JaasFile {
 
 /// A text that is no JAAS configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the JAAS configuration makes no sense in line {line}: {reason}")]
+#[error("invalid JAAS configuration in line {line}: {reason}")]
 pub struct JaasError {
     /// Counted from 1.
     pub line: usize,
@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
             if rest.starts_with("//") {
                 self.at += rest.find('\n').unwrap_or(rest.len());
             } else if rest.starts_with("/*") {
-                self.at += rest.find("*/").ok_or_else(|| self.fault("a comment has no end"))? + 2;
+                self.at += rest.find("*/").ok_or_else(|| self.fault("unterminated comment"))? + 2;
             } else {
                 return Ok(rest.chars().next());
             }
@@ -185,32 +185,30 @@ impl<'a> Reader<'a> {
 
     /// `CLASS required name="value" ...;`
     fn module(&mut self, form: Form) -> Result<LoginModule, JaasError> {
-        let class = self.word("the class of a login module")?;
-        let flag =
-            self.word("required, requisite, sufficient or optional behind the class of a login module")?;
+        let class = self.word("a login module class")?;
+        let flag = self.word("the control flag (required, requisite, sufficient or optional)")?;
         let flags = ["required", "requisite", "sufficient", "optional"];
         if !flags.iter().any(|known| known.eq_ignore_ascii_case(&flag)) {
-            return Err(
-                self.fault(&format!("behind {class} must stand required, requisite, sufficient or optional"))
-            );
+            return Err(self
+                .fault(&format!("{class} must be followed by required, requisite, sufficient or optional")));
         }
         let mut options = BTreeMap::new();
         loop {
             match self.skip_blanks()? {
                 Some(';') => break,
                 None | Some('}') => {
-                    return Err(self.fault(&format!("the ; behind the options of {class} is missing")));
+                    return Err(self.fault(&format!("the ; after the options of {class} is missing")));
                 }
                 Some(_) => {}
             }
-            let key = self.word("the name of an option")?;
-            self.sign('=', &format!("behind {key}"))?;
+            let key = self.word("an option name")?;
+            self.sign('=', &format!("after {key}"))?;
             let value = self.value(&key)?;
             // Java puts its system properties there. To take the text itself for a password would be worse than to stop.
             let names_property = value.split_once("${").is_some_and(|(_, behind)| behind.contains('}'));
             if form == Form::File && names_property {
                 return Err(self.fault(&format!(
-                    "the value of {key} names a property of Java; write what it stands for"
+                    "the value of {key} refers to a Java system property; use a literal value"
                 )));
             }
             options.insert(key, Secret::from(value.as_str()));
@@ -252,7 +250,7 @@ impl<'a> Reader<'a> {
 
     /// Text in quotes, with the escapes of Java's StreamTokenizer. It ends in its line.
     fn quoted(&mut self, quote: char) -> Result<String, JaasError> {
-        let unclosed = self.fault("a quote is not closed in its line");
+        let unclosed = self.fault("unterminated quote");
         let mut text = String::new();
         let mut rest = self.rest().char_indices().skip(1).peekable();
         while let Some((at, c)) = rest.next() {

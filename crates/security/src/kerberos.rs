@@ -47,7 +47,7 @@ pub enum Naming {
 
 /// A text that is no list of rules.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{rule}` is no rule: {reason}")]
+#[error("invalid rule `{rule}`: {reason}")]
 pub struct LocalRuleError {
     /// The value from the rule on.
     pub rule: String,
@@ -114,7 +114,7 @@ impl FromStr for LocalRules {
     }
 }
 
-const FORM: &str = "write DEFAULT, or as in RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//";
+const FORM: &str = "expected DEFAULT or a rule such as RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//";
 
 impl Format {
     /// The rule that a text begins with, and the rest.
@@ -160,7 +160,8 @@ fn pieces(mut format: &str, parts: usize) -> Result<Vec<(String, Option<usize>)>
     while let Some((text, behind)) = format.split_once('$') {
         let (digits, rest) = behind.split_at(behind.bytes().take_while(u8::is_ascii_digit).count());
         let number = digits.parse().ok().filter(|number| *number <= parts);
-        let number = number.ok_or_else(|| format!("a $ of the format must name a part, $0 to ${parts}"))?;
+        let number =
+            number.ok_or_else(|| format!("a $ in the format must refer to a component, $0 to ${parts}"))?;
         pieces.push((text.to_owned(), Some(number)));
         format = rest;
     }

@@ -73,7 +73,7 @@ impl Letters {
 
 /// A value of `ssl.principal.mapping.rules` that can't be taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("ssl.principal.mapping.rules: `{rule}` is no rule: {reason}")]
+#[error("ssl.principal.mapping.rules: invalid rule `{rule}`: {reason}")]
 pub struct MappingRuleError {
     /// The rule, or the rest of the value from there on.
     pub rule: String,
@@ -115,7 +115,7 @@ impl FromStr for MappingRules {
             } else if let Some(body) = rest.strip_prefix("RULE:") {
                 let unclosed = || {
                     fault(
-                        "write RULE:pattern/replacement/, with L or U behind it if letters are to be small or capital",
+                        "expected RULE:pattern/replacement/, optionally followed by L (lowercase) or U (uppercase)",
                     )
                 };
                 let (pattern, body) = up_to_slash(body).ok_or_else(unclosed)?;
@@ -128,7 +128,7 @@ impl FromStr for MappingRules {
             };
             let next = behind.trim_start();
             if !next.is_empty() && !next.starts_with(',') {
-                return Err(fault("a comma or the end is missing behind it"));
+                return Err(fault("expected a comma after the rule"));
             }
             rules.push(rule);
             rest = next.trim_start_matches(is_between);

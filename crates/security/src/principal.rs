@@ -49,7 +49,7 @@ impl fmt::Display for Principal {
 
 /// A text is no principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no principal: write its type and its name, as in User:ann")]
+#[error("invalid principal {0:?}: expected type:name, such as User:ann")]
 pub struct ParsePrincipalError(String);
 
 impl FromStr for Principal {

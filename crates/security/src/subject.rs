@@ -57,7 +57,7 @@ pub struct SubjectRules {
 
 /// No rule fits the certificate, so that nobody knows who its holder is.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no rule of ssl.principal.mapping.rules fits the subject of the certificate, {0}")]
+#[error("no rule in ssl.principal.mapping.rules matches the certificate subject {0}")]
 pub struct NoRuleFits(pub String);
 
 impl SubjectRules {

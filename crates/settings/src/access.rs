@@ -31,8 +31,9 @@ impl AccessSettings {
     pub(super) fn warning(&self) -> Option<ConfigWarning> {
         let is_closed =
             self.has_authorizer && self.super_users.is_empty() && !self.allow_everyone_if_no_acl_found;
-        let text = "authorizer.class.name is set and super.users names nobody, so nobody has rights but by the ACLs that are there already, and \
-                    nodes don't copy partitions; name an administrator and what the nodes log in as";
+        let text = "authorizer.class.name is set but super.users is empty, so only existing ACLs grant \
+                    access and nodes cannot replicate partitions; add an administrator and the node \
+                    principal to super.users";
         is_closed.then(|| ConfigWarning::new("authorizer.class.name", text.to_owned()))
     }
 

@@ -223,7 +223,7 @@ impl BrokerConfig {
         let both_ids = layers.is_set("node.id") && layers.is_set("broker.id");
         require(
             !both_ids || layers.get::<i32>("broker.id") == self.node_id,
-            "node.id and broker.id must be the same number if both are set",
+            "node.id and broker.id must be equal if both are set",
         );
         let derived_ms = |topic_key: &str| super::topic::server_default_ms(layers, topic_key);
         require(derived_ms("segment.ms") >= 1, "log.roll.ms must be at least 1");
@@ -245,17 +245,17 @@ impl BrokerConfig {
         let wait_ms = self.replication.fetch_wait_max_ms;
         require(
             wait_ms <= self.replication.socket_timeout_ms,
-            "replica.fetch.wait.max.ms must not be longer than replica.socket.timeout.ms, or waiting followers give up",
+            "replica.fetch.wait.max.ms must not be longer than replica.socket.timeout.ms, or follower fetches time out",
         );
         require(
             i64::from(wait_ms) <= self.replication.lag_time_max_ms,
-            "replica.fetch.wait.max.ms must not be longer than replica.lag.time.max.ms, or idle followers fall out of sync",
+            "replica.fetch.wait.max.ms must not be longer than replica.lag.time.max.ms, or idle followers leave the ISR",
         );
         let network = &self.network;
         require(
             network.queued_max_request_bytes <= 0
                 || network.queued_max_request_bytes >= i64::from(network.socket_request_max_bytes),
-            "queued.max.request.bytes must have room for one request of socket.request.max.bytes",
+            "queued.max.request.bytes must be at least socket.request.max.bytes",
         );
         require(
             network.max_connections_per_ip > 0 || !self.max_connections_per_ip_overrides.is_empty(),
@@ -284,7 +284,7 @@ impl BrokerConfig {
                 matches!(name.as_str(), "uniform" | "range")
                     || matches!(class, Some("UniformAssignor" | "RangeAssignor"))
             }),
-            "group.consumer.assignors can name uniform and range; Java classes cannot be loaded into this server",
+            "group.consumer.assignors supports only uniform and range; Java classes cannot be loaded into this server",
         );
         conflicts
     }
@@ -342,8 +342,9 @@ fn advertised_listeners(
     advertised.retain(|listener| !controller_names.contains(&listener.name));
     if advertised.is_empty() {
         return Err(ConfigError::Conflict(
-            "Brokers need a listener for clients, but all of them are in controller.listener.names; every node is a broker here, also with \
-             process.roles=controller, so add one to listeners and, if that is set, to advertised.listeners"
+            "Brokers need a listener for clients, but all of them are in controller.listener.names; \
+             every node is a broker, even with process.roles=controller, so add one to listeners and, \
+             if that is set, to advertised.listeners"
                 .to_owned(),
         ));
     }
@@ -352,7 +353,7 @@ fn advertised_listeners(
             return Err(ConfigError::invalid(
                 KEY,
                 listener.to_string(),
-                "the listener names must be names of listeners",
+                "each listener name must be defined in listeners",
             ));
         }
         if !is_wildcard(listener) {
@@ -362,7 +363,7 @@ fn advertised_listeners(
             return Err(ConfigError::invalid(
                 KEY,
                 listener.to_string(),
-                "an address that stands for all interfaces cannot be advertised; name one that clients can reach",
+                "a wildcard address cannot be advertised; use an address that clients can reach",
             ));
         }
         listener.host = None;
@@ -379,8 +380,7 @@ fn inter_broker_listener_name(layers: &Layers, advertised: &[Listener]) -> Resul
     let given: Option<String> = layers.get("inter.broker.listener.name");
     if given.is_some() && layers.is_set("security.inter.broker.protocol") {
         return Err(ConfigError::Conflict(
-            "inter.broker.listener.name and security.inter.broker.protocol say the same; set one of them"
-                .to_owned(),
+            "only one of inter.broker.listener.name and security.inter.broker.protocol can be set".to_owned(),
         ));
     }
     let name = given.unwrap_or_else(|| layers.get("security.inter.broker.protocol")).to_uppercase();
@@ -389,7 +389,7 @@ fn inter_broker_listener_name(layers: &Layers, advertised: &[Listener]) -> Resul
     }
     let options: Vec<&str> = advertised.iter().map(|listener| listener.name.as_str()).collect();
     Err(ConfigError::Conflict(format!(
-        "inter.broker.listener.name is {name}, but the listeners for brokers and clients are {}; name one of them",
+        "inter.broker.listener.name is {name}, but the listeners for brokers and clients are {}; use one of them",
         options.join(",")
     )))
 }

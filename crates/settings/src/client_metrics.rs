@@ -68,9 +68,10 @@ impl MetricsSubscription {
 fn pattern(text: &str) -> Result<(usize, JavaPattern), ConfigError> {
     let illegal =
         |why: &str| ConfigError::Conflict(format!("Illegal client matching pattern: {text} ({why})"));
-    let (name, pattern) = text.split_once('=').ok_or_else(|| illegal("write PROPERTY=PATTERN"))?;
+    let (name, pattern) = text.split_once('=').ok_or_else(|| illegal("expected PROPERTY=PATTERN"))?;
     let property = CLIENT_PROPERTIES.iter().position(|known| *known == name.trim());
-    let property = property.ok_or_else(|| illegal(&format!("there are {}", CLIENT_PROPERTIES.join(", "))))?;
+    let property =
+        property.ok_or_else(|| illegal(&format!("valid properties: {}", CLIENT_PROPERTIES.join(", "))))?;
     Ok((property, JavaPattern::new(pattern.trim()).map_err(|why| illegal(&why))?))
 }
 

@@ -170,7 +170,7 @@ fn parse_listener(key: &str, text: &str, protocols: &ProtocolMap) -> Result<List
             key,
             text,
             format!(
-                "No security protocol defined for listener {name}; name it in listener.security.protocol.map"
+                "No security protocol defined for listener {name}; add it to listener.security.protocol.map"
             ),
         )
     })?;

@@ -47,7 +47,7 @@ impl ConfigWarning {
     /// The warning about a key that neither ZooKeeper nor Kafka has.
     pub fn unknown(key: &str) -> ConfigWarning {
         let guess = meant_by(key).map(|meant| format!(". Did you mean {meant}?")).unwrap_or_default();
-        let text = format!("{key} is no configuration key of ZooKeeper or Kafka; it is ignored{guess}");
+        let text = format!("{key} is not a ZooKeeper or Kafka configuration key; it is ignored{guess}");
         ConfigWarning::new(key, text)
     }
 
@@ -165,8 +165,10 @@ impl Judged {
         let (set, unset): (Vec<&str>, Vec<&str>) =
             newer.iter().copied().partition(|key| self.kept.contains_key(*key));
         if !set.is_empty() {
-            let text =
-                format!("{older} is the older name of {}, which is set, too, and counts", set.join(" and "));
+            let text = format!(
+                "{older} is the older name of {}, which is also set and takes precedence",
+                set.join(" and ")
+            );
             self.warnings.push(ConfigWarning::new(older, text));
         }
         for key in unset {
@@ -180,7 +182,7 @@ impl Judged {
 pub(super) fn idle_setting(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigWarning> {
     let for_one_listener = || {
         let all = listener_override_base(key).filter(|all| !holds_for_one_listener(all))?;
-        let text = format!("{key} has no effect: {all} counts for all listeners together");
+        let text = format!("{key} has no effect: {all} applies to all listeners together");
         Some(ConfigWarning::new(key, text))
     };
     ConfigWarning::idle(def, key, value).or_else(for_one_listener)

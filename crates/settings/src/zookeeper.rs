@@ -74,14 +74,14 @@ fn read(
 ) -> Result<(Option<ConfigValue>, Option<ConfigWarning>), ConfigError> {
     let text = text.trim();
     let counts_as = |value: &str, allowed: &str| {
-        Some(ConfigWarning::new(key, format!("{key}={text} counts as {value}: {allowed}")))
+        Some(ConfigWarning::new(key, format!("{key}={text} is treated as {value}: {allowed}")))
     };
     let is_property = def.origin == Origin::ZooKeeperProperty;
     let decoded = if is_property { decoded(text) } else { None };
     match parse_value(def, decoded.as_deref().unwrap_or(text)) {
         Ok(ConfigValue::Int(number)) => match def.validator {
             Validator::RaisedTo(min) if number < min => {
-                Ok((Some(ConfigValue::Int(min)), counts_as(&min.to_string(), "it is the smallest value")))
+                Ok((Some(ConfigValue::Int(min)), counts_as(&min.to_string(), "that is the minimum")))
             }
             _ => Ok((Some(ConfigValue::Int(number)), None)),
         },

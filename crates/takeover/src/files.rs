@@ -98,7 +98,9 @@ pub(crate) fn require_empty(disk: &dyn Disk, folder: &Path) -> Result<()> {
     let entries = disk.read_dir(folder).map_err(failed("listing", folder))?;
     let mut names = entries.iter().map(|entry| name_of(&entry.path));
     match names.find(|name| name != "lost+found" && !name.ends_with(".part")) {
-        Some(name) => Err(refused(folder, format!("it holds {name}"), "Name a new or empty folder.")),
+        Some(name) => {
+            Err(refused(folder, format!("it contains {name}"), "Specify a new or empty directory."))
+        }
         None => Ok(()),
     }
 }

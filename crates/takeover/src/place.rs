@@ -17,7 +17,7 @@ pub fn kafka_place(tree: &Tree) -> Result<Option<Chroot>, String> {
     let Some(note) = tree.get(KAFKA_PLACE) else { return Ok(None) };
     let text = String::from_utf8_lossy(note.data().unwrap_or_default());
     let place = Chroot::parse(&text).ok_or_else(|| {
-        format!("the znode {KAFKA_PLACE} has to name the path of Kafka's metadata, but holds {text:?}; create it anew with the right path")
+        format!("the znode {KAFKA_PLACE} must contain the Kafka chroot, but contains {text:?}; recreate it with the correct path")
     });
     place.map(Some)
 }

@@ -48,10 +48,10 @@ impl Source {
             (Some(zookeeper), Some(kraft)) => Err(refused(
                 &kraft.path,
                 format!(
-                    "this Kafka needs no ZooKeeper, but {} holds the data of one",
+                    "this Kafka cluster uses KRaft, but {} contains ZooKeeper data",
                     zookeeper.path.display()
                 ),
-                "A cluster can begin with one of the two. Leave out dataDir, or give the ZooKeeper nodes of its own.",
+                "Only one of the two can be migrated into a cluster. Remove dataDir, or migrate ZooKeeper to separate nodes.",
             )),
             (zookeeper, kraft) => Ok(zookeeper.map(Source::ZooKeeper).or(kraft.map(Source::KRaft))),
         }
@@ -70,7 +70,7 @@ impl Source {
             Source::ZooKeeper(folder) => folder.files().collect(),
             Source::KRaft(log) => log.files().collect(),
         };
-        let changed = |file| disk.modified_ms(file).map_err(failed("looking at", file));
+        let changed = |file| disk.modified_ms(file).map_err(failed("inspecting", file));
         files.into_iter().try_fold(0, |newest, file| Ok(changed(file)?.max(newest)))
     }
 
@@ -151,7 +151,7 @@ impl Folders {
             Note { last, changed_ms }.write(disk, part)
         })?;
         let (old, new) = (source.path().display(), absolute(&own));
-        report.taken.push(format!("{old} stays as it is; the znodes go on in {}", new.display()));
+        report.taken.push(format!("{old} is unchanged; znodes are now stored in {}", new.display()));
         Ok(report)
     }
 
@@ -165,7 +165,7 @@ impl Folders {
         let (old, new) = (source.path().display(), absolute(&own));
         let Some(note) = Note::read(disk, &own) else {
             tracing::warn!(
-                "{old} holds data of Apache's server that is not used: this node has its own in {}",
+                "ignoring the Apache server's data in {old}: this node has its own in {}",
                 new.display()
             );
             return Ok(());
@@ -177,19 +177,19 @@ impl Folders {
         match source.convert(disk) {
             Ok(converted) if converted.position.last > note.last => {
                 let advice = format!(
-                    "To go on with what Apache's server has, move {} away, on every node. To go on with what Zoolog has, move {old} away.",
+                    "To use the Apache server's data, move {} elsewhere on every node. To use Zoolog's data, move {old} elsewhere.",
                     new.display()
                 );
                 return Err(refused(
                     source.path(),
-                    "Apache's server has written here since the data was taken over",
+                    "the Apache server has written to this directory since the migration",
                     &advice,
                 ));
             }
             // They were copied or touched.
             Ok(_) => Note { changed_ms, ..note }.write(disk, &own)?,
             Err(error) => {
-                tracing::warn!(%error, "{old} has changed since it was taken over; delete it if nobody needs it")
+                tracing::warn!(%error, "{old} has changed since the migration; delete it if it is no longer needed")
             }
         }
         Ok(())
@@ -199,7 +199,7 @@ impl Folders {
     pub(crate) fn require_new(&self, disk: &dyn Disk, advice: &str) -> Result<()> {
         let own = Some(self.znodes.join(ZNODES_FOLDER)).filter(|own| disk.exists(own));
         match own.or(Source::find(disk, &self.all())?.map(|source| source.path().to_owned())) {
-            Some(used) => Err(refused(&used, "it holds data", advice)),
+            Some(used) => Err(refused(&used, "it contains data", advice)),
             None => Ok(()),
         }
     }
@@ -222,8 +222,8 @@ pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
     if let Some(missing) = dirs.iter().find(|dir| !disk.exists(dir)) {
         return Err(refused(
             missing,
-            "there is no such folder",
-            "Name dataDir, dataLogDir, or the folders of log.dirs.",
+            "no such directory",
+            "Specify dataDir, dataLogDir or the directories in log.dirs.",
         ));
     }
     let partitions = Partitions::read(disk, &dirs)?;
@@ -231,18 +231,16 @@ pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
         Some(source) => source.survey(disk, &partitions, None)?.report,
         None if partitions.is_empty() => {
             let first = dirs.first().map_or(Path::new("."), PathBuf::as_path);
-            let what = "it holds no data of Apache ZooKeeper or Apache Kafka";
-            return Err(refused(first, what, "Name dataDir, dataLogDir, or the folders of log.dirs."));
+            let what = "it contains no Apache ZooKeeper or Apache Kafka data";
+            return Err(refused(first, what, "Specify dataDir, dataLogDir or the directories in log.dirs."));
         }
         None => Report {
             taken: vec![partitions.to_string()],
-            left: vec!["topics and settings: they lie in this Kafka's ZooKeeper; name its dataDir too to have them checked".to_owned()],
+            left: vec!["topics and settings: they are stored in this Kafka cluster's ZooKeeper; add its dataDir to check them".to_owned()],
         },
     };
     if let Some(own) = dirs.iter().map(|dir| dir.join(ZNODES_FOLDER)).find(|own| disk.exists(own)) {
-        report
-            .left
-            .push(format!("anything, as long as {} is there: a node goes on with that", own.display()));
+        report.left.push(format!("anything while {} exists: the node uses that data instead", own.display()));
     }
     Ok(report)
 }

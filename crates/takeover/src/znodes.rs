@@ -179,17 +179,20 @@ impl Znodes {
         for (path, node) in &self.nodes {
             let parent = parent_of(path).unwrap_or(ROOT);
             if &**path != ROOT && (!path.starts_with('/') || path.ends_with('/') || path.contains("//")) {
-                return incomplete(path, "has no path that a client could name");
+                return incomplete(path, "has an invalid path");
             }
             if parent != known && !self.nodes.contains_key(parent) {
                 return incomplete(path, "has no parent");
             }
             known = parent;
             if node.acl.is_none() {
-                return incomplete(path, "has an ACL that no file holds");
+                return incomplete(path, "refers to an ACL that is missing from the files");
             }
             if node.session().is_some() && !Owner::from_raw(node.owner).is_ephemeral() {
-                return incomplete(path, "is of a session whose id begins with 0xff; stop its client first");
+                return incomplete(
+                    path,
+                    "belongs to a session whose ID starts with 0xff; stop its client first",
+                );
             }
         }
         Ok(())
@@ -215,7 +218,7 @@ impl Znodes {
             entries.map(|acl| &*acl.id.scheme).filter(|scheme| !KNOWN_SCHEMES.contains(scheme)).collect();
         (!unknown.is_empty()).then(|| {
             format!(
-                "logins for ACLs of the schemes {}: the entries stay, but nobody can satisfy them",
+                "authentication for the ACL schemes {}: the entries are kept, but match no client",
                 examples(unknown)
             )
         })

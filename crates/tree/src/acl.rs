@@ -61,7 +61,7 @@ impl fmt::Debug for Perms {
 
 /// A text is no set of permissions.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is neither letters of cdrwa nor a decimal number")]
+#[error("invalid permissions {0:?}; expected letters from cdrwa or a decimal number")]
 pub struct ParsePermsError(String);
 
 impl FromStr for Perms {

@@ -33,7 +33,7 @@ pub enum TreeError {
     #[error("an ephemeral znode cannot have children")]
     NoChildrenForEphemerals,
     /// -110: there is such a node already.
-    #[error("the znode exists already")]
+    #[error("the znode already exists")]
     NodeExists,
     /// -111: the node to delete has children.
     #[error("the znode has children")]
@@ -48,9 +48,7 @@ pub enum TreeError {
     #[error("the session has moved to another server")]
     SessionMoved,
     /// -120: no session that the log knows asks for the ephemeral node.
-    #[error(
-        "only a session that the whole ensemble knows can own an ephemeral znode (localSessionsUpgradingEnabled)"
-    )]
+    #[error("a local session cannot own an ephemeral znode (localSessionsUpgradingEnabled)")]
     EphemeralOnLocalSession,
     /// -125: a hard quota would be exceeded.
     #[error("a hard quota would be exceeded")]
@@ -118,7 +116,7 @@ pub struct Refused {
 /// part of the transaction; the node must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "transaction {zxid}, change {index} does not fit the tree: {reason}; the log or the snapshot is damaged"
+    "transaction {zxid}, change {index} cannot be applied to the tree: {reason}; the log or the snapshot is corrupt"
 )]
 pub struct Misfit {
     /// The transaction.
@@ -139,7 +137,7 @@ pub enum MisfitReason {
     #[error("{0} is missing")]
     Missing(ZnodePath),
     /// The node to create exists.
-    #[error("{0} exists already")]
+    #[error("{0} already exists")]
     Exists(ZnodePath),
     /// The node to delete has children, or is the root.
     #[error("{0} cannot be deleted")]

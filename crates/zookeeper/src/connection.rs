@@ -477,7 +477,7 @@ impl Connection {
         let mut outbox = self.outbox.lock();
         outbox.work().draining = false;
         if outbox.unwritten() > FORCED_OUTPUT_BYTES_MAX {
-            tracing::warn!(remote = %self.remote(), "a client sends requests and doesn't read the answers; closing its connection");
+            tracing::warn!(remote = %self.remote(), "a client is not reading its responses; closing its connection");
             outbox.cut();
         }
         if !outbox.may_drain() {
@@ -641,7 +641,7 @@ impl Subscriber for Connection {
         outbox.stats.sent += 1;
         if outbox.unwritten() > OUTPUT_BYTES_MAX {
             outbox.cut();
-            tracing::warn!(remote = %self.remote(), "a client doesn't read its watch events; closing its connection");
+            tracing::warn!(remote = %self.remote(), "a client is not reading its watch events; closing its connection");
         }
         self.door.stats.sent.fetch_add(1, Relaxed);
         self.door.stats.watch_bytes.fetch_add(size as u64, Relaxed);
@@ -659,6 +659,6 @@ impl Subscriber for Connection {
             outbox.ending = Ending::AfterOutput;
         }
         self.call(outbox);
-        tracing::debug!(remote = %self.remote(), ?reason, "a session left its connection");
+        tracing::debug!(remote = %self.remote(), ?reason, "a session disconnected");
     }
 }

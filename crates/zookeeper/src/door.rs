@@ -278,7 +278,7 @@ impl RunningDoor {
         if tokio::time::timeout(STOP_PATIENCE, gone).await.is_err() {
             tracing::warn!(
                 connections = self.door.connection_count(),
-                "ZooKeeper clients left behind at shutdown"
+                "ZooKeeper connections are still open at shutdown"
             );
         }
         self.tasks.iter().for_each(JoinHandle::abort);
@@ -294,7 +294,7 @@ async fn accept(door: Arc<Door>, listener: Listeners) {
         match accepted {
             Ok((stream, remote, greeting)) => door.clone().admit(stream, remote, greeting),
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a ZooKeeper client; trying again shortly");
+                tracing::warn!(%error, "cannot accept a ZooKeeper connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -307,7 +307,7 @@ impl Door {
         let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
         // Replies are whole when they are written, so there is nothing that delaying could join.
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%remote, %error, "cannot switch off delayed sending");
+            tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
         }
         let Some(connection) = self.register(remote) else {
             self.stats.connections_rejected.fetch_add(1, Relaxed);

@@ -18,7 +18,7 @@ const LENGTH_BYTES: usize = 4;
 
 /// A length prefix that no request may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a frame of {length} bytes was announced, allowed are 0 to {max} (jute.maxbuffer)")]
+#[error("invalid frame length {length}; the allowed range is 0 to {max} (jute.maxbuffer)")]
 pub(crate) struct BadLength {
     /// The length as sent.
     pub(crate) length: i32,

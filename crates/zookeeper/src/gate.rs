@@ -99,7 +99,7 @@ impl Gate {
     pub(crate) fn log_in(&mut self, message: Option<&[u8]>, remote: SocketAddr, door: &Door) -> Read {
         let message = message.unwrap_or_default();
         let Some(mut login) = self.login.take().or_else(|| Login::begin(message, door).map(Box::new)) else {
-            tracing::info!(%remote, "a client wants to log in by SASL, but no JAAS file says who may (java.security.auth.login.config)");
+            tracing::info!(%remote, "a client attempted SASL authentication, but no JAAS file is configured (java.security.auth.login.config)");
             return self.failed(door);
         };
         match login.step(message, door) {
@@ -109,7 +109,7 @@ impl Gate {
             }
             Ok(Step::Done(done)) => self.logged_in(&done.proof, done.answer.into(), remote, door),
             Err(error) => {
-                tracing::info!(%remote, %error, "a login by SASL has failed");
+                tracing::info!(%remote, %error, "SASL authentication failed");
                 self.failed(door)
             }
         }
@@ -119,13 +119,13 @@ impl Gate {
         match door.config.subjects.subject(proof) {
             Ok(subject) => {
                 self.note(door, SASL);
-                tracing::debug!(%remote, principal = %subject.principal(), "a client has logged in by SASL");
+                tracing::debug!(%remote, principal = %subject.principal(), "a client authenticated with SASL");
                 let identities = ensemble::proven_identities(&subject).collect();
                 // Java's client knows the end of a login by Kerberos from the null.
                 Read::Auth { identities, body: Body::Token(Some(answer).filter(|it| !it.is_empty())) }
             }
             Err(error) => {
-                tracing::warn!(%remote, %error, "a client can't log in");
+                tracing::warn!(%remote, %error, "client authentication failed");
                 self.failed(door)
             }
         }

@@ -38,7 +38,7 @@ pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: 
     match greeted {
         Ok(Ok(stream)) => Some(stream),
         Ok(Err(error)) => {
-            tracing::info!(remote = %connection.remote(), %error, "a client could not begin with TLS");
+            tracing::info!(remote = %connection.remote(), %error, "a TLS handshake failed");
             None
         }
         Err(_) => {
@@ -58,7 +58,7 @@ pub(crate) fn identify(connection: &Connection, stream: &Stream) -> Option<Gate>
     let subject = match door.config.subjects.subject(&Proof::Certificate { subject }) {
         Ok(subject) => subject,
         Err(error) => {
-            tracing::warn!(remote = %connection.remote(), %error, "a client is refused");
+            tracing::warn!(remote = %connection.remote(), %error, "rejected a client");
             return None;
         }
     };
@@ -88,7 +88,7 @@ pub(crate) async fn open(
         }
         Ok(Ok(First::Connect(request))) => connect(connection, request).await,
         Ok(Err(error)) => {
-            tracing::debug!(remote = %connection.remote(), %error, "a connection ended before it had a session");
+            tracing::debug!(remote = %connection.remote(), %error, "a connection closed before establishing a session");
             None
         }
         Err(_) => {
@@ -145,7 +145,7 @@ async fn connect(connection: &Arc<Connection>, request: ConnectRequest) -> Optio
     let read_only = request.read_only.map(|_| reads_only);
     let again = request.session_id != 0;
     if !door.throttle.admits(!again, door.now_ms(), &*door.world.random) {
-        tracing::debug!(remote = %connection.remote(), "too many sessions are opened at once (connection_throttle_tokens)");
+        tracing::debug!(remote = %connection.remote(), "session creation is throttled (connection_throttle_tokens)");
         door.stats.connections_rejected.fetch_add(1, Relaxed);
         connection.drop_now();
         return None;
@@ -182,7 +182,7 @@ async fn connect(connection: &Arc<Connection>, request: ConnectRequest) -> Optio
             None
         }
         Err(error @ (ConnectError::AheadOfServer | ConnectError::NotServing)) => {
-            tracing::info!(remote = %connection.remote(), %error, "a client is sent to another server");
+            tracing::info!(remote = %connection.remote(), %error, "rejected a session request; the client must try another server");
             connection.drop_now();
             None
         }

@@ -89,7 +89,7 @@ async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> 
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a ZooKeeper client; trying again shortly");
+                tracing::warn!(%error, "cannot accept a ZooKeeper connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -47,7 +47,7 @@ impl ReadOnly {
             }
             std::mem::take(&mut *visitors)
         };
-        tracing::info!("there is a quorum again; clients that came to read are sent to connect anew");
+        tracing::info!("quorum restored; disconnecting read-only clients so that they reconnect");
         visitors.iter().filter_map(Weak::upgrade).for_each(|visitor| visitor.finish());
     }
 
@@ -79,7 +79,7 @@ pub(crate) async fn attend(door: Arc<Door>) {
             let zxid = door.ensemble.status().last_zxid;
             tracing::warn!(
                 %zxid,
-                "there is no quorum; clients that are content to read see what was committed up to this zxid (readonlymode.enabled)"
+                "no quorum; serving read-only clients from this zxid (readonlymode.enabled)"
             );
         }
     }

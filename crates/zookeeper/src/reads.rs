@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
                 remote = %self.connection.remote(),
                 op = asked.op.map_or("unknown", OpCode::name),
                 limit = REPLY_BYTES_MAX,
-                "an answer would be too long; closing the connection"
+                "a response exceeds the size limit; closing the connection"
             );
             self.connection.drop_now();
         }

@@ -82,7 +82,7 @@ pub(crate) async fn resume(
             stream
         }
         Err(error) => {
-            tracing::debug!(remote = %connection.remote(), %error, "a resting connection ended");
+            tracing::debug!(remote = %connection.remote(), %error, "an idle connection closed");
             if error.kind() == io::ErrorKind::UnexpectedEof {
                 connection.door().stats.connections_dropped.fetch_add(1, Relaxed);
             }
@@ -111,7 +111,7 @@ fn read_waiting(mut stream: &std::net::TcpStream, frames: &mut Frames) -> io::Re
 
 /// A connection whose socket can't be watched is over.
 fn lost(connection: &Connection, error: &io::Error) -> Served {
-    tracing::warn!(remote = %connection.remote(), %error, "a ZooKeeper client's socket can't be watched; closing its connection");
+    tracing::warn!(remote = %connection.remote(), %error, "cannot poll a ZooKeeper client's socket; closing its connection");
     connection.drop_now();
     Served::Ended
 }
@@ -136,7 +136,7 @@ async fn serve(
             continue;
         }
         if let Err(error) = &outcome {
-            tracing::debug!(remote = %connection.remote(), %error, "a connection ended");
+            tracing::debug!(remote = %connection.remote(), %error, "a connection closed");
         }
         let left = serving.leave();
         if let Ok((stream, unwritten)) = left

@@ -100,7 +100,7 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         (self.host_name)().unwrap_or_else(|error| {
             tracing::warn!(
                 %error,
-                "others are told to connect to {LOCAL_HOST}; set advertised.listeners for clients elsewhere"
+                "advertising {LOCAL_HOST}; set advertised.listeners for remote clients"
             );
             LOCAL_HOST.to_owned()
         })

@@ -53,8 +53,8 @@ pub(crate) fn warning(places: &Places) -> Option<String> {
     let open: Vec<String> = open.map(ToString::to_string).collect();
     (!open.is_empty()).then(|| {
         format!(
-            "nobody has to log in at {}: let only machines that you trust reach it, by a firewall or by an address of a network of \
-             their own in clientPortAddress and listeners",
+            "authentication is not required on {}: restrict access with a firewall, or bind \
+             clientPortAddress and listeners to a private network",
             open.join(", ")
         )
     })

@@ -12,71 +12,76 @@ const ABOUT: &str = "A ZooKeeper server and a Kafka broker in one process, each 
 
 // The help is wrapped to the terminal, so a paragraph is one line here; what is indented fits into 80 columns.
 const AFTER_HELP: &str = "\
-Without a command, a node starts with defaults: ports 2181 and 9092 for this machine, data in ./zoolog-data. A terminal is asked \
-first, unless that folder is there.
+Without a command, a node starts with defaults: ports 2181 and 9092 on localhost, data in \
+./zoolog-data. In a terminal, it prompts first unless that directory exists.
 
-Exit codes: 0 done, 1 failed or unwell, 2 wrong command line, 3 not there.";
+Exit codes: 0 success, 1 failed or unhealthy, 2 usage error, 3 not found.";
 
 const SERVE_HELP: &str = "\
 Starts a node.
 
-Configuration files are Java property files, with the keys that ZooKeeper's zoo.cfg and Kafka's server.properties have. Both \
-are optional and may come in any order; one file may also hold the keys of both. Of a key that occurs several times the last \
-one counts; --override comes after all files.";
+Configuration files are Java properties files with the keys of ZooKeeper's zoo.cfg and Kafka's \
+server.properties. Both are optional and can be given in any order or combined into one file. If a key \
+is set more than once, the last value is used. --override takes precedence over all files.";
 
 const SERVE_AFTER_HELP: &str = "\
-The keys are those of the ZooKeeper Administrator's Guide and of Kafka's \"Broker Configs\". A system property zookeeper.X of a \
-ZooKeeper is the key X or zookeeper.X here. `zoolog config check` tries files out, and `zoolog config show --all` shows what a \
-running node has. Without any file or key, both ports are open to this machine alone.
+The keys are those of the ZooKeeper Administrator's Guide and of Kafka's \"Broker Configs\". Set a \
+ZooKeeper system property zookeeper.X as the key X or zookeeper.X. `zoolog config check` validates \
+files, and `zoolog config show --all` shows a running node's configuration. Without any file or key, \
+both ports bind to localhost only.
 
-Keys that decide where things are:
+Addresses and directories:
   clientPort, clientPortAddress
-      where ZooKeeper clients connect (2181 on every address); port 0 takes a
-      free one, and clientPort= closes the door: the node is a Kafka alone
+      the ZooKeeper listener (2181 on all interfaces); port 0 selects a free
+      port, and clientPort= disables it, so the node serves only Kafka
   listeners
-      where Kafka clients connect (PLAINTEXT://:9092); port 0 takes a free
-      one, and listeners= closes the door: the node is a ZooKeeper alone
+      the Kafka listeners (PLAINTEXT://:9092); port 0 selects a free port,
+      and listeners= disables them, so the node serves only ZooKeeper
   advertised.listeners
-      what Kafka clients are told to connect to. Without it: the host of
-      listeners, or this machine's name if that is every address, or
-      localhost if listeners is not set either
+      the addresses advertised to Kafka clients. Defaults to the host in
+      listeners, to the host name for a wildcard address, and to localhost
+      if listeners is not set
   log.dirs
-      the folders of partitions (dataDir, or ./zoolog-data)
+      the partition directories (dataDir, or ./zoolog-data)
   dataDir
-      the folder of the znode log (metadata.log.dir, or the first of
-      log.dirs); the file myid in it is this node's number, as node.id is
+      the directory of the znode log (metadata.log.dir, or the first of
+      log.dirs); its myid file sets the node ID, like node.id
   dataLogDir
-      the folder of the znode log, if it should be apart from dataDir
+      a separate directory for the znode log
 
-Several nodes make a cluster in any of three ways; nothing is formatted:
+There are three ways to form a cluster; none requires formatting storage:
   server.N=host:port:port
-      the voters, as in every zoo.cfg; the nodes reach each other at the first
-      port, which can be that of a Kafka listener; the second one is not used
+      the voters, as in zoo.cfg; peers connect to the first port, which can
+      be that of a Kafka listener; the second port is not used
   controller.quorum.voters=1@host:port,2@host:port,3@host:port
-      the same in Kafka's words
+      the voters, in Kafka's syntax
   --join
-      a node of a cluster that runs already; this one follows it without a
-      vote, until `zoolog node add` gives it one
+      the address of a node in a running cluster; this node joins as an
+      observer until `zoolog node add` promotes it to a voter
 
-Exit codes: 0 after a clean stop (SIGTERM, SIGINT), 1 if the node could not start or had to stop, 2 for a wrong command line.
+Exit codes: 0 after a clean shutdown (SIGTERM, SIGINT), 1 after a startup failure or fatal error, 2 for \
+a usage error.
 
 Examples:
   zoolog serve zoo.cfg server.properties --override log.dirs=/var/lib/zoolog
   zoolog serve --join kafka1:9092,kafka2:9092 --override node.id=4";
 
 const DEV_HELP: &str = "\
-Starts a cluster of several nodes on this machine, for trying it out.
+Starts a local multi-node cluster for development.
 
-Each node is a process of its own with its own folder and its own ports, which count up from those given. Its configuration is \
-a file beside its folder, so that one node can be stopped and started again by itself. Ctrl-C stops all.";
+Each node is a separate process with its own data directory and ports, numbered consecutively from the \
+given ports. Its configuration file is next to its directory, so that you can restart nodes \
+individually. Ctrl-C stops all nodes.";
 
 const RECOVER_HELP: &str = "\
-Makes a new quorum of one node's data, when a majority of the voters has lost theirs for good.
+Rebuilds the quorum from one node's data after a majority of the voters have permanently lost theirs.
 
-Stop this node and keep the others stopped. The command shows what the data is and what may be lost, and asks before it changes \
-anything. Then start this node, and after it the others, with their old folders or with empty ones: they join it.
+Stop all nodes first. The command describes this node's data and the possible loss, and prompts for \
+confirmation. Then start this node, followed by the others, which rejoin with their existing or empty \
+data directories.
 
-It takes the files and overrides that the node is started with, because they say where the data is and which node this is.";
+Pass the configuration files and overrides that the node runs with. They determine the data directory \
+and the node ID.";
 
 /// The most nodes that `dev` starts.
 const NODES_MAX: i64 = 9;
@@ -91,7 +96,7 @@ pub(crate) struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
 
-    /// Which diagnostics go to the standard error: error, warn, info, debug, trace, or a list such as info,broker=debug [env: RUST_LOG] [default: info]
+    /// The log level for stderr: error, warn, info, debug, trace, or a list such as info,broker=debug [env: RUST_LOG] [default: info]
     #[arg(long, global = true, value_name = "FILTER")]
     pub(crate) log_level: Option<String>,
 }
@@ -101,19 +106,19 @@ enum Command {
     /// Starts a node
     #[command(long_about = SERVE_HELP, after_help = SERVE_AFTER_HELP)]
     Serve(Serve),
-    /// Starts a cluster of several nodes on this machine, for trying it out
+    /// Starts a local multi-node cluster for development
     #[command(long_about = DEV_HELP)]
     Dev(Dev),
     #[command(flatten)]
     Ask(Box<Verb>),
-    /// Asks topics in SQL, at once or continuously
+    /// Runs one-time or continuous SQL queries on topics
     Sql(crate::sql::Sql),
-    /// Makes a new quorum of one stopped node's data, when the others have lost theirs
+    /// Rebuilds the quorum from one stopped node after the others have lost their data
     #[command(long_about = RECOVER_HELP)]
     Recover(Recover),
-    /// Copies a running Kafka or ZooKeeper for a new node, or rehearses a start on the folders of Apache's servers
+    /// Imports a running Kafka or ZooKeeper cluster, or checks an in-place migration
     Import(crate::import::Import),
-    /// Writes one stopped node's data so that Apache ZooKeeper or Apache Kafka starts on it
+    /// Exports a stopped node's data for Apache ZooKeeper or Apache Kafka
     Export(crate::export::Export),
 }
 
@@ -143,19 +148,19 @@ pub(crate) struct Serve {
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 
-    /// Sets one key, whatever the files say
+    /// Sets a key, overriding the files
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub(crate) overrides: Vec<(String, String)>,
 
-    /// Nodes of a cluster that this one joins, without a vote at first
+    /// Joins the cluster at these addresses as an observer
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_node)]
     pub(crate) join: Vec<Address>,
 
-    /// Also reads KAFKA_*, ZOO_* and ZOOKEEPER_*, and uses the folders of the images that have these variables
+    /// Also reads KAFKA_*, ZOO_* and ZOOKEEPER_* variables, and uses the directories of the corresponding images
     #[arg(long)]
     pub(crate) env: bool,
 
-    /// If started as root: gives the folders to this user, and goes on as that one
+    /// If started as root, makes this user the owner of the data directories and switches to it
     #[arg(long, value_name = "UID")]
     pub(crate) run_as: Option<u32>,
 }
@@ -167,11 +172,11 @@ pub(crate) struct Recover {
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
 
-    /// Sets one key, whatever the files say
+    /// Sets a key, overriding the files
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub(crate) overrides: Vec<(String, String)>,
 
-    /// Doesn't ask
+    /// Skips the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
 }
@@ -179,23 +184,23 @@ pub(crate) struct Recover {
 /// The arguments of `dev`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Dev {
-    /// How many nodes there are
+    /// The number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=NODES_MAX))]
     pub(crate) nodes: u8,
 
-    /// The folder that holds the folders of the nodes
-    #[arg(long, value_name = "FOLDER", default_value = "zoolog-data")]
+    /// The parent of the nodes' data directories
+    #[arg(long, value_name = "DIR", default_value = "zoolog-data")]
     pub(crate) dir: PathBuf,
 
-    /// Where ZooKeeper clients find the first node; the others follow
+    /// The first node's ZooKeeper port; other nodes use consecutive ports
     #[arg(long, value_name = "PORT", default_value_t = 2181, value_parser = clap::value_parser!(u16).range(1..=FIRST_PORT_MAX))]
     pub(crate) zookeeper_port: u16,
 
-    /// Where Kafka clients find the first node; the others follow
+    /// The first node's Kafka port; other nodes use consecutive ports
     #[arg(long, value_name = "PORT", default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=FIRST_PORT_MAX))]
     pub(crate) kafka_port: u16,
 
-    /// Sets one key of every node
+    /// Sets a key on every node
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub(crate) overrides: Vec<(String, String)>,
 }
@@ -229,8 +234,7 @@ impl Cli {
 }
 
 fn parse_node(text: &str) -> Result<Address, String> {
-    parse_address(text)
-        .ok_or_else(|| "it should be in the form host:port, where that node has a Kafka listener".to_owned())
+    parse_address(text).ok_or_else(|| "expected the host:port of a node's Kafka listener".to_owned())
 }
 
 #[cfg(test)]

@@ -273,7 +273,7 @@ impl Loading {
         let Some((name, properties)) = self.read_properties(disk, path) else { return };
         let origin = |line| Origin::File { path: name.clone(), lines: vec![line] };
         for repeated in properties.overridden() {
-            let text = format!("{} is set again further down; the last value counts", repeated.key);
+            let text = format!("{} is set more than once; the last value is used", repeated.key);
             self.warnings.push(Remark { origin: Some(origin(repeated.line)), text });
         }
         let in_zoo_cfg = is_zoo_cfg(&properties);
@@ -518,10 +518,7 @@ impl Loading {
         let (_, id) = *given.first()?;
         if given.iter().any(|(_, other)| *other != id) {
             let all: Vec<String> = given.iter().map(|(place, id)| format!("{id} ({place})")).collect();
-            self.refuse(format!(
-                "this node's number is given as {}; they must be the same number, so change or remove one",
-                all.join(" and ")
-            ));
+            self.refuse(format!("conflicting node IDs: {}; change or remove one", all.join(" and ")));
         }
         Some(id)
     }
@@ -581,14 +578,12 @@ impl Loading {
             |server: &str| names_own_door(server, client_port) || names_member(server, zoo, client_port);
         if !servers.is_empty() && !servers.split(',').map(str::trim).all(is_inside) {
             self.refuse(format!(
-                "zookeeper.connect is {connect}, but using a ZooKeeper outside of this cluster is not available yet; \
-                 remove it, or keep only its path, to have the metadata in this cluster's own tree"
+                "zookeeper.connect is {connect}, but an external ZooKeeper is not supported; remove the \
+                 key, or keep only its chroot path, to store the metadata in this cluster"
             ));
         }
         Chroot::parse(path).unwrap_or_else(|| {
-            self.refuse(format!(
-                "zookeeper.connect ends with {path}, which is no path of a znode; correct it"
-            ));
+            self.refuse(format!("zookeeper.connect has the chroot {path}, which is not a valid znode path"));
             Chroot::default()
         })
     }
@@ -601,7 +596,7 @@ impl Loading {
         {
             let key = if zoo.data_log_dir.is_some() { "dataLogDir" } else { "dataDir" };
             self.refuse(format!(
-                "{key} is {} and metadata.log.dir is {}, but both say where the znodes are kept; remove one",
+                "{key} is {} and metadata.log.dir is {}, but both set the znode log directory; remove one",
                 zookeeper.display(),
                 kafka.display()
             ));
@@ -623,7 +618,7 @@ impl Loading {
         let empty = empty.chain(Some(znodes_dir).filter(|dir| !holds(dir, &HOLD_DATA)));
         for dir in empty.map(Path::to_path_buf).collect::<Vec<_>>() {
             self.refuse(format!(
-                "{} holds no data, and datadir.autocreate is false; mount the volume, or leave datadir.autocreate out for the first start",
+                "{} contains no data, and datadir.autocreate is false; mount the volume, or omit datadir.autocreate for the first start",
                 dir.display()
             ));
         }
@@ -633,7 +628,7 @@ impl Loading {
         let mut dirs: Vec<PathBuf> = Vec::new();
         for dir in broker.log_dirs.iter().map(PathBuf::from) {
             if dirs.iter().any(|other| absolute(other) == absolute(&dir)) {
-                self.refuse(format!("log.dirs names the folder {} twice", dir.display()));
+                self.refuse(format!("log.dirs lists the directory {} twice", dir.display()));
             }
             dirs.push(dir);
         }
@@ -671,7 +666,7 @@ fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
         return Ok(None);
     }
     let id = line.parse().ok().filter(|id| *id >= 0);
-    id.map(Some).ok_or_else(|| format!("holds {line:?}, but a node's number is 0 to {}", i32::MAX))
+    id.map(Some).ok_or_else(|| format!("contains {line:?}, but a node ID must be 0 to {}", i32::MAX))
 }
 
 /// Whether a `zookeeper.connect` leads to this node's own tree, so that it says nothing new.

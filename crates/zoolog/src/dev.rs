@@ -73,7 +73,7 @@ pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signal
                 None => return ExitCode::SUCCESS,
             },
             request = signals.next() => {
-                tracing::info!("{}: all nodes stop; a second signal ends them at once", request.name);
+                tracing::info!("{}: stopping all nodes; a second signal terminates them immediately", request.name);
                 stop.send_modify(|times| *times += 1);
             }
         }
@@ -108,7 +108,7 @@ impl Cluster {
                 }
                 if !self.is_complete() {
                     self.has_failed = true;
-                    eprintln!("zoolog: node {id} did not start ({status}), so the others stop");
+                    eprintln!("zoolog: node {id} did not start ({status}); stopping the others");
                     return false;
                 }
                 self.has_failed |= self.running.is_empty();
@@ -132,7 +132,7 @@ impl Cluster {
     fn say_how_to_start_again(&self, id: u16, status: ExitStatus) {
         let config = self.members.iter().find(|member| member.id == id).map(|member| member.config.display());
         if let Some(config) = config {
-            eprintln!("zoolog: node {id} has ended ({status}); to start it again: zoolog serve {config}");
+            eprintln!("zoolog: node {id} exited ({status}); to start it again: zoolog serve {config}");
         }
     }
 }
@@ -162,16 +162,14 @@ fn places(members: &[Member]) -> String {
 fn prepare(dev: &Dev) -> Result<Vec<Member>, String> {
     let dir = std::path::absolute(&dev.dir)
         .and_then(|dir| std::fs::create_dir_all(&dir).map(|()| dir))
-        .map_err(|error| format!("the folder {} cannot be made: {error}", dev.dir.display()))?;
+        .map_err(|error| format!("cannot create the directory {}: {error}", dev.dir.display()))?;
     let members: Vec<Member> = (1..=u16::from(dev.nodes)).map(|id| member(dev, &dir, id)).collect();
     let mut ports: Vec<u16> =
         members.iter().flat_map(|member| [member.zookeeper_port, member.kafka_port]).collect();
     ports.sort_unstable();
     if ports.windows(2).any(|pair| pair[0] == pair[1]) {
         return Err(
-            "the ports for ZooKeeper clients and those for Kafka clients overlap; choose others with \
-                    --zookeeper-port or --kafka-port"
-                .to_owned(),
+            "the ZooKeeper and Kafka port ranges overlap; change --zookeeper-port or --kafka-port".to_owned()
         );
     }
     for member in &members {
@@ -219,7 +217,7 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     }
     let (id, count) = (member.id, members.len());
     format!(
-        "# Node {id} of {count}. `zoolog dev` writes this file anew whenever it starts.\n{}",
+        "# Node {id} of {count}. `zoolog dev` overwrites this file at every start.\n{}",
         for_people(&properties)
     )
 }
@@ -264,7 +262,7 @@ async fn attend(id: u16, mut child: Child, mut stop: watch::Receiver<u32>, event
                 match status {
                     // Nobody hears of it only if everything ends.
                     Ok(status) => drop(events.send(Event::Ended(id, status)).await),
-                    Err(error) => eprintln!("zoolog: node {id} cannot be waited for: {error}"),
+                    Err(error) => eprintln!("zoolog: cannot wait for node {id}: {error}"),
                 }
                 return;
             }

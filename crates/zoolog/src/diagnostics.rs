@@ -50,7 +50,7 @@ pub(crate) fn start(Filter { targets: filter, warning }: Filter) {
     tracing_subscriber::registry().with(filter).with(lines).init();
     loggers::install(levels, move |levels| {
         if let Err(error) = handle.reload(filter_of(levels)) {
-            tracing::warn!(%error, "the levels of the log can't be changed");
+            tracing::warn!(%error, "cannot change the log levels");
         }
     });
     if let Some(warning) = warning {

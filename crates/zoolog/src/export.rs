@@ -10,10 +10,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 const HELP: &str = "\
-Writes one stopped node's data so that Apache ZooKeeper or Apache Kafka starts on it.
+Exports a stopped node's data in the format of Apache ZooKeeper or Apache Kafka.
 
-It takes the files and overrides that the node is started with, because they say where the data is and which node this is. The node's own folders stay
-usable. In a cluster, stop all nodes and run it on each.
+Pass the configuration files and overrides that the node runs with. They determine the data directory \
+and the node ID. The node's own data remains usable. In a cluster, stop all nodes and run the command \
+on each.
 
 Example:
   zoolog export zoo.cfg --to-zookeeper /var/lib/zookeeper-new";
@@ -22,11 +23,11 @@ Example:
 #[derive(Args, Clone, Debug)]
 #[command(long_about = HELP, group = ArgGroup::new("to").required(true).multiple(true))]
 pub(crate) struct Export {
-    /// A new folder, which becomes a dataDir of Apache ZooKeeper
+    /// A new directory, written as a dataDir for Apache ZooKeeper
     #[arg(long, value_name = "DIR", group = "to")]
     to_zookeeper: Option<PathBuf>,
 
-    /// A new folder, which becomes a formatted log dir of Apache Kafka with copies of this node's partitions
+    /// A new directory, written as a formatted Apache Kafka log directory with this node's replicas
     #[arg(long, value_name = "DIR", group = "to")]
     to_kafka: Option<PathBuf>,
 
@@ -34,7 +35,7 @@ pub(crate) struct Export {
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
 
-    /// Sets one key, whatever the files say
+    /// Sets a key, overriding the files
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     overrides: Vec<(String, String)>,
 }
@@ -52,14 +53,14 @@ pub(crate) fn run(export: &Export) -> ExitCode {
 fn write(world: World, settings: &node::Settings, export: &Export) -> Result<(), String> {
     let data = node::Export::open(world, settings).map_err(|error| error.to_string())?;
     if let Some(target) = &export.to_zookeeper {
-        print(&data.to_zookeeper(target).map_err(|error| error.to_string())?, "wrote", "left out");
+        print(&data.to_zookeeper(target).map_err(|error| error.to_string())?, "wrote", "skipped");
     }
     if let Some(target) = &export.to_kafka {
         let report = data.to_kafka(target).map_err(|error| error.to_string())?;
         print(
-            &report.ok_or("this cluster has never had a broker, so there is nothing for Apache Kafka")?,
+            &report.ok_or("this cluster has never had a broker, so there is no Kafka data to export")?,
             "wrote",
-            "left out",
+            "skipped",
         );
     }
     Ok(())

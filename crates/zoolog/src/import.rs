@@ -19,18 +19,20 @@ use std::time::Duration;
 use takeover::{Mirror, Observer, Progress, Report};
 
 const HELP: &str = "\
-Copies a running Kafka or ZooKeeper for a new node, or rehearses a start on the folders of Apache's servers.
+Imports a running Kafka or ZooKeeper cluster into a new node, or does a dry run of an in-place migration.
 
-Where you have the old servers' folders, nothing has to be imported: stop them, and start `zoolog serve` with their configuration files. --check says
-beforehand what that would take over, what not, and how long it would take. It writes nothing, so the old server may run.
+If you have the Apache servers' data directories, no import is needed: stop the servers and run `zoolog \
+serve` with their configuration files. --check reports what would be migrated, what would be skipped, \
+and how long it would take. It writes nothing, so the Apache server can keep running.
 
---from-kafka and --from-zookeeper fill the folders of a node that has never run, and take the files and overrides that it will be started with. They go
-on following, and say when both ends are equal.
+--from-kafka and --from-zookeeper write to the directories of a node that has never run. Pass the \
+configuration files and overrides that it will run with. Both replicate continuously and report when \
+they have caught up.
 
 Examples:
   zoolog import --check /var/lib/zookeeper /var/lib/kafka
-  zoolog import server.properties --from-kafka old1:9092            follows until Ctrl-C
-  zoolog import server.properties --from-kafka old1:9092 --finish   once the old cluster's clients are stopped
+  zoolog import server.properties --from-kafka old1:9092            replicates until Ctrl-C
+  zoolog import server.properties --from-kafka old1:9092 --finish   after stopping the source's clients
   zoolog import zoo.cfg --from-zookeeper zk1:2888,zk2:2888,zk3:2888";
 
 /// The first port of a line `server.N`, as most files have it.
@@ -44,23 +46,23 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Args, Clone, Debug)]
 #[command(long_about = HELP, group = ArgGroup::new("what").required(true))]
 pub(crate) struct Import {
-    /// The folders of one server: dataDir and dataLogDir, or metadata.log.dir and all of log.dirs
+    /// Does a dry run on one server's directories: dataDir and dataLogDir, or metadata.log.dir and all of log.dirs
     #[arg(long, value_name = "DIR", num_args = 1.., value_delimiter = ',', group = "what", conflicts_with_all = ["files", "overrides"])]
     check: Vec<PathBuf>,
 
-    /// Brokers of a running Kafka, or of anything that speaks its protocol
+    /// The bootstrap servers of a running Kafka-compatible cluster
     #[arg(long, value_name = "HOST:PORT,...", group = "what")]
     from_kafka: Option<String>,
 
-    /// Catches up, copies settings, ACLs, quotas and groups, compares both sides, and leaves folders that the node starts on
+    /// Completes the import: catches up, copies settings, ACLs, quotas and groups, and verifies the result
     #[arg(long, conflicts_with_all = ["check", "from_zookeeper"])]
     finish: bool,
 
-    /// The properties of a Kafka client, for TLS and a login at the source
+    /// A Kafka client properties file with the TLS and SASL settings for the source
     #[arg(long, value_name = "FILE", conflicts_with_all = ["check", "from_zookeeper"])]
     command_config: Option<PathBuf>,
 
-    /// The servers of a running Apache ZooKeeper, with the first ports of their lines server.N
+    /// The servers of a running Apache ZooKeeper ensemble, with their quorum ports (the first port in server.N)
     #[arg(long, value_name = "HOST:PORT,...", group = "what")]
     from_zookeeper: Option<String>,
 
@@ -68,7 +70,7 @@ pub(crate) struct Import {
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
 
-    /// Sets one key, whatever the files say
+    /// Sets a key, overriding the files
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     overrides: Vec<(String, String)>,
 }
@@ -95,10 +97,10 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
 
 fn rehearse(world: &World, dirs: &[PathBuf]) -> Outcome {
     let begun_ms = world.clock.monotonic_ms();
-    print(&takeover::rehearse(&*world.disk, dirs)?, "would take over", "would not take");
+    print(&takeover::rehearse(&*world.disk, dirs)?, "would migrate", "would skip");
     // A takeover reads as this did, and writes and loads the result.
     let seconds = (2 * (world.clock.monotonic_ms() - begun_ms)).div_ceil(1_000).max(1);
-    println!("that would take about {seconds} s");
+    println!("the migration would take about {seconds} s");
     Ok(ExitCode::SUCCESS)
 }
 
@@ -122,13 +124,13 @@ async fn from_kafka(
         Mirror::open(world.clone(), kafka, &node::folders_of(&settings), settings.broker).await?;
     let request = tokio::select! {
         report = follow(world, &mut mirror, import.finish) => {
-            print(&report?, "imported", "left out");
+            print(&report?, "imported", "skipped");
             return Ok(ExitCode::SUCCESS);
         }
         request = signals.next() => request,
     };
     mirror.save()?;
-    println!("stopped; the same command goes on from here, and with --finish it ends the import");
+    println!("stopped; run the same command to resume, or add --finish to complete the import");
     Ok(if import.finish { ExitCode::from(request.exit_code) } else { ExitCode::SUCCESS })
 }
 
@@ -143,7 +145,7 @@ async fn follow(
         let progress = match mirror.copy().await {
             Ok(progress) => progress,
             Err(error) if error.may_pass() => {
-                tracing::warn!("{error}; it is tried again");
+                tracing::warn!("{error}; retrying");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
@@ -172,7 +174,7 @@ fn line(before: &Progress, now: &Progress, span_ms: u64) -> String {
     let copied =
         format!("{} partitions, {:.1} MiB copied, {rate:.1} MiB/s", now.partitions, now.bytes as f64 / MIB);
     match now.offsets - before.offsets {
-        _ if now.is_equal() => format!("{copied}; both ends are equal"),
+        _ if now.is_equal() => format!("{copied}; caught up"),
         _ if now.unknown > 0 => format!("{copied}; waiting for the leaders of {}", now.unknown),
         ..=0 => format!("{copied}; {} offsets behind", now.behind),
         done => format!(
@@ -200,7 +202,7 @@ async fn from_zookeeper(
     loop {
         tokio::select! {
             report = &mut observing => {
-                print(&report??, "imported", "left out");
+                print(&report??, "imported", "skipped");
                 return Ok(ExitCode::SUCCESS);
             }
             // The first signal asks for the tree, the second one gives up.
@@ -232,7 +234,7 @@ mod tests {
             line(&before, &now, 2_000),
             "3 partitions, 5.0 MiB copied, 2.0 MiB/s; 1000 offsets behind, about 10 s left"
         );
-        assert!(line(&before, &before, 2_000).ends_with("0.0 MiB/s; both ends are equal"));
+        assert!(line(&before, &before, 2_000).ends_with("0.0 MiB/s; caught up"));
         assert!(
             line(&before, &Progress { unknown: 1, ..before }, 2_000)
                 .ends_with("waiting for the leaders of 1")

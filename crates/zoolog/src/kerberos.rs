@@ -33,12 +33,13 @@ pub(crate) fn open(module: &LoginModule) -> Result<Arc<dyn Service>, String> {
     let option = |name: &str| module.option(name).map(Secret::expose);
     let principal =
         option("principal").ok_or("the Krb5LoginModule needs principal=\"SERVICE/HOST@REALM\"")?;
-    let keytab = option("keyTab").map(CString::new).transpose().map_err(|_| "keyTab is no name of a file")?;
+    let keytab =
+        option("keyTab").map(CString::new).transpose().map_err(|_| "keyTab is not a valid file name")?;
     let credential =
         acquire(Some(principal).filter(|it| *it != "*"), keytab.as_deref()).map_err(|error| {
             format!(
                 "{} has no key for {principal}: {}",
-                option("keyTab").unwrap_or("the system's keytab"),
+                option("keyTab").unwrap_or("the default keytab"),
                 told(error)
             )
         })?;
@@ -117,7 +118,8 @@ impl Context for Client {
             return Ok((answer, None));
         }
         let name = context.source_name().and_then(|name| name.display_name()).map_err(told)?;
-        let principal = String::from_utf8(name.to_vec()).map_err(|_| "the client's principal is no UTF-8")?;
+        let principal =
+            String::from_utf8(name.to_vec()).map_err(|_| "the client's principal is not valid UTF-8")?;
         Ok((answer, Some(principal)))
     }
 

@@ -68,7 +68,7 @@ pub(crate) fn world() -> World {
             World { disk: Arc::new(disk), ..World::system() }
         }
         Err(error) => {
-            tracing::warn!(%error, "the limit of open files cannot be raised; many connections or partitions may reach it");
+            tracing::warn!(%error, "cannot raise the open file limit (ulimit -n); many connections or partitions may exhaust it");
             World::system()
         }
     }

@@ -83,7 +83,7 @@ fn fail(reason: &str) -> ExitCode {
 
 async fn run(task: Task, log_level: Option<&str>) -> ExitCode {
     let ended = carry_out(task, log_level).await;
-    ended.unwrap_or_else(|error| fail(&format!("signals cannot be received: {error}")))
+    ended.unwrap_or_else(|error| fail(&format!("cannot install signal handlers: {error}")))
 }
 
 /// Does what was asked for. An error means that signals can't be received.
@@ -175,12 +175,12 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
         Ok(node) => node,
         Err(error) => return fail(&error.to_string()),
     };
-    tracing::info!(took_ms = world.clock.monotonic_ms() - begun_ms, "the node serves");
+    tracing::info!(took_ms = world.clock.monotonic_ms() - begun_ms, "the node is serving requests");
     if let Some(warning) = banner::warning(&node.places()) {
         tracing::warn!("{warning}");
     }
     if let Err(error) = banner::print(&mut std::io::stdout(), &node.places()) {
-        tracing::debug!(%error, "nobody reads the standard output");
+        tracing::debug!(%error, "cannot write to stdout");
     }
     let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &node.places());
     serve_until_stopped(node, worker, signals).await
@@ -192,11 +192,11 @@ async fn serve_until_stopped(node: Node, worker: Option<sql::Supervisor>, signal
         request = signals.next() => request,
         never = systemd::attend(node.ensemble()) => match never {},
         reason = node.failed() => {
-            tracing::error!(reason, "the node cannot go on");
+            tracing::error!(reason, "fatal node error");
             return fail(&format!("the node had to stop: {reason}"));
         }
     };
-    tracing::info!("{}: the node stops; a second signal ends it at once", request.name);
+    tracing::info!("{}: shutting down; a second signal terminates the node immediately", request.name);
     systemd::stopping();
     // A task of its own, so that the limit and the second signal hold even if a thread of the stop hangs.
     let stopping = tokio::spawn(async {
@@ -208,11 +208,11 @@ async fn serve_until_stopped(node: Node, worker: Option<sql::Supervisor>, signal
     tokio::select! {
         stopped = tokio::time::timeout(STOP_PATIENCE, stopping) => match stopped.map(flatten) {
             Ok(Ok(())) => ExitCode::SUCCESS,
-            Ok(Err(reason)) => fail(&format!("the node did not stop cleanly: {reason}; the next start recovers")),
-            Err(_) => fail(&format!("the node did not stop within {STOP_PATIENCE:?}; the next start recovers")),
+            Ok(Err(reason)) => fail(&format!("the node did not stop cleanly: {reason}; recovery runs at the next start")),
+            Err(_) => fail(&format!("the node did not stop within {STOP_PATIENCE:?}; recovery runs at the next start")),
         },
         again = signals.next() => {
-            tracing::warn!("{} again: the node ends at once; the next start recovers", again.name);
+            tracing::warn!("{} again: terminating immediately; recovery runs at the next start", again.name);
             ExitCode::from(again.exit_code)
         }
     }

@@ -11,8 +11,10 @@ use std::process::ExitCode;
 
 /// What else may be lost, and what must not happen meanwhile.
 const CONSEQUENCES: &str = "\
-What the others acknowledged without this node is lost: znodes that were written behind this offset, and records of partitions that only they
-have. Keep the others stopped until this node serves. Then they join it, and what their logs have behind this offset is cut off.";
+Writes acknowledged without this node will be lost: znode changes after this offset, and records stored \
+only on other nodes.
+Keep the other nodes stopped until this node is ready. When they rejoin, their znode logs are truncated \
+to this offset.";
 
 /// Runs the command.
 pub(crate) fn run(recover: &Recover) -> ExitCode {
@@ -32,9 +34,9 @@ pub(crate) fn run(recover: &Recover) -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(Outcome::Refused) => fail("nothing was changed"),
-        Ok(Outcome::Unasked) => {
-            fail("nothing was changed: this needs an answer, so run it in a terminal, or add --yes")
-        }
+        Ok(Outcome::Unasked) => fail(
+            "nothing was changed: confirmation is required, so run the command in a terminal or add --yes",
+        ),
         Err(error) => fail(&error.to_string()),
     }
 }

@@ -63,7 +63,7 @@ impl Supervisor {
         let (mut command, kafka) = (Command::new(sql_program()?), places.kafka.first()?);
         let Some(zookeeper) = places.zookeeper.filter(|_| is_open && places.with_logins.is_empty()) else {
             tracing::info!(
-                "this node starts no SQL worker, which needs two open ports; for jobs, run `zoolog sql --worker {node_id}` with a login"
+                "not starting an SQL worker, which needs unauthenticated ZooKeeper and Kafka listeners; to run jobs, start `zoolog sql --worker {node_id}` with credentials"
             );
             return None;
         };
@@ -116,7 +116,7 @@ async fn supervise(mut command: Command, mut stopped: oneshot::Receiver<()>) {
             Err(error) => error.to_string(),
         };
         pause = if begun.elapsed() > PAUSE_MAX { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
-        tracing::warn!(end, ?pause, "the SQL worker has ended, and is started again");
+        tracing::warn!(end, ?pause, "the SQL worker exited; restarting it");
         tokio::select! {
             () = sleep(pause) => {}
             _ = &mut stopped => return,

@@ -15,7 +15,7 @@ const LOOK: Duration = Duration::from_secs(2);
 
 /// Says that the node is on its way.
 pub(crate) fn starting() {
-    tell("STATUS=starting: reading the data and looking for the other nodes");
+    tell("STATUS=starting: loading data and connecting to peers");
 }
 
 /// Says that the node has begun to stop.
@@ -49,7 +49,7 @@ pub(crate) async fn attend(ensemble: &Ensemble) -> std::convert::Infallible {
 
 fn status(ensemble: &Ensemble) -> String {
     match (ensemble.standing().0, ensemble.leader()) {
-        (_, None) => "no leader: this node hears of no majority of the voters".to_owned(),
+        (_, None) => "no leader: this node cannot reach a majority of the voters".to_owned(),
         (Mode::Standalone | Mode::Leader, _) => "serving, leader".to_owned(),
         (Mode::Follower, Some(leader)) => format!("serving, follower of node {leader}"),
         (Mode::Observer, Some(leader)) => format!("serving, observer of node {leader}"),
@@ -59,7 +59,7 @@ fn status(ensemble: &Ensemble) -> String {
 fn tell(message: &str) {
     let Some(place) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&place, message) {
-        tracing::warn!(%error, socket = %place.display(), "systemd cannot be told how the node does (NOTIFY_SOCKET)");
+        tracing::warn!(%error, socket = %place.display(), "cannot send the status to systemd (NOTIFY_SOCKET)");
     }
 }
 

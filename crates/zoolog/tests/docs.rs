@@ -24,19 +24,17 @@ fn check(page: &str, marker: &str, expected: &str) {
             .expect("the page can be written");
         return;
     }
-    panic!(
-        "{page} no longer says what the code does. This writes it anew: {WRITE}=1 cargo test -p zoolog --test docs"
-    );
+    panic!("{page} is out of date. Regenerate it with: {WRITE}=1 cargo test -p zoolog --test docs");
 }
 
 #[test]
 fn the_page_of_settings_has_every_key() {
     let mut text = String::new();
     let parts = [
-        ("ZooKeeper's keys", settings::ZOOKEEPER_SECTIONS, false),
-        ("Kafka's broker keys", settings::BROKER_SECTIONS, true),
-        ("Kafka's topic keys", settings::TOPIC_SECTIONS, false),
-        ("Kafka's group keys", settings::GROUP_SECTIONS, false),
+        ("ZooKeeper settings", settings::ZOOKEEPER_SECTIONS, false),
+        ("Kafka broker settings", settings::BROKER_SECTIONS, true),
+        ("Kafka topic settings", settings::TOPIC_SECTIONS, false),
+        ("Kafka group settings", settings::GROUP_SECTIONS, false),
     ];
     for (title, sections, with_change) in parts {
         writeln!(text, "\n## {title}").expect("text");
@@ -54,9 +52,8 @@ fn the_page_of_settings_has_every_key() {
 fn table(section: &Section, with_change: bool) -> String {
     let mut rows: Vec<&ConfigDef> = section.tables.iter().copied().flatten().collect();
     rows.sort_by_key(|row| (!row.effect.acts(), row.name.to_ascii_lowercase()));
-    let (change, line) = if with_change { (" changes |", "---|") } else { ("", "") };
-    let mut text =
-        format!("\n| key | default | values |{change} what it does here |\n|---|---|---|{line}---|\n");
+    let (change, line) = if with_change { (" Update mode |", "---|") } else { ("", "") };
+    let mut text = format!("\n| Key | Default | Values |{change} Description |\n|---|---|---|{line}---|\n");
     for row in rows {
         let change = if with_change { format!(" {} |", change_of(row)) } else { String::new() };
         let (default, values, effect) = (default_of(row), values_of(row), effect_of(row, with_change));
@@ -76,8 +73,8 @@ fn default_of(row: &ConfigDef) -> String {
 fn values_of(row: &ConfigDef) -> String {
     let code = |texts: &[&str]| texts.iter().map(|text| format!("`{text}`")).collect::<Vec<_>>().join(", ");
     match row.validator {
-        Validator::AtLeast(min) => format!("from {min}"),
-        Validator::RaisedTo(min) => format!("from {min}; less counts as {min}"),
+        Validator::AtLeast(min) => format!("at least {min}"),
+        Validator::RaisedTo(min) => format!("at least {min}; lower values are raised"),
         Validator::Between(min, max) if min == max => min.to_string(),
         Validator::Between(min, max) => format!("{min} to {max}"),
         Validator::BetweenOr(min, max, other) => format!("{min} to {max}, {other}"),
@@ -90,7 +87,7 @@ fn values_of(row: &ConfigDef) -> String {
         Validator::ShareOffsetReset => "`latest`, `earliest`, `by_duration:…`".to_owned(),
         Validator::Any | Validator::NonEmptyText | Validator::ListOf(_) => match row.config_type {
             ConfigType::Boolean => "`true`, `false`",
-            ConfigType::Int | ConfigType::Short | ConfigType::Long => "whole number",
+            ConfigType::Int | ConfigType::Short | ConfigType::Long => "integer",
             ConfigType::Double => "number",
             ConfigType::List => "list",
             ConfigType::Class => "class",
@@ -104,10 +101,10 @@ fn values_of(row: &ConfigDef) -> String {
 fn change_of(row: &ConfigDef) -> &'static str {
     let is_static = settings::STATIC_HERE.contains(&row.name);
     match row.update_mode {
-        UpdateMode::ReadOnly => "at start",
-        _ if is_static => "at start",
-        UpdateMode::PerBroker => "live, per broker",
-        UpdateMode::ClusterWide => "live",
+        UpdateMode::ReadOnly => "restart",
+        _ if is_static => "restart",
+        UpdateMode::PerBroker => "dynamic, per broker",
+        UpdateMode::ClusterWide => "dynamic",
     }
 }
 
@@ -123,9 +120,9 @@ fn effect_of(row: &ConfigDef, of_brokers: bool) -> String {
         Effect::Nothing(reason) => format!("**No effect**: {reason}."),
         Effect::Only(values, reason) => {
             let values = values.iter().map(|value| format!("`{value}`")).collect::<Vec<_>>().join(" or ");
-            format!("**No effect**, always as with {values}: {reason}.")
+            format!("**No effect**, always behaves as {values}: {reason}.")
         }
-        Effect::Refused(reason) => format!("**Refused**: {reason}."),
+        Effect::Refused(reason) => format!("**Rejected**: {reason}."),
     };
     let internal = if row.listing == Listing::WhenSet && of_brokers && row.effect.acts() {
         " DescribeConfigs shows it only if it is set."
@@ -140,16 +137,16 @@ fn effect_of(row: &ConfigDef, of_brokers: bool) -> String {
 
 #[test]
 fn the_pages_of_compatibility_list_what_is_served() {
-    let mut apis = "\n| key | API | versions |\n|---|---|---|\n".to_owned();
+    let mut apis = "\n| Key | API | Versions |\n|---|---|---|\n".to_owned();
     for api in kafka::served_apis() {
         writeln!(apis, "| {} | {} | {} |", api.key(), api.name(), api.versions()).expect("text");
     }
     check("docs/compatibility/kafka.md", "served", &apis);
-    let mut requests = "\n| opcode | request |\n|---|---|\n".to_owned();
+    let mut requests = "\n| Opcode | Request |\n|---|---|\n".to_owned();
     for (code, name) in zookeeper::served_requests() {
         writeln!(requests, "| {code} | {name} |").expect("text");
     }
-    requests += "\n| four-letter word | what it answers |\n|---|---|\n";
+    requests += "\n| Four-letter command | Response |\n|---|---|\n";
     for (word, answer) in zookeeper::four_letter_words() {
         writeln!(requests, "| `{word}` | {answer} |").expect("text");
     }

@@ -2,7 +2,7 @@
 {{ ternary .Release.Name (printf "%s-zoolog" .Release.Name) (contains "zoolog" .Release.Name) | trunc 46 | trimSuffix "-" }}
 {{- end }}
 
-{{/* What follows the name of a pod in its address. */}}
+{{/* The DNS suffix of a pod's address. */}}
 {{- define "zoolog.domain" -}}
 {{ include "zoolog.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}

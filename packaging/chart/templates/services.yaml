@@ -11,7 +11,7 @@ spec:
     - {name: kafka, port: 9092}
     - {name: http, port: 8080}
 ---
-# Gives each node a name, also before it is ready: it becomes so only together with the others.
+# Publishes each pod's DNS name before it is ready, because readiness requires a quorum.
 apiVersion: v1
 kind: Service
 metadata:

@@ -64,7 +64,7 @@ spec:
             - {name: kafka, containerPort: 9092}
             - {name: nodes, containerPort: 9093}
             - {name: http, containerPort: 8080}
-          # Recovery of large partitions after a crash comes before the first answer.
+          # After a crash, the node recovers its partitions before it responds.
           startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 2, failureThreshold: 1800}
           livenessProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2, timeoutSeconds: 2}

@@ -66,7 +66,7 @@ impl Parser {
         if let Some(branches) = json.as_array() {
             return Ok(Type::Union(branches.iter().map(|it| self.add(it, space)).collect::<Result<_, _>>()?));
         }
-        let unfit = || format!("{json} is no type of Avro");
+        let unfit = || format!("invalid Avro type {json}");
         let list = |key| json[key].as_array().ok_or_else(unfit);
         let text = |json: &Value| json.as_str().map(str::to_owned).ok_or_else(unfit);
         let logical = json["logicalType"].as_str().unwrap_or_default().trim_start_matches("local-");
@@ -111,13 +111,13 @@ impl Schema {
     /// # Errors
     /// It is none, or not that of a record.
     pub fn parse(text: &str) -> Result<Schema, String> {
-        let json =
-            serde_json::from_str(text).map_err(|error| format!("the Avro schema is no JSON: {error}"))?;
+        let json = serde_json::from_str(text)
+            .map_err(|error| format!("the Avro schema is not valid JSON: {error}"))?;
         let mut parser = Parser::default();
         parser.add(&json, "")?;
         match parser.types.first() {
             Some(Type::Record(_)) => Ok(Schema(parser.types)),
-            _ => Err("the Avro schema is not that of a record".to_owned()),
+            _ => Err("the Avro schema must have the type record".to_owned()),
         }
     }
 

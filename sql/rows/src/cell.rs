@@ -51,7 +51,7 @@ fn plain(data_type: &DataType) -> Option<DataType> {
 }
 
 fn unkept(data_type: &DataType) -> ArrowError {
-    ArrowError::CastError(format!("values of the type {data_type} cannot be kept"))
+    ArrowError::CastError(format!("values of type {data_type} cannot be stored"))
 }
 
 fn cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef, ArrowError> {

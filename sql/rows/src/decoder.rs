@@ -134,10 +134,10 @@ impl Decoder {
     ) -> Result<(), Halt> {
         let mut reason = None;
         if rows.keys.as_mut().is_some_and(|keys| !keys.push(record.key)) {
-            reason = Some("its key is no text; declare key_format = 'bytes'".to_owned());
+            reason = Some("its key is not UTF-8 text; declare key_format = 'bytes'".to_owned());
         }
         if rows.values.as_mut().is_some_and(|values| !values.push(record.value)) {
-            reason = Some("its value is no text; declare format = 'bytes'".to_owned());
+            reason = Some("its value is not UTF-8 text; declare format = 'bytes'".to_owned());
         }
         if let Some(headers) = &mut rows.headers {
             headers.push(record);
@@ -168,7 +168,7 @@ impl Decoder {
             &mut many
         });
         if !str::from_utf8(value).is_ok_and(|text| json::fields(text, &self.names, slots)) {
-            return nulls(columns, Err("its value is no JSON object".to_owned()));
+            return nulls(columns, Err("its value is not a JSON object".to_owned()));
         }
         self.push_each(columns, |at, column| column.push_json(slots[at]))
     }
@@ -179,7 +179,7 @@ impl Decoder {
             Some(texts) if texts.len() == count => {
                 self.push_each(columns, |at, column| column.push_text(texts[self.places[at]].as_deref()))
             }
-            _ => nulls(columns, Err(format!("its value is no line of CSV with {count} fields"))),
+            _ => nulls(columns, Err(format!("its value is not a CSV line with {count} fields"))),
         }
     }
 
@@ -194,7 +194,7 @@ impl Decoder {
                 unfit = unfit.or(Some(&self.layout.fields[self.places[at]]));
             }
         }
-        unfit.map_or(Ok(()), |field| Err(format!("its field {} is no {}", field.name, field.kind)))
+        unfit.map_or(Ok(()), |field| Err(format!("its field {} is not of type {}", field.name, field.kind)))
     }
 
     /// The inner error is the record's fault.
@@ -205,14 +205,16 @@ impl Decoder {
         json: &mut Vec<u8>,
     ) -> Result<Result<(), String>, Halt> {
         let Some((id, datum)) = avro::unframed(value) else {
-            return Ok(Err("its value doesn't begin with a zero and the id of an Avro schema".to_owned()));
+            return Ok(Err("its value does not start with a zero byte and an Avro schema ID".to_owned()));
         };
         let schema = match &self.declared {
             Some(schema) => Ok(schema),
             None => schemas.get(&id).ok_or(Halt::Schema(id))?.as_ref(),
         };
         Ok(schema.map_err(Clone::clone).and_then(|schema| {
-            schema.write_json(datum, json).ok_or_else(|| format!("its value is no Avro of the schema {id}"))
+            schema
+                .write_json(datum, json)
+                .ok_or_else(|| format!("its value does not match the Avro schema {id}"))
         }))
     }
 

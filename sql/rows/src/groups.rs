@@ -99,7 +99,7 @@ impl Groups {
         let lengths = self.functions.iter().map(|function| function.empty().len());
         let memory =
             serde_json::from_slice::<Memory>(value).ok().filter(|it| it.iter().map(Vec::len).eq(lengths));
-        let (key, memory) = key.zip(memory).ok_or("a record is no group of this job")?;
+        let (key, memory) = key.zip(memory).ok_or("a state record does not match this job's aggregation")?;
         self.groups.insert(key, memory);
         Ok(())
     }
@@ -244,7 +244,9 @@ impl Function {
 fn sum(one: &Cell, other: &Cell) -> Result<Cell, ArrowError> {
     let wholes = || one.as_whole()?.checked_add(other.as_whole()?).map(Cell::Whole);
     let sum = wholes().or_else(|| Some(Cell::double(one.as_double()? + other.as_double()?)));
-    sum.ok_or_else(|| ArrowError::ArithmeticOverflow("a sum is beyond BIGINT; sum it as DOUBLE".to_owned()))
+    sum.ok_or_else(|| {
+        ArrowError::ArithmeticOverflow("a sum overflows BIGINT; cast the values to DOUBLE".to_owned())
+    })
 }
 
 fn compare(order: &[Order], one: &[Cell], other: &[Cell]) -> Ordering {

@@ -28,27 +28,25 @@ impl Sink {
         let place = |name: &str| schema.index_of(name).ok();
         let columns = || schema.fields().iter().enumerate();
         if let Some((_, twice)) = columns().find(|(at, it)| place(it.name()) != Some(*at)) {
-            return Err(format!("two columns have the name {}; give one another with AS", twice.name()));
+            return Err(format!("two columns have the name {}; rename one with AS", twice.name()));
         }
         if let Some(name) = [layout::PARTITION, layout::OFFSET].into_iter().find(|name| place(name).is_some())
         {
-            return Err(format!(
-                "a job cannot choose the {name} of what it writes; give the column another name with AS"
-            ));
+            return Err(format!("a job cannot set the {name} of its output; rename the column with AS"));
         }
         let fields: Vec<_> = columns().filter(|(_, it)| !layout::OF_RECORD.contains(&&**it.name())).collect();
         let (value, headers) = (place(layout::VALUE), place(layout::HEADERS));
         if let (Some(_), Some((_, field))) = (value, fields.first()) {
             return Err(format!(
-                "_value is the whole value, which leaves no room for {}; give it another name with AS",
+                "_value is the entire record value and cannot be combined with {}; rename it with AS",
                 field.name()
             ));
         }
         if headers.is_some_and(|at| *schema.field(at).data_type() != Layout::headers_type()) {
             return Err("_headers must be the headers of a record".to_owned());
         }
-        let named = key
-            .map(|name| place(name).ok_or_else(|| format!("the key {name} is none of the selected columns")));
+        let named =
+            key.map(|name| place(name).ok_or_else(|| format!("the key {name} is not a selected column")));
         let key = named.transpose()?.or(place(layout::KEY));
         let is_binary = |at: Option<usize>| at.is_some_and(|at| schema.field(at).data_type().is_binary());
         let format = match value {

@@ -55,7 +55,7 @@ impl Chain {
             LogicalPlan::TableScan(scan) => {
                 let name = scan.table_name.table();
                 let table =
-                    blueprint.tables.get(name).with_context(|| format!("{name} is no topic"))?.clone();
+                    blueprint.tables.get(name).with_context(|| format!("{name} is not a topic"))?.clone();
                 let columns = scan
                     .projection
                     .clone()
@@ -73,7 +73,7 @@ impl Chain {
                 let lookup = Step::Join(Lookup::new(join, table, blueprint)?.into());
                 ensure!(
                     join.filter.is_none() || join.join_type == JoinType::Inner,
-                    "the ON of a LEFT JOIN that goes on takes only = between the two sides"
+                    "in a continuous query, the ON clause of a LEFT JOIN supports only = between the two sides"
                 );
                 Ok(stream
                     .then([lookup])
@@ -87,7 +87,7 @@ impl Chain {
                 })
             }
             other => bail!(
-                "a query that goes on cannot have {}; it has columns, WHERE, JOIN with tables, GROUP BY and HAVING",
+                "a continuous query cannot have {}; it supports projections, WHERE, JOIN with tables, GROUP BY and HAVING",
                 words_of(other)
             ),
         }
@@ -101,7 +101,7 @@ impl Chain {
     fn ungrouped(self) -> Result<Chain> {
         ensure!(
             self.grouping.is_none(),
-            "a query that goes on cannot join or group its own groups; let one job write them and another read that"
+            "a continuous query cannot join or regroup its own aggregates; split it into two jobs"
         );
         Ok(self)
     }
@@ -115,8 +115,8 @@ fn words_of(plan: &LogicalPlan) -> &'static str {
         LogicalPlan::Union(_) => "UNION",
         LogicalPlan::Window(_) => "OVER",
         LogicalPlan::Unnest(_) => "unnest",
-        LogicalPlan::EmptyRelation(_) | LogicalPlan::Values(_) => "rows that come from no topic",
-        _ => "this form",
+        LogicalPlan::EmptyRelation(_) | LogicalPlan::Values(_) => "a source that is not a topic",
+        _ => "this construct",
     }
 }
 

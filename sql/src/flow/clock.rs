@@ -50,7 +50,7 @@ impl Clock {
     }
 
     pub(super) fn restore(&mut self, value: &[u8]) -> Result<(), String> {
-        self.hands = serde_json::from_slice(value).map_err(|error| format!("its clock is none: {error}"))?;
+        self.hands = serde_json::from_slice(value).map_err(|error| format!("invalid watermark: {error}"))?;
         self.stored = self.hands;
         Ok(())
     }
@@ -95,9 +95,9 @@ impl Clock {
             timestamp_ms_to_datetime(needed).map_or_else(|| needed.to_string(), |it| format!("{it:?}Z"));
         match self.last(feed) {
             Some((_, partition)) => format!(
-                "a record of {needed} or later in partition {partition}, or its silence, to close a window"
+                "a record at {needed} or later in partition {partition}, or its idle timeout, to close a window"
             ),
-            None => format!("a record of {needed} or later, to close a window; all partitions are silent"),
+            None => format!("a record at {needed} or later to close a window; all partitions are idle"),
         }
     }
 }

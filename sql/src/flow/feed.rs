@@ -23,7 +23,7 @@ pub(crate) struct Grown;
 
 impl std::fmt::Display for Grown {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the topic has got more partitions; ask again")
+        f.write_str("partitions were added to the topic; run the query again")
     }
 }
 
@@ -72,7 +72,7 @@ impl Feed {
         let mut next = timeout(IDLE, self.arriving.recv()).await;
         let until = (self.gathered + ROUND).max(Instant::now() + ROUND / 10);
         while let Ok(fetched) = next {
-            let fetched = fetched.context("the reading has ended")??;
+            let fetched = fetched.context("the reader has stopped")??;
             bytes += fetched.batches.iter().map(log::Batch::size).sum::<usize>();
             all.push(fetched);
             if bytes >= ROUND_BYTES {

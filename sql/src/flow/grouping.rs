@@ -26,12 +26,12 @@ impl Grouping {
         let keys = &aggregate.group_expr;
         ensure!(
             !keys.iter().any(|key| matches!(key, Expr::GroupingSet(_))),
-            "a query that goes on has no ROLLUP, CUBE or GROUPING SETS"
+            "a continuous query does not support ROLLUP, CUBE or GROUPING SETS"
         );
         let (mut columns, mut functions) = (keys.clone(), Vec::new());
         for expr in &aggregate.aggr_expr {
             let Expr::AggregateFunction(call) = expr.clone().unalias_nested().data else {
-                bail!("{expr} is no aggregate")
+                bail!("{expr} is not an aggregate")
             };
             functions.push(function(call, &mut columns)?);
         }
@@ -39,7 +39,7 @@ impl Grouping {
             let data_type = column.get_type(aggregate.input.schema())?;
             ensure!(
                 rows::is_kept(&data_type),
-                "groups that go on keep BOOLEAN, BIGINT, DOUBLE, TEXT and TIMESTAMP, and {column} is {data_type}; CAST it"
+                "continuous aggregation supports BOOLEAN, BIGINT, DOUBLE, TEXT and TIMESTAMP, but {column} is {data_type}; CAST it"
             );
         }
         let types: Vec<DataType> =
@@ -77,7 +77,7 @@ impl Grouping {
 /// The function of a call, whose columns are added to `columns`.
 fn function(call: AggregateFunction, columns: &mut Vec<Expr>) -> Result<Function> {
     let (name, given) = (call.func.name(), call.params);
-    ensure!(!given.distinct, "a query that goes on has no {name}(DISTINCT ...)");
+    ensure!(!given.distinct, "a continuous query does not support {name}(DISTINCT ...)");
     let order = |is_turned: bool| {
         ensure!(!given.order_by.is_empty(), "{name} needs an order, such as {name}(x ORDER BY _timestamp)");
         let each = given
@@ -95,13 +95,13 @@ fn function(call: AggregateFunction, columns: &mut Vec<Expr>) -> Result<Function
         "last_value" => order(false)?,
         "first_value" => order(true)?,
         _ => bail!(
-            "a query that goes on has no {name}; it has count, sum, avg, min, max, first_value and last_value"
+            "a continuous query does not support {name}; use count, sum, avg, min, max, first_value or last_value"
         ),
     };
     let value = match &given.args[..] {
         [] => lit(true),
         [value] => value.clone(),
-        _ => bail!("{name} takes one value in a query that goes on"),
+        _ => bail!("{name} takes one argument in a continuous query"),
     };
     let mut condition = given.filter.map_or(lit(true), |condition| *condition);
     if given.null_treatment == Some(Written::IgnoreNulls.into()) {

@@ -31,13 +31,13 @@ impl Lookup {
         let Chain { name, table, columns, steps, .. } = right;
         ensure!(
             table.keeps == Keeps::Table,
-            "{name} is a stream, and a query that goes on joins tables only; declare one with CREATE TABLE {name}"
+            "{name} is a stream, but a continuous query joins tables only; declare one with CREATE TABLE {name}"
         );
         ensure!(
             matches!(join.join_type, JoinType::Inner | JoinType::Left),
-            "a query that goes on has JOIN and LEFT JOIN, with the stream first"
+            "a continuous query supports only JOIN and LEFT JOIN, with the stream first"
         );
-        ensure!(!join.on.is_empty(), "a join that goes on needs an = between its two sides in ON");
+        ensure!(!join.on.is_empty(), "a continuous join needs an = between its two sides in ON");
         ensure!(
             !steps.iter().any(|step| matches!(step, Step::Join(_))),
             "join each table to the stream, not tables to each other"
@@ -45,7 +45,7 @@ impl Lookup {
         for (key, _) in &join.on {
             ensure!(
                 rows::is_kept(&key.get_type(join.left.schema())?),
-                "a join that goes on compares numbers, text and times, which {key} is not"
+                "the join key {key} must be a number, text or timestamp in a continuous query"
             );
         }
         let left = blueprint.compile(join.on.iter().map(|(left, _)| left), &join.left)?;
@@ -97,7 +97,7 @@ impl Lookup {
 
     /// Each row with each of its partners: the columns of the stream, then those of the table.
     pub(super) fn join(&self, rows: &RecordBatch) -> Result<RecordBatch> {
-        let (table, index) = self.indexed.as_ref().context("the table is not read yet")?;
+        let (table, index) = self.indexed.as_ref().context("the table is not loaded yet")?;
         let (own, partners) =
             index.pairs(&chain::evaluate(&self.keys.0, rows)?, rows.num_rows(), self.keeps_all)?;
         let left = rows.columns().iter().map(|column| take(column, &own, None));

@@ -95,12 +95,12 @@ fn check_expressions(plan: &LogicalPlan) -> Result<()> {
     let check = |part: &Expr| match part {
         Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
             plan_err!(
-                "{}() changes from call to call, so a query that goes on cannot use it; use _timestamp",
+                "{}() is not deterministic, so a continuous query cannot use it; use _timestamp",
                 call.name()
             )
         }
         Expr::ScalarSubquery(_) | Expr::InSubquery(_) | Expr::Exists(_) | Expr::SetComparison(_) => {
-            plan_err!("a query that goes on has subqueries only in FROM; JOIN a table instead")
+            plan_err!("a continuous query supports subqueries only in FROM; JOIN a table instead")
         }
         _ => Ok(TreeNodeRecursion::Continue),
     };
@@ -164,7 +164,7 @@ impl Flow {
             Chain::of(&blueprint.plan, blueprint)?;
         ensure!(
             source.keeps == Keeps::Stream,
-            "{name} is a table, whose rows change; a query that goes on reads a stream, and may JOIN tables to it"
+            "{name} is a table; a continuous query must read a stream, which it can JOIN with tables"
         );
         let has_windows = grouping.as_ref().is_some_and(Grouping::has_windows);
         ensure!(
@@ -175,7 +175,7 @@ impl Flow {
         if let Some(tumble) = blueprint.query.tumbles.first().filter(|_| has_windows) {
             ensure!(
                 tumble.table == name && blueprint.query.tumbles.len() == 1,
-                "a query that goes on has one TUMBLE, of its stream"
+                "a continuous query supports only one TUMBLE, on its stream"
             );
             let (schema, count) = (source.layout.schema(), columns.len());
             let time = schema.index_of(&tumble.column)?;
@@ -208,7 +208,7 @@ impl Flow {
         match (&mut self.clock, &mut self.grouping) {
             (Some(clock), _) if key == CLOCK_KEY => clock.restore(value),
             (_, Some(grouping)) => grouping.groups.restore(key, value),
-            (_, None) => Err("it holds groups, and the job has none".to_owned()),
+            (_, None) => Err("it contains aggregates, but the job has none".to_owned()),
         }
     }
 

@@ -47,9 +47,8 @@ impl Job {
     /// Reads a znode: JSON, or the statement alone.
     pub(crate) fn read(text: &str) -> Result<Job> {
         match text.trim_start().starts_with('{') {
-            true => {
-                serde_json::from_str(text).context("the znode is no job; write the CREATE statement into it")
-            }
+            true => serde_json::from_str(text)
+                .context("the znode does not define a job; write the CREATE statement into it"),
             false => Ok(Job::new(text)),
         }
     }
@@ -109,7 +108,7 @@ impl Plan {
         else {
             bail!("a job is CREATE STREAM {name} AS SELECT ..., or the same with TABLE");
         };
-        ensure!(named == name, "the statement creates {named}, and its znode is {name}; give both one name");
+        ensure!(named == name, "the statement creates {named}, but its znode is {name}; use the same name");
         let (settings, star) = (Settings::of(options)?, query.star());
         let blueprint = Blueprint::new(&query, |plan| written(plan, star), &mut job.tables, catalog).await?;
         let flow = Flow::new(&blueprint, settings.on_error, DELAY_MS, &catalog.registry)?;
@@ -162,7 +161,7 @@ impl Plan {
     pub(super) fn check_identity(&self, former: &str) -> Result<()> {
         ensure!(
             former == self.identity,
-            "the offsets and the state of {} are those of another stream or other groups; DROP it, and create it anew",
+            "the offsets and state of {} belong to a different stream or aggregation; DROP and recreate it",
             self.name
         );
         Ok(())
@@ -193,12 +192,12 @@ fn check_kind(keeps: Keeps, flow: &Flow, sink: &Sink, settings: &Settings) -> Re
         Some(grouping) => {
             ensure!(
                 keeps == Keeps::Table,
-                "the rows of groups change, and a stream only appends; use CREATE TABLE, or windows with EMIT FINAL"
+                "aggregate rows are updated, but a stream is append-only; use CREATE TABLE, or windows with EMIT FINAL"
             );
             let is_free = settings.key.is_none() && (!sink.has_key() || grouping.is_by_key);
             ensure!(
                 is_free,
-                "the key of a table's records is what it groups by; leave the option key out, and give _key another name with AS"
+                "a table is keyed by its GROUP BY columns; omit the key option, and rename _key with AS"
             );
         }
     }

@@ -84,10 +84,7 @@ impl Membership {
         if !fits {
             self.leave().await;
         }
-        ensure!(
-            fits,
-            "the partitions were shared for another version of the job or of its topic; they are shared anew"
-        );
+        ensure!(fits, "the job or its topic changed after partitions were assigned; rebalancing");
         let partitions =
             assignment.assigned_partitions.into_iter().flat_map(|topic| topic.partitions).collect();
         Ok(Share { identity: self.identity.clone(), partitions, count })

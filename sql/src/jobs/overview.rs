@@ -22,7 +22,7 @@ pub(crate) const COLUMNS: [(&str, Kind); 7] = [
 ];
 /// What a job waits for where there is no worker.
 pub(crate) const NO_WORKER: &str =
-    "a worker: restart a node that has zoolog-sql beside it, or run zoolog sql --worker NAME";
+    "a worker: restart a node that has zoolog-sql installed, or run zoolog sql --worker NAME";
 
 pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
     catalog.tree.demand()?;
@@ -49,7 +49,7 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
                 (_, Some(status)) if status.state != State::Standby => {
                     (json!(status.state), &*status.waits_for)
                 }
-                _ => (json!(State::Waiting), if has_workers { "a worker to take it" } else { NO_WORKER }),
+                _ => (json!(State::Waiting), if has_workers { "assignment to a worker" } else { NO_WORKER }),
             };
         // A job whose topic is gone or forbidden is still listed.
         let (lag, counts) = progress(&catalog.kafka, &name, &job).await.ok().flatten().unzip();

@@ -75,7 +75,7 @@ async fn load(name: &str, entrances: &Entrances, registry: Registry) -> Result<P
         Catalog { kafka: entrances.kafka.apart(CLIENT_ID), tree: Tree::Session(session), registry };
     let planning = async {
         guarded?;
-        let znode = catalog.tree.get(&path).await?.context("its znode is gone")?;
+        let znode = catalog.tree.get(&path).await?.context("its znode was deleted")?;
         let written = Job::read(&znode.text)?;
         let mut job = written.clone();
         let plan = Plan::new(name, &mut job, &mut catalog).await?;
@@ -98,7 +98,7 @@ async fn check_closed(session: &mut ZooKeeper, job: &str) -> Result<()> {
             .any(|it| it.id.scheme.as_deref() == Some("world") && it.perms & !READ != 0);
         ensure!(
             !is_open,
-            "everybody may change {path}, and so could use this worker's login; close it with an ACL"
+            "{path} is world-writable, so any client could use this worker's credentials; restrict it with an ACL"
         );
     }
     Ok(())

@@ -45,7 +45,7 @@ type Step = (String, Instant);
 
 impl Board {
     pub(super) fn new() -> Board {
-        Board(Arc::new(Mutex::new((Status::new(State::Waiting, "its start"), None))))
+        Board(Arc::new(Mutex::new((Status::new(State::Waiting, "startup"), None))))
     }
 
     pub(super) fn say(&self, state: State, waits_for: impl Into<String>) {

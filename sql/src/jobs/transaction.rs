@@ -232,7 +232,7 @@ impl Producer {
             check(
                 if unsent.lock().is_empty() { ErrorCode::NONE } else { ErrorCode::UNKNOWN_SERVER_ERROR },
                 None,
-                "a leader's answer",
+                "a leader's response",
             )
         });
         sending.await

@@ -55,7 +55,7 @@ struct Work<'a> {
 /// Works until something fails.
 pub(super) async fn run(kafka: &Kafka, plan: &Plan, share: &Share, board: &Board) -> Result<Infallible> {
     let starting = Producer::new(kafka, &share.identity.group, &share.identity.worker);
-    let producer = board.during("the coordinator of its transactions", starting).await?;
+    let producer = board.during("its transaction coordinator", starting).await?;
     if share.partitions.is_empty() {
         board.say(State::Standby, "another worker to fail");
         return std::future::pending().await;
@@ -81,7 +81,7 @@ impl<'a> Work<'a> {
         let (group, input) = (&share.identity.group, &plan.input);
         board.during("its topics", belongings::ensure(kafka, plan)).await?;
         let asking = stable_offsets(kafka, group, input, &share.partitions);
-        let offsets = board.during("the last transaction of the worker before to end", asking).await?;
+        let offsets = board.during("the previous worker's last transaction to complete", asking).await?;
         let (mut flow, mut state) =
             (plan.flow()?, Destination::open(kafka, belongings::state_topic(&plan.name)).await?);
         let has_run = board
@@ -93,11 +93,11 @@ impl<'a> Work<'a> {
             && stable_offsets(kafka, group, input, &topic::partitions(kafka, input).await?).await?.is_empty()
         {
             bail!(
-                "the offsets of the group {group} are gone; PAUSE the job and set them, or DROP it and create it anew"
+                "the offsets of the group {group} are missing; PAUSE the job and set them, or DROP and recreate it"
             );
         }
         if !has_run && plan.has_groups && !offsets.is_empty() {
-            bail!("the state in {} is gone; DROP the job and create it anew", state.0);
+            bail!("the state in {} is missing; DROP and recreate the job", state.0);
         }
         let committed: BTreeMap<i32, i64> =
             offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
@@ -129,10 +129,7 @@ impl<'a> Work<'a> {
         let (board, input) = (self.board, &self.plan.input);
         board.during(format!("the leaders of {input}"), self.feed.look(self.flow.has_windows())).await?;
         board
-            .during(
-                "its tables to be read to their ends",
-                self.flow.refresh_tables(self.kafka, !arrived.is_empty()),
-            )
+            .during("its tables to be loaded", self.flow.refresh_tables(self.kafka, !arrived.is_empty()))
             .await?;
         for fetched in &arrived {
             let halt = self.take(fetched).await?;
@@ -140,7 +137,7 @@ impl<'a> Work<'a> {
                 self.commit().await?;
             }
             if let Some(reason) = halt {
-                bail!("{reason}; to go on, replace the job with on_error = 'skip' or 'topic'");
+                bail!("{reason}; to continue, replace the job with on_error = 'skip' or 'topic'");
             }
         }
         self.commit().await?;
@@ -236,7 +233,7 @@ async fn restore(kafka: &Kafka, plan: &Plan, flow: &mut Flow) -> Result<bool> {
         latest.each(|key, value| if key == IDENTITY_KEY { Ok(()) } else { flow.restore(key, value) });
     restored
         .map_err(|halt| topic::damaged(&name, halt))
-        .context("the state cannot be restored; DROP the job and create it anew")?;
+        .context("the state cannot be restored; DROP and recreate the job")?;
     Ok(identity.is_some())
 }
 
@@ -245,7 +242,7 @@ fn advised(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(client::Error::Kafka { code: ErrorCode::OFFSET_OUT_OF_RANGE, subject, .. }) => {
             anyhow!(
-                "{subject} was deleted before the job read it; to go on without those records, PAUSE the job and move the offsets of its group"
+                "{subject} was deleted before the job read it; to skip those records, PAUSE the job and reset the offsets of its group"
             )
         }
         _ => error,

@@ -86,7 +86,7 @@ impl Worker<'_> {
             let Err(error) = self.session().await;
             if sentence(&error) != told {
                 told = sentence(&error);
-                note(&format!("the SQL worker {} tries again: {told}", self.name));
+                note(&format!("the SQL worker {} is retrying: {told}", self.name));
             }
             let _expires_anyway = tokio::time::timeout(PARTING, self.tree.close()).await;
             let until = Instant::now() + pauses.next();
@@ -150,7 +150,7 @@ impl Worker<'_> {
         }
         self.charges.iter_mut().for_each(|(name, charge)| charge.want(wanted.remove(name)));
         for (name, text) in wanted {
-            let status = Arc::new(Mutex::new(Status::new(State::Waiting, "its start")));
+            let status = Arc::new(Mutex::new(Status::new(State::Waiting, "startup")));
             self.charges.insert(
                 name,
                 Charge {
@@ -177,7 +177,7 @@ impl Worker<'_> {
             };
             let has_room = (running < JOBS_MAX)
                 .then_some(())
-                .with_context(|| format!("room: a worker runs {JOBS_MAX} jobs"));
+                .with_context(|| format!("capacity: a worker runs at most {JOBS_MAX} jobs"));
             match has_room.and_then(|()| start(name, self.entrances, charge.status.clone())) {
                 Ok(child) => {
                     (charge.process, running) = (Some(Process { child, text, stopping: None }), running + 1)
@@ -227,9 +227,7 @@ impl Charge {
         let Ok(Some(end)) = process.child.try_wait() else { return };
         if self.process.take().is_some_and(|process| process.stopping.is_none()) {
             // With the code 1 it has said why.
-            self.fail(
-                (end.code() != Some(1)).then(|| format!("another try: its process has ended with {end}")),
-            );
+            self.fail((end.code() != Some(1)).then(|| format!("a retry: its process exited with {end}")));
         }
     }
 
@@ -264,7 +262,7 @@ fn listen(said: PipeReader, status: &Mutex<Status>) {
             .unwrap_or_else(|_| Status::new(State::Failed, text.trim().trim_start_matches("zoolog: ")));
         let mut status = status.lock();
         // A new try has not overcome a failure by merely starting.
-        if status.state != State::Failed || told != Status::new(State::Waiting, "its start") {
+        if status.state != State::Failed || told != Status::new(State::Waiting, "startup") {
             *status = told;
         }
         line.clear();

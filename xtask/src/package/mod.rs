@@ -23,17 +23,17 @@ const PROCESSOR: &str = std::env::consts::ARCH;
 /// The arguments of `cargo xtask package`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Just these; all unless told
+    /// The packages to build [default: all]
     #[arg(value_enum)]
     kinds: Vec<Kind>,
     /// Package this binary, and build no static one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// Add the program for SQL: this one, or else a static build of sql/
+    /// Include this zoolog-sql binary, or a static build of sql/ if no path is given
     #[arg(long, value_name = "FILE", require_equals = true)]
     #[expect(clippy::option_option, reason = "clap's type for a flag whose value may be left out")]
     sql: Option<Option<PathBuf>>,
-    /// Where the packages go; target/packages unless told
+    /// The output directory [default: target/packages]
     #[arg(long, value_name = "FOLDER")]
     into: Option<PathBuf>,
 }

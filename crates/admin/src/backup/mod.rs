@@ -71,14 +71,14 @@ impl Command {
         if !is_on {
             return Err((
                 StatusCode::SERVICE_UNAVAILABLE,
-                format!("The command is switched off (admin.{name}.enabled)"),
+                format!("The command is disabled (admin.{name}.enabled)"),
             ));
         }
         let (now_ms, interval_ms) = (shown.sources.world.clock.monotonic_ms(), config.backup_interval_ms);
         let mut last = shown.turns.0[self as usize].lock();
         if last.is_some_and(|last_ms| now_ms.saturating_sub(last_ms) < interval_ms) {
             let text = format!(
-                "The last {name} was asked for less than {interval_ms} ms ago (admin.rateLimiterIntervalInMS)"
+                "The previous {name} was requested less than {interval_ms} ms ago (admin.rateLimiterIntervalInMS)"
             );
             return Err((StatusCode::TOO_MANY_REQUESTS, text));
         }

@@ -34,12 +34,12 @@ pub(super) async fn answer(
     if head.method != Method::POST {
         return Err((
             StatusCode::METHOD_NOT_ALLOWED,
-            "A restore is a POST with the snapshot as its body".to_owned(),
+            "A restore must be a POST request with the snapshot as its body".to_owned(),
         ));
     }
     let (guest, reach) = authorize(shown, visitor, head)?;
     if reach == Reach::Public && !(visitor.is_local && console::is_own_call(shown, head)) {
-        return Err(not_authorized("a restore is taken only from this machine"));
+        return Err(not_authorized("a restore is accepted only from localhost"));
     }
     // A node of level 1 stops at the record kind `counters`.
     let allowed = shown.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
@@ -51,7 +51,7 @@ pub(super) async fn answer(
 }
 
 fn not_authorized(why: &str) -> Refusal {
-    let advice = "ask as the super user, or give the root an ACL";
+    let advice = "authenticate as the super user, or set an ACL on the root";
     (StatusCode::FORBIDDEN, format!("Not authorized: the root is open to all, and {why}; {advice}"))
 }
 
@@ -63,8 +63,9 @@ async fn read(shown: &Shown, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
     let mut file = Vec::new();
     loop {
         if file.len() as u64 + body.size_hint().lower() > BODY_BYTES_MAX as u64 {
-            let text =
-                format!("A snapshot may have {BODY_BYTES_MAX} bytes here; start empty nodes on a larger one");
+            let text = format!(
+                "The snapshot exceeds {BODY_BYTES_MAX} bytes; to restore it, start empty nodes from the file"
+            );
             return Err((StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         match tokio::time::timeout(shown.config.patience, body.frame()).await {
@@ -74,7 +75,7 @@ async fn read(shown: &Shown, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
                 return Err((StatusCode::BAD_REQUEST, format!("The snapshot cannot be read: {error}")));
             }
             Err(_) => {
-                return Err((StatusCode::REQUEST_TIMEOUT, "The snapshot took too long to arrive".to_owned()));
+                return Err((StatusCode::REQUEST_TIMEOUT, "The snapshot upload timed out".to_owned()));
             }
         }
     }
@@ -105,7 +106,10 @@ async fn carry_out(ensemble: Ensemble, guest: Guest, reach: Reach, file: Vec<u8>
 
 fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {
     let unfit = |why: String| {
-        (StatusCode::BAD_REQUEST, format!("The body is no whole, uncompressed snapshot of ZooKeeper: {why}"))
+        (
+            StatusCode::BAD_REQUEST,
+            format!("The body is not a complete, uncompressed ZooKeeper snapshot: {why}"),
+        )
     };
     let mut wanted = takeover::read_snapshot(file).map_err(|error| unfit(error.to_string()))?.znodes;
     wanted.settle().map_err(|error| unfit(error.to_string()))?;
@@ -138,7 +142,9 @@ async fn write(guest: &Guest, restore: &Restore) -> Result<usize, Refusal> {
                 _ => 0,
             };
             let path = paths.get(index).map_or("", |path| path);
-            let text = format!("The restore stopped at {path} after {done} changes: {error}. Keep clients from writing, and send it again");
+            let text = format!(
+                "The restore stopped at {path} after {done} changes: {error}. Stop client writes and retry"
+            );
             tracing::warn!("{text}");
             (StatusCode::INTERNAL_SERVER_ERROR, text)
         })?;

@@ -25,7 +25,7 @@ pub(super) async fn answer(shown: &Shown, visitor: Visitor, head: &Parts) -> Res
 }
 
 fn failed(reason: String) -> Refusal {
-    (StatusCode::INTERNAL_SERVER_ERROR, format!("No snapshot was made: {reason}"))
+    (StatusCode::INTERNAL_SERVER_ERROR, format!("The snapshot failed: {reason}"))
 }
 
 /// The tree as Apache's file, without the sessions that nodes have for themselves.
@@ -46,7 +46,7 @@ fn stream(ensemble: &Ensemble, reach: Reach) -> Result<Page, Refusal> {
     });
     let last = last.map_err(failed)?;
     if has_secrets && reach == Reach::Public && !ensemble.config().tree.skip_acl {
-        let text = "Not authorized: the root is open to all, and other znodes are not; ask as the super user, or give the root an ACL";
+        let text = "Not authorized: the root is open to all, and other znodes are not; authenticate as the super user, or set an ACL on the root";
         return Err((StatusCode::FORBIDDEN, text.to_owned()));
     }
     let mut file = Vec::new();

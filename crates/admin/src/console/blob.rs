@@ -21,7 +21,7 @@ impl Blob {
             hex.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect();
         let digits = digits.filter(|digits| digits.len() % 2 == 0);
         let digits = digits
-            .ok_or_else(|| Problem::bad("Bytes are written as pairs of the digits 0 to 9 and a to f."))?;
+            .ok_or_else(|| Problem::bad("Invalid hex data: expected pairs of the digits 0-9 and a-f."))?;
         Ok(digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect())
     }
 }

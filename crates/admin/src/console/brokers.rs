@@ -17,7 +17,7 @@ macro_rules! ask {
         match $brokers.guest.ask($node, $version, kafka_wire::Request::$api($request)).await {
             Ok(kafka_wire::Response::$api(response)) => Ok(response),
             Ok(other) => Err($crate::console::problem::Problem::unavailable(format!(
-                "A node answers with {}.",
+                "A node returned {}.",
                 other.api()
             ))),
             Err(error) => Err($crate::console::problem::Problem::from(error)),

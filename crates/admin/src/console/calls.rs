@@ -13,7 +13,7 @@ macro_rules! calls {
                     let _turn = $kind(asker).await?;
                     Box::pin($handler(asker, parse(body)?)).await
                 } )+
-                _ => Err(Problem::new(StatusCode::NOT_FOUND, "There is no such call.")),
+                _ => Err(Problem::new(StatusCode::NOT_FOUND, "Unknown API endpoint.")),
             }
         }
     };
@@ -64,13 +64,11 @@ async fn read<'a>(asker: &Asker<'a>) -> Turn<'a> {
 
 async fn change<'a>(asker: &Asker<'a>) -> Turn<'a> {
     if !asker.may_write() {
-        return Err(Problem::forbidden(
-            "Only somebody at the node's own machine, or who has logged in, may change something.",
-        ));
+        return Err(Problem::forbidden("Changes require a login or a connection from localhost."));
     }
     read(asker).await
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(body).map_err(|error| Problem::bad(format!("The call makes no sense: {error}.")))
+    serde_json::from_slice(body).map_err(|error| Problem::bad(format!("Invalid request: {error}.")))
 }

@@ -204,11 +204,8 @@ pub(super) async fn seek(asker: &Asker<'_>, Seek { name, topic, partition, to }:
     let (firsts, ends) = tokio::join!(brokers.offsets(&places, time), brokers.offsets(&places, LATEST));
     let mut partitions = Vec::new();
     for Place { partition, .. } in &places {
-        let silent = || {
-            Problem::unavailable(format!(
-                "Partition {partition} has no leader at the moment; nothing was moved."
-            ))
-        };
+        let silent =
+            || Problem::unavailable(format!("Partition {partition} has no leader; no offsets were changed."));
         let (first, end) =
             firsts.get(&topic, *partition).zip(ends.get(&topic, *partition)).ok_or_else(silent)?;
         let committed_offset = match to {
@@ -231,7 +228,7 @@ pub(super) async fn seek(asker: &Asker<'_>, Seek { name, topic, partition, to }:
         if matches!(result.error_code, ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::REBALANCE_IN_PROGRESS) {
             return Err(Problem::new(
                 StatusCode::CONFLICT,
-                format!("{name} has members. Stop them, then move its offsets."),
+                format!("{name} has active members. Stop them before resetting its offsets."),
             ));
         }
         problem::check(&name, result.error_code, None)?;

@@ -12,14 +12,14 @@ use std::net::IpAddr;
 /// Lets a call pass that is a POST of JSON and comes from [this site](check_site).
 pub(super) fn check<'a>(head: &Parts, names: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
     if head.method != Method::POST {
-        return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "A call is a POST."));
+        return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "API requests must use POST."));
     }
     check_site(head, names)?;
     match text(head, CONTENT_TYPE).and_then(|kind| kind.split(';').next()) {
         Some("application/json") => Ok(()),
         _ => Err(Problem::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "A call has the Content-Type application/json.",
+            "API requests must have Content-Type application/json.",
         )),
     }
 }
@@ -30,21 +30,22 @@ pub(super) fn check_site<'a>(
     mut names: impl Iterator<Item = &'a String>,
 ) -> Result<(), Problem> {
     let asked = text(head, HOST).unwrap_or_default();
-    let authority = asked.parse::<Authority>().map_err(|_| Problem::bad("The header Host names no host."))?;
+    let authority =
+        asked.parse::<Authority>().map_err(|_| Problem::bad("The Host header is missing or invalid."))?;
     let host = authority.host().trim_matches(['[', ']']);
     let is_own = host.parse::<IpAddr>().is_ok()
         || host.eq_ignore_ascii_case(net::LOCAL_HOST)
         || names.any(|name| name.eq_ignore_ascii_case(host));
     if !is_own {
         return Err(Problem::forbidden(format!(
-            "This node doesn't know itself by the name {host}. Use its address, or add the name to admin.console.hosts."
+            "The host name {host} is not allowed. Use the node's IP address, or add the name to admin.console.hosts."
         )));
     }
     let is_same =
         |origin: &str| origin.split_once("://").is_some_and(|(_, from)| from.eq_ignore_ascii_case(asked));
     if !text(head, ORIGIN).is_none_or(is_same) {
         return Err(Problem::forbidden(
-            "The call comes from a page of another site. A proxy must pass the header Host on.",
+            "Cross-origin requests are not allowed. A proxy must forward the Host header.",
         ));
     }
     Ok(())

@@ -28,7 +28,7 @@ impl Logins {
     pub(super) fn find(&self, token: &str, world: &World) -> Result<Arc<Login>, Problem> {
         let logins = self.0.lock();
         let found = logins.get(token).filter(|(_, ends_ms)| world.clock.monotonic_ms() < *ends_ms);
-        let ended = || Problem::new(StatusCode::UNAUTHORIZED, "Your login has ended. Log in again.");
+        let ended = || Problem::new(StatusCode::UNAUTHORIZED, "Your session has expired. Log in again.");
         found.map(|(login, _)| login.clone()).ok_or_else(ended)
     }
 
@@ -38,8 +38,7 @@ impl Logins {
         if logins.len() >= LOGINS_MAX {
             let lesser = logins.iter().filter(|(_, (other, _))| login.is_known() || !other.is_known());
             let least = lesser.min_by_key(|(_, (other, ends_ms))| (other.is_known(), *ends_ms));
-            let token =
-                least.ok_or_else(|| Problem::unavailable("Too many people are logged in."))?.0.clone();
+            let token = least.ok_or_else(|| Problem::unavailable("Too many console sessions."))?.0.clone();
             logins.remove(&token);
         }
         let lifetime_ms = login.kafka.as_ref().and_then(|pass| pass.lifetime_ms).unwrap_or(LIFETIME_MS);
@@ -77,12 +76,14 @@ pub(super) struct Credentials {
 pub(super) async fn log_in(asker: &Asker<'_>, Credentials { name, password, digest }: Credentials) -> Answer {
     let Asker { shown, visitor, .. } = asker;
     if name.len() + password.len() > CREDENTIALS_BYTES_MAX {
-        return Err(Problem::bad(format!("A name and a password may have {CREDENTIALS_BYTES_MAX} bytes.")));
+        return Err(Problem::bad(format!(
+            "The username and password are limited to {CREDENTIALS_BYTES_MAX} bytes."
+        )));
     }
     let login = visitor.log_in(shown, name, password.as_str().into()).await;
     let Some(login) = login.filter(|login| digest || login.is_known()) else {
-        tracing::info!(remote = %visitor.address(), "a login at the console has failed");
-        return Err(Problem::forbidden("The name or the password is wrong."));
+        tracing::info!(remote = %visitor.address(), "console authentication failed");
+        return Err(Problem::forbidden("Invalid username or password."));
     };
     Ok(json!({ "token": shown.console.logins.add(login, &shown.sources.world)? }))
 }

@@ -112,10 +112,10 @@ async fn read(shown: &Shown, body: Incoming) -> Result<Bytes, Problem> {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
-            format!("A call may have {BODY_BYTES_MAX} bytes."),
+            format!("The request body exceeds {BODY_BYTES_MAX} bytes."),
         )),
-        Ok(Err(error)) => Err(Problem::bad(format!("The call cannot be read: {error}."))),
-        Err(_) => Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "The call took too long to arrive.")),
+        Ok(Err(error)) => Err(Problem::bad(format!("Cannot read the request: {error}."))),
+        Err(_) => Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "Timed out reading the request.")),
     }
 }
 
@@ -138,19 +138,17 @@ impl Asker<'_> {
         let guest = self.guests.zookeeper.as_ref().ok_or_else(|| self.kept_out("ZooKeeper", has_door))?;
         match guest.is_served() {
             true => Ok(guest),
-            false => Err(Problem::unavailable("This node serves no ZooKeeper clients at the moment.")),
+            false => Err(Problem::unavailable("This node is not currently serving ZooKeeper clients.")),
         }
     }
 
     fn kept_out(&self, door: &str, has_door: bool) -> Problem {
         if !has_door {
-            Problem::new(StatusCode::NOT_FOUND, format!("This node has no port for {door} clients."))
+            Problem::new(StatusCode::NOT_FOUND, format!("This node has no listener for {door} clients."))
         } else if self.login.is_none() && visitor::demands_proof(&self.shown.sources) {
-            Problem::new(StatusCode::UNAUTHORIZED, "Clients log in at this node. Log in to see this.")
+            Problem::new(StatusCode::UNAUTHORIZED, "This node requires authentication. Log in to continue.")
         } else {
-            Problem::forbidden(format!(
-                "No port for {door} clients lets you in, from where you are and as who you are."
-            ))
+            Problem::forbidden(format!("No {door} listener accepts your identity from your address."))
         }
     }
 }

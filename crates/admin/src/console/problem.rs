@@ -38,9 +38,7 @@ impl Problem {
             _ => StatusCode::BAD_REQUEST,
         };
         match error {
-            TreeError::BadVersion => {
-                Problem::new(status, format!("{path}: somebody has changed it meanwhile."))
-            }
+            TreeError::BadVersion => Problem::new(status, format!("{path} was modified by another client.")),
             error => Problem::new(status, format!("{path}: {error}.")),
         }
     }
@@ -65,8 +63,8 @@ pub(super) fn check(about: &str, code: ErrorCode, message: Option<&Str>) -> Resu
 impl From<kafka::GuestError> for Problem {
     fn from(error: kafka::GuestError) -> Problem {
         match error {
-            kafka::GuestError::Unreadable(..) => Problem::bad(format!("No answer: {error}.")),
-            _ => Problem::unavailable(format!("No answer: {error}.")),
+            kafka::GuestError::Unreadable(..) => Problem::bad(format!("Request failed: {error}.")),
+            _ => Problem::unavailable(format!("Request failed: {error}.")),
         }
     }
 }

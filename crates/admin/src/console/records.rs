@@ -58,7 +58,7 @@ pub(super) struct Query {
 pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
     let Query { topic: name, partition, start, filter, left, since } = query;
     if filter.text.len() > TEXT_BYTES_MAX {
-        return Err(Problem::bad(format!("A text to look for may have {TEXT_BYTES_MAX} bytes.")));
+        return Err(Problem::bad(format!("The search text exceeds {TEXT_BYTES_MAX} bytes.")));
     }
     let brokers = asker.brokers()?;
     let topic = brokers.topic(&name).await?;
@@ -164,14 +164,14 @@ pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, o
     };
     let (mut found, _) = scan.run(brokers, place, offset..offset.saturating_add(1)).await?;
     let gone =
-        || Problem::new(StatusCode::NOT_FOUND, format!("{name} has no record at offset {offset} any more."));
+        || Problem::new(StatusCode::NOT_FOUND, format!("{name} no longer has a record at offset {offset}."));
     found.pop().map(|found| found.shown).ok_or_else(gone)
 }
 
 fn place_of<'a>(places: &[Place<'a>], partition: i32) -> Result<Place<'a>, Problem> {
     match places.iter().find(|place| place.partition == partition) {
         Some(place) if place.node >= 0 => Ok(*place),
-        Some(_) => Err(Problem::unavailable(format!("Partition {partition} has no leader at the moment."))),
+        Some(_) => Err(Problem::unavailable(format!("Partition {partition} has no leader."))),
         None => Err(Problem::new(StatusCode::NOT_FOUND, format!("There is no partition {partition}."))),
     }
 }

@@ -85,13 +85,13 @@ impl Relay {
     }
 
     fn check_change(&self) -> Result<(), Problem> {
-        let refusal = "Only somebody at the node's own machine, or who has logged in, may change something.";
+        let refusal = "Changes require a login or a connection from localhost.";
         if self.may_write { Ok(()) } else { Err(Problem::forbidden(refusal)) }
     }
 
     async fn ask_broker(&self, question: Bytes) -> Result<Bytes, Problem> {
         let named =
-            i32::from_be_bytes(*question.first_chunk().ok_or_else(|| senseless("it names no broker"))?);
+            i32::from_be_bytes(*question.first_chunk().ok_or_else(|| senseless("no broker specified"))?);
         let (header, mut body) =
             kafka_wire::read_request(question.slice(size_of::<i32>()..)).map_err(senseless)?;
         let mut request = Request::decode(header.api, header.version, &mut body).map_err(senseless)?;
@@ -140,7 +140,7 @@ impl Relay {
         let guest = match (&self.tree, &question) {
             (Ok(guest), _) if guest.is_served() => guest,
             (Ok(_), _) => {
-                return Err(Problem::unavailable("This node serves no ZooKeeper clients at the moment."));
+                return Err(Problem::unavailable("This node is not currently serving ZooKeeper clients."));
             }
             // A node that is a Kafka alone knows no declarations.
             (Err(problem), Get(_)) if problem.status == StatusCode::NOT_FOUND => return Ok(Value::Null),
@@ -190,7 +190,7 @@ impl Relay {
 
 fn senseless(what: impl std::fmt::Display) -> Problem {
     Problem::bad(format!(
-        "zoolog-sql asks for what a node doesn't pass on ({what}); install both of one version."
+        "zoolog-sql sent an unsupported request ({what}); install the same version of zoolog and zoolog-sql."
     ))
 }
 

@@ -87,7 +87,7 @@ pub(super) async fn show(asker: &Asker<'_>, Named { id: text }: Named) -> Answer
         u64::from_str_radix(text.trim_start_matches("0x"), 16).ok().map(|id| SessionId(id.cast_signed()));
     let session = id.and_then(|id| Some((id, *all(guest, clients.as_ref()).get(&id)?)));
     let ended =
-        || Problem::new(StatusCode::NOT_FOUND, format!("There is no session {text}, or it has ended."));
+        || Problem::new(StatusCode::NOT_FOUND, format!("Session {text} does not exist or has expired."));
     let (id, (timeout_ms, count)) = session.ok_or_else(ended)?;
     let client = clients.as_ref().and_then(|clients| clients.get(&id));
     let ephemerals = (count <= EPHEMERALS_MAX).then(|| guest.read(|sight| sight.ephemerals(id)));

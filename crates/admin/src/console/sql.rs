@@ -28,8 +28,9 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
 /// What somebody is told who asks for SQL where the program is missing.
-pub const SQL_IS_MISSING: &str = "SQL needs the program zoolog-sql, which is missing. In the sources, run `cargo build --release` in \
-                                  the folder sql. Then copy sql/target/release/zoolog-sql into the folder of zoolog";
+pub const SQL_IS_MISSING: &str = "SQL requires the zoolog-sql binary, which is not installed. Run \
+                                  `cargo build --release` in the sql directory of the source tree, then \
+                                  copy sql/target/release/zoolog-sql to the directory that contains zoolog";
 /// How many queries run at a time; further ones are refused.
 pub(super) const QUERIES_MAX: usize = 4;
 /// The bounds of a query. They hold for one that follows, too.
@@ -93,7 +94,7 @@ async fn begin(
     let busy = || {
         Problem::new(
             StatusCode::TOO_MANY_REQUESTS,
-            format!("{QUERIES_MAX} queries run at this node. Ask again when one has ended."),
+            format!("This node is already running {QUERIES_MAX} queries. Retry when one has finished."),
         )
     };
     let turn = shown.console.queries.clone().try_acquire_owned().map_err(|_| busy())?;
@@ -113,7 +114,7 @@ async fn begin(
             () = sender.closed() => return,
         };
         let last = passing
-            .last_line(complaint.unwrap_or_else(|_| format!("the query was ended after {LIFETIME:?}")));
+            .last_line(complaint.unwrap_or_else(|_| format!("the query timed out after {LIFETIME:?}")));
         drop((passing, turn));
         if let Some(last) = last {
             let _gone = sender.send(last.into()).await;
@@ -131,7 +132,7 @@ async fn login(shown: &Shown, visitor: Visitor, head: &Parts) -> Result<Option<A
     let login = visitor.log_in(shown, name, password).await.filter(Login::is_known);
     login
         .map(|login| Some(Arc::new(login)))
-        .ok_or_else(|| Problem::forbidden("The name or the password is wrong."))
+        .ok_or_else(|| Problem::forbidden("Invalid username or password."))
 }
 
 fn start(program: PathBuf) -> io::Result<(Child, UnixStream)> {
@@ -169,8 +170,8 @@ impl Passing<'_> {
         let _as_much_as_there_is = errors.take(COMPLAINT_BYTES_MAX).read_to_end(&mut said).await;
         match (String::from_utf8_lossy(&said).trim().strip_prefix("zoolog: "), self.child.wait().await) {
             (Some(reason), _) => reason.to_owned(),
-            (None, Ok(status)) => format!("the process of the query has ended with {status}"),
-            (None, Err(error)) => format!("the process of the query is lost: {error}"),
+            (None, Ok(status)) => format!("the query process exited with {status}"),
+            (None, Err(error)) => format!("cannot wait for the query process: {error}"),
         }
     }
 

@@ -58,7 +58,7 @@ pub(super) struct Listing {
 
 pub(super) async fn children(asker: &Asker<'_>, Listing { path, after, search, known }: Listing) -> Answer {
     if search.len() > SEARCH_BYTES_MAX {
-        return Err(Problem::bad(format!("A text to look for may have {SEARCH_BYTES_MAX} bytes.")));
+        return Err(Problem::bad(format!("The search text exceeds {SEARCH_BYTES_MAX} bytes.")));
     }
     asker.tree()?.read(|sight| {
         let node = found(sight, &path)?;
@@ -103,7 +103,9 @@ fn acl_of(entries: Option<&[String]>) -> Result<AclList, Problem> {
         let read =
             parts.and_then(|(scheme, (id, perms))| Some(Acl::new(perms.parse::<Perms>().ok()?, scheme, id)));
         read.ok_or_else(|| {
-            Problem::bad(format!("{text} is no entry of an ACL; write it as in world:anyone:cdrwa."))
+            Problem::bad(format!(
+                "Invalid ACL entry {text}; expected scheme:id:permissions, such as world:anyone:cdrwa."
+            ))
         })
     };
     let list = AclList::from(entries.iter().map(entry).collect::<Result<Vec<_>, _>>()?);
@@ -149,7 +151,9 @@ pub(super) async fn write(guest: &Guest, changes: Vec<(ZnodePath, Op)>) -> Resul
         WriteError::TooLarge { .. } => {
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, format!("Nothing was changed: {error}."))
         }
-        WriteError::Refused(_) => Problem::unavailable(format!("Look whether the change was made: {error}.")),
+        WriteError::Refused(_) => {
+            Problem::unavailable(format!("Check whether the change was applied: {error}."))
+        }
     })
 }
 
@@ -218,7 +222,7 @@ fn subtree<'a>(sight: Sight<'a>, top: &str) -> Result<Vec<(String, NodeRef<'a>)>
                 return Err(Problem::new(
                     StatusCode::PAYLOAD_TOO_LARGE,
                     format!(
-                        "{top} has more than {SUBTREE_MAX} znodes or {EXPORT_BYTES_MAX} bytes of paths. Take a part at a time."
+                        "{top} has more than {SUBTREE_MAX} znodes or {EXPORT_BYTES_MAX} bytes of paths. Select a smaller subtree."
                     ),
                 ));
             }
@@ -261,7 +265,7 @@ pub(super) async fn export(asker: &Asker<'_>, At { path: top }: At) -> Answer {
         if all.iter().map(|(path, node)| path.len() + node.data().map_or(0, <[u8]>::len)).sum::<usize>()
             > EXPORT_BYTES_MAX
         {
-            let text = format!("{top} has more than {EXPORT_BYTES_MAX} bytes. Take a part at a time.");
+            let text = format!("{top} has more than {EXPORT_BYTES_MAX} bytes. Select a smaller subtree.");
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         Ok(all
@@ -285,7 +289,7 @@ pub(super) struct Import {
 pub(super) async fn import(asker: &Asker<'_>, Import { path, znodes }: Import) -> Answer {
     if !(1..=SUBTREE_MAX).contains(&znodes.len()) || znodes.len() * path.len() > EXPORT_BYTES_MAX {
         return Err(Problem::bad(format!(
-            "An import has 1 to {SUBTREE_MAX} znodes, and {EXPORT_BYTES_MAX} bytes of paths."
+            "An import must have 1 to {SUBTREE_MAX} znodes and at most {EXPORT_BYTES_MAX} bytes of paths."
         )));
     }
     let below = |znode: NewZnode| {

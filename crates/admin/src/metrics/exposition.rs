@@ -72,7 +72,8 @@ fn put_labels(out: &mut String, labels: &[Label<'_>]) {
 impl Exposition {
     /// A text that leaves out what tells of single topics, groups and znodes, and says so.
     pub(crate) fn without_names() -> Exposition {
-        let text = "# Clients log in at this node. Give a name and a password (basic_auth) to see topics and groups, too.\n";
+        let text =
+            "# This node requires authentication. Configure basic_auth to include topic and group metrics.\n";
         Exposition { text: text.to_owned(), hides_names: true }
     }
 

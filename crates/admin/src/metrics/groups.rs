@@ -103,7 +103,7 @@ async fn ask_leaders(committed: &mut [Committed], broker: &Broker, view: &Cluste
         match answer {
             Ok(Response::ListOffsets(answer)) => ends.take(answer),
             Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "the lag of some groups is left out"),
+            Err(error) => tracing::debug!(%error, "consumer lag is unavailable for some groups"),
         }
     }
     for one in committed.iter_mut().filter(|one| one.lag.is_none()) {

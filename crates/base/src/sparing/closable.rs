@@ -108,7 +108,7 @@ impl ClosableFile {
         };
         let file = fs::OpenOptions::new().read(true).write(self.is_writable).open(&state.path)?;
         if Identity::of(file.metadata()?) != identity {
-            return Err(io::Error::other("another program has put another file in its place"));
+            return Err(io::Error::other("the file was replaced by another process"));
         }
         let descriptor = Descriptor::of(SystemFile::new(file));
         state.held = Held::Open(descriptor.clone());

@@ -113,8 +113,8 @@ impl Ledger {
             self.warning.call_once(|| {
                 tracing::warn!(
                     open,
-                    "there are more files than this process may keep open, so it closes the idle ones. Writing to more than these at once \
-                     is slow: raise the limit (ulimit -n, LimitNOFILE)"
+                    "the open file limit is reached, so idle files are closed and writes to many \
+                     partitions may be slow; raise the limit (ulimit -n, LimitNOFILE)"
                 );
             });
         }

@@ -47,7 +47,7 @@ impl Brokers {
             match peers.call(&place, lane, version, request.clone(), PATIENCE).await {
                 Ok(response) => return Ok(response),
                 Err(error) => {
-                    tracing::debug!(broker, api = %request.api(), %error, "a broker did not answer")
+                    tracing::debug!(broker, api = %request.api(), %error, "a broker did not respond")
                 }
             }
         }

@@ -49,7 +49,7 @@ pub(crate) fn scan(
             }
         }
         if next <= offset {
-            return Err(format!("nothing can be read at offset {offset} of a log that ends at {end}"));
+            return Err(format!("cannot read offset {offset}, although the log end offset is {end}"));
         }
         offset = next;
     }

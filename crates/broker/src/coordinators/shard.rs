@@ -269,7 +269,7 @@ impl<M: Machine> Shard<M> {
                 Ok(Some(record)) => entities.apply(record, Origin { offset, producer_id, now: begun }),
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!(partition = %self.partition, offset, %error, "a coordinator's record cannot be read; it is skipped");
+                    tracing::warn!(partition = %self.partition, offset, %error, "skipping an unreadable coordinator record");
                 }
             },
         })?;
@@ -287,7 +287,7 @@ impl<M: Machine> Shard<M> {
             self.sweep_now(&mut state, &sweep);
         }
         let took_ms = self.now().monotonic.saturating_sub(begun.monotonic);
-        tracing::debug!(partition = %self.partition, entities = keys.len(), took_ms, "a coordinator's state is loaded");
+        tracing::debug!(partition = %self.partition, entities = keys.len(), took_ms, "loaded coordinator state");
         Ok(())
     }
 

@@ -68,7 +68,7 @@ impl Partition {
     pub(super) fn forget_unattributed(&self) -> Result<(), LogError> {
         let (committed, end) = (self.log.high_watermark(), self.log.log_end_offset());
         if self.log.latest_epoch().is_none() && end > committed {
-            tracing::info!(partition = %self, end, to = committed, "records without a leader epoch are removed");
+            tracing::info!(partition = %self, end, to = committed, "removing records without a leader epoch");
             self.cut(|| self.log.truncate_to(committed))?;
         }
         Ok(())
@@ -193,7 +193,7 @@ impl Partition {
                 return self.truncate(leader_end);
             }
             if end == offset && leader_start > end {
-                tracing::warn!(partition = %self, end, leader_start, "the leader has deleted what this replica lacks; it starts over");
+                tracing::warn!(partition = %self, end, leader_start, "the replica is behind the leader's log start offset; truncating fully");
                 self.cut(|| self.log.truncate_fully_and_start_at(leader_start))?;
             }
             Ok(self.log.log_end_offset())
@@ -205,7 +205,7 @@ impl Partition {
         if to < high_watermark {
             tracing::warn!(partition = %self, end, to, high_watermark, "truncating below the high watermark: records that were committed are lost");
         } else if to < end {
-            tracing::info!(partition = %self, end, to, "truncating what the leader does not have");
+            tracing::info!(partition = %self, end, to, "truncating records that diverge from the leader");
         }
         self.cut(|| self.log.truncate_to(to))
     }

@@ -130,7 +130,7 @@ impl Partition {
         );
         if shrinks {
             let (from, to) = (&leadership.role.isr, leadership.proposed());
-            tracing::info!(partition = %self, ?from, ?to, end, "replicas lag and leave the ISR");
+            tracing::info!(partition = %self, ?from, ?to, end, "removing lagging replicas from the ISR");
         }
         drop(leadership);
         if shrinks || open {
@@ -188,7 +188,7 @@ impl Partition {
                 drop(leadership);
                 if accepted {
                     self.traffic().isr_changed(before, change.isr.len());
-                    tracing::info!(partition = %self, isr = ?change.isr, partition_epoch, "in-sync replicas changed");
+                    tracing::info!(partition = %self, isr = ?change.isr, partition_epoch, "ISR changed");
                     self.advance();
                     self.waiters.changed();
                     self.reconsider();
@@ -199,7 +199,7 @@ impl Partition {
                 let high_watermark = self.log.high_watermark();
                 let settles = leadership.refuse(change.leader_epoch, &change.isr, high_watermark, registered);
                 drop(leadership);
-                tracing::debug!(partition = %self, isr = ?change.isr, %error, "a change of in-sync replicas was refused");
+                tracing::debug!(partition = %self, isr = ?change.isr, %error, "ISR change rejected");
                 if settles {
                     self.propose();
                 }

@@ -174,7 +174,7 @@ impl Partition {
                 false => self.forget_unattributed(),
             };
             if let Err(error) = outcome {
-                tracing::error!(partition = %self, %error, "a new leader epoch cannot be followed");
+                tracing::error!(partition = %self, %error, "cannot apply the new leader epoch");
             }
         }
         let recovers = leadership.propose_recovery() || leadership.propose_empty_elr();

@@ -41,7 +41,7 @@ impl Partitions {
                     .collect();
                 for worker in workers {
                     if let Err(error) = worker.await {
-                        tracing::error!(%error, "a cleaner of logs failed");
+                        tracing::error!(%error, "a log cleaner failed");
                     }
                 }
             }
@@ -87,7 +87,7 @@ impl Partitions {
             && let Err(error) = replica.folder.note_cleaned(log, dirty.first_dirty)
         {
             // The log was cut below that, which the next start has to know, too.
-            tracing::warn!(%error, "where compaction ended cannot be written down");
+            tracing::warn!(%error, "cannot write the cleaner checkpoint");
         }
         let is_unmoved = self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable);
         (!is_unmoved && dirty.is_due(&config)).then_some(dirty)
@@ -111,12 +111,12 @@ impl Partitions {
                     self.cleaner.unmoved.lock().remove(&key);
                 }
                 if let Err(error) = replica.folder.note_cleaned(partition.log(), cleaned.first_dirty) {
-                    tracing::warn!(%error, "where compaction ended cannot be written down");
+                    tracing::warn!(%error, "cannot write the cleaner checkpoint");
                 }
             }
             Err(error) if error.is_about_room() && partition.log().offline_reason().is_none() => {
                 // Room may come back. The log is looked at again once there is more to compact.
-                tracing::warn!(%partition, %error, "there is no room to compact a log; free some, or give it a larger disk");
+                tracing::warn!(%partition, %error, "not enough disk space to compact a log; free some space or enlarge the volume");
                 let key = (partition.log().partition().clone(), partition.topic_id());
                 self.cleaner.unmoved.lock().insert(key, dirty.first_uncleanable);
             }
@@ -128,7 +128,7 @@ impl Partitions {
         if matches!(error, LogError::Closed { .. }) {
             return;
         }
-        tracing::warn!(partition = %replica.partition, %error, "the log cannot be compacted; it is left out until the next start");
+        tracing::warn!(partition = %replica.partition, %error, "compaction failed; the log is uncleanable until restart");
         replica.partition.note_failure(error);
         let key = (replica.partition.log().partition().clone(), replica.partition.topic_id());
         self.cleaner.uncleanable.lock().insert(key);

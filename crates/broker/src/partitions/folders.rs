@@ -162,10 +162,10 @@ impl Folders {
             let dir = folder.dir.partition_dir(partition);
             if self.world.disk.read_dir(&dir).is_ok() {
                 let left = FoundLog { dir, partition: partition.clone(), topic_id: None };
-                self.set_aside(folder, &left, "an earlier log was left in the place of a new one");
+                self.set_aside(folder, &left, "a stale log occupies the directory of a new partition");
                 if self.world.disk.read_dir(&left.dir).is_ok() {
                     let source = std::io::ErrorKind::AlreadyExists.into();
-                    return Err(LogError::Io { action: "setting aside", path: left.dir, source });
+                    return Err(LogError::Io { action: "renaming", path: left.dir, source });
                 }
                 // What was cleaned of it must not pass, after a crash, for a part of the new one.
                 folder.checkpoint_cleaned()?;
@@ -302,11 +302,13 @@ impl Folders {
             let strays: Vec<FoundLog> =
                 all.extract_if(|_, found| !is_unclear(found)).map(|(_, found)| found).collect();
             for partition in all.keys() {
-                tracing::warn!(%partition, "a partition's folder is left alone until the znode of its topic names it again");
+                tracing::warn!(%partition, "ignoring a partition directory until its topic's znode lists the partition again");
                 folder.unopened.lock().insert(partition.clone());
             }
             drop(all);
-            strays.iter().for_each(|found| self.set_aside(folder, found, "no partition of this node has it"));
+            strays.iter().for_each(|found| {
+                self.set_aside(folder, found, "the partition is not assigned to this node")
+            });
         }
     }
 
@@ -320,16 +322,16 @@ impl Folders {
         let aside = folder.dir.path().join(format!("{topic}{suffix}"));
         match self.world.disk.rename(&found.dir, &aside) {
             Ok(()) => tracing::warn!(
-                folder = %found.dir.display(),
+                dir = %found.dir.display(),
                 aside = %aside.display(),
                 reason,
-                "a partition's folder is set aside; delete it once nobody needs its records"
+                "renamed a stray partition directory; delete it when its records are no longer needed"
             ),
             Err(error) => tracing::warn!(
-                folder = %found.dir.display(),
+                dir = %found.dir.display(),
                 %error,
                 reason,
-                "a partition's folder that should be set aside cannot be renamed"
+                "cannot rename a stray partition directory"
             ),
         }
     }
@@ -340,7 +342,7 @@ impl Folders {
         for folder in &self.all {
             match folder.dir.doomed_folders() {
                 Ok(paths) => doomed.extend(paths.into_iter().map(|path| (folder.clone(), path))),
-                Err(error) => tracing::warn!(%error, "deleted folders cannot be listed"),
+                Err(error) => tracing::warn!(%error, "cannot list directories that are marked for deletion"),
             }
             let entries = self.world.disk.read_dir(folder.dir.path()).unwrap_or_default();
             let is_copy = |path: &PathBuf| path.to_string_lossy().ends_with(COPY_SUFFIX);

@@ -131,7 +131,7 @@ impl Partitions {
             // One flush for all: one for each would keep this node from following anything else for as long as thousands take.
             for folder in self.folders.all() {
                 if let Err(error) = self.folders.settle(folder) {
-                    tracing::error!(%error, "deleted partitions may be back after a crash");
+                    tracing::error!(%error, "directory fsync failed; deleted partitions may reappear after a crash");
                 }
             }
         }
@@ -194,7 +194,7 @@ impl Partitions {
                 );
             }
             Err(error) => {
-                tracing::error!(%partition, %error, "a deleted partition's folder cannot be renamed")
+                tracing::error!(%partition, %error, "cannot rename a deleted partition's directory")
             }
         }
     }
@@ -215,7 +215,7 @@ impl Partitions {
         share_out(self.workers(view), openings, |opening| self.open(opening));
         for folder in self.folders.all() {
             if let Err(error) = self.folders.settle(folder) {
-                tracing::error!(%error, "new partitions' folders cannot be made durable");
+                tracing::error!(%error, "cannot fsync the directories of new partitions");
             }
         }
         let opened = names.iter().filter_map(|(topic, index)| self.get(topic, *index));
@@ -334,8 +334,9 @@ impl Partitions {
                 let place = folder.dir.partition_dir(&wanted.partition);
                 tracing::error!(
                     partition = %wanted.partition,
-                    "the only folder with the records of a partition has gone: none of log.dirs has it. The partition is offline; mount the \
-                     missing volume and start again, or create the empty folder {} and start again to go on without the records",
+                    "the directory of a partition's only replica is missing from log.dirs, so the \
+                     partition is offline; mount the missing volume and restart, or create the empty \
+                     directory {} and restart to accept the loss of its records",
                     place.display()
                 );
             }
@@ -344,7 +345,7 @@ impl Partitions {
         if elsewhere > 0 {
             tracing::warn!(
                 partitions = elsewhere,
-                "folders of partitions have gone: none of log.dirs has them; what other brokers have is copied from them"
+                "partition directories are missing from log.dirs; replicating them from other brokers"
             );
         }
     }
@@ -401,7 +402,7 @@ pub(super) fn remove_later(workers: Workers, folder: Arc<Folder>, path: PathBuf,
     let dir = folder.dir.clone();
     let remove = move || {
         if let Err(error) = dir.remove_folder(&path) {
-            tracing::warn!(%error, "a deleted partition's folder cannot be removed; the next start tries again");
+            tracing::warn!(%error, "cannot remove a deleted partition's directory; retrying at the next start");
         }
     };
     // Without a runtime nothing can wait; the next start removes the folder.

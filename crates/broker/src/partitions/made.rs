@@ -53,7 +53,7 @@ impl Made {
         for path in &self.files {
             let file = self.world.disk.open(path, OpenMode::ReadWrite);
             if let Err(error) = file.and_then(|file| file.write_all_at(text.as_bytes(), 0)) {
-                tracing::warn!(path = %path.display(), %error, "it can't be noted which partitions have their folders");
+                tracing::warn!(path = %path.display(), %error, "cannot record which partition directories exist");
             }
         }
     }

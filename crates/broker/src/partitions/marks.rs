@@ -40,7 +40,7 @@ async fn mark_all(workers: Workers, turns: Arc<Semaphore>, lot: Vec<Weak<Partiti
         let mark = move || {
             // A disk that fails takes the log offline.
             if let Err(error) = partition.log().mark_folder() {
-                tracing::debug!(%partition, %error, "a folder isn't marked with its topic");
+                tracing::debug!(%partition, %error, "cannot write the topic ID to a partition directory");
             }
         };
         drop(workers.blocking(mark).await);

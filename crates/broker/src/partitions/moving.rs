@@ -150,7 +150,7 @@ impl Partitions {
     }
 
     fn fail_move(&self, name: &TopicPartition, error: &LogError) -> Step {
-        tracing::error!(partition = %name, %error, "a replica can't be moved to another folder; it stays where it is");
+        tracing::error!(partition = %name, %error, "cannot move a replica to another log directory; it stays in its current one");
         self.end_move(name, Vec::new())
     }
 
@@ -245,7 +245,7 @@ impl Partitions {
                 Hosted::Online(Arc::new(Replica { partition: Arc::new(anew), folder: to.clone() }))
             }
             Err(error) => {
-                tracing::error!(%partition, %error, "a replica that has moved to another folder can't be opened there; it is offline");
+                tracing::error!(%partition, %error, "cannot open a replica in its new log directory; it is offline");
                 self.host(topic, index, partition.topic_id(), Hosted::Offline(Absence::Unreadable));
                 return Ok(Some(changes));
             }
@@ -253,7 +253,7 @@ impl Partitions {
         self.host(topic, index, partition.topic_id(), hosted);
         self.delete(&replica);
         if let Err(error) = self.folders.settle(&replica.folder) {
-            tracing::warn!(%partition, %error, "the folder that a replica has left may be back after a crash");
+            tracing::warn!(%partition, %error, "directory fsync failed; a moved replica's old directory may reappear after a crash");
         }
         // After a crash the checkpoints must not bring back what was deleted from the log's beginning.
         self.checkpoint_all();
@@ -261,7 +261,7 @@ impl Partitions {
         if let Some(topic) = view.topic(topic) {
             self.lead_or_follow(topic, &view, &mut changes);
         }
-        tracing::info!(%partition, to = %to.path().display(), "a replica has moved to another folder");
+        tracing::info!(%partition, to = %to.path().display(), "moved a replica to another log directory");
         Ok(Some(changes))
     }
 

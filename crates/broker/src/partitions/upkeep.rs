@@ -64,7 +64,7 @@ impl Partitions {
         loop {
             let partitions = self.clone();
             if let Err(error) = self.world.workers.blocking(move || work(&partitions)).await {
-                tracing::error!(%error, "work on the logs in the background failed");
+                tracing::error!(%error, "background log maintenance failed");
             }
             self.rest(interval).await;
         }
@@ -97,7 +97,7 @@ impl Partitions {
             let partitions = self.clone();
             let work = move || partitions.each(|replica| replica.partition.log().flush_if_due());
             if let Err(error) = self.world.workers.blocking(work).await {
-                tracing::error!(%error, "flushing by flush.ms failed");
+                tracing::error!(%error, "periodic flush failed (flush.ms)");
             }
         }
     }
@@ -111,7 +111,7 @@ impl Partitions {
             match work(replica) {
                 Ok(()) | Err(LogError::Closed { .. }) => {}
                 Err(error) => {
-                    tracing::warn!(partition = %replica.partition, %error, "work on the log failed");
+                    tracing::warn!(partition = %replica.partition, %error, "log maintenance failed");
                     replica.partition.note_failure(&error);
                 }
             }
@@ -174,7 +174,7 @@ impl Partitions {
         self.checkpoint_high_watermarks();
         for folder in self.folders.all() {
             if let Err(error) = folder.checkpoint_cleaned() {
-                tracing::warn!(%error, "where compaction ended cannot be written down");
+                tracing::warn!(%error, "cannot write the cleaner checkpoint");
             }
         }
     }

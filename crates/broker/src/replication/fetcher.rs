@@ -183,9 +183,9 @@ struct Conversation {
 enum Interruption {
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("the answer is none to a fetch")]
+    #[error("unexpected response to a Fetch request")]
     NoFetch,
-    #[error("the leader answers {0}")]
+    #[error("the leader returned {0}")]
     Refused(ErrorCode),
 }
 
@@ -433,7 +433,7 @@ impl Conversation {
                 let at = resume(followed.failures);
                 followed.failures = followed.failures.saturating_add(1);
                 followed.resume_ms = Some(at);
-                tracing::debug!(partition = %followed.partition, leader = self.leader, reason, "a partition pauses");
+                tracing::debug!(partition = %followed.partition, leader = self.leader, reason, "replication of a partition is backing off");
                 state.pausing.insert((at, key));
             }
         }
@@ -525,7 +525,7 @@ fn take_data(partition: &Partition, asked: Asked, data: &PartitionData) -> Resul
         error => return Err(error.to_string()),
     };
     done.map_err(|error| {
-        tracing::warn!(%partition, offset = asked.offset, %error, "what came from the leader cannot be taken");
+        tracing::warn!(%partition, offset = asked.offset, %error, "cannot append the records fetched from the leader");
         error.to_string()
     })
 }

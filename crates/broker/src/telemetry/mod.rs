@@ -242,7 +242,7 @@ impl Telemetry {
         if !Arc::ptr_eq(&subscriptions.source, &view.client_metrics) {
             let compile = |(name, configs): (&String, &Arc<ConfigMap>)| {
                 let report = |error: &_| {
-                    tracing::warn!(name, %error, "a subscription to clients' metrics is ignored until it is mended");
+                    tracing::warn!(name, %error, "ignoring an invalid client metrics subscription");
                 };
                 MetricsSubscription::new(configs).inspect_err(report).ok()
             };

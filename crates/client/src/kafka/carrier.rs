@@ -27,5 +27,5 @@ pub(super) async fn call<C: Call>(
         .map_err(|error| Error::unfit(to, format!("the request cannot be sent: {error}")))?;
     let frame = carrier.carry(to, Bytes::from(chunks.concat()).slice(SIZE_BYTES..)).await?;
     let answer = decode_response(C::API, C::VERSION_MAX, frame).ok().and_then(|(_, it)| C::answer(it));
-    answer.ok_or_else(|| Error::unfit(to, format!("the answer to {} is none", C::API.name())))
+    answer.ok_or_else(|| Error::unfit(to, format!("invalid response to {}", C::API.name())))
 }

@@ -123,7 +123,7 @@ impl Kafka {
         cluster.address_of(cluster.controller).cloned().ok_or_else(|| Error::Kafka {
             subject: "the cluster".to_owned(),
             code: ErrorCode::NOT_CONTROLLER,
-            message: Some("it has no controller at the moment".to_owned()),
+            message: Some("no controller is available".to_owned()),
         })
     }
 }

@@ -115,8 +115,7 @@ impl Connection {
 
     pub(super) async fn call<C: Call>(&mut self, request: &C) -> Result<C::Answer, Error> {
         let Some(version) = self.version::<C>() else {
-            let reason =
-                format!("this server doesn't offer {} in a version that is known here", C::API.name());
+            let reason = format!("the server supports no compatible version of {}", C::API.name());
             return Err(Error::unfit(&self.link.to, reason));
         };
         self.exchange(request, version).await
@@ -132,18 +131,19 @@ impl Connection {
         let frame = self.link.receive(self.patience).await?;
         let decoded = decode_response(C::API, version, frame).ok().filter(|(id, _)| *id == self.last_id);
         decoded.and_then(|(_, response)| C::answer(response)).ok_or_else(|| {
-            Error::unfit(&self.link.to, format!("the answer to {} is none; check the port", C::API.name()))
+            Error::unfit(&self.link.to, format!("invalid response to {}; check the port", C::API.name()))
         })
     }
 
     async fn log_in(&mut self, login: &KafkaLogin) -> Result<(), Error> {
         let to = self.link.to.clone();
-        let refused = |reason: &str| Error::unfit(&to, format!("{} cannot log in: {reason}", login.name));
+        let refused =
+            |reason: &str| Error::unfit(&to, format!("authentication failed for {}: {reason}", login.name));
         let mechanism = Str::from_static(login.mechanism.name());
         let greeted = self.call(&SaslHandshakeRequest { mechanism }).await?;
         match greeted.error_code {
             ErrorCode::NONE => {}
-            ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("nobody logs in at this port")),
+            ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("this listener does not use SASL")),
             _ => {
                 let offered = greeted.mechanisms.join(", ");
                 return Err(refused(&format!("the server offers {offered}, not {}", login.mechanism)));

@@ -120,7 +120,7 @@ impl Kafka {
                 Err(error) => return Err(error),
             }
         }
-        Err(first.unwrap_or_else(|| Error::Settings("no broker was named".to_owned())))
+        Err(first.unwrap_or_else(|| Error::Settings("no broker address was specified".to_owned())))
     }
 
     /// Whether a broker knows a request.
@@ -199,7 +199,7 @@ fn only<T>(parts: Vec<T>, subject: impl Display) -> Result<T, Error> {
     parts.into_iter().next().ok_or_else(|| Error::Kafka {
         subject: subject.to_string(),
         code: ErrorCode::UNKNOWN_SERVER_ERROR,
-        message: Some("the answer leaves it out".to_owned()),
+        message: Some("missing from the response".to_owned()),
     })
 }
 

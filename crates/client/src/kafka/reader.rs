@@ -145,7 +145,7 @@ impl Reader {
         Err(self.trouble.take().unwrap_or_else(|| Error::Kafka {
             subject: format!("partition {}-{partition}", self.topic),
             code: ErrorCode::REQUEST_TIMED_OUT,
-            message: Some(format!("its leader gives nothing at offset {}", cursor.span.from)),
+            message: Some(format!("the leader returned no records at offset {}", cursor.span.from)),
         }))
     }
 
@@ -247,7 +247,7 @@ fn whole_batches(records: Bytes, span: Span) -> Result<Vec<Batch>, String> {
             Ok(batch) if batch.header().next_offset() <= span.from => {}
             Ok(batch) if batch.crc_is_valid() => batches.push(batch),
             Ok(batch) => {
-                return Err(format!("the batch at offset {} is damaged", batch.header().base_offset));
+                return Err(format!("the batch at offset {} is corrupt", batch.header().base_offset));
             }
             Err(ParseFault::Incomplete { .. } | ParseFault::Header(HeaderFault::Truncated(_))) => break,
             Err(fault) => return Err(fault.to_string()),
@@ -330,6 +330,6 @@ mod tests {
             assert_eq!(offsets(&whole.expect("they fit")), [5], "{cut}");
         }
         *all.last_mut().expect("bytes") ^= 1;
-        assert_eq!(whole_batches(all.into(), span), Err("the batch at offset 6 is damaged".to_owned()));
+        assert_eq!(whole_batches(all.into(), span), Err("the batch at offset 6 is corrupt".to_owned()));
     }
 }

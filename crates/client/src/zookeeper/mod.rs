@@ -87,7 +87,7 @@ impl ZooKeeper {
                 ended => return ended,
             }
         }
-        Err(first.unwrap_or_else(|| Error::Settings("no server was named".to_owned())))
+        Err(first.unwrap_or_else(|| Error::Settings("no server address was specified".to_owned())))
     }
 
     async fn connect_to(
@@ -105,7 +105,8 @@ impl ZooKeeper {
         put_frame(link.outbox(), |out| request.encode(out));
         let granted = ConnectResponse::decode(&mut link.receive(access.timeout).await?).ok();
         let granted = granted.filter(|granted| granted.timeout_ms > 0);
-        let granted = granted.ok_or_else(|| Error::unfit(to, "it grants no session; check the port"))?;
+        let granted =
+            granted.ok_or_else(|| Error::unfit(to, "the server did not create a session; check the port"))?;
         let mut session = ZooKeeper {
             link,
             id: granted.session_id,
@@ -121,7 +122,11 @@ impl ZooKeeper {
             session.log_in(login).await.map_err(|error| match error {
                 Error::ZooKeeper { code, .. } => Error::unfit(
                     to,
-                    format!("{} cannot log in: the server refuses ({})", login.name, code.name()),
+                    format!(
+                        "authentication failed for {}: rejected by the server ({})",
+                        login.name,
+                        code.name()
+                    ),
                 ),
                 error => error,
             })?;
@@ -137,11 +142,12 @@ impl ZooKeeper {
         }
         let challenge = self.sasl(Vec::new()).await?;
         let to = self.link.to.clone();
-        let refused = |reason| Error::unfit(&to, format!("{} cannot log in: {reason}", login.name));
+        let refused =
+            |reason| Error::unfit(&to, format!("authentication failed for {}: {reason}", login.name));
         let (response, proof) = digest_md5::respond(&challenge, &login.name, &login.password)
-            .ok_or_else(|| refused("the server offers no DIGEST-MD5"))?;
+            .ok_or_else(|| refused("the server does not support DIGEST-MD5"))?;
         if self.sasl(response.into_bytes()).await? != proof.as_bytes() {
-            return Err(refused("the password is wrong, or the server doesn't know it"));
+            return Err(refused("invalid username or password"));
         }
         Ok(())
     }
@@ -171,7 +177,7 @@ impl ZooKeeper {
             match tokio::time::timeout_at(self.last_sent + self.ping_interval, self.receive(silence)).await {
                 Ok(reply) => drop(reply?),
                 Err(_) if self.last_heard + silence < self.last_sent => {
-                    return Err(self.link.lost("the server answers no ping"));
+                    return Err(self.link.lost("the server does not respond to pings"));
                 }
                 Err(_) => drop(self.send(&Request::Ping)),
             }
@@ -218,7 +224,7 @@ impl ZooKeeper {
                     Response::decode(request.op_code().code(), &mut body).map_err(|_| self.strange())
                 }
                 ErrorCode::ConnectionLoss | ErrorCode::SessionExpired => {
-                    Err(self.link.lost("the session is over"))
+                    Err(self.link.lost("the session is closed"))
                 }
                 code => Err(Error::ZooKeeper { path: path.to_owned(), code }),
             };
@@ -234,7 +240,7 @@ impl ZooKeeper {
             let event = WatcherEvent::decode(&mut frame).map_err(|_| self.strange())?;
             let kind = EventType::from_code(event.event_type).ok_or_else(|| self.strange())?;
             if self.events.len() >= EVENTS_MAX {
-                return Err(self.link.lost(format!("more than {EVENTS_MAX} events wait")));
+                return Err(self.link.lost(format!("more than {EVENTS_MAX} watch events are queued")));
             }
             self.events.push_back(Event { kind, path: self.within(&event.path) });
         }
@@ -254,7 +260,7 @@ impl ZooKeeper {
     }
 
     fn strange(&self) -> Error {
-        Error::unfit(&self.link.to, "the answer is none of ZooKeeper's protocol")
+        Error::unfit(&self.link.to, "invalid ZooKeeper response")
     }
 }
 

@@ -29,7 +29,7 @@ struct Line {
 
 pub(crate) async fn run(context: &mut Context) -> Result<(), Failure> {
     if context.is_shell {
-        return Err(Failure::Usage("this is the shell already".to_owned()));
+        return Err(Failure::Usage("already in the shell".to_owned()));
     }
     context.is_shell = true;
     if terminal::is_there() {
@@ -40,7 +40,7 @@ pub(crate) async fn run(context: &mut Context) -> Result<(), Failure> {
 }
 
 async fn converse(context: &mut Context) {
-    prompt("`help` lists the commands, Tab completes, Ctrl-D ends.\n");
+    prompt("`help` lists the commands, Tab completes, Ctrl-D exits.\n");
     let mut editor = Editor::default();
     while let Some(line) = typed_line(&mut editor, context).await.filter(|line| !is_end(line)) {
         if let Some(Err(failure)) = until_interrupted(obey(&line, context)).await {
@@ -76,7 +76,7 @@ async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
         && !matches!(verb, Verb::Any(Known::Shell(_)))
     {
         return Err(Failure::Usage(
-            "a shell stays with its cluster; give these flags to `zoolog shell`".to_owned(),
+            "connection flags cannot change within a shell; pass them to `zoolog shell`".to_owned(),
         ));
     }
     if verb.uses_session() {
@@ -105,7 +105,7 @@ async fn beside<T>(session: &mut Option<ZooKeeper>, work: impl Future<Output = T
     if let Some(living) = session {
         tokio::select! {
             biased;
-            error = keep_alive(living) => note(&format!("{error}; the session's ephemeral znodes go with it")),
+            error = keep_alive(living) => note(&format!("{error}; the session's ephemeral znodes will be deleted")),
             done = &mut work => return done,
         }
         *session = None;

@@ -18,7 +18,7 @@ pub(super) fn split(line: &str) -> Result<Vec<String>, &'static str> {
         }
     }
     words.extend(word);
-    if quote.is_some() { Err("a quote is not closed") } else { Ok(words) }
+    if quote.is_some() { Err("unterminated quote") } else { Ok(words) }
 }
 
 #[cfg(test)]

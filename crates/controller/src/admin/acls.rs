@@ -143,7 +143,7 @@ impl Controller {
             let found = coordinator.get(&path).await?;
             let data = found.as_ref().and_then(|(data, _)| data.as_deref()).unwrap_or_default();
             let known = payload::decode(data).map_err(|error| {
-                AdminError::InvalidRequest(format!("{path} must be mended or deleted first: {error}"))
+                AdminError::InvalidRequest(format!("{path} must be corrected or deleted first: {error}"))
             })?;
             let mut wanted = known.clone();
             change(&mut wanted);

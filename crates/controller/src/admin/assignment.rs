@@ -92,7 +92,7 @@ pub(crate) fn check(
         let distinct: BTreeSet<_> = replicas.iter().collect();
         if distinct.len() != replicas.len() {
             return refuse(format!(
-                "The manual partition assignment of partition {index} names a broker twice."
+                "The manual partition assignment of partition {index} includes a broker more than once."
             ));
         }
         if let Some(unknown) = replicas.iter().find(|id| !view.knows_broker(**id)) {

@@ -24,7 +24,7 @@ impl Controller {
         }
         if view.brokers.contains_key(&id) {
             return Err(AdminError::InvalidRequest(format!(
-                "Broker {id} is alive and would register again at once; stop it first."
+                "Broker {id} is running and would register again; stop it first."
             )));
         }
         Ok(())
@@ -80,7 +80,9 @@ impl Controller {
             }
             coordinator.sync().await?;
         }
-        Err(AdminError::Unavailable("the assignment of the znode log changes all the time".to_owned()))
+        Err(AdminError::Unavailable(
+            "the assignment of __znodes is being modified concurrently; try again".to_owned(),
+        ))
     }
 }
 

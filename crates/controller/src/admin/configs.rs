@@ -144,7 +144,7 @@ impl Controller {
             ConfigResource::Group(name) => {
                 if name.is_empty() {
                     return Err(AdminError::InvalidRequest(format!(
-                        "{name:?} is no name that a group's settings can be kept under"
+                        "invalid group name {name:?} for a group configuration"
                     )));
                 }
                 let entity = format!("groups/{}", layout::group_entity(name));
@@ -168,7 +168,7 @@ impl Controller {
 fn subscription(view: &ClusterView, name: &str) -> Result<Arc<ConfigMap>, AdminError> {
     if name.is_empty() || name.contains('/') || !tree::is_valid_path(&format!("/{name}")) {
         return Err(AdminError::InvalidRequest(format!(
-            "{name:?} is no name for a subscription to client metrics: it must be that of a znode, not empty and without a slash"
+            "invalid client metrics subscription name {name:?}: it must be a valid, non-empty znode name without a slash"
         )));
     }
     Ok(view.client_metrics.get(name).cloned().unwrap_or_default())

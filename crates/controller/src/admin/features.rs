@@ -35,7 +35,10 @@ impl Controller {
     ) -> Result<(), AdminError> {
         let mut names = HashSet::new();
         if let Some(twice) = updates.iter().find(|update| !names.insert(&update.name)) {
-            return Err(AdminError::InvalidRequest(format!("The feature {} is named twice.", twice.name)));
+            return Err(AdminError::InvalidRequest(format!(
+                "The feature {} is specified more than once.",
+                twice.name
+            )));
         }
         let coordinator = self.coordinator()?;
         for _ in 0..ATTEMPTS_MAX {
@@ -43,8 +46,8 @@ impl Controller {
             let found = coordinator.get(FEATURES).await?;
             let before = match found.as_ref().and_then(|(data, _)| data.as_deref()) {
                 None | Some([]) => FeatureLevels::default(),
-                Some(data) => layout::decode("levels of features", FEATURES, data)
-                    .map_err(|error| AdminError::InvalidRequest(format!("{error}; mend or delete it")))?,
+                Some(data) => layout::decode("feature level data", FEATURES, data)
+                    .map_err(|error| AdminError::InvalidRequest(format!("{error}; correct or delete it")))?,
             };
             let mut after = before.clone();
             for update in updates {
@@ -70,7 +73,9 @@ impl Controller {
                 },
             }
         }
-        Err(AdminError::Unavailable(format!("the znode {FEATURES} changes all the time")))
+        Err(AdminError::Unavailable(format!(
+            "the znode {FEATURES} is being modified concurrently; try again"
+        )))
     }
 }
 
@@ -78,10 +83,16 @@ fn check(update: &FeatureUpdate, current: i16) -> Result<(), AdminError> {
     let FeatureUpdate { name, level, is_downgrade } = update;
     let reason = match SUPPORTED.iter().find(|(known, _)| known == name) {
         // What somebody else has written there can be taken out.
-        None if *level != 0 => format!("The features are {}.", SUPPORTED.map(|(name, _)| name).join(", ")),
-        Some((_, highest)) if !(0..=*highest).contains(level) => format!("Its levels are 0 to {highest}."),
-        _ if *level < current && !is_downgrade => format!("It has level {current}; ask for a downgrade."),
-        _ if *level > current && *is_downgrade => format!("It has level {current}; ask for an upgrade."),
+        None if *level != 0 => format!("Supported features: {}.", SUPPORTED.map(|(name, _)| name).join(", ")),
+        Some((_, highest)) if !(0..=*highest).contains(level) => {
+            format!("Supported levels are 0 to {highest}.")
+        }
+        _ if *level < current && !is_downgrade => {
+            format!("The current level is {current}; request a downgrade.")
+        }
+        _ if *level > current && *is_downgrade => {
+            format!("The current level is {current}; request an upgrade.")
+        }
         _ => return Ok(()),
     };
     Err(AdminError::InvalidUpdateVersion(format!(

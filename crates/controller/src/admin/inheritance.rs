@@ -42,12 +42,12 @@ impl Controller {
         let is_registered = |view: &Arc<ClusterView>| view.brokers.contains_key(&former);
         if is_registered(&self.view()) {
             tracing::info!(
-                "broker {former}, whose data this one has, is still registered; waiting for its session to end"
+                "broker {former}, the previous owner of this data, is still registered; waiting for its session to expire"
             );
         }
         if self.wait_until(patience, |view| !is_registered(view)).await.is_err() {
             tracing::warn!(
-                "broker {former} lives, so its partitions stay there, and their copies in this broker's folders are strays"
+                "broker {former} is running and keeps its partitions; their directories on this broker are strays"
             );
             return Ok(0);
         }
@@ -58,7 +58,7 @@ impl Controller {
             let open = heirlooms(&view, former, held);
             if open.is_empty() {
                 if let Err(error) = self.forget_broker(former, ATTEMPT_WAIT_MS).await {
-                    tracing::debug!(%error, "broker {former} stays on record");
+                    tracing::debug!(%error, "cannot unregister broker {former}");
                 }
                 return Ok(inherited.len());
             }
@@ -75,7 +75,7 @@ impl Controller {
             }
         }
         Err(AdminError::Unavailable(format!(
-            "the partitions of broker {former} are being changed all the time, so that this one can't take them over"
+            "cannot reassign the partitions of broker {former} to this broker: they are being modified concurrently"
         )))
     }
 

@@ -22,9 +22,9 @@ impl Controller {
                     (if data.is_empty() { 0 } else { next_start(&data)? }, Some(stat.version))
                 }
             };
-            let end = start.checked_add(BLOCK - 1).ok_or_else(|| {
-                AdminError::InvalidRequest("all producer ids have been given out".to_owned())
-            })?;
+            let end = start
+                .checked_add(BLOCK - 1)
+                .ok_or_else(|| AdminError::InvalidRequest("producer IDs are exhausted".to_owned()))?;
             let block = ProducerIdBlock {
                 version: 1,
                 broker: self.node_id(),
@@ -54,7 +54,7 @@ fn next_start(data: &[u8]) -> Result<i64, AdminError> {
     let block: ProducerIdBlock = layout::decode("producer id block", PRODUCER_ID_BLOCK, data)
         .map_err(|error| damaged(error.to_string()))?;
     let end: i64 = block.block_end.parse().map_err(|_| {
-        damaged(format!("the znode {PRODUCER_ID_BLOCK} has no number as block_end: {:?}", block.block_end))
+        damaged(format!("block_end in the znode {PRODUCER_ID_BLOCK} is not a number: {:?}", block.block_end))
     })?;
-    end.checked_add(1).ok_or_else(|| damaged("all producer ids have been given out".to_owned()))
+    end.checked_add(1).ok_or_else(|| damaged("producer IDs are exhausted".to_owned()))
 }

@@ -110,7 +110,9 @@ impl Stored {
             // It may hold a user's passwords, too, so that it is not to be written over.
             Some(data) => match layout::decode::<ConfigEntity>("configuration", &path, &data) {
                 Ok(entity) => entity.config,
-                Err(error) => return Err(AdminError::InvalidRequest(format!("{error}; mend or delete it"))),
+                Err(error) => {
+                    return Err(AdminError::InvalidRequest(format!("{error}; correct or delete it")));
+                }
             },
             None => ConfigMap::new(),
         };

@@ -164,7 +164,7 @@ impl Controller {
             coordinator.sync().await?;
         }
         Err(AdminError::Unavailable(format!(
-            "the assignment of {topic} is being changed by others; try again"
+            "the assignment of {topic} is being modified concurrently; try again"
         )))
     }
 }
@@ -207,7 +207,7 @@ fn judge(
     }
     if &**name == ensemble::ZNODES_TOPIC {
         return Err(AdminError::InvalidReplicaAssignment(format!(
-            "The topic {name} is the znode log, which every node has."
+            "The topic {name} is the znode log, which is replicated to every node and cannot be reassigned."
         )));
     }
     if view.deleting.contains(name) {

@@ -164,7 +164,7 @@ impl Controller {
         }
         if count > PARTITIONS_MAX {
             return refuse(format!(
-                "A topic can have at most {PARTITIONS_MAX} partitions, {count} were asked for."
+                "A topic can have at most {PARTITIONS_MAX} partitions, but {count} were requested."
             ));
         }
         let factor = topic.partitions.first().map_or(1, |partition| partition.target_replicas().len());
@@ -203,9 +203,8 @@ impl Controller {
         let mut assignment: TopicAssignment =
             layout::decode("topic assignment", &path, &data.unwrap_or_default())
                 .map_err(|error| AdminError::InvalidRequest(error.to_string()))?;
-        let changed = || {
-            AdminError::InvalidRequest(format!("The topic {name} was changed at the same time; try again."))
-        };
+        let changed =
+            || AdminError::InvalidRequest(format!("The topic {name} was modified concurrently; try again."));
         if !grow(&mut assignment, added) {
             return Err(changed());
         }
@@ -239,7 +238,7 @@ impl Controller {
         }
         if count > PARTITIONS_MAX {
             return Err(AdminError::InvalidPartitions(format!(
-                "A topic can have at most {PARTITIONS_MAX} partitions, {count} were asked for."
+                "A topic can have at most {PARTITIONS_MAX} partitions, but {count} were requested."
             )));
         }
         let factor = match topic.replication_factor {

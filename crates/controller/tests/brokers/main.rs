@@ -42,7 +42,7 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         let config = EnsembleConfig::new(dir.path().to_owned(), 0, uuid::Uuid::from_u128(9));
         let running = RunningEnsemble::start(World::system(), config, None).expect("the node starts");
-        running.ensemble().serving().await.expect("the node serves");
+        running.ensemble().serving().await.expect("the node is serving requests");
         let client = EmbeddedClient::connect(running.ensemble(), 18_000).await.expect("a session opens");
         Cluster { _dir: dir, running, client }
     }

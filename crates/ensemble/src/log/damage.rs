@@ -72,19 +72,20 @@ pub(crate) fn judge(
     let what = match examined.damage() {
         Some(damage) => damage.to_string(),
         None if is_lost => format!(
-            "the log ends at offset {end}, but was flushed up to {}, as its snapshots and .zoolog_flushed say",
+            "the log ends at offset {end}, but was flushed up to {} according to its snapshots and .zoolog_flushed",
             known.flushed
         ),
-        None => format!("an earlier start has cut off everything from offset {end} on"),
+        None => format!("a previous start truncated the log to offset {end}"),
     };
     let rest = match behind.batches {
-        0 => "no whole transaction lies behind that".to_owned(),
-        count => format!("{count} whole transactions lie behind that, up to offset {}", behind.next_offset),
+        0 => "no intact transaction follows".to_owned(),
+        count => format!("{count} intact transactions follow, up to offset {}", behind.next_offset),
     };
     let message = format!(
-        "__znodes lost entries that were flushed, and this node is the only voter, so no other node has them: {what}; {rest}. \
-         Nothing was changed. Mend the file, or restore the folder from a backup. To go on without everything from offset {end} on, \
-         create the empty file {} and start again; what is cut off then stays in the folder under the ending .damaged",
+        "__znodes lost entries that were flushed, and this node is the only voter, so no other node has \
+         them: {what}; {rest}. Nothing was changed. Repair the file, or restore the directory from a \
+         backup. To accept the loss of offset {end} and later, create the empty file {} and restart; \
+         the truncated data is kept in files with the suffix .damaged",
         acceptance.display()
     );
     Err(io::Error::new(io::ErrorKind::InvalidData, message))

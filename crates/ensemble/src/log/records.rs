@@ -233,7 +233,7 @@ pub(crate) fn decode_snapshot_record(record: &RecordView<'_>) -> Result<Snapshot
         }));
     }
     if fields.op != "node" {
-        return Err(fields.fault(format!("{:?} is no operation of a snapshot", fields.op)));
+        return Err(fields.fault(format!("invalid snapshot operation {:?}", fields.op)));
     }
     Ok(SnapshotRecord::Node(NodeImage {
         path: fields.path()?,
@@ -277,7 +277,7 @@ pub(crate) fn decode_txn(batch: &Batch, memory: &mut DecodeMemory) -> Result<Opt
         if txn.changes.is_empty() {
             txn.session = fields.session.map(parse_session).transpose().map_err(|what| fields.fault(what))?;
             let unnamed = |text| {
-                fields.fault(format!("{:?} names no forwarded request", String::from_utf8_lossy(text)))
+                fields.fault(format!("invalid forwarded request ID {:?}", String::from_utf8_lossy(text)))
             };
             origin =
                 fields.from.map(|text| origin_text.read(text).ok_or_else(|| unnamed(text))).transpose()?;
@@ -376,7 +376,7 @@ fn parse_session(text: &[u8]) -> Result<SessionId, String> {
     let digits = text.strip_prefix(b"0x").filter(|digits| (1..=16).contains(&digits.len()));
     let add = |id: i64, digit: &u8| Some(id << 4 | i64::from(char::from(*digit).to_digit(16)?));
     let id = digits.and_then(|digits| digits.iter().try_fold(0, add));
-    id.map(SessionId).ok_or_else(|| format!("{:?} is no session id", String::from_utf8_lossy(text)))
+    id.map(SessionId).ok_or_else(|| format!("invalid session ID {:?}", String::from_utf8_lossy(text)))
 }
 
 /// `scheme:id:perms` entries with `,` between them; `,` and `\` of an id are escaped with `\`.
@@ -420,8 +420,8 @@ pub(super) fn parse_acl(text: &str) -> Result<AclList, String> {
 
 fn parse_acl_entry(text: &str) -> Result<Acl, String> {
     let parts = text.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
-    let (scheme, (id, perms)) = parts.ok_or_else(|| format!("{text:?} is no ACL entry"))?;
-    let perms: Perms = perms.parse().map_err(|error| format!("{text:?} is no ACL entry: {error}"))?;
+    let (scheme, (id, perms)) = parts.ok_or_else(|| format!("invalid ACL entry {text:?}"))?;
+    let perms: Perms = perms.parse().map_err(|error| format!("invalid ACL entry {text:?}: {error}"))?;
     Ok(Acl::new(perms, scheme, id))
 }
 
@@ -447,7 +447,7 @@ impl<'a> Fields<'a> {
     #[inline(always)]
     pub(super) fn of(record: &RecordView<'a>) -> Result<Fields<'a>, RecordFault> {
         let fault = |what: &str| RecordFault { offset: record.offset, what: what.to_owned() };
-        let text = |bytes: &'a [u8]| text::utf8(bytes).ok_or_else(|| fault("a text is not UTF-8"));
+        let text = |bytes: &'a [u8]| text::utf8(bytes).ok_or_else(|| fault("a string is not valid UTF-8"));
         let mut fields = Fields {
             offset: record.offset,
             key: text(record.key.ok_or_else(|| fault("the key is missing"))?)?,
@@ -518,14 +518,14 @@ impl<'a> Fields<'a> {
                 Change::OpenSession { id: self.session_id()?, timeout_ms, password_sha256 }
             }
             "close" => Change::CloseSession { id: self.session_id()? },
-            other => return Err(self.fault(format!("{other:?} is no operation that this version knows"))),
+            other => return Err(self.fault(format!("unknown operation {other:?}"))),
         })
     }
 
     #[inline(always)]
     fn path(&self) -> Result<ZnodePath, RecordFault> {
         if !self.key.starts_with('/') {
-            return Err(self.fault(format!("{:?} is no path", self.key)));
+            return Err(self.fault(format!("invalid path {:?}", self.key)));
         }
         Ok(ZnodePath::from(self.key))
     }
@@ -552,7 +552,7 @@ impl<'a> Fields<'a> {
             Some("container") => Ok(Owner::Container),
             Some(text) => match text.strip_prefix("ttl:") {
                 Some(ttl) => {
-                    ttl.parse().map(Owner::Ttl).map_err(|_| self.fault(format!("{text:?} is no TTL")))
+                    ttl.parse().map(Owner::Ttl).map_err(|_| self.fault(format!("invalid TTL {text:?}")))
                 }
                 None => parse_session(text.as_bytes()).map(Owner::Session).map_err(|what| self.fault(what)),
             },
@@ -561,7 +561,7 @@ impl<'a> Fields<'a> {
 
     fn version(&self) -> Result<i32, RecordFault> {
         let version = self.version.and_then(text::decimal).and_then(|number| i32::try_from(number).ok());
-        version.ok_or_else(|| self.fault("the version header is missing or no number".to_owned()))
+        version.ok_or_else(|| self.fault("the version header is missing or not a number".to_owned()))
     }
 
     pub(super) fn stat(&self) -> Result<RawStat, RecordFault> {
@@ -570,7 +570,7 @@ impl<'a> Fields<'a> {
         for part in text.split(',') {
             let pair =
                 part.split_once('=').and_then(|(name, value)| Some((name, value.parse::<i64>().ok()?)));
-            let (name, value) = pair.ok_or_else(|| self.fault(format!("{part:?} is no part of a stat")))?;
+            let (name, value) = pair.ok_or_else(|| self.fault(format!("invalid stat field {part:?}")))?;
             match name {
                 "czxid" => stat.czxid = Zxid(value),
                 "mzxid" => stat.mzxid = Zxid(value),
@@ -580,7 +580,7 @@ impl<'a> Fields<'a> {
                 "version" => stat.version = value as i32,
                 "cversion" => stat.cversion = value as i32,
                 "aversion" => stat.aversion = value as i32,
-                _ => return Err(self.fault(format!("{name:?} is no part of a stat"))),
+                _ => return Err(self.fault(format!("unknown stat field {name:?}"))),
             }
         }
         Ok(stat)
@@ -593,7 +593,7 @@ impl<'a> Fields<'a> {
 
     fn session_value(&self) -> Result<(i32, PasswordDigest), RecordFault> {
         let value = self.value.and_then(|value| std::str::from_utf8(value).ok()).unwrap_or_default();
-        parse_session_value(value).ok_or_else(|| self.fault(format!("{value:?} describes no session")))
+        parse_session_value(value).ok_or_else(|| self.fault(format!("invalid session record {value:?}")))
     }
 }
 
@@ -685,7 +685,7 @@ mod tests {
         for (key, headers) in [
             (None, vec![]),
             (Some(&b"/a"[..]), vec![]),
-            (Some(b"no path"), vec![("op", "create")]),
+            (Some(b"invalid path"), vec![("op", "create")]),
             (Some(b"/a"), vec![("op", "set")]),
             (Some(b"/a"), vec![("op", "set"), ("version", "x")]),
             (Some(b"/a"), vec![("op", "create"), ("acl", "nonsense")]),

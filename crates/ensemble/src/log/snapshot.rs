@@ -85,7 +85,7 @@ impl SnapshotFile {
         path: &Path,
         visit: impl FnMut(SnapshotRecord) -> io::Result<()>,
     ) -> io::Result<SnapshotFile> {
-        let end = end_of(path).ok_or_else(|| invalid(path, "its name is no snapshot's"))?;
+        let end = end_of(path).ok_or_else(|| invalid(path, "invalid snapshot file name"))?;
         SnapshotFile::load_as(disk, path, end, visit)
     }
 
@@ -116,7 +116,7 @@ impl SnapshotFile {
             if batch.header().is_control() {
                 declared = Some(
                     declared_summary(batch, end, &mut scratch)
-                        .ok_or_else(|| invalid(path, "its header is damaged"))?,
+                        .ok_or_else(|| invalid(path, "its header is corrupt"))?,
                 );
                 return Ok(());
             }
@@ -134,7 +134,10 @@ impl SnapshotFile {
                 snapshot.secrecy = summary.secrecy;
                 Ok(snapshot)
             }
-            _ => Err(invalid(path, &format!("it holds {found} records, its header says {declared:?}"))),
+            _ => Err(invalid(
+                path,
+                &format!("it contains {found} records, but its header declares {declared:?}"),
+            )),
         }
     }
 
@@ -151,7 +154,7 @@ impl SnapshotFile {
                 None => HEADER_SIZE,
             };
             if needed > BATCH_BYTES_MAX {
-                return Err(invalid(&self.path, "a batch is larger than any can be"));
+                return Err(invalid(&self.path, "a batch exceeds the maximum size"));
             }
             if buffer.len() < needed {
                 let more = LOAD_BYTES.max(needed - buffer.len()).min((self.size - filled_to) as usize);
@@ -262,7 +265,7 @@ impl Drop for Part<'_> {
             return;
         }
         if let Err(error) = self.disk.remove_file(&self.path) {
-            tracing::warn!(file = %self.path.display(), %error, "an unfinished snapshot can't be removed; the next start tries again");
+            tracing::warn!(file = %self.path.display(), %error, "cannot delete an incomplete snapshot; retrying at the next start");
         }
     }
 }

@@ -80,7 +80,7 @@ impl Upcoming {
             // A disk can lose bits while the node runs, too. The next start cuts the log here and fetches it again.
             if !batch.crc_is_valid() || batch.header().base_offset != end {
                 return Err(format!(
-                    "__znodes is damaged at offset {end}: the batch there has a wrong checksum or another offset"
+                    "__znodes is corrupt at offset {end}: the batch has a wrong checksum or offset"
                 ));
             }
             end = batch.header().next_offset();

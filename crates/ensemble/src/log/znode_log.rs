@@ -105,9 +105,10 @@ impl ZnodeLog {
             Log::examine(options, Trust::Nothing { needed_from: end.offset }).map_err(io::Error::other)?;
         if examined.start_offset() > end.offset && examined.end_offset() >= end.offset {
             let message = format!(
-                "__znodes starts at offset {} but its newest whole snapshot ends at {}; the part between is missing. Nothing was changed. \
-                 If the other nodes have it, give this one an empty data folder; else mend the newest snapshot in {}, or restore that \
-                 folder from a backup",
+                "__znodes starts at offset {} but its newest intact snapshot ends at {}; the offsets in \
+                 between are missing. Nothing was changed. If other nodes have the data, start this \
+                 node with an empty data directory; otherwise repair the newest snapshot in {}, or \
+                 restore that directory from a backup",
                 examined.start_offset(),
                 end.offset,
                 dir.display()
@@ -142,7 +143,7 @@ impl ZnodeLog {
             tracing::error!(
                 end = znode_log.end(),
                 flushed,
-                "__znodes lost entries that were flushed; they are fetched again"
+                "__znodes lost entries that were flushed; fetching them from the leader"
             );
             znode_log.note_damage()?;
         }
@@ -155,7 +156,7 @@ impl ZnodeLog {
         if let Verdict::Accepted(acceptance) = verdict {
             tracing::warn!(
                 end = znode_log.end(),
-                "__znodes goes on without what it lost, as the operator said"
+                "continuing without the lost __znodes entries, as the operator confirmed"
             );
             znode_log.forget_damage()?;
             znode_log.world.disk.remove_file(&acceptance)?;
@@ -260,7 +261,7 @@ impl ZnodeLog {
                 }
             }
             if offset == from {
-                return Err(io::Error::other(format!("nothing can be read at offset {offset} of __znodes")));
+                return Err(io::Error::other(format!("cannot read offset {offset} of __znodes")));
             }
         }
         Ok(found)
@@ -381,7 +382,7 @@ impl ZnodeLog {
         let mut from = offset;
         if offset < start {
             let head = self.head_before(start);
-            let head = head.ok_or_else(|| io::Error::other("the head of __znodes is missing"))?;
+            let head = head.ok_or_else(|| io::Error::other("the snapshot of __znodes is missing"))?;
             let now = self.world.clock.monotonic_ms();
             if let Some(bytes) = head.read(offset, max_bytes, at_least_one, now)? {
                 return Ok(vec![bytes]);
@@ -484,8 +485,8 @@ fn noted_flushed(disk: &dyn Disk, dir: &Path) -> io::Result<Option<i64>> {
     let noted = std::str::from_utf8(&content).ok().and_then(|text| text.trim().parse().ok());
     let unreadable = || {
         let message = format!(
-            "{} holds no offset; the disk lost bits of it. Delete it and start again: damage to what was flushed last is then taken for \
-             a torn write",
+            "{} is corrupt: it contains no valid offset. Delete it and restart; corruption in the most \
+             recently flushed entries will then be treated as a torn write",
             mark.display()
         );
         io::Error::new(io::ErrorKind::InvalidData, message)
@@ -517,7 +518,7 @@ fn find_snapshots(
         match loaded {
             Ok(snapshot) => found.whole.push(Arc::new(snapshot)),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!(%error, "a snapshot of __znodes is damaged; the disk loses data");
+                tracing::error!(%error, "a snapshot of __znodes is corrupt; check the disk");
                 found.damaged.push(path);
             }
             Err(error) => return Err(error),

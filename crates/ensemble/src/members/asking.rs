@@ -26,7 +26,7 @@ impl Ensemble {
     /// Changes the members of the ensemble, as ZooKeeper's operation reconfig does. Returns once this node's `/zookeeper/config` shows them.
     pub async fn reconfigure(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
         if let Err(reason) = self.cluster_level().require(ClusterLevel::TRANSACTIONS, "Reconfigs") {
-            tracing::warn!("a reconfig is refused. {reason}");
+            tracing::warn!("reconfig rejected. {reason}");
             return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
         }
         let core = &self.core;
@@ -77,7 +77,7 @@ async fn ask_leader(
         Ok(Response::Envelope(EnvelopeResponse { response_data: Some(data), .. })) => data,
         Ok(_) => return Err(ReconfigError::Unknown),
         Err(error) => {
-            tracing::info!(%error, "the leader did not answer a reconfig");
+            tracing::info!(%error, "the leader did not respond to a reconfig request");
             return Err(ReconfigError::Unknown);
         }
     };

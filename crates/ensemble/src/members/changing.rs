@@ -36,10 +36,10 @@ pub(crate) struct Changing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReconfigError {
     /// It was refused, and nothing has changed.
-    #[error("the reconfig is refused: {0:?}")]
+    #[error("reconfig rejected: {0:?}")]
     Refused(ErrorCode),
     /// The node doesn't serve, or the leader was lost on the way. `/zookeeper/config` says how far it came.
-    #[error("it is not known whether the members have changed")]
+    #[error("the outcome of the membership change is unknown")]
     Unknown,
 }
 
@@ -73,12 +73,12 @@ pub(crate) async fn change(
     let wanted = match actual.changed(asked) {
         Ok(wanted) => wanted,
         Err(reason) => {
-            tracing::warn!(reason, "a reconfig is refused");
+            tracing::warn!(reason, "reconfig rejected");
             return refuse(ErrorCode::BadArguments);
         }
     };
     if wanted.voters().len() < if membership.standalone { 2 } else { 1 } {
-        tracing::warn!("a reconfig is refused: it leaves too few servers that vote");
+        tracing::warn!("reconfig rejected: too few voters would remain");
         return refuse(ErrorCode::BadArguments);
     }
     if !votes.have_majority(&wanted.voters()) {
@@ -133,11 +133,7 @@ async fn carry_out(core: &Arc<Core>, epoch: i32, wanted: &Members) -> Result<Zxi
                 tokio::time::sleep(PAUSE).await;
             }
             _ => {
-                tracing::warn!(
-                    ?step,
-                    reason = changed.message,
-                    "a reconfig came to a halt; ask for it again"
-                );
+                tracing::warn!(?step, reason = changed.message, "reconfig did not complete; retry it");
                 return Err(ReconfigError::Unknown);
             }
         }

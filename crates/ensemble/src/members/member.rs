@@ -68,7 +68,9 @@ impl Member {
         let servers = parts.next().unwrap_or_default();
         let client = parts.next().filter(|part| !part.is_empty());
         if parts.next().is_some_and(|secure| !secure.is_empty()) {
-            return Err(format!("{FORM}; TLS is not available yet, so there can be no port for it"));
+            return Err(format!(
+                "{FORM}; a TLS client port is not supported in a server entry, use secureClientPort"
+            ));
         }
         let mut hosts = servers.split('|').map(parse_server);
         let (address, election_port, role) = hosts.next().flatten().ok_or_else(form)?;

@@ -13,15 +13,13 @@ impl Members {
         }
         let mut members = self.clone();
         for id in each(asked.leaving_servers.as_deref()) {
-            let id: i64 = id.parse().map_err(|_| format!("{id:?} is no number of a server"))?;
+            let id: i64 = id.parse().map_err(|_| format!("invalid server ID {id:?}"))?;
             members.0.retain(|member, _| i64::from(*member) != id);
         }
         for line in each(asked.joining_servers.as_deref()) {
             let (id, member) = parse_line(line)?;
             if member.client_port.is_none() {
-                return Err(format!(
-                    "{line} lacks the port for clients, as in host:port:electionPort;clientPort"
-                ));
+                return Err(format!("{line} has no client port; expected host:port:electionPort;clientPort"));
             }
             members.0.remove(&id);
             members.check_addresses(id, &member)?;
@@ -37,7 +35,7 @@ impl Members {
         let mut members = Members::default();
         for line in lines.filter(|line| !line.starts_with("version=")) {
             if !line.starts_with("server.") {
-                return Err(format!("{line} is no line server.N"));
+                return Err(format!("{line} is not a server.N entry"));
             }
             let (id, member) = parse_line(line)?;
             members.0.insert(id, member);
@@ -63,11 +61,11 @@ fn each(list: Option<&str>) -> impl Iterator<Item = &str> {
 
 /// Reads `server.N=host:port:electionPort...`; the word before the number may be missing.
 fn parse_line(line: &str) -> Result<(i32, Member), String> {
-    let (key, value) = line.split_once('=').ok_or_else(|| format!("{line:?} is no line server.N=..."))?;
+    let (key, value) =
+        line.split_once('=').ok_or_else(|| format!("invalid entry {line:?}; expected server.N=..."))?;
     let id = key.rsplit('.').next().unwrap_or_default().trim();
-    let id: i32 =
-        id.parse().ok().filter(|id| *id >= 0).ok_or_else(|| format!("{id:?} is no number of a server"))?;
-    let member = Member::parse(value.trim()).map_err(|allowed| format!("{line}: a line is {allowed}"))?;
+    let id: i32 = id.parse().ok().filter(|id| *id >= 0).ok_or_else(|| format!("invalid server ID {id:?}"))?;
+    let member = Member::parse(value.trim()).map_err(|allowed| format!("{line}: expected {allowed}"))?;
     if member.address.port == member.election_port {
         return Err(format!("{line}: the first two ports must not be the same"));
     }
@@ -130,11 +128,11 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_told() {
         for (joining, leaving, part) in [
-            ("some thing", "", "no line server.N"),
+            ("some thing", "", "server.N"),
             ("server.x=a:1:2;3", "", "no number"),
             ("server.-1=a:1:2;3", "", "no number"),
             ("server.4=d:1", "", "host:port:electionPort"),
-            ("server.4=d:1:2", "", "port for clients"),
+            ("server.4=d:1:2", "", "no client port"),
             ("server.4=d:1:1;3", "", "must not be the same"),
             ("server.4=b:1:7;3", "", "servers 2 and 4 have the same address, b:1"),
             ("server.4=d:1:2;d:3,server.5=d:3:4;5", "", "the same address, d:3"),

@@ -45,8 +45,8 @@ pub(crate) fn compare(core: &Core) {
         tracing::warn!(
             ?named,
             ?voters,
-            "the lines server.N of this server name other voters than the ensemble has by reconfig. They have no effect, but a server that has \
-             lost its disk finds the others by them: write down what /zookeeper/config says"
+            "the server.N entries differ from the voters set by reconfig. They are used only to find \
+             the ensemble after a disk loss; update them to match /zookeeper/config"
         );
     }
 }
@@ -64,7 +64,7 @@ pub(crate) async fn tell_alone(core: &Arc<Core>, epoch: i32) -> bool {
     let told = core.decide(epoch, &Request::Configure { members: text.as_str().into() }).await;
     if told.is_ok() {
         let members = text.trim_end().replace('\n', ", ");
-        tracing::info!(members, "the members of the ensemble have changed");
+        tracing::info!(members, "ensemble membership changed");
     }
     told.is_ok()
 }

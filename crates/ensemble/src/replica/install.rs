@@ -40,12 +40,12 @@ pub(crate) fn judge(
     disk: &dyn Disk,
     receiver: &SnapshotReceiver,
 ) -> Result<Option<(SnapshotFile, Restored)>, String> {
-    let kept = |error: io::Error| format!("keeping a received snapshot: {error}");
+    let kept = |error: io::Error| format!("storing a received snapshot: {error}");
     receiver.sync().map_err(kept)?;
     let (snapshot, tree) = match load(disk, receiver) {
         Ok(loaded) => loaded,
         Err(error) => {
-            tracing::warn!(%error, "a received snapshot can't be used; it is fetched again");
+            tracing::warn!(%error, "a received snapshot is unusable; fetching it again");
             receiver.discard(disk).map_err(|error| format!("removing a bad snapshot: {error}"))?;
             return Ok(None);
         }

@@ -312,11 +312,11 @@ impl Replica {
         error: ErrorCode,
     ) -> Result<(), String> {
         if error != ErrorCode::INCONSISTENT_CLUSTER_ID {
-            tracing::debug!(?peer, ?error, "a request of the quorum was refused");
+            tracing::debug!(?peer, ?error, "a quorum request was rejected");
             return Ok(());
         }
         let own = self.cluster_id().unwrap_or_default();
-        tracing::warn!(?peer, cluster = own, "another node belongs to another cluster");
+        tracing::warn!(?peer, cluster = own, "a peer has a different cluster ID");
         let links = &mut consensus.links;
         links.strangers.insert(peer);
         let voters = consensus.quorum.voters();
@@ -325,8 +325,8 @@ impl Replica {
             return Ok(());
         }
         Err(format!(
-            "this node's data belongs to cluster {own}, but the others belong to another one; give it the right voters or \
-             empty its data folder"
+            "this node's data belongs to cluster {own}, but its peers have a different cluster ID; \
+             correct the voter list or empty this node's data directory"
         ))
     }
 }
@@ -348,7 +348,7 @@ impl Turn<'_> {
         let (mut answer, batches) = match answer {
             Ok(Ok(Taken { answer, batches: Some(batches) })) => (answer, batches),
             Ok(Ok(Taken { batches: None, .. })) => {
-                tracing::warn!(?to, "a fetch of __znodes brought damaged batches; it is tried again");
+                tracing::warn!(?to, "fetched corrupt batches of __znodes; retrying");
                 return Ok(failed(Failure::Lost));
             }
             Ok(Err(error)) => {
@@ -357,7 +357,7 @@ impl Turn<'_> {
             }
             Err(CallError::Refused(_)) => return Ok(failed(Failure::Refused)),
             Err(error) => {
-                tracing::debug!(?to, %error, "a request of the quorum got no answer");
+                tracing::debug!(?to, %error, "no response to a quorum request");
                 return Ok(failed(Failure::Lost));
             }
         };
@@ -435,7 +435,7 @@ mod tests {
         let (replica, log) = replica(dir.path(), true);
         let mut turn = replica.turn(&log);
         turn.consensus.links.learn([(2, at(2))]);
-        let silence = CallError::Lost { to: at(1), reason: "no response came in time".to_owned() };
+        let silence = CallError::Lost { to: at(1), reason: "the request timed out".to_owned() };
         let ended = Ended { to: Peer::Node(2), at: at(1), correlation: u64::MAX, answer: Err(silence) };
         turn.heard(ended).unwrap();
         drop(turn);

@@ -144,7 +144,7 @@ impl<'a> Turn<'a> {
             Action::InstallSnapshot(id) => {
                 let receiver = consensus.receiver.take().filter(|receiver| receiver.id == id);
                 return receiver.map(|receiver| Some(News::StartsOver(receiver))).ok_or_else(|| {
-                    format!("the quorum wants a snapshot at {} that was not fetched", id.offset)
+                    format!("the quorum requires a snapshot at {} that was not fetched", id.offset)
                 });
             }
             Action::HighWatermark(offset) => {
@@ -161,8 +161,8 @@ impl<'a> Turn<'a> {
             Action::Renewed { voters } => {
                 tracing::warn!(
                     ?voters,
-                    "these servers came with other disks than the log knows, and everybody agreed to go on with this one's data; what only their \
-                     former disks held is lost"
+                    "these voters rejoined with new disks, and all voters agreed to continue with this \
+                     node's data; data stored only on their previous disks is lost"
                 );
             }
             Action::LostLeadership { .. } => {

@@ -40,7 +40,7 @@ pub enum Refusal {
     #[error("the session has moved to another connection")]
     SessionMoved,
     /// The node does not lead, or stopped leading while the request was under way: the outcome is unknown.
-    #[error("the node does not serve writes at the moment")]
+    #[error("the node is not currently accepting writes")]
     NotServing,
 }
 

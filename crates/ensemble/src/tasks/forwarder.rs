@@ -119,7 +119,7 @@ async fn next_answer(flights: &mut VecDeque<Flight>) -> Option<(Flight, Option<F
             .filter(|verdicts| !verdicts.error_code.is_error() && verdicts.verdicts.len() == flight.count),
         Ok(_) => None,
         Err(error) => {
-            tracing::debug!(%error, "the leader can't be asked");
+            tracing::debug!(%error, "cannot forward requests to the leader");
             None
         }
     };

@@ -39,7 +39,10 @@ pub(crate) async fn run(core: Arc<Core>) {
         if silent_for <= patience {
             continue;
         }
-        tracing::warn!(silent_for, "no leader has heard of this node for too long; its clients are let go");
+        tracing::warn!(
+            silent_for,
+            "no contact with a quorum leader within the timeout; disconnecting clients"
+        );
         core.order.service().pause();
         core.order.give_up(&core.state);
         // The node's own sessions know when they end; they have no client who could be misled meanwhile.

@@ -75,7 +75,7 @@ fn probe(core: &Arc<Core>, known: &Arc<Mutex<Known>>, node: i32, epoch: i32) {
             return;
         }
         for id in core.state.lost_node(node) {
-            tracing::info!(node, session = %id, "the node's process is gone; its own session ends");
+            tracing::info!(node, session = %id, "a node's process has exited; closing its session");
             core.submit_in_epoch(epoch, &Request::CloseSession { id });
         }
     });

@@ -25,7 +25,7 @@ pub(crate) async fn note_flushed(core: Arc<Core>) {
             Ok(Ok(())) => noted = known,
             Ok(Err(error)) | Err(error) => {
                 // Without the note, damage to what was flushed since looks like a torn write. A disk that fails shows at the log's own flush.
-                tracing::warn!(%error, "what is flushed of __znodes cannot be noted; it is tried again");
+                tracing::warn!(%error, "cannot record the flushed offset of __znodes; retrying");
             }
         }
     }
@@ -56,7 +56,7 @@ pub(crate) async fn settle(core: Arc<Core>) {
             clearing.world.workers.give_memory_back();
         });
         if let Err(error) = cleared.await {
-            tracing::warn!(%error, "what a busy time left in memory can't be cleared away");
+            tracing::warn!(%error, "cannot release unused memory");
         }
     }
 }

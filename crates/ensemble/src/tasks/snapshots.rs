@@ -70,7 +70,7 @@ pub(super) async fn run(core: Arc<Core>) {
 /// Writes one snapshot as of now, unless the newest is of this very moment.
 pub(crate) fn write_snapshot(core: &Core) -> Result<(), String> {
     let Some(mut begun) = core.state.begin_snapshot() else {
-        return Err("a snapshot is under way already".to_owned());
+        return Err("a snapshot is already in progress".to_owned());
     };
     let is_there = core.log.newest_snapshot_file().is_some_and(|newest| newest.end.offset == begun.end);
     let written = if is_there { Ok(()) } else { stream_snapshot(core, &mut begun) };
@@ -94,7 +94,7 @@ fn stream_snapshot(core: &Core, begun: &mut Begun) -> std::io::Result<()> {
     {
         writer.write_batch()?;
         if core.gives_up_snapshots() {
-            return Err(std::io::Error::other("the node stops, or takes over another node's snapshot"));
+            return Err(std::io::Error::other("the node is stopping or installing a snapshot"));
         }
     }
     // A log that ends below a whole snapshot is taken for a damaged one at the next start.

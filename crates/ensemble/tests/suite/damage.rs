@@ -118,8 +118,7 @@ async fn damage_behind_the_newest_snapshot_is_refused_until_it_is_mended() {
     for _ in 0..2 {
         let text = refusal(&config);
         let file = segment(&config).display().to_string();
-        for part in [&file, "from byte", "at offset", "whole transactions lie behind", "Nothing was changed"]
-        {
+        for part in [&file, "at byte", "at offset", "intact transactions follow", "Nothing was changed"] {
             assert!(text.contains(part), "{part:?} is missing in: {text}");
         }
         assert!(files(&folder(&config)) == before, "a file has changed");
@@ -139,7 +138,7 @@ async fn an_operator_can_accept_a_loss() {
     let damaged = std::fs::read(segment(&config)).unwrap();
     let text = refusal(&config);
     let (_, rest) = text.split_once("create the empty file ").unwrap();
-    let acceptance = Path::new(rest.split_once(" and start again").unwrap().0);
+    let acceptance = Path::new(rest.split_once(" and restart").unwrap().0);
     std::fs::write(acceptance, "").unwrap();
     for _ in 0..2 {
         let (node, client) = serving(&config).await;

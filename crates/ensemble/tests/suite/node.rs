@@ -27,7 +27,7 @@ fn config(dir: &Path) -> EnsembleConfig {
 
 async fn start(config: EnsembleConfig) -> RunningEnsemble {
     let node = RunningEnsemble::start(World::system(), config, None).expect("the node starts");
-    node.ensemble().serving().await.expect("the node serves");
+    node.ensemble().serving().await.expect("the node is serving requests");
     node
 }
 
@@ -409,7 +409,7 @@ async fn sessions_outlive_a_time_in_which_the_node_itself_stood_still() {
     let clock = Arc::new(Skipping { clock: base::SystemClock::new(), skipped_ms: 0.into() });
     let world = World { clock: clock.clone(), ..World::system() };
     let node = RunningEnsemble::start(world, config(dir.path()), None).expect("the node starts");
-    node.ensemble().serving().await.expect("the node serves");
+    node.ensemble().serving().await.expect("the node is serving requests");
     let (connected, seen) = connect(node.ensemble(), 10_000).await;
     clock.skipped_ms.store(30_000, std::sync::atomic::Ordering::Relaxed);
     tokio::time::sleep(Duration::from_millis(500)).await;
@@ -441,7 +441,7 @@ async fn a_clock_that_was_set_back_gives_no_client_the_session_of_another() {
         let clock = Arc::new(WithoutBattery(base::SystemClock::new()));
         let world = World { clock, ..World::system() };
         let node = RunningEnsemble::start(world, config(dir.path()), None).expect("the node starts");
-        node.ensemble().serving().await.expect("the node serves");
+        node.ensemble().serving().await.expect("the node is serving requests");
         for _ in 0..3 {
             let (connected, _) = connect(node.ensemble(), 40_000).await;
             assert!(ids.insert(connected.session.id()), "run {run}");

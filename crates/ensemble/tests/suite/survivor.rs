@@ -109,7 +109,7 @@ fn config(dir: &Path, id: i32) -> EnsembleConfig {
 /// Starts the node of this id, which must be the only voter, lets `work` have a client, and stops it.
 async fn serving(dir: &Path, id: i32, work: impl AsyncFnOnce(&EmbeddedClient)) {
     let node = RunningEnsemble::start(World::system(), config(dir, id), None).expect("the node starts");
-    node.ensemble().serving().await.expect("the node serves");
+    node.ensemble().serving().await.expect("the node is serving requests");
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.expect("a session opens");
     work(&client).await;
     drop(client);

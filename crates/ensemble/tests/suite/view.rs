@@ -17,7 +17,7 @@ fn config(dir: &Path) -> EnsembleConfig {
 
 async fn start(config: EnsembleConfig) -> RunningEnsemble {
     let node = RunningEnsemble::start(World::system(), config, None).expect("the node starts");
-    node.ensemble().serving().await.expect("the node serves");
+    node.ensemble().serving().await.expect("the node is serving requests");
     node
 }
 

@@ -112,6 +112,6 @@ fn entity(parts: &[EntityData]) -> Result<QuotaEntity, Failure> {
         (None, Some(client_id), None) => Ok(QuotaEntity::Client(client_id)),
         (None, None, Some(ip)) => Ok(QuotaEntity::Ip(ip)),
         (None, None, None) => Err(invalid("Invalid empty client quota entity")),
-        (_, _, Some(_)) => Err(invalid("An address can't be combined with a user or a client id.")),
+        (_, _, Some(_)) => Err(invalid("An IP entity cannot be combined with a user or client ID.")),
     }
 }

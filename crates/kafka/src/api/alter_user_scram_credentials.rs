@@ -115,7 +115,7 @@ fn credential(wanted: &ScramCredentialUpsertion) -> Result<CredentialChange, Fai
     let iterations = u32::try_from(wanted.iterations).unwrap_or(0);
     if !(ITERATIONS_MIN..=ITERATIONS_MAX).contains(&iterations) {
         return Err(unacceptable(&format!(
-            "{} iterations: allowed are {ITERATIONS_MIN} to {ITERATIONS_MAX}",
+            "{} iterations: the allowed range is {ITERATIONS_MIN} to {ITERATIONS_MAX}",
             wanted.iterations
         )));
     }

@@ -97,7 +97,7 @@ impl Filter {
             }
         }
         if wanted.contains_key(IP) && wanted.len() > 1 {
-            let reason = "An address can't be combined with a user or a client id.";
+            let reason = "An IP entity cannot be combined with a user or client ID.";
             return Err(invalid(reason.to_owned()));
         }
         Ok(Filter { wanted, is_strict: request.strict })
@@ -121,10 +121,10 @@ fn wanted_name(component: &ComponentData) -> Result<Wanted, String> {
     const ANY: i8 = 2;
     match (component.match_type, &component.match_) {
         (EXACT, Some(name)) => Ok(Some(Entity::Named(name.to_string()))),
-        (EXACT, None) => Err("A name is to be matched, but none is given.".to_owned()),
+        (EXACT, None) => Err("An exact match requires an entity name.".to_owned()),
         (DEFAULT, None) => Ok(Some(Entity::Default)),
         (ANY, None) => Ok(None),
-        (DEFAULT | ANY, Some(_)) => Err("A name is given that is not to be matched.".to_owned()),
+        (DEFAULT | ANY, Some(_)) => Err("An entity name is allowed only with an exact match.".to_owned()),
         (other, _) => Err(format!("Unknown match type {other}")),
     }
 }

@@ -49,9 +49,7 @@ fn entries(
     left: &mut usize,
 ) -> Result<Vec<ConfigEntry>, Failure> {
     if *left == 0 {
-        let reason = format!(
-            "The answer would show more than {ENTRIES_MAX} settings; ask for fewer resources at once."
-        );
+        let reason = format!("The response would exceed {ENTRIES_MAX} settings; request fewer resources.");
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
     }
     let rights = call.rights();

@@ -29,7 +29,7 @@ async fn elect(call: &Call<'_>, request: &ElectLeadersRequest) -> Result<Vec<Ele
         PREFERRED => ElectionKind::Preferred,
         UNCLEAN => ElectionKind::Unclean,
         other => {
-            let reason = format!("There is no election of type {other}.");
+            let reason = format!("Unknown election type {other}.");
             return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
         }
     };

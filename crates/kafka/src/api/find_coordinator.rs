@@ -60,7 +60,7 @@ async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, F
         other => {
             return Err(Failure::new(
                 ErrorCode::INVALID_REQUEST,
-                format!("There is no coordinator of type {other}."),
+                format!("Unknown coordinator type {other}."),
             ));
         }
     };

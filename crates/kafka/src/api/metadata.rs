@@ -190,7 +190,7 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
             ErrorCode::LEADER_NOT_AVAILABLE
         }
         Err(error) => {
-            tracing::info!(topic = &*name, %error, "a topic that a client asked for was not created");
+            tracing::info!(topic = &*name, %error, "automatic topic creation failed");
             match error {
                 AdminError::InvalidTopicName(_) => code(&error),
                 // The next try may succeed. Any other code of a topic is final for librdkafka, which fails all records for it, and for Sarama.

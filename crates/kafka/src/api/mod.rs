@@ -190,9 +190,9 @@ pub(crate) enum BadRequest {
     NotServed(ApiKey),
     #[error("the API {api} has no version {version}")]
     Version { api: ApiKey, version: i16 },
-    #[error("a request of {api} asks for {count} things at once, allowed are {BATCH_MAX}")]
+    #[error("a {api} request has {count} entries; the limit is {BATCH_MAX}")]
     Batch { api: ApiKey, count: usize },
-    #[error("the answer to an unknown version cannot be written: {0}")]
+    #[error("cannot encode the UNSUPPORTED_VERSION response: {0}")]
     Unwritable(#[from] EncodeError),
 }
 

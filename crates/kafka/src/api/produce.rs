@@ -36,7 +36,7 @@ struct Admitted {
 
 pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> Answer {
     if lacks_records(&request) {
-        return Answer::Close("a partition without records can't be answered (reference 2.28)");
+        return Answer::Close("a Produce request has a partition without records");
     }
     let admitted = Admitted::new(call, request);
     let results = match admitted.acks {
@@ -103,7 +103,7 @@ impl Admitted {
         if request.acks == 0 {
             return match !closed.is_empty() || results.iter().any(|result| result.error.is_error()) {
                 // The client hears of the failure only in this way (reference 2.6).
-                true => Answer::Close("a batch failed that the client wants no answer to"),
+                true => Answer::Close("a Produce request with acks=0 failed"),
                 false => Answer::Silence(wait_ms),
             };
         }

@@ -6,7 +6,7 @@ use kafka_wire::{ErrorCode, Str};
 pub(super) async fn handle(_call: &Call<'_>, _request: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {
         error_code: ErrorCode::ILLEGAL_SASL_STATE,
-        error_message: Some(Str::from_static("no login is under way on this connection")),
+        error_message: Some(Str::from_static("no SASL authentication is in progress on this connection")),
         ..Default::default()
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Resul
         return Err(Failure::new(code, reason));
     }
     if view.features.share_version < 1 {
-        let reason = "Share groups are switched off; kafka-features.sh upgrade --feature share.version=1 switches them on.";
+        let reason = "Share groups are disabled; enable them with kafka-features.sh upgrade --feature share.version=1.";
         return Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason));
     }
     if id.is_empty() {
@@ -48,10 +48,9 @@ pub(super) fn member(id: &str) -> Result<Arc<str>, Failure> {
 /// An error of the coordinator about a group.
 pub(super) fn failure(error: ErrorCode, group: &str) -> Failure {
     match error {
-        ErrorCode::GROUP_ID_NOT_FOUND => Failure::new(
-            error,
-            format!("Group {group} is not a share group: there is none of this id, or one of another kind."),
-        ),
+        ErrorCode::GROUP_ID_NOT_FOUND => {
+            Failure::new(error, format!("Group {group} is not a share group or does not exist."))
+        }
         _ => error.into(),
     }
 }

@@ -54,7 +54,7 @@ fn wanted(call: &Call<'_>, request: &ShareFetchRequest) -> Result<ShareFetch, Fa
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
     }
     if !(0..=RECORD_LIMIT).contains(&request.share_acquire_mode) {
-        let reason = format!("There is no ShareAcquireMode {}.", request.share_acquire_mode);
+        let reason = format!("Unknown ShareAcquireMode {}.", request.share_acquire_mode);
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
     }
     let count = |number: i32| number.max(0).unsigned_abs();

@@ -65,7 +65,7 @@ fn flaw(request: &ShareGroupHeartbeatRequest) -> Option<&'static str> {
         0 if names.is_empty() => Some("SubscribedTopicNames must be set in first request."),
         _ if request.rack_id.as_deref() == Some("") => Some("RackId can't be empty."),
         _ if names.iter().any(|name| **name == *ensemble::ZNODES_TOPIC) => Some(
-            "A share group cannot read __znodes, of which each reader sees what the ACLs of the znodes let it see; use a consumer group.",
+            "A share group cannot read __znodes, because znode ACLs filter the topic for each consumer; use a consumer group.",
         ),
         _ => None,
     }

@@ -71,7 +71,7 @@ async fn create(call: &Call<'_>, wanted: &TopicInfo) -> Result<(), String> {
         configs: wanted.topic_configs.iter().map(setting).collect(),
     };
     if call.mutations(0).take(topic.partitions).is_err() {
-        return Err("the quota of changes to topics is used up for now".to_owned());
+        return Err("the controller mutation quota is exceeded".to_owned());
     }
     match call.door.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
         // Another member was quicker, or the topic is on its way.

@@ -19,7 +19,7 @@ fn to_domain(version: i16, update: &FeatureUpdateKey) -> Result<FeatureUpdate, F
         other => {
             return Err(Failure::new(
                 ErrorCode::INVALID_UPDATE_VERSION,
-                format!("There is no upgrade type {other}."),
+                format!("Unknown upgrade type {other}."),
             ));
         }
     };

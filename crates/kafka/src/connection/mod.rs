@@ -69,14 +69,14 @@ enum Fault {
     #[error("a request of {size} bytes took longer than {ARRIVAL_PATIENCE:?} to arrive")]
     Unfinished { size: usize },
     #[error(
-        "a request of {size} bytes hardly arrived while others waited for its memory (queued.max.request.bytes)"
+        "a request of {size} bytes arrived too slowly while other requests waited for memory (queued.max.request.bytes)"
     )]
     InTheWay { size: usize },
     #[error(transparent)]
     Unsent(#[from] SendError),
     #[error(transparent)]
     Login(Box<LoginFault>),
-    #[error("nothing came or went for longer than connections.max.idle.ms")]
+    #[error("idle for longer than connections.max.idle.ms")]
     Idle,
     #[error("{0}")]
     Io(#[from] io::Error),
@@ -185,7 +185,7 @@ impl Connection {
         let subject = match proof {
             Ok(subject) => subject,
             Err(error) => {
-                tracing::info!(%remote, %listener, %error, "a connection of a Kafka client is closed");
+                tracing::info!(%remote, %listener, %error, "closing a Kafka client connection");
                 return None;
             }
         };
@@ -426,7 +426,7 @@ impl Connection {
         let is_refused = self.entrance.refuses(&self.peer, api);
         if is_refused && quorum::is_for_nodes(api) && !std::mem::replace(&mut self.is_turned_away, true) {
             let Peer { remote, listener, subject, .. } = &self.peer;
-            tracing::info!(%remote, user = %subject.principal(), %listener, %api, "a request that only nodes send is refused at a listener for clients");
+            tracing::info!(%remote, user = %subject.principal(), %listener, %api, "rejected an inter-node request on a client listener");
         }
         is_refused
     }
@@ -587,15 +587,15 @@ impl Connection {
         let remote = self.peer.remote;
         match fault {
             Fault::Idle | Fault::Io(_) => {
-                tracing::debug!(%remote, %fault, "a connection of a Kafka client ended")
+                tracing::debug!(%remote, %fault, "Kafka client disconnected")
             }
             Fault::Encode(_) => {
                 self.entrance.counters.faults.fetch_add(1, Relaxed);
-                tracing::error!(%remote, %fault, "a connection is closed");
+                tracing::error!(%remote, %fault, "closing a connection");
             }
             _ => {
                 self.entrance.counters.faults.fetch_add(1, Relaxed);
-                tracing::info!(%remote, %fault, "a connection of a Kafka client is closed");
+                tracing::info!(%remote, %fault, "closing a Kafka client connection");
             }
         }
     }

@@ -101,7 +101,7 @@ impl Connection {
         match self.stream.move_to(&runtime) {
             Ok(stream) => drop(runtime.spawn(drive(Some(Connection { stream, ..self })))),
             Err(error) => {
-                tracing::warn!(remote = %self.peer.remote, %error, "a connection cannot be moved and is closed");
+                tracing::warn!(remote = %self.peer.remote, %error, "cannot move a connection to another thread; closing it");
             }
         }
     }

@@ -110,7 +110,7 @@ impl Keys {
                 Ok(keys) => {
                     let keys = Some(Arc::new(keys));
                     if self.known.send_replace(keys.clone()) != keys || told.is_some() {
-                        tracing::info!(source = %self.source, "the keys of the OAuth service were read");
+                        tracing::info!(source = %self.source, "loaded the OAuth signing keys (JWKS)");
                     }
                     return;
                 }
@@ -118,7 +118,7 @@ impl Keys {
             };
             self.known.send_modify(|known| *known = Some(known.take().unwrap_or_default()));
             if told.as_ref() != Some(&reason) {
-                tracing::error!(source = %self.source, reason, "the keys of the OAuth service can't be read; those known so far stay in use");
+                tracing::error!(source = %self.source, reason, "cannot refresh the OAuth signing keys (JWKS); keeping the previous keys");
                 told = Some(reason);
             }
             tokio::time::sleep(pause).await;
@@ -137,7 +137,7 @@ impl Source {
         })?;
         if !address.is_encrypted() {
             if !net::is_loopback(address.host()) {
-                tracing::warn!(%address, "whoever can change what comes from there can log in as anybody; use https");
+                tracing::warn!(%address, "the JWKS endpoint is unencrypted, so an attacker on the network could impersonate any user; use https");
             }
             return Ok(Source::Web(address, None));
         }

@@ -67,12 +67,12 @@ impl OAuth {
         if let Some(class) = said.text("jwt.validator.class").filter(|it| !VALIDATORS.contains(&it.as_str()))
         {
             return Err(refuse(format!(
-                "Java classes can't be loaded; take {class} out of {PREFIX}jwt.validator.class"
+                "Java classes can't be loaded; remove {class} from {PREFIX}jwt.validator.class"
             )));
         }
         match (said.text("jwks.endpoint.url"), handler, module) {
             (Some(_), Some(UNSECURED_HANDLER), _) => Err(refuse(format!(
-                "{PREFIX}jwks.endpoint.url names keys, but the handler class takes tokens without a signature; remove one of the two"
+                "{PREFIX}jwks.endpoint.url is set, but the callback handler accepts unsigned tokens; remove one of the two"
             ))),
             (Some(url), ..) => {
                 let keys = Keys::new(&url, &said, module, sources.disk).map_err(refuse)?;
@@ -81,13 +81,13 @@ impl OAuth {
             (None, Some(UNSECURED_HANDLER), _) | (None, None, Some(_)) => {
                 tracing::warn!(
                     listener,
-                    "OAUTHBEARER takes unsecured tokens, so everybody can log in as anybody; that is for tests, set {PREFIX}jwks.endpoint.url"
+                    "OAUTHBEARER accepts unsecured tokens, so any client can impersonate any user; outside tests, set {PREFIX}jwks.endpoint.url"
                 );
                 Ok(OAuth { rules: unsecured_rules(module).map_err(refuse)?, keys: None })
             }
-            (None, ..) => Err(refuse(format!(
-                "set {PREFIX}jwks.endpoint.url to where the keys of the OAuth service are"
-            ))),
+            (None, ..) => {
+                Err(refuse(format!("set {PREFIX}jwks.endpoint.url to the identity provider's JWKS URL")))
+            }
         }
     }
 
@@ -142,7 +142,7 @@ fn unsecured_rules(module: Option<&LoginModule>) -> Result<TokenRules, String> {
         issuer: None,
         audiences: Vec::new(),
         skew_ms: skew_ms
-            .map_err(|_| "unsecuredValidatorAllowableClockSkewMs must be a number from 0 on")?
+            .map_err(|_| "unsecuredValidatorAllowableClockSkewMs must be a non-negative number")?
             .into(),
     })
 }

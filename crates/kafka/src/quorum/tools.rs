@@ -60,7 +60,7 @@ async fn describe(
         match calling.await {
             Ok(Response::DescribeQuorum(theirs)) => response = theirs,
             Ok(_) => {}
-            Err(error) => tracing::info!(%error, "the quorum's leader could not be asked about it"),
+            Err(error) => tracing::info!(%error, "cannot query the quorum leader"),
         }
     }
     fit(&mut response, &name, version);
@@ -175,7 +175,7 @@ async fn change(ensemble: &Ensemble, peers: Option<&Peers>, request: Request, ve
     match peers.call(&leader, Lane::Broker, version, request, CHANGE_PATIENCE).await {
         Ok(theirs) => theirs,
         Err(error) => {
-            tracing::info!(%error, "a change of the voters could not be passed on to the quorum's leader");
+            tracing::info!(%error, "cannot forward a voter change to the quorum leader");
             response
         }
     }

@@ -299,7 +299,7 @@ async fn resolve(by_name: &BTreeMap<Entity, f64>) -> IpQuotas {
             Entity::Named(host) => match tokio::net::lookup_host((host.as_str(), 0)).await {
                 Ok(found) => found.for_each(|address| ips.set(Some(address.ip()), *limit)),
                 Err(error) => {
-                    tracing::warn!(host, %error, "the quota for connections of an unknown host has no effect");
+                    tracing::warn!(host, %error, "ignoring the connection quota of an unknown host");
                 }
             },
         }

@@ -96,7 +96,7 @@ impl Opened {
     /// Starts the rest and serves clients.
     pub(crate) async fn serve(self) -> Node {
         let Opened { address, mut node, folder } = self;
-        node.serve().await.expect("the node serves");
+        node.serve().await.expect("the node is serving requests");
         let tree = EmbeddedClient::connect(node.ensemble(), 30_000).await.expect("a session");
         let controller = node.controller().expect("a serving node has a controller").clone();
         let broker = node.broker().expect("a serving node has a broker").clone();

@@ -196,7 +196,7 @@ async fn what_makes_no_sense_is_refused_with_kafkas_codes() {
         (&[("user", Some(""))], &[rate], "Empty user not supported"),
         (&[("group", Some("g"))], &[rate], "Unhandled client quota entity type: group"),
         (&[ann, ann], &[rate], "Invalid client quota entity, duplicate entity entry user"),
-        (&[ann, ("ip", None)], &[rate], "An address can't be combined with a user or a client id."),
+        (&[ann, ("ip", None)], &[rate], "An IP entity cannot be combined with a user or client ID."),
         (&[ann], &[rate, rate], "Duplicate quota key producer_byte_rate"),
         (&[ann], &[("retention.ms", Some(1.0))], "Invalid configuration key retention.ms"),
         (&[ann], &[("producer_byte_rate", Some(0.0))], "Quota producer_byte_rate must be greater than 0"),

@@ -415,7 +415,7 @@ async fn znodes_refuse_a_transaction_and_say_why() {
         assert!(is_v2 || writer.announce("__znodes").await == ErrorCode::NONE);
         let (error, message) = writer.send(&mut client, "__znodes").await;
         assert_eq!(error, ErrorCode::INVALID_RECORD);
-        assert!(message.is_some_and(|message| message.contains("no transactional.id")));
+        assert!(message.is_some_and(|message| message.contains("without transactional.id")));
         assert_eq!(writer.end(false).await, ErrorCode::NONE);
     }
     assert!(matches!(ensemble::Coordinator::get(&node.tree, "/k").await, Ok(None)));

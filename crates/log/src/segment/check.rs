@@ -126,7 +126,7 @@ impl Segment {
         let header = batch.header();
         let offset = header.base_offset;
         if offset < due || header.last_offset_delta < 0 || !self.covers(header.last_offset()) {
-            return Ok(Some(format!("offset {offset} where at least {due} is due")));
+            return Ok(Some(format!("found offset {offset}, expected at least {due}")));
         }
         if !batch.crc_is_valid() {
             return Ok(Some(format!("the CRC of the batch at offset {offset} is wrong")));
@@ -135,7 +135,7 @@ impl Segment {
             return Ok(None);
         }
         if gapless {
-            return Ok(Some(format!("offset {offset} where {due} is due")));
+            return Ok(Some(format!("found offset {offset}, expected {due}")));
         }
         // The CRC doesn't cover the offset. If compaction had left this gap, what follows would lie behind it.
         let behind = self.read(position + batch.size() as u64, HEADER_SIZE)?;

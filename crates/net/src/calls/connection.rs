@@ -58,9 +58,9 @@ enum BadAnswer {
     Size(#[from] BadSize),
     #[error("the response cannot be read: {0}")]
     Unreadable(#[from] DecodeError),
-    #[error("a response to request {got} came where {expected} was due")]
+    #[error("received a response with correlation ID {got}, expected {expected}")]
     OutOfOrder { got: i32, expected: i32 },
-    #[error("a response came that nobody asked for")]
+    #[error("received an unsolicited response")]
     Unasked,
 }
 

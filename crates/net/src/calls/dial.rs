@@ -36,7 +36,7 @@ async fn dial<T, A: Future<Output = io::Result<T>>>(
     let mut left: Vec<SocketAddr> = addresses.to_vec();
     let mut turn = 0;
     let mut attempts = FuturesUnordered::new();
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     while !left.is_empty() {
         let to = left[turn % left.len()];
         turn += 1;

@@ -219,7 +219,7 @@ impl LaneTask {
                     continue;
                 }
                 Err(Interrupted::Overdue) => {
-                    self.lost("the connection could not be opened in time");
+                    self.lost("the connection attempt timed out");
                     continue;
                 }
                 Err(Interrupted::Dropped) => return,
@@ -232,7 +232,7 @@ impl LaneTask {
                 End::Idle if self.retire() => return,
                 End::Idle => pause = Duration::ZERO,
                 End::Dropped => return,
-                End::Overdue => self.lost("no response came in time"),
+                End::Overdue => self.lost("the request timed out"),
                 End::Closed if self.calls.is_empty() => {}
                 End::Closed => self.fail(&CallError::Closed(self.to.clone())),
                 End::Broken(reason) => self.lost(&reason),
@@ -267,7 +267,7 @@ impl LaneTask {
 
     fn not_connected(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::PermissionDenied && !std::mem::replace(&mut self.is_refused, true) {
-            tracing::warn!(to = %self.to, %error, "this node can't talk to another one");
+            tracing::warn!(to = %self.to, %error, "cannot communicate with a peer");
         }
         if error.kind() != io::ErrorKind::ConnectionRefused {
             return self.lost(&format!("no connection: {error}"));
@@ -284,7 +284,7 @@ impl LaneTask {
 
     /// Ends the calls that the task has taken.
     fn fail(&mut self, error: &CallError) {
-        tracing::debug!(to = %self.to, lane = ?self.lane, %error, "a connection to another node is given up");
+        tracing::debug!(to = %self.to, lane = ?self.lane, %error, "closing a peer connection");
         self.calls.fail(error);
     }
 }

@@ -39,7 +39,9 @@ pub(crate) async fn log_in(stream: &Stream, login: &NodeLogin) -> io::Result<()>
         error => {
             let offered: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
             let offered = offered.join(", ");
-            return Err(refused(format!("{error}; it offers {offered}, and nodes log in with PLAIN")));
+            return Err(refused(format!(
+                "{error}; the peer offers {offered}, but nodes authenticate with PLAIN"
+            )));
         }
     }
     // PLAIN needs no random bytes.
@@ -55,11 +57,11 @@ pub(crate) async fn log_in(stream: &Stream, login: &NodeLogin) -> io::Result<()>
 }
 
 fn refused(reason: String) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, format!("the login was refused: {reason}"))
+    io::Error::new(io::ErrorKind::PermissionDenied, format!("authentication failed: {reason}"))
 }
 
 fn strange() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the answer to the login is none")
+    io::Error::new(io::ErrorKind::InvalidData, "invalid SASL response")
 }
 
 struct Talk<'a> {

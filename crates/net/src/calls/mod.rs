@@ -52,7 +52,7 @@ pub enum CallError {
     #[error("{0} closed the connection")]
     Closed(Address),
     /// The connection failed, the answer was no answer, or nothing came in time. Whether the request was executed is unknown.
-    #[error("the call to {to} failed: {reason}")]
+    #[error("the request to {to} failed: {reason}")]
     Lost {
         /// Who was called.
         to: Address,
@@ -60,7 +60,7 @@ pub enum CallError {
         reason: String,
     },
     /// Too many calls wait in this lane; the request was not sent.
-    #[error("too many calls to {0} are waiting")]
+    #[error("too many pending requests to {0}")]
     Busy(Address),
 }
 

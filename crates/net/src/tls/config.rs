@@ -18,7 +18,7 @@ const CIPHER_SUITES: &str = "ssl.cipher.suites";
 pub(super) fn server(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
     let provider = provider(options)?;
     let store = options.key_store.as_ref().ok_or_else(|| {
-        TlsError::new(KEY_STORE, "a server needs a key and its certificate; say which file has them")
+        TlsError::new(KEY_STORE, "a TLS server requires a private key and certificate; configure a key store")
     })?;
     let verifier: Arc<dyn ClientCertVerifier> = match options.client_auth {
         ClientAuth::None => Arc::new(rustls::server::NoClientAuth),
@@ -59,7 +59,7 @@ fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsError> {
         let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
         provider.cipher_suites.retain(|suite| options.cipher_suites.contains(&name(suite)));
         if provider.cipher_suites.is_empty() {
-            let reason = format!("none of these cipher suites is safe; choose among {}", known.join(", "));
+            let reason = format!("none of these cipher suites is supported; use one of {}", known.join(", "));
             return Err(TlsError::new(CIPHER_SUITES, reason));
         }
     }
@@ -73,9 +73,10 @@ fn versions(options: &TlsOptions) -> Result<Vec<&'static SupportedProtocolVersio
     let versions: Vec<_> =
         known.into_iter().filter(|(name, _)| allows(name)).map(|(_, version)| version).collect();
     match versions.is_empty() {
-        true => {
-            Err(TlsError::new(PROTOCOLS, "none of these versions is safe; choose TLSv1.3, TLSv1.2 or both"))
-        }
+        true => Err(TlsError::new(
+            PROTOCOLS,
+            "none of these protocol versions is supported; use TLSv1.3, TLSv1.2 or both",
+        )),
         false => Ok(versions),
     }
 }
@@ -85,21 +86,16 @@ fn authorities<'a>(
     options: &'a TlsOptions,
     provider: &CryptoProvider,
 ) -> Result<(&'a str, Authorities), TlsError> {
-    let store = options.trust_store.as_ref().ok_or_else(|| {
-        TlsError::new(
-            TRUST_STORE,
-            "nobody is trusted; say which file has the certificates of the authorities",
-        )
-    })?;
+    let store = options
+        .trust_store
+        .as_ref()
+        .ok_or_else(|| TlsError::new(TRUST_STORE, "no CA is trusted; configure a trust store"))?;
     let trusted = store.open()?.trusted;
     if trusted.is_empty() {
-        return Err(TlsError::new(
-            &store.setting,
-            "the trust store has no certificate of an authority; add one",
-        ));
+        return Err(TlsError::new(&store.setting, "the trust store contains no CA certificate; add one"));
     }
     let authorities = Authorities::new(trusted, provider).map_err(|error| {
-        TlsError::new(&store.setting, format!("a certificate of the trust store makes no sense: {error}"))
+        TlsError::new(&store.setting, format!("invalid certificate in the trust store: {error}"))
     })?;
     Ok((&store.setting, authorities))
 }
@@ -125,9 +121,7 @@ fn certified_key(store: &Store, provider: &CryptoProvider) -> Result<CertifiedKe
             return Ok(CertifiedKey::new(chain(own, &certificates), key));
         }
     }
-    Err(refuse(
-        "the key store has no certificate for its private key; add the one that was made for this key",
-    ))
+    Err(refuse("the key store has no certificate for its private key; add the matching certificate"))
 }
 
 /// A certificate with those that vouch for it, as far as they are known, in their order.

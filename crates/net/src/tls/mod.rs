@@ -91,7 +91,7 @@ impl TlsClient {
     /// It took too long, or the server isn't who it is to be, wants what isn't allowed, or has gone.
     pub async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<TlsStream> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is no name of a server"))
+            io::Error::new(io::ErrorKind::InvalidInput, format!("invalid server name {host}"))
         })?;
         let config = self.current.get().await;
         tokio::time::timeout(HANDSHAKE_PATIENCE, TlsStream::connect(socket, config, name)).await?

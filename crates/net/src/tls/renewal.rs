@@ -110,10 +110,10 @@ impl<C: Send + Sync + 'static> Current<C> {
         match make(options) {
             Ok(config) => {
                 self.config.store(Arc::new(config));
-                tracing::info!("changed keys or certificates are used for new TLS connections from now on");
+                tracing::info!("reloaded TLS keys and certificates for new connections");
             }
             Err(error) => {
-                tracing::error!(%error, "changed keys or certificates can't be used; the former ones stay in use");
+                tracing::error!(%error, "cannot reload TLS keys and certificates; keeping the previous ones");
             }
         }
     }

@@ -25,7 +25,7 @@ pub(crate) enum SessionError {
     Tls(#[from] rustls::Error),
     #[error("the handshake has more than {UNREAD_BYTES_MAX} bytes")]
     TooLong,
-    #[error("the connection has sent more than one key may cover")]
+    #[error("the connection exceeded the usage limit of its TLS key")]
     Exhausted,
 }
 

@@ -241,18 +241,18 @@ async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
     };
     for (name, password, said) in [
         ("missing.jks", None, "No such file"),
-        ("server.p12", Some("guess-1"), "password is another one"),
+        ("server.p12", Some("guess-1"), "password is incorrect"),
         ("server.p12", None, "needs a password"),
-        ("server.jks", Some("guess-1"), "password is another one"),
-        ("server.jks", None, "say the password"),
-        ("locked.pem", Some("guess-1"), "password is another one"),
-        ("locked.pem", None, "say the password"),
+        ("server.jks", Some("guess-1"), "password is incorrect"),
+        ("server.jks", None, "set the key store password"),
+        ("locked.pem", Some("guess-1"), "password is incorrect"),
+        ("locked.pem", None, "set the key password"),
         ("ancient.pem", Some("secret-1"), "openssl pkcs8 -topk8"),
         ("ca.pem", None, "no private key"),
         ("strange.pem", None, "no certificate for its private key"),
         ("cut.p12", Some("secret-1"), "damaged"),
         ("cut.jks", Some("secret-1"), "damaged"),
-        ("text", None, "neither a certificate nor a key"),
+        ("text", None, "no certificate or key"),
     ] {
         let reason = refused(&folder.store(name, password, None));
         assert!(reason.contains(said), "{name}: {reason}");
@@ -481,7 +481,7 @@ async fn certificates_change_under_load_and_nobody_notices() {
         renew(number);
         ends.0.look_at_files().await;
         let is_new = seen.wait_for(|subject| *subject == format!("CN={number}"));
-        tokio::time::timeout(PATIENCE, is_new).await.expect("in time").expect("they go on");
+        tokio::time::timeout(PATIENCE, is_new).await.expect("timed out").expect("they go on");
     }
     drop(seen);
     for task in busy {

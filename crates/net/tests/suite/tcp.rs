@@ -200,8 +200,8 @@ async fn what_is_no_answer_ends_the_connection() {
         ("where", &wrong_id),
         ("cannot be read", &garbage),
         ("cannot be read", &long),
-        ("was announced", &too_large),
-        ("was announced", &negative),
+        ("invalid frame size", &too_large),
+        ("invalid frame size", &negative),
     ];
     for (reason, answer) in cases {
         let (first, second) = (call(&tcp, &server.address, 1), call(&tcp, &server.address, 2));
@@ -235,7 +235,7 @@ async fn an_overdue_call_closes_the_connection_and_loses_the_others() {
     let hasty = tcp.call(&server.address, Lane::Quorum, VERSION, request(2), Duration::from_millis(20));
     let mut connection = server.accept().await;
     let said = lost(hasty).await;
-    assert!(said.contains("in time"), "{said}");
+    assert!(said.contains("timed out"), "{said}");
     lost(patient).await;
     connection.expect_close().await;
     // The lane goes on with a new connection.

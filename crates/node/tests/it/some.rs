@@ -136,7 +136,7 @@ pub(crate) async fn open_ensemble_in(folders: Vec<TempDir>, adjust: impl Fn(&mut
 pub(crate) async fn serve_all(opened: Vec<Running>) -> Vec<Running> {
     let serving = opened.into_iter().map(|mut running| {
         tokio::spawn(async move {
-            within(running.node.serve()).await.expect("the node serves");
+            within(running.node.serve()).await.expect("the node is serving requests");
             running
         })
     });

@@ -17,7 +17,7 @@ pub const WILDCARD: &str = "*";
 
 /// A number that means nothing here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("there is no {what} with the number {code}")]
+#[error("unknown {what} {code}")]
 pub struct UnknownCode {
     /// What it should be.
     pub what: &'static str,
@@ -205,13 +205,13 @@ pub struct ResourcePattern {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPattern {
     /// It has no name.
-    #[error("the name of a resource is empty")]
+    #[error("the resource name is empty")]
     Empty,
     /// The name can't be that of a znode.
-    #[error("{0:?} has a / in it, which no name of a resource may have")]
+    #[error("the resource name {0:?} must not contain /")]
     Slash(String),
     /// A cluster with another name.
-    #[error("the only name of the cluster is kafka-cluster, not {0:?}")]
+    #[error("the cluster resource must be named kafka-cluster, not {0:?}")]
     Cluster(String),
 }
 

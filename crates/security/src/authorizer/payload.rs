@@ -25,7 +25,7 @@ struct Entry {
 
 /// The data of a znode are no Kafka ACLs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("these are no Kafka ACLs: {0}")]
+#[error("invalid Kafka ACL data: {0}")]
 pub struct BadAcls(String);
 
 /// Reads the entries of a znode. No data are no entries.
@@ -38,10 +38,10 @@ pub fn decode(data: &[u8]) -> Result<Vec<AccessControlEntry>, BadAcls> {
     }
     let payload: Payload = serde_json::from_slice(data).map_err(|error| BadAcls(error.to_string()))?;
     if payload.version != VERSION {
-        return Err(BadAcls(format!("their version is {} and not {VERSION}", payload.version)));
+        return Err(BadAcls(format!("found version {}, expected {VERSION}", payload.version)));
     }
     let entry = |entry: Entry| {
-        let unknown = |what: &str, name: &str| BadAcls(format!("{name:?} is no {what}"));
+        let unknown = |what: &str, name: &str| BadAcls(format!("unknown {what} {name:?}"));
         Ok(AccessControlEntry {
             principal: entry.principal.parse().map_err(|error| BadAcls(format!("{error}")))?,
             host: entry.host,

@@ -49,13 +49,13 @@ struct Written {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
     /// It is something else.
-    #[error("it is no JSON of the form {{\"keys\":[...]}}")]
+    #[error("expected JSON of the form {{\"keys\":[...]}}")]
     Unreadable,
     /// Nothing in it is of use.
-    #[error("it has no key for signatures of the type RSA, EC or OKP")]
+    #[error("it has no RSA, EC or OKP signing key")]
     NoKey,
     /// There are too many.
-    #[error("it has {0} keys, allowed are {KEYS_MAX}")]
+    #[error("it has {0} keys; the limit is {KEYS_MAX}")]
     TooMany(usize),
 }
 

@@ -51,19 +51,19 @@ pub struct Bearer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadToken {
     /// It is something else.
-    #[error("it is no JSON Web Token")]
+    #[error("it is not a JSON Web Token")]
     Unreadable,
     /// The service may have a new key.
-    #[error("the key that it names is not known")]
+    #[error("its key ID is unknown")]
     UnknownKey,
     /// It was changed, or written by somebody else.
-    #[error("its signature is not the OAuth service's")]
+    #[error("its signature is invalid")]
     Signature,
     /// There are no keys to check it with.
-    #[error("it is signed, and this listener takes unsecured tokens alone")]
+    #[error("it is signed, but this listener accepts only unsecured tokens")]
     Signed,
     /// What every token has.
-    #[error("it doesn't say {0}")]
+    #[error("it has no valid {0}")]
     Lacks(&'static str),
     /// Its time is over.
     #[error("it has expired")]
@@ -112,7 +112,7 @@ impl TokenRules {
             return Err(BadToken::Scope);
         }
         let name = text(&self.subject_claim).map(str::trim).filter(|name| !name.is_empty());
-        Ok(Bearer { name: name.ok_or(BadToken::Lacks("who its user is"))?.to_owned(), expires_ms })
+        Ok(Bearer { name: name.ok_or(BadToken::Lacks("subject claim"))?.to_owned(), expires_ms })
     }
 
     /// Until when a token is good, if it is now.
@@ -122,10 +122,10 @@ impl TokenRules {
             None => Ok(None),
             Some(value) => value.as_f64().map(|s| Some((s * 1000.0) as i64)).ok_or(BadToken::Unreadable),
         };
-        let expires_ms = moment("exp")?.ok_or(BadToken::Lacks("when it expires (exp)"))?;
+        let expires_ms = moment("exp")?.ok_or(BadToken::Lacks("expiration claim (exp)"))?;
         let issued_ms = moment("iat")?;
         if issued_ms.is_none() && matches!(signer, Signer::Keys(_)) {
-            return Err(BadToken::Lacks("when it was issued (iat)"));
+            return Err(BadToken::Lacks("issued-at claim (iat)"));
         }
         let latest_ms = now_ms.saturating_add(self.skew_ms);
         if issued_ms.into_iter().chain(moment("nbf")?).any(|from_ms| from_ms > latest_ms) {

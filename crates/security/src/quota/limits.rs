@@ -44,7 +44,7 @@ pub struct Limits([Option<f64>; ClientQuotaType::ALL.len()]);
 
 /// A limit that is no number above 0.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{key} is {value:?}, which is no number above 0")]
+#[error("{key} is {value:?}, but must be a positive number")]
 pub struct BadLimit {
     /// The key.
     pub key: &'static str,

@@ -40,7 +40,7 @@ impl SaslClient {
         match std::mem::replace(&mut self.0, State::Over) {
             State::Plain if answer.is_empty() => Ok(None),
             State::Plain => {
-                Err(SaslError::Malformed { mechanism: plain::NAME, reason: "an answer should be empty" })
+                Err(SaslError::Malformed { mechanism: plain::NAME, reason: "expected an empty response" })
             }
             State::Scram(mut client) => {
                 let next = client.step(answer)?;

@@ -45,7 +45,7 @@ impl DigestMd5Server {
                 self.0 = State::Final { nonce };
                 Ok(Step::Continue(challenge.into_bytes()))
             }
-            State::First { .. } => Err(malformed("the first one must be empty")),
+            State::First { .. } => Err(malformed("the initial response must be empty")),
             State::Final { nonce } => Response::parse(message)?.check(&nonce, passwords).map(Step::Done),
             State::Over => Err(SaslError::Over),
         }
@@ -79,8 +79,10 @@ impl Response {
         let mut response = Response::default();
         let mut rest = message.trim_ascii();
         while !rest.is_empty() {
-            let equals =
-                rest.iter().position(|byte| *byte == b'=').ok_or_else(|| malformed("a part has no ="))?;
+            let equals = rest
+                .iter()
+                .position(|byte| *byte == b'=')
+                .ok_or_else(|| malformed("a directive has no ="))?;
             let name = rest[..equals].trim_ascii().to_ascii_lowercase();
             let (value, behind) = value(rest[equals + 1..].trim_ascii_start())?;
             let place = match name.as_slice() {
@@ -97,7 +99,7 @@ impl Response {
                 _ => None,
             };
             if place.is_some_and(|place| place.replace(value).is_some()) {
-                return Err(malformed("a part is there twice"));
+                return Err(malformed("a directive is duplicated"));
             }
             let behind = behind.trim_ascii_start();
             rest = match behind.split_first() {
@@ -118,17 +120,17 @@ impl Response {
         if self.nonce.as_deref() != Some(nonce.as_bytes())
             || self.nc.as_deref() != Some(NONCE_COUNT.as_bytes())
         {
-            return Err(malformed("its nonce is not the server's"));
+            return Err(malformed("the nonce does not match"));
         }
         if self.realm.as_deref() != Some(REALM.as_bytes()) {
-            return Err(malformed("its realm is not the server's"));
+            return Err(malformed("the realm does not match"));
         }
         let uri = needed(self.digest_uri, "the digest-uri is missing")?;
         if !uri.eq_ignore_ascii_case(DIGEST_URI.as_bytes()) {
-            return Err(malformed("its digest-uri is of another service"));
+            return Err(malformed("the digest-uri is for another service"));
         }
         if self.qop.is_some_and(|qop| qop != b"auth") {
-            return Err(malformed("only logins are offered, no protection of what follows"));
+            return Err(malformed("only qop=auth is supported"));
         }
         let is_utf8 = match self.charset.as_deref() {
             None => false,
@@ -140,7 +142,7 @@ impl Response {
             return Err(SaslError::OtherAuthorizationId);
         }
         let name = if is_utf8 {
-            String::from_utf8(username).map_err(|_| malformed("the user name is no UTF-8"))?
+            String::from_utf8(username).map_err(|_| malformed("the user name is not valid UTF-8"))?
         } else {
             username.iter().map(|byte| char::from(*byte)).collect()
         };
@@ -190,7 +192,7 @@ fn value(text: &[u8]) -> Result<(Vec<u8>, &[u8]), SaslError> {
             _ => value.push(*byte),
         }
     }
-    Err(malformed("a quote is not closed"))
+    Err(malformed("unterminated quote"))
 }
 
 /// The bytes of a text that are hashed: ISO 8859-1 if that has all its characters, else UTF-8 (RFC 2831, 2.1.2.1).

@@ -16,7 +16,7 @@ use crate::subject::Proof;
 pub const NAME: &str = "GSSAPI";
 /// What to tell somebody who asks a build without the library for Kerberos.
 pub const NOT_BUILT: &str =
-    "this build has no Kerberos; `cargo build --release --features gssapi` makes one that has";
+    "this build does not support Kerberos; build with `cargo build --release --features gssapi`";
 /// The longest message. Tickets of Active Directory have up to 64 KiB.
 const MESSAGE_BYTES_MAX: usize = 128 << 10;
 /// The bit for "no security layer", and the size of its buffers.
@@ -113,7 +113,8 @@ impl GssapiServer {
             return Err(malformed("it chooses a security layer that was not offered"));
         }
         let name = self.at.naming.name(&principal, self.at.service.default_realm());
-        let name = name.ok_or_else(|| SaslError::Kerberos(format!("no rule gives {principal} a name")))?;
+        let name = name
+            .ok_or_else(|| SaslError::Kerberos(format!("no principal mapping rule matches {principal}")))?;
         Ok(Step::Done(Login {
             answer: Vec::new(),
             proof: Proof::Kerberos { name, principal },

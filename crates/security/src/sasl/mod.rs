@@ -120,10 +120,10 @@ pub enum SaslError {
     #[error("Authentication failed: the authorization id is not the user name")]
     OtherAuthorizationId,
     /// A message behind the end of the exchange.
-    #[error("Authentication failed: the exchange is over")]
+    #[error("Authentication failed: the SASL exchange is already complete")]
     Over,
     /// To a client: the server doesn't know the password that it should check.
-    #[error("Authentication failed: the server has not proven that it knows the credentials")]
+    #[error("Authentication failed: invalid server signature")]
     ServerNotProven,
 }
 
@@ -133,7 +133,7 @@ fn text<'a>(message: &'a [u8], mechanism: &'static str) -> Result<&'a str, SaslE
     if message.len() > MESSAGE_BYTES_MAX {
         return Err(malformed("it is too long"));
     }
-    std::str::from_utf8(message).map_err(|_| malformed("it is no UTF-8"))
+    std::str::from_utf8(message).map_err(|_| malformed("it is not valid UTF-8"))
 }
 
 /// A nonce: characters that every mechanism lets through.

@@ -72,7 +72,7 @@ impl BearerToken {
         if message.len() > MESSAGE_BYTES_MAX {
             return Err(malformed("it is too long"));
         }
-        let message = std::str::from_utf8(message).map_err(|_| malformed("it is no UTF-8"))?;
+        let message = std::str::from_utf8(message).map_err(|_| malformed("it is not valid UTF-8"))?;
         let (header, body) = message.split_once(SEPARATOR).ok_or_else(|| malformed("it has no header"))?;
         let id = header.strip_prefix("n,").and_then(|rest| rest.strip_suffix(','));
         let authorization_id = match id.ok_or_else(|| malformed("its header is wrong"))? {
@@ -82,13 +82,13 @@ impl BearerToken {
                 id.ok_or_else(|| malformed("the authorization id is empty or badly escaped"))?
             }
         };
-        let body = body.strip_suffix("\x01\x01").ok_or_else(|| malformed("its end is missing"))?;
+        let body = body.strip_suffix("\x01\x01").ok_or_else(|| malformed("its terminator is missing"))?;
         let mut token = None;
         let mut extensions = BTreeMap::new();
         for pair in body.split(SEPARATOR) {
-            let (key, value) = pair.split_once('=').ok_or_else(|| malformed("a part has no ="))?;
+            let (key, value) = pair.split_once('=').ok_or_else(|| malformed("a directive has no ="))?;
             if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphabetic()) || value.is_empty() {
-                return Err(malformed("a part has no name or no value"));
+                return Err(malformed("an attribute has no name or no value"));
             }
             let is_new = if key == "auth" {
                 token.replace(value).is_none()
@@ -96,7 +96,7 @@ impl BearerToken {
                 extensions.insert(key.to_owned(), value.to_owned()).is_none()
             };
             if !is_new {
-                return Err(malformed("a part is there twice"));
+                return Err(malformed("a directive is duplicated"));
             }
         }
         let (scheme, token) =
@@ -104,7 +104,7 @@ impl BearerToken {
         let token = token.trim_start_matches(' ');
         let is_in_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte);
         if !scheme.eq_ignore_ascii_case("bearer") || token.is_empty() || !token.bytes().all(is_in_token) {
-            return Err(malformed("its token is no bearer token"));
+            return Err(malformed("its token is not a bearer token"));
         }
         Ok(BearerToken { token: token.into(), authorization_id, extensions })
     }

@@ -14,7 +14,7 @@ pub(super) fn check(message: &[u8], passwords: &Passwords) -> Result<Proof, Sasl
     let (Some(authorization_id), Some(name), Some(password), None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
     else {
-        return Err(malformed("it has not three parts"));
+        return Err(malformed("expected three fields"));
     };
     if name.is_empty() || password.is_empty() {
         return Err(malformed("the user name or the password is empty"));

@@ -175,8 +175,8 @@ fn znodes_hold_what_kafka_3_9_writes() {
     assert_eq!(payload::decode(by_hand.as_bytes()), Ok(vec![ann]));
     assert_eq!(payload::decode(b""), Ok(vec![]));
     for (from, to, reason) in [
-        ("\"version\":1", "\"version\":2", "version is 2"),
-        ("Read", "Reed", "\"Reed\" is no operation"),
+        ("\"version\":1", "\"version\":2", "found version 2"),
+        ("Read", "Reed", "unknown operation \"Reed\""),
         ("Allow", "Permit", "\"Permit\" is no permission type"),
         ("User:ann", "ann", "no principal"),
         ("\"host\":\"*\",", "", "host"),
@@ -199,7 +199,7 @@ fn names_and_numbers_are_kafkas() {
     );
     for code in [-1, 0, 1, 8] {
         let error = ResourceType::from_code(code).expect_err("no type").to_string();
-        assert_eq!(error, format!("there is no resource type with the number {code}"));
+        assert_eq!(error, format!("unknown resource type {code}"));
     }
     for operation in AclOperation::VALUES {
         assert_eq!(

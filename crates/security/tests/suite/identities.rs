@@ -60,13 +60,13 @@ fn blanks_and_empty_rules_do_not_count() {
 fn what_is_no_rule_is_refused_and_named() {
     for (text, part) in [
         ("default", "neither DEFAULT nor RULE:"),
-        ("DEFAULT/L", "a comma or the end"),
-        ("DEFAULT DEFAULT", "a comma or the end"),
+        ("DEFAULT/L", "expected a comma"),
+        ("DEFAULT DEFAULT", "expected a comma"),
         ("rule:^a$/b/", "neither DEFAULT nor RULE:"),
         ("RULE:^a$/b", "RULE:pattern/replacement/"),
         ("RULE:^a$", "RULE:pattern/replacement/"),
-        ("RULE:^a$/b/L/U", "a comma or the end"),
-        ("RULE:^a$/b/LU", "a comma or the end"),
+        ("RULE:^a$/b/L/U", "expected a comma"),
+        ("RULE:^a$/b/LU", "expected a comma"),
         ("DEFAULT, RULE:^(a$/b/", "`RULE:^(a$/b/`"),
         ("RULE:(?=a)b/c/", "`(?=` is not supported"),
         ("RULE:^a$/$1/", "no group 1"),

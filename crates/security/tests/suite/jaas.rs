@@ -77,15 +77,15 @@ sasl_ssl.KafkaServer { m.Z required; }; // for one listener
 #[test]
 fn errors_name_the_place_and_no_secret() {
     for (text, part) in [
-        ("", "the class of a login module is missing"),
+        ("", "a login module class is missing"),
         ("m.X", "is missing"),
-        ("m.X user_a=\"secret\";", "behind m.X must stand required"),
-        ("m.X required user_a=\"secret\"", "the ; behind the options of m.X is missing"),
+        ("m.X user_a=\"secret\";", "m.X must be followed by required"),
+        ("m.X required user_a=\"secret\"", "the ; after the options of m.X is missing"),
         ("m.X required user_a;", "a = is missing behind user_a"),
         ("m.X required user_a=;", "user_a has no value"),
-        ("m.X required user_a=\"secret\nsecret\";", "a quote is not closed"),
+        ("m.X required user_a=\"secret\nsecret\";", "unterminated quote"),
         ("m.X required user_a=\"secret\"; m.Y required;", "only one login module"),
-        ("m.X required /* user_a=\"secret\";", "a comment has no end"),
+        ("m.X required /* user_a=\"secret\";", "unterminated comment"),
     ] {
         let error = LoginModule::parse(text).expect_err(text).to_string();
         assert!(
@@ -95,11 +95,11 @@ fn errors_name_the_place_and_no_secret() {
     }
     for (text, part) in [
         ("Server { m.X required; }", "a ; is missing behind the }"),
-        ("Server { m.X required\n};", "line 2: the ; behind the options"),
+        ("Server { m.X required\n};", "line 2: the ; after the options"),
         ("Server {\n m.X required;", "line 2: a } is missing"),
         ("m.X required;", "a { is missing"),
-        ("Server { m.X required; };\nServer { m.X required; };", "line 2: the section Server is there twice"),
-        ("Server { m.X required user_a=\"${secret}\"; };", "user_a names a property of Java"),
+        ("Server { m.X required; };\nServer { m.X required; };", "line 2: duplicate section Server"),
+        ("Server { m.X required user_a=\"${secret}\"; };", "user_a refers to a Java system property"),
     ] {
         let error = JaasFile::parse(text).expect_err(text).to_string();
         assert!(error.contains(part) && !error.contains("secret"), "{text}: {error}");

@@ -68,7 +68,10 @@ fn limits_are_numbers_above_nothing() {
     assert_eq!(quotas.quota(ClientQuotaType::Request, "ann", "x").map(|quota| quota.limit), Some(12.5));
     for bad in ["", "0", "-1", "many", "inf", "NaN"] {
         let error = Limits::from_config(|key| (key == "consumer_byte_rate").then_some(bad)).expect_err(bad);
-        assert_eq!(error.to_string(), format!("consumer_byte_rate is {bad:?}, which is no number above 0"));
+        assert_eq!(
+            error.to_string(),
+            format!("consumer_byte_rate is {bad:?}, but must be a positive number")
+        );
     }
 }
 

@@ -7,7 +7,7 @@ derived_rows! { CLIENT_METRICS, Kafka, Always, Acts;
     "interval.ms", Int, Some("300000"), Between(100, 3600000), [],
         "How often the clients push their metrics, in milliseconds.";
     "match", List, Some(""), LIST, [],
-        "Which clients are meant: a list of PROPERTY=PATTERN, all of which must match. Without any, all clients are.";
+        "Selects clients by a list of PROPERTY=PATTERN entries, all of which must match. An empty list selects all clients.";
     "metrics", List, Some(""), LIST, [],
-        "The beginnings of the names of the metrics that the clients push; `*` for all.";
+        "The name prefixes of the metrics that clients push; `*` selects all.";
 }

@@ -8,8 +8,8 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
         "Server default of consumer.assignment.interval.ms: the shortest time between two assignments of \
          a group, in milliseconds.";
     "group.consumer.assignors", List, Some("uniform,range"), NON_EMPTY_LIST, ReadOnly,
-        "The server-side assignors for the consumer protocol; the first is used when a group names none.",
-        Differs("There are uniform and range; Java classes cannot be loaded.");
+        "The server-side assignors for the consumer protocol; the first is used when a group specifies none.",
+        Differs("Only uniform and range are supported; Java classes cannot be loaded.");
     "group.consumer.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
         "Server default of consumer.heartbeat.interval.ms: how often members send heartbeats, in milliseconds.";
     "group.consumer.max.assignment.interval.ms", Int, Some("15000"), AtLeast(0), ReadOnly,
@@ -19,10 +19,10 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
     "group.consumer.max.session.timeout.ms", Int, Some("60000"), AtLeast(1), ReadOnly,
         "The largest session timeout that a consumer group may set, in milliseconds.";
     "group.consumer.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly,
-        "How many members a group of the consumer protocol may have.";
+        "The maximum number of members in a consumer protocol group.";
     "group.consumer.migration.policy", String, Some("bidirectional"),
         OneOfIgnoringCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]), ReadOnly,
-        "In which directions a group may move between the classic and the consumer protocol while it runs.";
+        "The allowed directions of online migration between the classic and consumer protocols.";
     "group.consumer.min.assignment.interval.ms", Int, Some("0"), AtLeast(0), ReadOnly,
         "The smallest assignment interval that a consumer group may set, in milliseconds.";
     "group.consumer.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
@@ -30,30 +30,30 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
     "group.consumer.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
         "The smallest session timeout that a consumer group may set, in milliseconds.";
     "group.consumer.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
-        "Server default of consumer.session.timeout.ms: how long a member may stay silent, in milliseconds.";
+        "Server default of consumer.session.timeout.ms: the maximum time without a heartbeat, in milliseconds.";
     "group.coordinator.append.linger.ms", Int, Some("-1"), AtLeast(-1), ReadOnly,
-        "How long the coordinator gathers changes before it writes them, in milliseconds; -1 adapts by itself.",
+        "How long the coordinator batches writes, in milliseconds; -1 is adaptive.",
         Nothing(COORDINATORS_PACE);
     "group.coordinator.background.threads", Int, Some("2"), AtLeast(1), ReadOnly,
-        "How many threads do the coordinator's longer work, such as computing assignments.",
+        "The number of coordinator threads for background tasks such as computing assignments.",
         Nothing(ONE_POOL);
     "group.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524288), ClusterWide,
-        "The largest write buffer that the coordinator keeps for its next use, in bytes.",
+        "The maximum size of a write buffer that the coordinator reuses, in bytes.",
         Nothing(COORDINATORS_PACE);
     "group.coordinator.rebalance.protocols", List, Some("classic,consumer,streams"),
         non_empty_list_of(&["consumer", "classic", "share", "streams"]), ReadOnly,
-        "Which group protocols are offered. The classic protocol cannot be switched off.";
+        "The enabled group protocols. The classic protocol cannot be disabled.";
     "group.coordinator.threads", Int, Some("4"), AtLeast(1), ReadOnly,
         "How many threads run group coordinators.",
         Nothing(ONE_POOL);
     "group.initial.rebalance.delay.ms", Int, Some("3000"), Any, ReadOnly,
         "How long the first rebalance of a new classic group waits for more members, in milliseconds.";
     "group.max.session.timeout.ms", Int, Some("1800000"), Any, ReadOnly,
-        "The longest session timeout that a classic member may ask for, in milliseconds.";
+        "The longest session timeout that a classic member may request, in milliseconds.";
     "group.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly,
         "How many members a classic group may have.";
     "group.min.session.timeout.ms", Int, Some("6000"), Any, ReadOnly,
-        "The shortest session timeout that a classic member may ask for, in milliseconds.";
+        "The shortest session timeout that a classic member may request, in milliseconds.";
     "group.streams.assignment.interval.ms", Int, Some("1000"), AtLeast(0), ClusterWide,
         "Server default of streams.assignment.interval.ms: the shortest time between two assignments of a \
          group, in milliseconds.";
@@ -71,7 +71,7 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
     "group.streams.max.size", Int, Some("2147483647"), AtLeast(1), ReadOnly,
         "How many members a streams group may have.";
     "group.streams.max.standby.replicas", Int, Some("2"), AtLeast(0), ReadOnly,
-        "The largest number of standby copies that a streams group may set.";
+        "The largest number of standby replicas that a streams group may set.";
     "group.streams.min.assignment.interval.ms", Int, Some("0"), AtLeast(0), ReadOnly,
         "The smallest assignment interval that a streams group may set, in milliseconds.";
     "group.streams.min.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
@@ -79,12 +79,12 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
     "group.streams.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
         "The smallest session timeout that a streams group may set, in milliseconds.";
     "group.streams.num.standby.replicas", Int, Some("0"), AtLeast(0), ReadOnly,
-        "Server default of streams.num.standby.replicas: how many standby copies of each task's state are \
-         kept.";
+        "Server default of streams.num.standby.replicas: how many standby replicas of each task's state \
+         are kept.";
     "group.streams.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
-        "Server default of streams.session.timeout.ms: how long a member may stay silent, in milliseconds.";
+        "Server default of streams.session.timeout.ms: the maximum time without a heartbeat, in milliseconds.";
     "offset.metadata.max.bytes", Int, Some("4096"), Any, ReadOnly,
-        "The longest text that a client may attach to a committed offset, in bytes.";
+        "The maximum size of the metadata of an offset commit, in bytes.";
     "offsets.commit.timeout.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
         "How long an offset commit waits for its record to be replicated before it fails, in milliseconds.";
     "offsets.load.buffer.size", Int, Some("5242880"), AtLeast(1), ReadOnly,
@@ -92,19 +92,18 @@ server_rows! { COORDINATOR, Kafka, Always, Acts;
     "offsets.retention.check.interval.ms", Long, Some("600000"), AtLeast(1), ReadOnly,
         "How often the coordinator looks for expired offsets, in milliseconds.";
     "offsets.retention.minutes", Int, Some("10080"), AtLeast(1), ReadOnly,
-        "How long committed offsets outlive the last member of their group, in minutes.";
+        "How long committed offsets are retained after their group becomes empty, in minutes.";
     "offsets.topic.compression.codec", Int, Some("0"), Any, ReadOnly,
-        "The codec of the offsets topic's batches, by its number in the batch format.";
+        "The compression codec ID for the offsets topic.";
     "offsets.topic.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly,
         "How many partitions the offsets topic is created with. Do not change it afterwards.";
     "offsets.topic.replication.factor", Short, Some("3"), AtLeast(1), ReadOnly,
-        "How many replicas the offsets topic is created with. A smaller cluster uses as many as it has \
-         brokers.";
+        "The replication factor of the offsets topic. A smaller cluster uses its number of brokers.";
     "offsets.topic.segment.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "The segment size of the offsets topic, in bytes. Small segments compact and load faster.";
 }
 
 server_rows! { COORDINATOR_INTERNAL, Kafka, WhenSet, Acts;
     "group.consumer.regex.refresh.interval.ms", Int, Some("600000"), AtLeast(10000), ReadOnly,
-        "How often topic patterns of subscriptions are matched again although no topic came or went, in milliseconds.";
+        "How often regex subscriptions are refreshed when no topic was created or deleted, in milliseconds.";
 }

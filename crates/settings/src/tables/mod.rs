@@ -124,19 +124,19 @@ pub const DEFAULTS_OF_OUR_OWN: &[OwnDefault] = &[
     OwnDefault {
         name: "broker.id",
         kafka: Some("-1"),
-        reason: "follows node.id, whose default is 0; no number is drawn from ZooKeeper",
+        reason: "follows node.id, whose default is 0; IDs are not generated automatically",
     },
     OwnDefault {
         name: "controller.listener.names",
         kafka: None,
-        reason: "nodes talk to each other over the brokers' listeners unless a listener is set apart for it",
+        reason: "nodes communicate over the broker listeners unless a dedicated listener is configured",
     },
     OwnDefault {
         name: "log.dir",
         kafka: Some("/tmp/kafka-logs"),
-        reason: "data does not belong into a folder that a reboot empties",
+        reason: "a temporary directory is cleared on reboot",
     },
-    OwnDefault { name: "node.id", kafka: None, reason: "a single node needs no number of its own" },
+    OwnDefault { name: "node.id", kafka: None, reason: "a single node needs no explicit ID" },
     OwnDefault {
         name: "process.roles",
         kafka: None,
@@ -145,7 +145,7 @@ pub const DEFAULTS_OF_OUR_OWN: &[OwnDefault] = &[
     OwnDefault {
         name: "socket.listen.backlog.size",
         kafka: Some("50"),
-        reason: "with 50, thousands of clients that come back at once wait for seconds, as each refused one tries again after a second",
+        reason: "a backlog of 50 overflows when thousands of clients reconnect, and each dropped attempt adds a one-second delay",
     },
 ];
 

@@ -5,48 +5,48 @@ use super::server_rows;
 
 server_rows! { QUORUM, Kafka, Always, Acts;
     "controller.quorum.append.linger.ms", Int, Some("25"), AtLeast(0), ReadOnly,
-        "How long the quorum's leader gathers appends before it writes them, in milliseconds.",
+        "How long the quorum's leader batches appends before it writes them, in milliseconds.",
         Nothing("writes are grouped without a delay");
     "controller.quorum.auto.join.enable", Boolean, Some("false"), Any, ReadOnly,
-        "Whether a controller that is no voter yet asks to become one by itself.";
+        "Whether a controller joins the voters automatically.";
     "controller.quorum.bootstrap.servers", List, Some(""), QuorumServers, ReadOnly,
-        "Nodes to ask first for the members of the quorum, as host:port.";
+        "The nodes used to discover the quorum, as host:port.";
     "controller.quorum.election.backoff.max.ms", Int, Some("1000"), AtLeast(0), ReadOnly,
         "The longest wait between two elections that ended without a leader, in milliseconds.";
     "controller.quorum.election.timeout.ms", Int, Some("1000"), AtLeast(0), ReadOnly,
-        "How long a node waits without any word from the quorum's leader before it starts an election, in \
-         milliseconds.";
+        "How long a node waits without contact with the quorum's leader before it starts an election, \
+         in milliseconds.";
     "controller.quorum.fetch.max.bytes", Int, Some("1048576"), AtLeast(1), ReadOnly,
-        "The most bytes of the metadata log in one fetch between members of the quorum.";
+        "The maximum size of a metadata log fetch between quorum members, in bytes.";
     "controller.quorum.fetch.snapshot.max.bytes", Int, Some("1048576"), AtLeast(1), ReadOnly,
-        "The most bytes of a snapshot in one fetch between members of the quorum.";
+        "The maximum size of a snapshot fetch between quorum members, in bytes.";
     "controller.quorum.fetch.timeout.ms", Int, Some("2000"), AtLeast(0), ReadOnly,
         "How long a follower goes without a successful fetch before it becomes a candidate, and how long \
          a leader goes without fetches of a majority before it steps down, in milliseconds.";
     "controller.quorum.request.timeout.ms", Int, Some("2000"), AtLeast(0), ReadOnly,
-        "How long a member of the quorum waits for an answer, in milliseconds.";
+        "The timeout for quorum requests, in milliseconds.";
     "controller.quorum.retry.backoff.ms", Int, Some("20"), AtLeast(0), ReadOnly,
-        "How long a member of the quorum waits before it repeats a failed request, in milliseconds.";
+        "The backoff before retrying a failed quorum request, in milliseconds.";
     "controller.quorum.voters", List, Some(""), QuorumVoters, ReadOnly,
-        "The voters of the quorum, as id@host:port. It says in Kafka's words what server.N says in a zoo.cfg.";
+        "The voters of the quorum, as id@host:port. Equivalent to server.N in zoo.cfg.";
     "metadata.log.dir", String, None, Any, ReadOnly,
-        "The folder of the cluster's own metadata log. Unset means the first folder of log.dirs.";
+        "The directory of the metadata log. Defaults to the first directory in log.dirs.";
     "metadata.log.max.record.bytes.between.snapshots", Long, Some("20971520"), AtLeast(1), ReadOnly,
-        "How many bytes of new metadata records lead to a snapshot.",
+        "How many bytes of new metadata records trigger a snapshot.",
         Differs("It applies only if it is set; otherwise snapSizeLimitInKb does. If both are set, the smaller one applies.");
     "metadata.log.max.snapshot.interval.ms", Long, Some("3600000"), AtLeast(0), ReadOnly,
         "The longest time between snapshots while there are new metadata records, in milliseconds; 0 \
          turns the timer off.",
         Nothing(SNAPSHOTS);
     "metadata.log.segment.bytes", Int, Some("1073741824"), AtLeast(8388608), ReadOnly,
-        "The size at which a segment of the metadata log is closed, in bytes.";
+        "The size at which a segment of the metadata log is rolled, in bytes.";
     "metadata.log.segment.ms", Long, Some("604800000"), Any, ReadOnly,
-        "The age at which a segment of the metadata log is closed, in milliseconds.",
-        Nothing("segments of __znodes are closed by size, metadata.log.segment.bytes");
+        "The age at which a segment of the metadata log is rolled, in milliseconds.",
+        Nothing("segments of __znodes roll by size only; use metadata.log.segment.bytes");
     "metadata.max.idle.interval.ms", Int, Some("500"), AtLeast(0), ReadOnly,
         "How often an idle active controller appends an empty record so that followers can tell it is \
          alive, in milliseconds; 0 turns that off.",
-        Nothing("an idle leader writes nothing; the others hear of it by their fetches");
+        Nothing("an idle leader writes nothing; fetch responses show that it is alive");
     "metadata.max.retention.bytes", Long, Some("104857600"), Any, ReadOnly,
         "How large the metadata log and its snapshots may grow before the oldest are removed, in bytes.",
         Nothing(SNAPSHOTS_KEPT);

@@ -5,20 +5,20 @@ use super::server_rows;
 
 server_rows! { QUOTA, Kafka, Always, Acts;
     "alter.log.dirs.replication.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "How many samples the quota for moving replicas between folders looks back on.",
+        "The number of samples retained for the quota on replica moves between log directories.",
         Nothing(ONE_MOVE);
     "alter.log.dirs.replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
-        "The length of each sample of that quota, in seconds.",
+        "The length of each sample of the quota on replica moves between log directories, in seconds.",
         Nothing(ONE_MOVE);
     "client.quota.callback.class", Class, None, Any, ReadOnly,
         "A class that computes client quotas in place of the built-in rules.",
         Refused(NO_JAVA_RULES);
     "controller.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "How many samples the quota on changes of topics and partitions looks back on.";
+        "The number of samples retained for the controller mutation quota.";
     "controller.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
-        "The length of each sample of the quota on changes of topics and partitions, in seconds.";
+        "The length of each sample of the controller mutation quota, in seconds.";
     "kafka.metrics.polling.interval.secs", Int, Some("10"), AtLeast(1), ReadOnly,
-        "How often the reporters of kafka.metrics.reporters are fed, in seconds.",
+        "The polling interval for kafka.metrics.reporters, in seconds.",
         Nothing(NO_METRICS);
     "kafka.metrics.reporters", List, Some(""), LIST, ReadOnly,
         "Classes that report the broker's older metrics.",
@@ -36,11 +36,11 @@ server_rows! { QUOTA, Kafka, Always, Acts;
         "The length of each sample of a metric, in milliseconds.",
         Nothing(NO_METRICS);
     "quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "How many samples client quotas look back on.";
+        "The number of samples retained for client quotas.";
     "quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
         "The length of each sample of a client quota, in seconds.";
     "replication.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "How many samples replication quotas look back on.",
+        "The number of samples retained for replication quotas.",
         Nothing(FIXED_WINDOW);
     "replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
         "The length of each sample of a replication quota, in seconds.",
@@ -51,12 +51,12 @@ server_rows! { QUOTA, Kafka, Always, Acts;
 
 server_rows! { QUOTA_DYNAMIC_ONLY, Kafka, WhenSet, Acts;
     "follower.replication.throttled.rate", Long, Some("9223372036854775807"), AtLeast(0), ClusterWide,
-        "The most bytes a second that this broker fetches for the replicas named by \
-         follower.replication.throttled.replicas. Only a dynamic setting.";
+        "The maximum fetch rate for the replicas in follower.replication.throttled.replicas, in bytes \
+         per second. It can only be set dynamically.";
     "leader.replication.throttled.rate", Long, Some("9223372036854775807"), AtLeast(0), ClusterWide,
-        "The most bytes a second that this broker sends for the replicas named by \
-         leader.replication.throttled.replicas. Only a dynamic setting.";
+        "The maximum send rate for the replicas in leader.replication.throttled.replicas, in bytes per \
+         second. It can only be set dynamically.";
     "replica.alter.log.dirs.io.max.bytes.per.second", Long, Some("9223372036854775807"),
         AtLeast(0), ClusterWide,
-        "The most bytes a second that are moved between folders of this broker. Only a dynamic setting.";
+        "The maximum rate of replica moves between log directories, in bytes per second. It can only be set dynamically.";
 }

@@ -14,18 +14,18 @@ server_rows! { REMOTE, Kafka, Always, Nothing(NO_TIERS);
         "How many threads copy segments to the remote store.";
     "remote.log.manager.copy.max.bytes.per.second", Long, Some("9223372036854775807"),
         AtLeast(1), ClusterWide,
-        "The most bytes a second that are copied to the remote store.";
+        "The maximum upload rate to the remote store, in bytes per second.";
     "remote.log.manager.copy.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "How many samples the quota for copying to the remote store looks back on.";
+        "The number of samples retained for the remote copy quota.";
     "remote.log.manager.copy.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
         "The length of each sample of the copy quota, in seconds.";
     "remote.log.manager.expiration.thread.pool.size", Int, Some("10"), AtLeast(1), ClusterWide,
         "How many threads remove expired remote segments.";
     "remote.log.manager.fetch.max.bytes.per.second", Long, Some("9223372036854775807"),
         AtLeast(1), ClusterWide,
-        "The most bytes a second that are read from the remote store.";
+        "The maximum read rate from the remote store, in bytes per second.";
     "remote.log.manager.fetch.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
-        "How many samples the quota for reading from the remote store looks back on.";
+        "The number of samples retained for the remote fetch quota.";
     "remote.log.manager.fetch.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
         "The length of each sample of the fetch quota, in seconds.";
     "remote.log.manager.follower.thread.pool.size", Int, Some("2"), AtLeast(1), ClusterWide,
@@ -44,9 +44,9 @@ server_rows! { REMOTE, Kafka, Always, Nothing(NO_TIERS);
     "remote.log.metadata.manager.impl.prefix", String, Some("rlmm.config."), NonEmptyText, ReadOnly,
         "The prefix of settings that are passed to the remote metadata plug-in.";
     "remote.log.metadata.manager.listener.name", String, None, NonEmptyText, ReadOnly,
-        "The listener over which the remote metadata plug-in talks to the cluster.";
+        "The listener over which the remote metadata plug-in connects to the cluster.";
     "remote.log.reader.max.pending.tasks", Int, Some("100"), AtLeast(1), ReadOnly,
-        "How many reads from the remote store may wait before further ones are refused.";
+        "The maximum number of queued remote reads.";
     "remote.log.reader.threads", Int, Some("10"), AtLeast(1), ClusterWide,
         "How many threads read from the remote store.";
     "remote.log.storage.manager.class.name", String, None, NonEmptyText, ReadOnly,
@@ -64,9 +64,9 @@ server_rows! { REMOTE_INTERNAL, Kafka, WhenSet, Nothing(NO_TIERS);
     "remote.log.index.file.cache.ttl.ms", Long, Some("900000"), AtLeast(-1), ReadOnly,
         "How long an unused remote index stays in the local cache, in milliseconds; -1 sets no limit.";
     "remote.log.manager.task.retry.backoff.max.ms", Long, Some("30000"), AtLeast(1), ReadOnly,
-        "The longest wait before a failed remote operation is tried again, in milliseconds.";
+        "The maximum retry backoff for remote operations, in milliseconds.";
     "remote.log.manager.task.retry.backoff.ms", Long, Some("500"), AtLeast(1), ReadOnly,
-        "The first wait before a failed remote operation is tried again, in milliseconds.";
+        "The initial retry backoff for remote operations, in milliseconds.";
     "remote.log.manager.task.retry.jitter", Double, Some("0.2"), BetweenReal(0.0, 0.5), ReadOnly,
-        "The random share added to the waits between tries of a remote operation.";
+        "The jitter applied to the retry backoff for remote operations.";
 }

@@ -5,10 +5,9 @@ use super::server_rows;
 
 server_rows! { REPLICATION, Kafka, Always, Acts;
     "auto.leader.rebalance.enable", Boolean, Some("true"), Any, ReadOnly,
-        "Whether leadership goes back to each partition's preferred replica by itself.";
+        "Whether leadership returns to each partition's preferred replica automatically.";
     "default.replication.factor", Int, Some("1"), Any, ReadOnly,
-        "How many replicas a topic gets that is created without a number of its own, automatic creation \
-         included.";
+        "The default replication factor for new topics, including automatically created ones.";
     "follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide,
         "Whether a new follower of a tiered topic starts at the last tiered offset and skips what only \
          the remote store has.",
@@ -16,7 +15,7 @@ server_rows! { REPLICATION, Kafka, Always, Acts;
     "leader.imbalance.check.interval.seconds", Long, Some("300"), AtLeast(1), ReadOnly,
         "How often preferred leadership is checked, in seconds.";
     "num.replica.alter.log.dirs.threads", Int, None, Any, ReadOnly,
-        "How many threads move replicas between folders. Unset means one for each folder.",
+        "The number of threads that move replicas between log directories. Defaults to one per directory.",
         Nothing(ONE_MOVE);
     "num.replica.fetchers", Int, Some("1"), AtLeast(1), ClusterWide,
         "How many connections a broker uses to fetch from each other broker. More of them replicate \
@@ -27,18 +26,18 @@ server_rows! { REPLICATION, Kafka, Always, Acts;
         "How many bytes of each partition a follower tries to fetch at once; a first batch that is larger \
          is still sent.";
     "replica.fetch.min.bytes", Int, Some("1"), Any, ReadOnly,
-        "How many bytes a follower's fetch waits for before it is answered.";
+        "The minimum size of a response to a follower's fetch, in bytes.";
     "replica.fetch.response.max.bytes", Int, Some("10485760"), AtLeast(0), ReadOnly,
-        "How many bytes a follower expects in one whole fetch answer; a first batch that is larger is \
-         still sent.";
+        "The maximum size of a response to a follower's fetch, in bytes. A first batch that exceeds it \
+         is still returned.";
     "replica.fetch.wait.max.ms", Int, Some("500"), Any, ReadOnly,
         "How long a follower's fetch waits for replica.fetch.min.bytes, in milliseconds. Keep it below \
          replica.lag.time.max.ms.";
     "replica.high.watermark.checkpoint.interval.ms", Long, Some("5000"), Any, ReadOnly,
         "How often high watermarks are written to disk, in milliseconds.";
     "replica.lag.time.max.ms", Long, Some("30000"), Any, ReadOnly,
-        "How long a follower may go without catching up to the leader's end before it leaves the in-sync \
-         set, in milliseconds.";
+        "How long a follower may lag behind the leader's log end offset before it is removed from the \
+         ISR, in milliseconds.";
     "replica.selector.class", String, None, Any, ReadOnly,
         "The class that picks the replica that a consumer reads from. Unset means the leader.",
         Only(
@@ -52,16 +51,15 @@ server_rows! { REPLICATION, Kafka, Always, Acts;
         "The receive buffer of replication connections, in bytes.",
         Nothing("the operating system sizes these buffers (net.ipv4.tcp_rmem)");
     "replica.socket.timeout.ms", Int, Some("30000"), Any, ReadOnly,
-        "How long replication waits for the other side, in milliseconds. It must be at least \
+        "The socket timeout for replication, in milliseconds. It must be at least \
          replica.fetch.wait.max.ms.";
     "unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide,
-        "Server default of the topic setting of the same name: whether a replica that fell out of sync \
-         may lead when no other is left.";
+        "Server default of the topic setting of the same name: whether a replica outside the ISR can be \
+         elected leader as a last resort.";
 }
 
 server_rows! { REPLICATION_INTERNAL, Kafka, WhenSet, Acts;
     "unclean.leader.election.interval.ms", Long, Some("300000"), AtLeast(1), ReadOnly,
-        "How often the controller looks for partitions that only an unclean election can bring back, in \
-         milliseconds.",
-        Nothing("an unclean election follows at once when it is allowed and needed");
+        "How often the controller checks for partitions that need an unclean election, in milliseconds.",
+        Nothing("an unclean election runs immediately when it is allowed and needed");
 }

@@ -5,18 +5,19 @@ use super::server_rows;
 
 server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
     "authorizer.class.name", String, Some(""), Any, ReadOnly,
-        "The class that decides who may do what. Empty means that everything is allowed.",
-        Differs("Both names of Kafka's own authorizer are known, kafka.security.authorizer.AclAuthorizer and \
-                 org.apache.kafka.metadata.authorizer.StandardAuthorizer, and mean the same: Kafka's ACLs hold. Another class stops the start.");
+        "The authorizer class. If empty, all operations are allowed.",
+        Differs("Both kafka.security.authorizer.AclAuthorizer and \
+                 org.apache.kafka.metadata.authorizer.StandardAuthorizer enable Kafka ACLs. Any other \
+                 class prevents startup.");
     "connections.max.reauth.ms", Long, Some("0"), Any, ReadOnly,
-        "How long a login lasts before a client must log in again on the same connection, in \
-         milliseconds; 0 asks for no new login.",
+        "The time after which a client must re-authenticate on its connection, in milliseconds; 0 \
+         disables re-authentication.",
         Acts;
     "delegation.token.expiry.check.interval.ms", Long, Some("3600000"), AtLeast(1), ReadOnly,
         "How often expired delegation tokens are removed, in milliseconds.",
         Acts;
     "delegation.token.expiry.time.ms", Long, Some("86400000"), AtLeast(1), ReadOnly,
-        "How long a delegation token is good before it must be renewed, in milliseconds.",
+        "How long a delegation token is valid before it must be renewed, in milliseconds.",
         Acts;
     "delegation.token.max.lifetime.ms", Long, Some("604800000"), AtLeast(1), ReadOnly,
         "The age beyond which a delegation token cannot be renewed, in milliseconds.",
@@ -26,57 +27,57 @@ server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
         Acts;
     "principal.builder.class", Class, Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"),
         Any, PerBroker,
-        "The class that turns a connection's credentials into the name of a user.",
+        "The class that derives a principal from a connection's credentials.",
         Only(&["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"], NO_JAVA);
     "sasl.client.callback.handler.class", Class, None, Any, ReadOnly,
-        "The class that supplies credentials when the broker logs in as a client.";
+        "The class that supplies credentials when the broker authenticates as a client.";
     "sasl.enabled.mechanisms", List, Some("GSSAPI"), LIST, PerBroker,
-        "The SASL mechanisms that clients may log in with.",
-        Differs("There are PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER; GSSAPI needs a build with the feature `gssapi`.");
+        "The enabled SASL mechanisms.",
+        Differs("Zoolog supports PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER; GSSAPI needs a build with the feature `gssapi`.");
     "sasl.jaas.config", Password, None, Any, PerBroker,
-        "The login settings of SASL in JAAS form. On a broker it is written with the prefix of a listener \
-         and a mechanism.",
+        "The SASL configuration in JAAS format. On a broker, prefix the key with the listener and \
+         mechanism.",
         Acts;
     "sasl.kerberos.kinit.cmd", String, Some("/usr/bin/kinit"), Any, PerBroker,
         "The path of the kinit command.";
     "sasl.kerberos.min.time.before.relogin", Long, Some("60000"), Any, PerBroker,
         "The shortest time between two refreshes of the Kerberos login, in milliseconds.";
     "sasl.kerberos.principal.to.local.rules", List, Some("DEFAULT"), LIST, PerBroker,
-        "Rules that shorten Kerberos principals to user names; the first that matches wins.",
+        "Rules that map Kerberos principals to usernames; the first match applies.",
         Acts;
     "sasl.kerberos.service.name", String, None, Any, PerBroker,
         "The service part of the broker's Kerberos principal.",
-        Nothing("the option principal of the Krb5LoginModule names the service");
+        Nothing("the principal option of Krb5LoginModule specifies the service");
     "sasl.kerberos.ticket.renew.jitter", Double, Some("0.05"), Any, PerBroker,
-        "The random share added to the time at which the ticket is renewed.";
+        "The jitter added to the ticket renewal time.";
     "sasl.kerberos.ticket.renew.window.factor", Double, Some("0.8"), Any, PerBroker,
-        "The share of a ticket's life after which it is renewed.";
+        "The fraction of a ticket's lifetime after which it is renewed.";
     "sasl.login.callback.handler.class", Class, None, Any, ReadOnly,
         "The class that supplies the credentials of a login.";
     "sasl.login.class", Class, None, Any, ReadOnly,
         "The class that performs a login.";
     "sasl.login.connect.timeout.ms", Int, None, Any, ReadOnly,
-        "How long connecting to an outside login service may take, in milliseconds.";
+        "The connection timeout for an external identity provider, in milliseconds.";
     "sasl.login.read.timeout.ms", Int, None, Any, ReadOnly,
-        "How long reading from an outside login service may take, in milliseconds.";
+        "The read timeout for an external identity provider, in milliseconds.";
     "sasl.login.refresh.buffer.seconds", Short, Some("300"), Any, PerBroker,
-        "How much of a credential's life must be left when it is refreshed, in seconds.";
+        "The minimum remaining lifetime of a credential at its refresh, in seconds.";
     "sasl.login.refresh.min.period.seconds", Short, Some("60"), Any, PerBroker,
         "The shortest time between two refreshes of a credential, in seconds.";
     "sasl.login.refresh.window.factor", Double, Some("0.8"), Any, PerBroker,
-        "The share of a credential's life after which it is refreshed.";
+        "The fraction of a credential's lifetime after which it is refreshed.";
     "sasl.login.refresh.window.jitter", Double, Some("0.05"), Any, PerBroker,
-        "The random share added to the time at which a credential is refreshed.";
+        "The jitter added to the credential refresh time.";
     "sasl.login.retry.backoff.max.ms", Long, Some("10000"), Any, ReadOnly,
-        "The longest wait before a failed login at an outside service is tried again, in milliseconds.";
+        "The maximum retry backoff for an external identity provider, in milliseconds.";
     "sasl.login.retry.backoff.ms", Long, Some("100"), Any, ReadOnly,
-        "The first wait before a failed login at an outside service is tried again, in milliseconds.";
+        "The initial retry backoff for an external identity provider, in milliseconds.";
     "sasl.mechanism.controller.protocol", String, Some("GSSAPI"), Any, ReadOnly,
         "The SASL mechanism between nodes and controllers.",
-        Differs("Nodes log in with PLAIN alone, because they vote before there is a tree with credentials.");
+        Differs("Nodes authenticate only with PLAIN, because elections run before the credentials in the tree are available.");
     "sasl.mechanism.inter.broker.protocol", String, Some("GSSAPI"), Any, PerBroker,
         "The SASL mechanism between brokers.",
-        Differs("Nodes log in with PLAIN alone, because they vote before there is a tree with credentials.");
+        Differs("Nodes authenticate only with PLAIN, because elections run before the credentials in the tree are available.");
     "sasl.oauthbearer.assertion.algorithm", String, Some("RS256"),
         OneOfIgnoringCase(&["ES256", "RS256"]), ReadOnly,
         "The algorithm that signs the assertion sent to an OAuth service.";
@@ -93,7 +94,7 @@ server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
     "sasl.oauthbearer.assertion.claim.sub", String, None, Any, ReadOnly,
         "The subject claim of the assertion sent to an OAuth service.";
     "sasl.oauthbearer.assertion.file", String, None, Any, ReadOnly,
-        "A file with a ready assertion for an OAuth service.";
+        "A file with a pregenerated assertion for an OAuth service.";
     "sasl.oauthbearer.assertion.private.key.file", String, None, Any, ReadOnly,
         "The file of the private key that signs assertions, in PEM form.";
     "sasl.oauthbearer.assertion.private.key.passphrase", Password, None, Any, ReadOnly,
@@ -108,22 +109,22 @@ server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
         "How far the clocks of this node and the OAuth service may differ, in seconds.",
         Acts;
     "sasl.oauthbearer.expected.audience", List, Some(""), LIST, ReadOnly,
-        "The audiences of which a token must name at least one. Empty skips the check.",
+        "The accepted audiences; a token must contain at least one. Empty skips the check.",
         Acts;
     "sasl.oauthbearer.expected.issuer", String, None, Any, ReadOnly,
-        "The issuer that a token must name. Unset skips the check.",
+        "The required token issuer. Unset skips the check.",
         Acts;
     "sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, Some("3600000"), Any, ReadOnly,
-        "How often the keys of the OAuth service are read again, in milliseconds.",
+        "How often the JWKS is refreshed, in milliseconds.",
         Acts;
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", Long, Some("10000"), Any, ReadOnly,
-        "The longest wait before reading the keys is tried again, in milliseconds.",
-        Differs("Tokens that name an unknown key have the keys read again at most so often.");
+        "The maximum retry backoff for fetching the JWKS, in milliseconds.",
+        Differs("It is also the minimum interval between refreshes triggered by an unknown key ID.");
     "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", Long, Some("100"), Any, ReadOnly,
-        "The first wait before reading the keys is tried again, in milliseconds.",
+        "The initial retry backoff for fetching the JWKS, in milliseconds.",
         Acts;
     "sasl.oauthbearer.jwks.endpoint.url", String, None, Any, ReadOnly,
-        "Where the keys of the OAuth service are read, a web address or a file.",
+        "The HTTP(S) or file URL of the identity provider's signing keys (JWKS).",
         Acts;
     "sasl.oauthbearer.jwt.retriever.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"),
         Any, ReadOnly,
@@ -131,24 +132,24 @@ server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
     "sasl.oauthbearer.jwt.validator.class", Class, Some("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"),
         Any, ReadOnly,
         "The class that checks tokens.",
-        Differs("Kafka's DefaultJwtValidator and BrokerJwtValidator are known. Another class stops the start.");
+        Differs("Kafka's DefaultJwtValidator and BrokerJwtValidator are supported. Any other class prevents startup.");
     "sasl.oauthbearer.scope", String, None, Any, ReadOnly,
-        "The scope that is asked of the OAuth service.";
+        "The scope that is requested from the OAuth service.";
     "sasl.oauthbearer.scope.claim.name", String, Some("scope"), Any, ReadOnly,
         "The claim of a token that holds its scopes.",
-        Nothing("scopes give no rights; ACLs do");
+        Nothing("permissions come from ACLs, not scopes");
     "sasl.oauthbearer.sub.claim.name", String, Some("sub"), Any, ReadOnly,
         "The claim of a token that holds the user.",
         Acts;
     "sasl.oauthbearer.token.endpoint.url", String, None, Any, ReadOnly,
-        "Where tokens are fetched, a web address or a file.";
+        "The HTTP(S) or file URL of the token endpoint.";
     "sasl.server.callback.handler.class", Class, None, Any, ReadOnly,
         "The class that checks credentials on the server, written with the prefix of a listener and a \
          mechanism.",
-        Differs("Kafka's own classes are known, and another one stops the start. Without one, OAUTHBEARER checks signatures if \
-                 sasl.oauthbearer.jwks.endpoint.url is set.");
+        Differs("Kafka's built-in classes are supported; any other prevents startup. If unset, \
+                 OAUTHBEARER checks signatures if sasl.oauthbearer.jwks.endpoint.url is set.");
     "sasl.server.max.receive.size", Int, Some("524288"), Any, ReadOnly,
-        "The largest message that is read before a client has logged in, in bytes.",
+        "The maximum message size before authentication, in bytes.",
         Acts;
     "security.providers", String, None, Any, ReadOnly,
         "Classes that register further security algorithms, in order.",
@@ -157,8 +158,7 @@ server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
 
 server_rows! { AUTHORIZER, KafkaAuthorizer, WhenSet, Acts;
     "allow.everyone.if.no.acl.found", Boolean, Some("false"), Any, ReadOnly,
-        "Whether everybody may do everything with what no ACL is about.";
+        "Whether all users can access resources that have no ACL.";
     "super.users", String, Some(""), Any, ReadOnly,
-        "Who may do everything, whatever ACLs say, and act as a node of the cluster: principals such as \
-         User:ann, with semicolons between them.";
+        "Semicolon-separated principals, such as User:ann, that bypass ACLs and can act as cluster nodes.";
 }

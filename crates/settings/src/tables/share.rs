@@ -11,8 +11,8 @@ server_rows! { SHARE, Kafka, Always, Acts;
         "The server-side assignors for share groups.",
         Only(&["simple"], NO_JAVA);
     "group.share.delivery.count.limit", Int, Some("5"), Between(2, 10), ReadOnly,
-        "Server default of share.delivery.count.limit: how many times a record is handed out before it is \
-         given up.";
+        "Server default of share.delivery.count.limit: the maximum number of delivery attempts for a \
+         record.";
     "group.share.heartbeat.interval.ms", Int, Some("5000"), AtLeast(1), ReadOnly,
         "Server default of share.heartbeat.interval.ms: how often members send heartbeats, in milliseconds.";
     "group.share.max.assignment.interval.ms", Int, Some("15000"), AtLeast(0), ReadOnly,
@@ -28,7 +28,7 @@ server_rows! { SHARE, Kafka, Always, Acts;
     "group.share.max.session.timeout.ms", Int, Some("60000"), AtLeast(1), ReadOnly,
         "The largest session timeout that a share group may set, in milliseconds.";
     "group.share.max.share.sessions", Int, Some("2000"), AtLeast(1), ReadOnly,
-        "How many share fetch sessions the broker remembers.";
+        "The maximum number of share sessions per broker.";
     "group.share.max.size", Int, Some("200"), Between(1, 1000), ReadOnly,
         "How many members a share group may have.";
     "group.share.min.assignment.interval.ms", Int, Some("0"), AtLeast(0), ReadOnly,
@@ -44,19 +44,18 @@ server_rows! { SHARE, Kafka, Always, Acts;
     "group.share.min.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
         "The smallest session timeout that a share group may set, in milliseconds.";
     "group.share.partition.max.record.locks", Int, Some("2000"), Between(100, 10000), ReadOnly,
-        "Server default of share.partition.max.record.locks: how many records of a partition may be out \
-         at a time.";
+        "Server default of share.partition.max.record.locks: the maximum number of in-flight records \
+         per partition.";
     "group.share.record.lock.duration.ms", Int, Some("30000"), Between(1000, 3600000), ReadOnly,
-        "Server default of share.record.lock.duration.ms: how long a member may keep a record, in \
-         milliseconds.";
+        "Server default of share.record.lock.duration.ms: the duration of a record's acquisition lock, \
+         in milliseconds.";
     "group.share.session.timeout.ms", Int, Some("45000"), AtLeast(1), ReadOnly,
-        "Server default of share.session.timeout.ms: how long a member may stay silent, in milliseconds.";
+        "Server default of share.session.timeout.ms: the maximum time without a heartbeat, in milliseconds.";
     "share.coordinator.append.linger.ms", Int, Some("-1"), AtLeast(-1), ReadOnly,
-        "How long the share coordinator gathers changes before it writes them, in milliseconds; -1 adapts \
-         by itself.",
+        "How long the share coordinator batches writes, in milliseconds; -1 is adaptive.",
         Nothing(COORDINATORS_PACE);
     "share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524288), ClusterWide,
-        "The largest write buffer that the share coordinator keeps for its next use, in bytes.",
+        "The maximum size of a write buffer that the share coordinator reuses, in bytes.",
         Nothing(COORDINATORS_PACE);
     "share.coordinator.load.buffer.size", Int, Some("5242880"), AtLeast(1), ReadOnly,
         "How many bytes of the share state topic are read at once when a coordinator loads its state.",
@@ -64,14 +63,13 @@ server_rows! { SHARE, Kafka, Always, Acts;
     "share.coordinator.snapshot.update.records.per.snapshot", Int, Some("500"), Between(0, 500), ReadOnly,
         "How many update records the share coordinator writes between two snapshots.";
     "share.coordinator.state.topic.compression.codec", Int, Some("0"), Any, ReadOnly,
-        "The codec of the share state topic's batches, by its number in the batch format.";
+        "The compression codec ID for the share state topic.";
     "share.coordinator.state.topic.min.isr", Short, Some("2"), AtLeast(1), ReadOnly,
-        "The min.insync.replicas that the share state topic is created with, at most its replicas.";
+        "The min.insync.replicas that the share state topic is created with, at most its replication factor.";
     "share.coordinator.state.topic.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly,
         "How many partitions the share state topic is created with. Do not change it afterwards.";
     "share.coordinator.state.topic.replication.factor", Short, Some("3"), AtLeast(1), ReadOnly,
-        "How many replicas the share state topic is created with. A smaller cluster uses as many as it has \
-         brokers.";
+        "The replication factor of the share state topic. A smaller cluster uses its number of brokers.";
     "share.coordinator.state.topic.segment.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "The segment size of the share state topic, in bytes.";
     "share.coordinator.threads", Int, Some("1"), AtLeast(1), ReadOnly,
@@ -83,8 +81,7 @@ server_rows! { SHARE, Kafka, Always, Acts;
 
 server_rows! { SHARE_INTERNAL, Kafka, WhenSet, Acts;
     "group.share.initialize.retry.interval.ms", Int, Some("30000"), AtLeast(1), ReadOnly,
-        "How long a share group waits before it tries again to set up the state of a partition, in \
-         milliseconds.";
+        "The retry interval for initializing a share partition's state, in milliseconds.";
     "group.share.persister.class.name", String, Some("org.apache.kafka.server.share.persister.DefaultStatePersister"),
         Any, ReadOnly,
         "The class that stores the state of share groups.",
@@ -92,5 +89,5 @@ server_rows! { SHARE_INTERNAL, Kafka, WhenSet, Acts;
     "share.coordinator.cold.partition.snapshot.interval.ms", Int, Some("300000"), AtLeast(1), ReadOnly,
         "How often idle share partitions get a snapshot of their state, in milliseconds.";
     "share.coordinator.state.topic.prune.interval.ms", Int, Some("300000"), AtLeast(1), ReadOnly,
-        "How often share state that nobody needs any more is removed, in milliseconds.";
+        "How often obsolete share state is pruned, in milliseconds.";
 }

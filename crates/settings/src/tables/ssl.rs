@@ -12,16 +12,16 @@ server_rows! { SSL, Kafka, Always, Acts;
         Only(&["true"], ANY_RENEWAL);
     "ssl.cipher.suites", List, Some(""), LIST, PerBroker,
         "The cipher suites that may be used. Empty means all that are available.",
-        Differs("Those that are not safe are left out.");
+        Differs("Insecure cipher suites are ignored.");
     "ssl.client.auth", String, Some("none"), OneOf(&["required", "requested", "none"]), PerBroker,
-        "Whether clients must (required), may (requested) or need not (none) show a certificate.";
+        "Whether a client certificate (mTLS) is required, requested or not used (none).";
     "ssl.enabled.protocols", List, Some("TLSv1.2,TLSv1.3"), LIST, PerBroker,
         "The versions of TLS that may be used.",
-        Differs("Those before TLSv1.2 are left out.");
+        Differs("Versions before TLSv1.2 are ignored.");
     "ssl.endpoint.identification.algorithm", String, Some("https"), Any, PerBroker,
         "How a server's certificate is matched to its host name; empty turns the check off.";
     "ssl.engine.factory.class", Class, None, Any, PerBroker,
-        "The class that makes TLS engines.",
+        "The TLS engine factory class.",
         Nothing(NO_JAVA);
     "ssl.key.password", Password, None, Any, PerBroker,
         "The password of the private key.";
@@ -38,12 +38,12 @@ server_rows! { SSL, Kafka, Always, Acts;
         "The password of the key store file.";
     "ssl.keystore.type", String, Some("JKS"), Any, PerBroker,
         "The format of the key store file.",
-        Differs("The file itself tells whether it is JKS, PKCS12 or PEM.");
+        Differs("The format (JKS, PKCS12 or PEM) is detected from the content.");
     "ssl.principal.mapping.rules", String, Some("DEFAULT"), Any, ReadOnly,
-        "Rules that shorten a certificate's subject to a user name; the first that matches wins.";
+        "Rules that map a certificate subject to a username; the first match applies.";
     "ssl.protocol", String, Some("TLSv1.3"), Any, PerBroker,
-        "The protocol with which a TLS context is made.",
-        Only(&["TLSv1.3", "TLSv1.2", "TLS"], "ssl.enabled.protocols says which versions are used");
+        "The TLS context protocol.",
+        Only(&["TLSv1.3", "TLSv1.2", "TLS"], "ssl.enabled.protocols selects the TLS versions");
     "ssl.provider", String, None, Any, PerBroker,
         "The security provider that implements TLS.",
         Nothing(TLS_INSIDE);
@@ -61,5 +61,5 @@ server_rows! { SSL, Kafka, Always, Acts;
         "The password of the trust store file.";
     "ssl.truststore.type", String, Some("JKS"), Any, PerBroker,
         "The format of the trust store file.",
-        Differs("The file itself tells whether it is JKS, PKCS12 or PEM.");
+        Differs("The format (JKS, PKCS12 or PEM) is detected from the content.");
 }

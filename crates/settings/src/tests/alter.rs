@@ -253,7 +253,11 @@ fn what_is_taken_and_does_nothing_is_told() {
     let slow = ("log.cleaner.io.max.bytes.per.second", "1000000");
     let found = told(broker, &[], &[slow, ("log.cleaner.threads", "2"), ("my.plugin.key", "1")]);
     assert!(found[0].starts_with("log.cleaner.io.max.bytes.per.second has no effect: "), "{found:?}");
-    assert!(found.len() == 2 && found[1].starts_with("my.plugin.key is no configuration key"), "{found:?}");
+    assert!(
+        found.len() == 2
+            && found[1].starts_with("my.plugin.key is not a ZooKeeper or Kafka configuration key"),
+        "{found:?}"
+    );
     assert_eq!(told(broker, &[slow], &[slow]), [""; 0], "it was told before");
     assert_eq!(told(topic, &[], &[("local.retention.ms", "1000")]).len(), 1);
     let copied = [("local.retention.ms", "-2"), ("retention.ms", "5")];

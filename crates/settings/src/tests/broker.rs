@@ -50,9 +50,9 @@ fn broker_of_a_zookeeper_mode_file() {
     assert_eq!(
         warnings,
         [
-            "inter.broker.protocol.version has no effect: nodes agree on the versions of requests by themselves",
+            "inter.broker.protocol.version has no effect: nodes negotiate request versions automatically",
             "metric.reporters=com.example.Reporter has no effect: Java classes cannot be loaded into this server; remove the key",
-            "my.plugin.setting is no configuration key of ZooKeeper or Kafka; it is ignored",
+            "my.plugin.setting is not a ZooKeeper or Kafka configuration key; it is ignored",
             "zookeeper.connection.timeout.ms has no effect: the tree is inside this process, so there is no connection to it",
         ]
     );
@@ -66,7 +66,7 @@ fn broker_ids_are_one() {
     assert_eq!(broker(&[("broker.id", "3"), ("node.id", "3")]).node_id, 3);
     assert_eq!(
         broker_errors(&[("broker.id", "3"), ("node.id", "4")]),
-        "node.id and broker.id must be the same number if both are set"
+        "node.id and broker.id must be equal if both are set"
     );
     assert!(broker_errors(&[("node.id", "-2")]).contains("node.id: Value must be at least 0"));
 }
@@ -156,12 +156,12 @@ fn broker_listeners_that_are_refused() {
             ("advertised.listeners", "OTHER://h:1"),
             ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT"),
         ],
-        "must be names of listeners",
+        "must be defined in listeners",
     );
     refused(&[("inter.broker.listener.name", "MINE")], "inter.broker.listener.name is MINE");
     refused(
         &[("inter.broker.listener.name", "PLAINTEXT"), ("security.inter.broker.protocol", "PLAINTEXT")],
-        "say the same",
+        "only one of",
     );
     refused(
         &[("listeners", "CONTROLLER://:9093"), ("controller.listener.names", "CONTROLLER")],
@@ -204,10 +204,10 @@ fn broker_settings_that_contradict() {
         (&[("queued.max.request.bytes", "5")], "queued.max.request.bytes must"),
         (&[("max.connections.per.ip", "0")], "max.connections.per.ip can be 0 only"),
         (&[("max.connections.per.ip.overrides", "h:x")], "host:limit"),
-        (&[("super.users", "User:ann;bob")], "\"bob\" is no principal"),
+        (&[("super.users", "User:ann;bob")], "invalid principal \"bob\""),
         (&[("connections.max.idle.ms", "50")], "connection.failed.authentication.delay.ms must"),
         (&[("group.coordinator.rebalance.protocols", "consumer")], "must contain classic"),
-        (&[("group.consumer.assignors", "uniform,com.example.Mine")], "can name uniform and range"),
+        (&[("group.consumer.assignors", "uniform,com.example.Mine")], "supports only uniform and range"),
         (
             &[("group.consumer.session.timeout.ms", "1000")],
             "group.consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms",
@@ -296,7 +296,7 @@ fn whoever_sets_a_key_that_does_nothing_is_told() {
     let one = warnings(&[("listener.name.internal.num.network.threads", "5")]);
     assert!(one[0].contains("has no effect"), "{one:?}");
     let one = warnings(&[("listener.name.internal.socket.send.buffer.bytes", "5000")]);
-    assert!(one[0].contains("counts for all listeners together"), "{one:?}");
+    assert!(one[0].contains("applies to all listeners together"), "{one:?}");
     for limit in ["max.connections", "max.connection.creation.rate"] {
         assert_eq!(warnings(&[(&format!("listener.name.internal.{limit}"), "5")]), [""; 0]);
     }

@@ -225,7 +225,7 @@ fn a_zookeeper_server_reads_values_as_apaches_does() {
     assert_eq!(read("zookeeper.snapCount", "1").0.snapshot_every, 2);
     assert_eq!(
         read("extendedTypesEnabled", "yes").1,
-        ["extendedTypesEnabled=yes counts as false: it is neither true nor false"]
+        ["extendedTypesEnabled=yes is treated as false: it is neither true nor false"]
     );
     let (settings, told) = read("globalOutstandingLimit", "lots");
     assert_eq!((settings.global_outstanding_limit, told.len()), (1_000, 1));

@@ -90,7 +90,7 @@ pub(super) fn quota_entity(mut parts: Vec<(String, Option<String>)>) -> Decoded<
         [(first, client), (second, user)] if first == CLIENT_ID && second == USER => {
             QuotaEntity::UserClient(entity(user), entity(client))
         }
-        _ => return Err(format!("it holds a quota for {parts:?}, which is unknown here")),
+        _ => return Err(format!("it contains a quota for the unknown entity {parts:?}")),
     })
 }
 

@@ -42,9 +42,9 @@ pub fn export_kafka(
     let disk = &*world.disk;
     files::require_empty(disk, target)?;
     let znodes = Znodes::of(tree);
-    let senseless = |what| refused(target, what, "Start the node and mend that first.");
-    let id = cluster_id(&znodes, place)
-        .ok_or_else(|| senseless("the tree has no id of the cluster".to_owned()))?;
+    let senseless = |what| refused(target, what, "Start the node and correct this first.");
+    let id =
+        cluster_id(&znodes, place).ok_or_else(|| senseless("the tree contains no cluster ID".to_owned()))?;
     let cluster = Cluster::from_znodes(&znodes, place).map_err(senseless)?;
     let records = encode(&cluster).map_err(senseless)?;
     let paths: Vec<PathBuf> = log_dirs.iter().map(|dir| dir.path().to_owned()).collect();
@@ -80,7 +80,7 @@ pub fn export_kafka(
     })?;
     let taken = vec![
         format!(
-            "a log dir for node {node_id} of Apache Kafka in {}: copies of {}",
+            "a log directory for Apache Kafka node {node_id} in {}: replicas of {}",
             absolute(target).display(),
             counted(copied.len(), "partition")
         ),

@@ -11,7 +11,7 @@ pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, count: usize) -> Decoded<&'a [u8]> {
-        self.0.split_off(..count).ok_or_else(|| "it is shorter than its type demands".to_owned())
+        self.0.split_off(..count).ok_or_else(|| "it is truncated".to_owned())
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Decoded<[u8; N]> {
@@ -45,7 +45,7 @@ impl<'a> Reader<'a> {
                 return Ok(value as usize);
             }
         }
-        Err("a number in it has no end".to_owned())
+        Err("it contains an unterminated varint".to_owned())
     }
 
     pub(super) fn bytes(&mut self) -> Decoded<Option<&'a [u8]>> {
@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
 
     pub(super) fn text_or_null(&mut self) -> Decoded<Option<String>> {
         let text = |bytes: &[u8]| {
-            String::from_utf8(bytes.to_vec()).map_err(|_| "a text in it is not UTF-8".to_owned())
+            String::from_utf8(bytes.to_vec()).map_err(|_| "it contains a string that is not UTF-8".to_owned())
         };
         self.bytes()?.map(text).transpose()
     }

@@ -30,7 +30,7 @@ impl Growing {
     /// Creates a znode and its missing parents, or gives data to such a parent.
     fn put(&mut self, path: &str, data: Option<&[u8]>, version: i32) -> Decoded<()> {
         if !tree::is_valid_path(path) {
-            return Err(format!("{path:?} can't be the path of a znode"));
+            return Err(format!("invalid znode path {path:?}"));
         }
         let parent = parent_of(path).unwrap_or(path);
         if !self.znodes.nodes.contains_key(parent) {
@@ -61,7 +61,7 @@ impl Growing {
 
     fn topic(&mut self, name: &str, topic: &Topic) -> Decoded<()> {
         if name == ZNODES_TOPIC {
-            return Err(format!("a topic has the name {ZNODES_TOPIC}, which is taken here"));
+            return Err(format!("a topic has the reserved name {ZNODES_TOPIC}"));
         }
         let lists = |of: fn(&Partition) -> &Vec<i32>| {
             let all = topic.partitions.iter().map(|(index, partition)| (*index, of(partition).clone()));
@@ -104,7 +104,7 @@ impl Growing {
         for (pattern, entries) in by_pattern {
             if pattern.name.contains('/') {
                 return Err(format!(
-                    "an ACL is for {:?}, and no znode can have a / in its name",
+                    "the ACL resource name {:?} contains /, which is not allowed in a znode name",
                     pattern.name
                 ));
             }
@@ -176,11 +176,13 @@ impl Cluster {
                 DelegationToken::decode(id, node.data.as_deref().unwrap_or_default())?,
             );
         }
-        if let Some(block) = metadata.json::<ProducerIdBlock>("producer ids", layout::PRODUCER_ID_BLOCK)? {
+        if let Some(block) =
+            metadata.json::<ProducerIdBlock>("producer ID block", layout::PRODUCER_ID_BLOCK)?
+        {
             let end: i64 = block
                 .block_end
                 .parse()
-                .map_err(|_| format!("{} holds no numbers", layout::PRODUCER_ID_BLOCK))?;
+                .map_err(|_| format!("{} contains invalid numbers", layout::PRODUCER_ID_BLOCK))?;
             cluster.next_producer_id = end.saturating_add(1);
         }
         Ok(cluster)
@@ -238,7 +240,7 @@ impl<'a> Metadata<'a> {
                 ..Partition::default()
             };
             let path = layout::state_path(name, *index);
-            if let Some(state) = self.json::<PartitionState>("state of a partition", &path)? {
+            if let Some(state) = self.json::<PartitionState>("partition state", &path)? {
                 let PartitionState { leader, leader_epoch, isr, leader_recovery_state: recovery, .. } = state;
                 let partition_epoch = self.get(&path).map_or(0, |node| node.stat.version);
                 partition = Partition { isr, leader, leader_epoch, partition_epoch, recovery, ..partition };
@@ -256,7 +258,7 @@ impl<'a> Metadata<'a> {
                 let entries = payload::decode(node.data.as_deref().unwrap_or_default());
                 for entry in entries.map_err(|error| format!("{path}: {error}"))? {
                     let pattern = layout::acl_pattern(&path)
-                        .ok_or_else(|| format!("{path} names no kind of resource"))?;
+                        .ok_or_else(|| format!("{path} has an unknown resource type"))?;
                     bindings.push(AclBinding { pattern, entry });
                 }
             }

@@ -24,8 +24,9 @@ pub(super) const SNAPSHOT_FOOTER: [u8; 4] = [0, 0, 0, 4];
 const OFFSET_BITS: u32 = 36;
 const EPOCH_MAX: i32 = 1 << 24;
 
-const DAMAGED: &str = "Restore the folder from a backup, or put a copy of the same folder of a stopped controller in its place.";
-const UNKNOWN: &str = "Metadata of Kafka 3.3 to 4.3 is known. Move a newer cluster by the protocol.";
+const DAMAGED: &str = "Restore the directory from a backup, or copy it from a stopped controller.";
+const UNKNOWN: &str =
+    "Metadata of Kafka 3.3 to 4.3 is supported. Migrate a newer cluster with zoolog import --from-kafka.";
 
 /// The files of the folder.
 pub(crate) struct MetadataLog {
@@ -54,8 +55,8 @@ impl MetadataLog {
         let mut found = dirs.iter().map(|dir| absolute(&dir.join(FOLDER))).filter(|path| disk.exists(path));
         let Some(path) = found.next() else { return Ok(None) };
         if let Some(other) = found.next() {
-            let what = format!("{} is there too", path.display());
-            return Err(refused(&other, what, "Move the one away that Kafka did not use."));
+            let what = format!("{} also exists", path.display());
+            return Err(refused(&other, what, "Move the directory that Kafka did not use elsewhere."));
         }
         let mut log = MetadataLog { path, snapshot: None, segments: Vec::new() };
         for (name, file) in files::named(disk, &log.path)? {
@@ -86,14 +87,14 @@ impl MetadataLog {
         if replay.is_migrating {
             return Err(refused(
                 &self.path,
-                "this Kafka is on its way from ZooKeeper to KRaft",
-                "Finish that first, or take it back.",
+                "this Kafka cluster is migrating from ZooKeeper to KRaft",
+                "Finish or roll back that migration first.",
             ));
         }
         if !(0..EPOCH_MAX).contains(&epoch) || end >> OFFSET_BITS != 0 {
             return Err(refused(
                 &self.path,
-                format!("it ends at offset {end} of epoch {epoch}, which is beyond all bounds"),
+                format!("it ends at offset {end} of epoch {epoch}, which is out of range"),
                 DAMAGED,
             ));
         }
@@ -121,7 +122,7 @@ impl MetadataLog {
                 reading.apply(batch, path, 0)
             })?;
             if !is_ended {
-                return Err(damaged(path, "its end is missing"));
+                return Err(damaged(path, "its terminator is missing"));
             }
             (reading.end, reading.epoch, reading.records) = (*end, *epoch, 0);
         }
@@ -139,7 +140,7 @@ impl MetadataLog {
                 if header.base_offset != next || header.last_offset_delta < 0 {
                     return Err(damaged(
                         path,
-                        format!("a batch has offset {}, and not {next}", header.base_offset),
+                        format!("a batch has offset {}, expected {next}", header.base_offset),
                     ));
                 }
                 next = header.next_offset();
@@ -205,7 +206,7 @@ fn each_batch(
             return if may_be_torn && is_torn(&header, bytes) {
                 Ok(())
             } else {
-                Err(at(&"a batch reaches beyond the end"))
+                Err(at(&"a batch extends past the end of the file"))
             };
         }
         let batch = Batch::parse_one(&bytes.into()).map_err(|fault| at(&fault))?;
@@ -234,5 +235,5 @@ fn is_torn(header: &BatchHeader, mut rest: Vec<u8>) -> bool {
 }
 
 fn damaged(path: &Path, what: impl std::fmt::Display) -> TakeoverError {
-    refused(path, format!("this file of Kafka's metadata is damaged: {what}"), DAMAGED)
+    refused(path, format!("this Kafka metadata file is corrupt: {what}"), DAMAGED)
 }

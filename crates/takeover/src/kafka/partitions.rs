@@ -56,8 +56,12 @@ impl Partitions {
             let MetaProperties { cluster_id, node_id, .. } = meta.unwrap_or_default();
             if differ(&all.cluster_id, &cluster_id) || differ(&all.node_id, &node_id) {
                 let what =
-                    format!("it names another broker or cluster than that in {}", all.dirs[0].display());
-                return Err(refused(&MetaProperties::path(dir), what, "Name the folders of one broker."));
+                    format!("its broker ID or cluster ID differs from that in {}", all.dirs[0].display());
+                return Err(refused(
+                    &MetaProperties::path(dir),
+                    what,
+                    "Specify the directories of a single broker.",
+                ));
             }
             (all.cluster_id, all.node_id) = (all.cluster_id.or(cluster_id), all.node_id.or(node_id));
         }
@@ -87,8 +91,8 @@ impl Partitions {
             if let Some(twin) = self.found.insert(partition, Found { path: path.clone(), topic_id }) {
                 return Err(refused(
                     &path,
-                    format!("{} is there too", twin.path.display()),
-                    "Move the older one away.",
+                    format!("{} also exists", twin.path.display()),
+                    "Move the older directory elsewhere.",
                 ));
             }
         }
@@ -109,35 +113,36 @@ impl Partitions {
         let (mut own, others): (Vec<_>, Vec<_>) = places(znodes).partition(|(_, id)| is_own(id));
         own.sort_by_key(|(place, _)| Some(place) != told);
         report.left.extend(others.iter().map(|(place, _)| {
-            format!("the partitions of the Kafka whose metadata lies at {place}: its znodes stay as they are, and it can go on using them")
+            format!("the partitions of the Kafka cluster under the chroot {place}: its znodes are unchanged, and it can continue to use them")
         }));
         let Some(dir) = self.dirs.first() else { return Ok(()) };
         let Some((place, _)) = own.first() else {
             let what = format!(
-                "its partitions are of cluster {}, which the tree doesn't know",
+                "its partitions belong to cluster {}, which has no metadata in the tree",
                 self.cluster_id.as_deref().unwrap_or("?")
             );
             return match self.is_empty() {
                 true => Ok(()),
-                false => {
-                    Err(refused(dir, what, "Name the dataDir of this Kafka's ZooKeeper, or other log.dirs."))
-                }
+                false => Err(refused(
+                    dir,
+                    what,
+                    "Specify the dataDir of this Kafka cluster's ZooKeeper, or change log.dirs.",
+                )),
             };
         };
         if let Some(told) = told.filter(|told| *told != place) {
-            let what =
-                format!("the metadata of its partitions lies at {place} in the tree, and not at {told}");
-            return Err(refused(dir, what, &format!("Let zookeeper.connect end with {place}.")));
+            let what = format!("the metadata of its partitions is under the chroot {place}, not {told}");
+            return Err(refused(dir, what, &format!("Set the chroot in zookeeper.connect to {place}.")));
         }
         if znodes.nodes.contains_key(&*place.full("/migration")) {
             return Err(refused(
                 dir,
-                "this Kafka is on its way from ZooKeeper to KRaft",
-                "Finish that first, or take it back.",
+                "this Kafka cluster is migrating from ZooKeeper to KRaft",
+                "Finish or roll back that migration first.",
             ));
         }
         let cluster = Cluster::from_znodes(znodes, place)
-            .map_err(|what| refused(dir, what, "Mend that with Apache's servers first."))?;
+            .map_err(|what| refused(dir, what, "Correct this on the Apache servers first."))?;
         self.require_whole(&cluster, dir)?;
         report.taken.push(self.to_string());
         report.left.extend(self.strays(&cluster).into_iter().chain(encrypted_passwords(&cluster)));
@@ -148,7 +153,7 @@ impl Partitions {
     pub(super) fn require_whole(&self, cluster: &Cluster, dir: &Path) -> Result<()> {
         if cluster.tiered_topics().next().is_some() {
             let what = format!(
-                "older records of {} lie in remote storage, which is not read here",
+                "older records of {} are in remote storage, which is not supported",
                 examples(cluster.tiered_topics())
             );
             return Err(refused(
@@ -170,8 +175,11 @@ impl Partitions {
             true => Ok(()),
             false => Err(refused(
                 dir,
-                format!("this broker is in sync for {}, which no folder holds", examples(missing)),
-                "Name all folders of log.dirs, and see that they are mounted. If a partition never had records, make an empty folder of its name.",
+                format!(
+                    "this broker is in the ISR of {}, but no log directory contains the data",
+                    examples(missing)
+                ),
+                "List all directories in log.dirs and check that they are mounted. If a partition never had records, create an empty directory with its name.",
             )),
         }
     }
@@ -194,15 +202,16 @@ impl Partitions {
             self.assigned(cluster).map(|(partition, ..)| partition).collect();
         let strays: Vec<_> =
             self.found.keys().filter(|partition| assigned.binary_search(partition).is_err()).collect();
-        (!strays.is_empty())
-            .then(|| format!("folders that the metadata doesn't give to this broker: {}", examples(strays)))
+        (!strays.is_empty()).then(|| {
+            format!("directories of partitions that are not assigned to this broker: {}", examples(strays))
+        })
     }
 }
 
 impl fmt::Display for Partitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let dirs: Vec<_> = self.dirs.iter().map(|dir| dir.display().to_string()).collect();
-        write!(f, "{} in {}, used as they lie", counted(self.found.len(), "partition"), dirs.join(", "))
+        write!(f, "{} in {}, used in place", counted(self.found.len(), "partition"), dirs.join(", "))
     }
 }
 
@@ -220,7 +229,7 @@ fn encrypted_passwords(cluster: &Cluster) -> Option<String> {
     let keys: Vec<&String> =
         settings.filter(|(_, value)| value.contains("encryptedPassword:")).map(|(key, _)| key).collect();
     (!keys.is_empty()).then(|| {
-        format!("passwords that password.encoder.secret has encrypted; set them anew: {}", examples(keys))
+        format!("passwords encrypted with password.encoder.secret; set them again: {}", examples(keys))
     })
 }
 
@@ -238,10 +247,10 @@ fn require_batches(disk: &dyn Disk, segment: &Path) -> Result<()> {
         Ok(()) => Err(refused(
             segment,
             format!(
-                "it holds messages in format {}, and only format {MAGIC} of Kafka 0.11 and later is read here",
+                "it contains messages in format {}, but only format {MAGIC} (Kafka 0.11 and later) is supported",
                 head[UP_TO_MAGIC - 1]
             ),
-            "With Kafka, let retention remove them, delete them by kafka-delete-records.sh, or copy the topic to a new one.",
+            "In Kafka, wait for retention to remove them, delete them with kafka-delete-records.sh, or copy the topic to a new one.",
         )),
     }
 }

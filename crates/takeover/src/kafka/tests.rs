@@ -268,7 +268,7 @@ fn the_log_goes_on_where_the_snapshot_ends() {
         "d1/__cluster_metadata-0/00000000000000000050-0000000002.checkpoint",
         &snapshot[..snapshot.len() - footer],
     );
-    broker.assert_refused("its end is missing");
+    broker.assert_refused("its terminator is missing");
 }
 
 #[test]
@@ -276,9 +276,9 @@ fn what_a_node_would_lose_or_serve_wrongly_is_refused() {
     let with = |record: Vec<u8>| Broker::with(&[records(), vec![record]].concat());
     with(Writer::new(99).finish()).assert_refused("type 99");
     with(vec![1, 3, 9]).assert_refused("type 3 in version 9");
-    with(Writer::new(21).byte(1).finish()).assert_refused("on its way from ZooKeeper to KRaft");
+    with(Writer::new(21).byte(1).finish()).assert_refused("migrating from ZooKeeper to KRaft");
     let tiered = Writer::new(4).byte(2).bytes("orders").bytes("remote.storage.enable").bytes("true");
-    with(tiered.finish()).assert_refused("older records of orders lie in remote storage");
+    with(tiered.finish()).assert_refused("older records of orders are in remote storage");
     Broker::with(&encode(&Cluster { acls: vec![deny("a/b")], ..cluster() }).expect("records"))
         .assert_refused("\"a/b\"");
     let changed = |name: &str, content: &[u8]| {
@@ -287,14 +287,14 @@ fn what_a_node_would_lose_or_serve_wrongly_is_refused() {
         broker
     };
     changed("d2/orders-1/00000000000000000000.log", &[1; 40])
-        .assert_refused("00000000000000000000.log: it holds messages in format 1");
-    changed("d2/orders-0/00000000000000000000.log", b"").assert_refused("orders-0 is there too");
+        .assert_refused("00000000000000000000.log: it contains messages in format 1");
+    changed("d2/orders-0/00000000000000000000.log", b"").assert_refused("orders-0 also exists");
     changed("d2/meta.properties", b"version=1\nnode.id=1\ncluster.id=two\n")
-        .assert_refused("another broker or cluster");
-    changed("d1/version-2/snapshot.0", b"").assert_refused("this Kafka needs no ZooKeeper");
+        .assert_refused("broker ID or cluster ID differs");
+    changed("d1/version-2/snapshot.0", b"").assert_refused("this Kafka cluster uses KRaft");
     let unmounted = Broker::with(&records());
     fs::remove_dir_all(unmounted.path("d2")).expect("it is there");
-    unmounted.assert_refused("in sync for orders-1, which no folder holds");
+    unmounted.assert_refused("in the ISR of orders-1, but no log directory");
 }
 
 #[test]
@@ -320,12 +320,12 @@ fn a_kafka_with_zookeeper_needs_its_own_metadata_at_the_place_that_the_node_is_t
     assert!(
         with_zookeeper("one", "/kafka")
             .expect_err("another place")
-            .contains("Let zookeeper.connect end with /.")
+            .contains("Set the chroot in zookeeper.connect to /.")
     );
     assert!(
         with_zookeeper("two", "/")
             .expect_err("another cluster")
-            .contains("cluster one, which the tree doesn't know")
+            .contains("cluster one, which has no metadata in the tree")
     );
 }
 

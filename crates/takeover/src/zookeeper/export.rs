@@ -54,7 +54,7 @@ pub fn export_zookeeper(
     let own = tree.sessions().filter(has_own_password).count();
     let left = (own > 0).then(|| {
         format!(
-            "the passwords of {} that Zoolog opened: their clients get new sessions, and their ephemerals go after the timeout",
+            "the passwords of {} that Zoolog opened: their clients get new sessions, and their ephemeral znodes are deleted after the session timeout",
             counted(own, "session")
         )
     });

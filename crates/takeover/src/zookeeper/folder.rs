@@ -33,10 +33,14 @@ const COMMAND_BYTES_MAX: u64 = 1 << 20;
 /// Twice an epoch must stay an epoch.
 const EPOCH_MAX: i64 = 1 << 29;
 
-const DAMAGED: &str = "If other servers of the ensemble have the data, give this one empty folders. Else restore the file from a backup; or start and \
-                       stop Apache's server, which writes a new snapshot of what it can read, and move this file away.";
-const INCOMPLETE: &str = "See that dataDir and dataLogDir are those of Apache's server. If other servers of the ensemble have the data, give this \
-                          one empty folders. Else start and stop Apache's server, which writes a new snapshot of what it can read.";
+const DAMAGED: &str = "If other servers in the ensemble have the data, start this one with empty \
+                       directories. Otherwise restore the file from a backup, or start and stop Apache \
+                       ZooKeeper to write a new snapshot of the readable data and then move this file \
+                       elsewhere.";
+const INCOMPLETE: &str = "Check that dataDir and dataLogDir match the Apache server's configuration. If \
+                          other servers in the ensemble have the data, start this one with empty \
+                          directories. Otherwise start and stop Apache ZooKeeper to write a new \
+                          snapshot of the readable data.";
 
 /// Whether a name is that of a snapshot or a log.
 fn is_data(name: &str) -> bool {
@@ -131,7 +135,7 @@ impl Folder {
             if is_read && String::from_utf8_lossy(&command).contains("org.apache.zookeeper.server") {
                 return Err(refused(
                     file,
-                    format!("Apache ZooKeeper runs as process {pid}"),
+                    format!("Apache ZooKeeper is running as process {pid}"),
                     "Stop it first.",
                 ));
             }
@@ -143,7 +147,7 @@ impl Folder {
     pub(crate) fn convert(&self, disk: &dyn Disk) -> Result<Converted> {
         if let Some(path) = self.unknown.first() {
             let advice = "Snapshots are snapshot.<zxid>, also with .gz or .snappy, and logs are log.<zxid>. Move other files away.";
-            return Err(refused(path, "it is no file of Apache ZooKeeper that is known here", advice));
+            return Err(refused(path, "it is not a recognized Apache ZooKeeper file", advice));
         }
         let mut history = self.newest_snapshot(disk)?;
         let begun = history.last;
@@ -181,7 +185,7 @@ impl Folder {
                 Ok(snapshot) => snapshot,
                 Err(FormatError::Cut) => {
                     known = known.max((*zxid, path.clone()));
-                    read.push(format!("not {}, which is cut short", name_of(path)));
+                    read.push(format!("not {}, which is truncated", name_of(path)));
                     continue;
                 }
                 Err(error) => return Err(unreadable(path, error)),
@@ -205,10 +209,14 @@ impl Folder {
             return Err(match self.snapshots.last() {
                 Some((_, path)) => refused(
                     path,
-                    "this snapshot of Apache ZooKeeper is cut short, and no other is whole",
+                    "this Apache ZooKeeper snapshot is truncated, and there is no intact one",
                     DAMAGED,
                 ),
-                None => refused(&self.path, "it holds logs of Apache ZooKeeper, but no snapshot", INCOMPLETE),
+                None => refused(
+                    &self.path,
+                    "it contains Apache ZooKeeper transaction logs, but no snapshot",
+                    INCOMPLETE,
+                ),
             });
         }
         read.insert(0, "no snapshot".to_owned());
@@ -221,7 +229,7 @@ impl Folder {
         let written = last.0 >> 32;
         let current = match &self.epoch_file {
             Some(file) => {
-                number_in(disk, file).ok_or_else(|| refused(file, "it holds no number", DAMAGED))?
+                number_in(disk, file).ok_or_else(|| refused(file, "it does not contain a number", DAMAGED))?
             }
             None => written,
         };
@@ -270,7 +278,7 @@ impl History {
             if zxid > last && count_of(zxid) > 0 {
                 return Err(refused(
                     path,
-                    format!("it knows of transaction {zxid}, but the logs end at {last}"),
+                    format!("it refers to transaction {zxid}, but the logs end at {last}"),
                     INCOMPLETE,
                 ));
             }
@@ -279,7 +287,7 @@ impl History {
             Some((digest, _)) if digest::matches(&znodes, digest) => "the tree's digest equals Apache's",
             Some((_, path)) => {
                 let what = format!(
-                    "the tree at {last} hasn't the digest that this file gives, so a file is missing or another server's"
+                    "the digest of the tree at {last} does not match this file, so a file is missing or belongs to another server"
                 );
                 return Err(refused(&path, what, INCOMPLETE));
             }
@@ -301,7 +309,7 @@ fn open_snapshot(disk: &dyn Disk, path: &Path) -> std::result::Result<ApacheSnap
 fn unreadable(path: &Path, error: FormatError) -> TakeoverError {
     match error {
         FormatError::Io(source) => failed("reading", path)(source),
-        other => refused(path, format!("this file of Apache ZooKeeper is damaged: {other}"), DAMAGED),
+        other => refused(path, format!("this Apache ZooKeeper file is corrupt: {other}"), DAMAGED),
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) const VALUE_BYTES_MAX: usize = 128 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
     /// It ends too early, as when its writer was killed.
-    #[error("it ends too early")]
+    #[error("it is truncated")]
     Cut,
     /// It holds something else than it should.
     #[error("{0}")]
@@ -68,7 +68,7 @@ impl<R: Read> Input<R> {
             -1 => Ok(None),
             length => match usize::try_from(length) {
                 Ok(length) if length <= VALUE_BYTES_MAX => Ok(Some(length)),
-                _ => Err(damaged(format!("it gives {length} as a length"))),
+                _ => Err(damaged(format!("invalid length {length}"))),
             },
         }
     }
@@ -107,7 +107,7 @@ impl<R: Read> Input<R> {
         }
         match self.int()? {
             2 => self.long().map(drop),
-            version => Err(damaged(format!("its format has version {version}, and only 2 is known"))),
+            version => Err(damaged(format!("its format has version {version}, but only 2 is supported"))),
         }
     }
 }

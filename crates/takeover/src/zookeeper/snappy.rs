@@ -21,7 +21,7 @@ impl<R: Read> SnappyStream<R> {
         source.read_exact(&mut header)?;
         match header.starts_with(&MAGIC) {
             true => Ok(SnappyStream { source, compressed: Vec::new(), block: io::Cursor::default() }),
-            false => Err(invalid("it doesn't begin as a stream of snappy does")),
+            false => Err(invalid("invalid snappy stream header")),
         }
     }
 
@@ -56,7 +56,7 @@ impl<R: Read> Read for SnappyStream<R> {
 fn bounded(length: usize) -> io::Result<usize> {
     match length <= BLOCK_BYTES_MAX {
         true => Ok(length),
-        false => Err(invalid(format!("a block of snappy claims {length} bytes"))),
+        false => Err(invalid(format!("invalid snappy block size {length}"))),
     }
 }
 

@@ -131,7 +131,7 @@ fn read_trailer(mut input: Input<Summed<&[u8]>>, snapshot: &mut ApacheSnapshot) 
     }
     match input.0.stream.is_empty() {
         true => Ok(()),
-        false => Err(damaged("something follows its end")),
+        false => Err(damaged("it has trailing data")),
     }
 }
 

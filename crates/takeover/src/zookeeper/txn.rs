@@ -86,7 +86,7 @@ impl Txn {
     /// Decodes an entry whose checksum holds.
     pub(super) fn decode(bytes: &[u8]) -> Parsed<Txn> {
         Txn::read(&mut Input(bytes)).map_err(|error| match error {
-            FormatError::Cut => damaged("a transaction is shorter than its type demands"),
+            FormatError::Cut => damaged("a transaction is truncated"),
             other => other,
         })
     }
@@ -102,7 +102,7 @@ impl Txn {
             0 => None,
             DIGEST_BYTES => (input.int()? == DIGEST_VERSION).then_some(input.long()? as u64),
             more => {
-                return Err(damaged(format!("transaction {zxid} ends with {more} bytes of unknown meaning")));
+                return Err(damaged(format!("transaction {zxid} has {more} trailing bytes")));
             }
         };
         Ok(Txn { session, zxid, time_ms, changes, digest })
@@ -137,7 +137,7 @@ fn change(input: &mut Input<&[u8]>, kind: i32, session: i64) -> Parsed<Option<Ch
         CHECK => return input.text().and_then(|_| input.int()).map(|_| None),
         ERROR => return input.int().map(|_| None),
         unknown => {
-            return Err(damaged(format!("it holds a transaction of type {unknown}, which is unknown")));
+            return Err(damaged(format!("it contains a transaction of unknown type {unknown}")));
         }
     }))
 }

@@ -50,7 +50,7 @@ impl<R: BufRead> TxnLog<R> {
         let mut frame = Input(&self.bytes[..]);
         let (sum, length) = (frame.long()?, frame.int()?);
         let Some(length) = usize::try_from(length).ok().filter(|length| *length <= VALUE_BYTES_MAX) else {
-            return Err(damaged(format!("an entry gives {length} as its length")));
+            return Err(damaged(format!("an entry has the invalid length {length}")));
         };
         let is_all_there = self.take(length as u64 + 1)?;
         if is_all_there && length > 0 && self.bytes[length] == END_MARK {
@@ -63,7 +63,7 @@ impl<R: BufRead> TxnLog<R> {
         let ends_here = !is_all_there || (self.bytes[length] == 0 && self.only_zeros_follow()?);
         match ends_here && !begins_with_entry(&self.bytes, sum) {
             true => Ok(None),
-            false => Err(damaged("an entry is not whole, and more was written behind it")),
+            false => Err(damaged("an incomplete entry is followed by more data")),
         }
     }
 

@@ -115,7 +115,7 @@ fn every_bit_of_the_lengths_in_the_last_log_is_guarded() {
             files.get_mut("log.1").expect("the log")[start + 8 + bit / 8] ^= 1 << (bit % 8);
             let reason = refusal(&files);
             assert!(
-                reason.contains(&format!("log.1: this file of Apache ZooKeeper is damaged: at byte {start}")),
+                reason.contains(&format!("log.1: this Apache ZooKeeper file is corrupt: at byte {start}")),
                 "{reason}"
             );
         }
@@ -133,11 +133,11 @@ fn logs_that_are_missing_are_refused() {
         refusal(&without(&["snapshot.4", "log.1"]))
             .contains("log.5: the transactions between 0x0 and 0x5 are missing")
     );
-    assert!(refusal(&without(&["log.5"])).contains("knows of transaction 0x6, but the logs end at 0x4"));
+    assert!(refusal(&without(&["log.5"])).contains("refers to transaction 0x6, but the logs end at 0x4"));
     assert!(refusal(&without(&["snapshot.0", "snapshot.4", "log.1"])).contains("no snapshot"));
     let mut cut: Files = without(&["log.1", "log.5"]);
     cut.insert("snapshot.4".to_owned(), b"ZKSN".to_vec());
-    assert!(refusal(&cut).contains("snapshot.4: it knows of transaction 0x4"));
+    assert!(refusal(&cut).contains("snapshot.4: it refers to transaction 0x4"));
     // A server of 3.4 that is alone begins without a snapshot.
     assert_eq!(Home::with(&without(&["snapshot.0", "snapshot.4"])).take_over(), Ok(server.state.clone()));
 }
@@ -186,7 +186,7 @@ fn compressed_snapshots_are_read() {
     for (ending, content) in [("gz", gz.finish().expect("memory")), ("snappy", snappy)] {
         let file = |content: &[u8]| Files::from([(format!("{name}.{ending}"), content.to_vec())]);
         assert_eq!(Home::with(&file(&content)).take_over(), Ok(server.state.clone()), "{ending}");
-        assert!(refusal(&file(&content[..content.len() / 2])).contains("cut short"), "{ending}");
+        assert!(refusal(&file(&content[..content.len() / 2])).contains("truncated"), "{ending}");
     }
 }
 
@@ -221,7 +221,11 @@ fn what_apache_writes_after_a_takeover_stops_the_next_start() {
     assert!(!home.folders().is_takeover_due(&SystemDisk).expect("it can be read"));
     assert_eq!(touch(&server, 8_000_000_000), Ok(()), "a copy of the same files");
     server.serve(&[(3, 0, 1)]);
-    assert!(touch(&server, 9_000_000_000).expect_err("two histories").contains("has written here since"));
+    assert!(
+        touch(&server, 9_000_000_000)
+            .expect_err("two histories")
+            .contains("has written to this directory since")
+    );
 }
 
 #[test]
@@ -239,7 +243,7 @@ fn an_export_is_taken_over_again_and_never_overwrites() {
     home.take_over().expect("it is whole");
     let export = || takeover::export_zookeeper(&SystemDisk, &home.tree(), None, 3, &home.path("back"));
     assert_eq!(export().expect("a new folder").left, [""; 0], "sessions of Apache's keep their passwords");
-    assert!(export().expect_err("it is in use").to_string().contains("Name a new or empty folder"));
+    assert!(export().expect_err("it is in use").to_string().contains("Specify a new or empty directory"));
     assert_eq!(std::fs::read(home.path("back/myid")).expect("a file"), b"3\n");
     let again = Home::with(&files_in(&home.path("back/version-2")));
     assert_eq!(again.take_over(), Ok(server.state));

@@ -52,11 +52,11 @@ macro_rules! words {
 words! {
     /// The configuration.
     Conf = "conf";
-    /// Every connection with its numbers.
+    /// Every connection with its statistics.
     Cons = "cons";
-    /// Resets the connections' numbers.
+    /// Resets the connection statistics.
     Crst = "crst";
-    /// Sizes of the data folders.
+    /// Sizes of the data directories.
     Dirs = "dirs";
     /// Sessions, ephemerals and connections.
     Dump = "dump";
@@ -70,15 +70,15 @@ words! {
     Isro = "isro";
     /// Metrics.
     Mntr = "mntr";
-    /// Whether the process answers.
+    /// Whether the process is running.
     Ruok = "ruok";
     /// Sets the trace mask, which has no effect.
     Stmk = "stmk";
-    /// Resets the server's numbers.
+    /// Resets the server's statistics.
     Srst = "srst";
-    /// The server's numbers.
+    /// The server's statistics.
     Srvr = "srvr";
-    /// The server's numbers and its connections.
+    /// The server's statistics and its connections.
     Stat = "stat";
     /// Watches by session.
     Wchc = "wchc";

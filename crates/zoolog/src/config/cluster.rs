@@ -106,7 +106,9 @@ impl Said<'_> {
         let bootstrap = self.bootstrap(&all_voters, is_named_voter);
         let has_others = named.keys().any(|id| Some(*id) != self.id);
         if !self.join.is_empty() && bootstrap.is_empty() {
-            return Err(vec!["--join names this node itself; name a node of the cluster to join".to_owned()]);
+            return Err(vec![
+                "--join refers to this node itself; specify another node in the cluster".to_owned(),
+            ]);
         }
         // Where `standaloneEnabled` is false, a server with a line of its own is an ensemble that others can join.
         let leads_alone = !self.zoo.may_be_standalone && self.zoo.members.len() == 1 && is_named_voter;
@@ -149,7 +151,7 @@ impl Said<'_> {
         for voter in &self.broker.quorum_voters {
             let address = Address { host: voter.host.clone(), port: voter.port };
             if voters.insert(voter.id, Named { address, votes: true }).is_some() {
-                errors.push(format!("controller.quorum.voters names node {} twice", voter.id));
+                errors.push(format!("controller.quorum.voters lists node {} twice", voter.id));
             }
         }
         if self.zoo.members.is_empty() {
@@ -165,7 +167,7 @@ impl Said<'_> {
             })
             .collect();
         if !members.values().any(|member| member.votes) {
-            errors.push(format!("{} only observe, but somebody has to vote", self.all_members()));
+            errors.push(format!("{} are all observers; at least one voter is required", self.all_members()));
         }
         let voting = |nodes: &BTreeMap<i32, Named>| -> Vec<(i32, Address)> {
             nodes
@@ -176,7 +178,7 @@ impl Said<'_> {
         };
         if !voters.is_empty() && voting(&voters) != voting(&members) {
             errors.push(format!(
-                "controller.quorum.voters and {} name different voters; make them the same, or keep one of the two",
+                "controller.quorum.voters and {} list different voters; make them match, or remove one of the two",
                 self.all_members()
             ));
         }
@@ -197,18 +199,15 @@ impl Said<'_> {
         let Some(id) = self.id else {
             if named.len() > 1 {
                 let file = match &self.zoo.data_dir {
-                    Some(dir) => format!("write its number into {}", dir.join(super::MYID_FILE).display()),
-                    None => "set dataDir and write its number into the file myid there".to_owned(),
+                    Some(dir) => format!("write its ID to {}", dir.join(super::MYID_FILE).display()),
+                    None => "set dataDir and write its ID to the myid file there".to_owned(),
                 };
                 errors.push(format!(
-                    "{} are configured, but nothing says which of them this node is; {file}, or set node.id",
+                    "{} are configured, but this node has no ID; {file}, or set node.id",
                     self.all_named()
                 ));
             } else if !self.join.is_empty() {
-                errors.push(
-                    "a node that joins a cluster needs a number that no other node there has; set node.id"
-                        .to_owned(),
-                );
+                errors.push("a node that joins a cluster needs a unique ID; set node.id".to_owned());
             }
             return;
         };
@@ -217,7 +216,7 @@ impl Said<'_> {
         let has_role = |role: &str| roles.split(',').any(|given| given.trim() == role);
         if own.is_some_and(|own| own.votes) && !roles.is_empty() && !has_role("controller") {
             errors.push(format!(
-                "node {id} is a voter, but process.roles is {roles}; add controller to it, or take the node out of the voters"
+                "node {id} is a voter, but process.roles is {roles}; add controller to it, or remove the node from the voters"
             ));
         }
         if own.is_some() || named.is_empty() || !self.join.is_empty() {
@@ -226,14 +225,14 @@ impl Said<'_> {
         // A broker of Kafka that is no voter isn't named anywhere; a server of ZooKeeper has its line.
         if has_role("controller") && !self.broker.quorum_voters.is_empty() {
             errors.push(format!(
-                "process.roles contains controller, but node {id} is not among controller.quorum.voters, {}; add it there, or \
-                 leave controller out",
+                "process.roles contains controller, but node {id} is not among \
+                 controller.quorum.voters, {}; add it there, or remove the controller role",
                 self.broker.file_value("controller.quorum.voters").unwrap_or_default()
             ));
         } else if !self.zoo.members.is_empty() && !self.zoo.is_observer {
             errors.push(format!(
-                "this node is number {id}, but only {} are configured; add the line server.{id}, correct the number, or set \
-                 peerType=observer if the node is to follow without a vote",
+                "this node has ID {id}, but only {} are configured; add server.{id}, correct the ID, or \
+                 set peerType=observer to join as an observer",
                 self.all_members()
             ));
         }
@@ -294,14 +293,13 @@ impl Said<'_> {
 
     fn peer_type_warning(&self, is_named_voter: bool) -> Vec<String> {
         let contradicts = self.zoo.is_observer && is_named_voter;
-        let warning = "peerType is observer, but this node's line says participant; the line counts";
+        let warning = "peerType is observer, but this node's server entry specifies participant; the entry takes precedence";
         contradicts.then(|| warning.to_owned()).into_iter().collect()
     }
 
     fn standalone_warning(&self, is_alone: bool) -> Vec<String> {
         let is_idle = is_alone && !self.zoo.may_be_standalone;
-        let warning =
-            "standaloneEnabled=false has no effect without a line server.N for this server: it runs alone";
+        let warning = "standaloneEnabled=false has no effect without a server.N entry for this server; running standalone";
         is_idle.then(|| warning.to_owned()).into_iter().collect()
     }
 
@@ -312,7 +310,7 @@ impl Said<'_> {
         let mut warnings = Vec::new();
         if lacks("broker") && !self.is_no_broker {
             warnings.push(format!(
-                "process.roles is {roles}, but every node is a broker, too, and gets partitions"
+                "process.roles is {roles}, but every node is also a broker and is assigned partitions"
             ));
         }
         if lacks("controller") {
@@ -327,7 +325,7 @@ impl Said<'_> {
             match (self.secured, resolved.cluster.is_alone) {
                 (None, _) => {}
                 (Some(_), true) => {
-                    resolved.warnings.push("sslQuorum has no effect on a server that is alone".to_owned())
+                    resolved.warnings.push("sslQuorum has no effect on a standalone server".to_owned())
                 }
                 (Some(_), false) => resolved.listener = self.peer_listener(None),
             }
@@ -335,8 +333,7 @@ impl Said<'_> {
         };
         if own.port == self.client_port {
             return Err(format!(
-                "{own} is where the other nodes reach this one, but ZooKeeper clients have the same port (clientPort); change one \
-                 of the two"
+                "the quorum address {own} uses the same port as clientPort; change one of the two"
             ));
         }
         let broker = self.broker;
@@ -347,13 +344,14 @@ impl Said<'_> {
         match at_line.or(forwarded) {
             Some(listener) if self.secured.is_some() => {
                 return Err(format!(
-                    "sslQuorum and portUnification are for a port that only a line server.N opens, but the other nodes come to the listener {listener}; \
-                     give the line another port, or remove them and secure the listener with Kafka's keys"
+                    "sslQuorum and portUnification apply only to a dedicated quorum port, but peers \
+                     connect to the listener {listener}; use another port in server.N, or remove these \
+                     keys and secure the listener with Kafka's settings"
                 ));
             }
             Some(listener) if at_line.is_none() => resolved.warnings.push(format!(
-                "the other nodes are told to reach this one at {own}, but it listens for them on {listener}; something has to \
-                 forward that port"
+                "peers connect to this node at {own}, but it listens for them on {listener}; make sure \
+                 that the port is forwarded"
             )),
             Some(_) => {}
             None => resolved.listener = self.peer_listener(Some(&own)),

@@ -71,13 +71,13 @@ impl Loading {
         for Https { options, .. } in ports.iter().filter_map(|port| port.https.as_ref()) {
             if options.key_store.is_none() {
                 self.refuse(
-                    "admin.forceHttps and admin.portUnification need the server's key; name its file in ssl.quorum.keyStore.location"
+                    "admin.forceHttps and admin.portUnification require a key store; set ssl.quorum.keyStore.location"
                         .to_owned(),
                 );
             }
             if options.client_auth == ClientAuth::Required && options.trust_store.is_none() {
                 self.refuse(
-                    "admin.needClientAuth needs the certificates that vouch for clients; name their file in ssl.quorum.trustStore.location"
+                    "admin.needClientAuth requires a trust store; set ssl.quorum.trustStore.location"
                         .to_owned(),
                 );
             }

@@ -39,7 +39,7 @@ impl Loading {
         // Servers that nobody logs in to have started with a file that is of no use.
         let origin = self.origin_of(JAAS_KEY);
         let mut warn = |how: &str, reason: String| {
-            let text = format!("no ZooKeeper client can log in by {how}: {reason}");
+            let text = format!("ZooKeeper clients cannot authenticate with {how}: {reason}");
             self.warnings.push(Remark { origin: origin.clone(), text });
         };
         let modules = modules(disk, proofs).map_err(|reason| warn("SASL", reason)).unwrap_or_default();
@@ -51,14 +51,14 @@ impl Loading {
         let Some(required) = &proofs.required else { return };
         if required.is_empty() {
             self.refuse(format!(
-                "enforce.auth.enabled is true, but {SCHEMES_KEY} doesn't say what clients have to prove; set it to some of digest, ip, sasl \
-                 and x509"
+                "enforce.auth.enabled is true, but {SCHEMES_KEY} is empty; set it to one or more of \
+                 digest, ip, sasl and x509"
             ));
         }
         for scheme in required {
             if let Some(reason) = missing(scheme, door) {
                 self.refuse(format!(
-                    "clients have to prove who they are by the scheme {scheme} ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but {reason}"
+                    "clients must authenticate with the scheme {scheme} ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but {reason}"
                 ));
             }
         }
@@ -91,12 +91,10 @@ fn missing(scheme: &str, door: &ZooKeeperConfig) -> Option<String> {
         "digest" if door.digest_enabled => None,
         "digest" => Some("DigestAuthenticationProvider.enabled is false".to_owned()),
         "sasl" if door.logins.is_some() || door.kerberos.is_some() => None,
-        "sasl" => Some(format!("no JAAS file says who may log in; name one in {JAAS_KEY}")),
+        "sasl" => Some(format!("no JAAS file is configured; set {JAAS_KEY}")),
         "x509" if door.tls.is_some() => None,
-        "x509" => {
-            Some("clients show no certificates without secureClientPort or client.portUnification".to_owned())
-        }
-        _ => Some("there is no such scheme; there are digest, ip, sasl and x509".to_owned()),
+        "x509" => Some("client certificates require secureClientPort or client.portUnification".to_owned()),
+        _ => Some("the scheme is unknown; use digest, ip, sasl or x509".to_owned()),
     }
 }
 
@@ -183,10 +181,12 @@ mod tests {
         let both = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "sasl, digest")];
         assert_eq!(required(&both), ["sasl", "digest"]);
         assert!(required(&both[1..]).is_empty());
-        assert!(refusal("", &[("sessionRequireClientSASLAuth", "true")]).contains("who may log in"));
+        assert!(
+            refusal("", &[("sessionRequireClientSASLAuth", "true")]).contains("no JAAS file is configured")
+        );
         assert!(refusal(&jaas, &both[..1]).contains("enforce.auth.schemes"));
         let unknown = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "kerberos")];
-        assert!(refusal(&jaas, &unknown).contains("no such scheme"));
+        assert!(refusal(&jaas, &unknown).contains("the scheme is unknown"));
     }
 
     #[test]
@@ -197,7 +197,7 @@ mod tests {
             ("", "no section Server"),
             ("Server {", "line 1"),
             ("Server { our.Module required; };", "DigestLoginModule"),
-            (kerberos, "by Kerberos"),
+            (kerberos, "with Kerberos"),
         ] {
             let config = configured(jaas, &wants).expect("it starts");
             let warnings: Vec<_> = config.warnings.iter().map(ToString::to_string).collect();

@@ -119,11 +119,11 @@ fn resolved(text: &str, providers: &BTreeMap<String, Provider>, disk: &dyn Disk)
 
 impl Provider {
     fn read(&self, place: &str, disk: &dyn Disk) -> Result<String, String> {
-        let unset = || "names nothing that is set".to_owned();
+        let unset = || "refers to a value that is not set".to_owned();
         if self.source == Source::Environment {
             return std::env::var(place).map_err(|_| unset());
         }
-        let (path, key) = place.rsplit_once(':').ok_or("should be in the form ${NAME:PATH:KEY}")?;
+        let (path, key) = place.rsplit_once(':').ok_or("must have the form ${NAME:PATH:KEY}")?;
         let path = match self.source {
             Source::Folder => Path::new(path).join(key),
             _ => PathBuf::from(path),
@@ -136,7 +136,7 @@ impl Provider {
         let content =
             disk.read_file(&path, FILE_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
         if self.source == Source::Folder {
-            let text = String::from_utf8(content).map_err(|_| "holds no text")?;
+            let text = String::from_utf8(content).map_err(|_| "is not valid UTF-8")?;
             // Editors end a file with a line.
             return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
         }
@@ -192,9 +192,9 @@ mod tests {
         }
         let allowed = ("config.providers.file.param.allowed.paths", "/nowhere");
         for (value, more, reason) in [
-            (format!("${{file:{shown}/secrets:missing}}"), &[][..], "names nothing"),
+            (format!("${{file:{shown}/secrets:missing}}"), &[][..], "is not set"),
             (format!("${{file:{shown}/missing:x}}"), &[], "cannot be read"),
-            ("${env:ZOOLOG_HAS_NO_SUCH_VARIABLE}".to_owned(), &[], "names nothing"),
+            ("${env:ZOOLOG_HAS_NO_SUCH_VARIABLE}".to_owned(), &[], "is not set"),
             (format!("${{file:{shown}/secrets:password}}"), &[allowed], "allowed.paths"),
             ("x".to_owned(), &[("config.providers.env.class", "com.example.Vault")], "EnvVarConfigProvider"),
             ("x".to_owned(), &[("config.providers.env.param.allowlist.pattern", "A.*")], "not supported"),

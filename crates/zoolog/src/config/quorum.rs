@@ -85,9 +85,9 @@ impl QuorumSecurity {
 
     /// What the user should know.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let idle_logins = "quorum.auth.enableSasl has no effect without quorum.auth.serverRequireSasl=true: servers don't log in";
+        let idle_logins = "quorum.auth.enableSasl has no effect without quorum.auth.serverRequireSasl=true: servers do not authenticate";
         let keyless = "portUnification has no effect without ssl.quorum.keyStore.location and ssl.quorum.trustStore.location";
-        let open = "with portUnification anybody may come to the port of servers without TLS; remove it once all servers have sslQuorum=true";
+        let open = "portUnification allows plaintext connections to the quorum port; remove it once all servers have sslQuorum=true";
         let all = [
             (self.has_logins && !self.requires_login, idle_logins),
             (self.takes_both && !self.unifies_port(), keyless),
@@ -102,8 +102,8 @@ impl QuorumSecurity {
             return Err("quorum.auth.serverRequireSasl needs quorum.auth.enableSasl=true".to_owned());
         }
         if self.requires_login && !self.has_tls {
-            return Err("with quorum.auth.serverRequireSasl a server logs in by sending its password; set sslQuorum=true, so that \
-                        nobody can read it"
+            return Err("quorum.auth.serverRequireSasl sends the password in plaintext; set \
+                        sslQuorum=true to encrypt it"
                 .to_owned());
         }
         if !self.has_tls && !self.unifies_port() {
@@ -113,7 +113,7 @@ impl QuorumSecurity {
         let mut secured = Secured { protocol, keys: self.tls_keys(disk)? };
         if self.requires_login {
             let path = jaas.ok_or(
-                "quorum.auth.serverRequireSasl needs a JAAS file; name it in java.security.auth.login.config",
+                "quorum.auth.serverRequireSasl needs a JAAS file; set java.security.auth.login.config",
             )?;
             let file = jaas_file(disk, path).map_err(|reason| format!("the JAAS file {reason}"))?;
             secured.protocol = SecurityProtocol::SaslSsl;
@@ -164,7 +164,7 @@ impl QuorumSecurity {
         let module = |section: &String| {
             let is_digest = |module: &&LoginModule| module.kind() == LoginModuleKind::Digest;
             file.section(section).unwrap_or_default().iter().find(is_digest).ok_or_else(|| {
-                format!("the JAAS file has no section {section} with a DigestLoginModule; servers can't log in at each other by Kerberos")
+                format!("the JAAS file has no section {section} with a DigestLoginModule; Kerberos is not supported between servers")
             })
         };
         let [server, learner] = &self.sections;
@@ -175,7 +175,7 @@ impl QuorumSecurity {
         })?;
         if let Some(other) = users.users().find(|user| *user != name) {
             return Err(format!(
-                "all servers log in by one name, here {name}; take {other} out of the JAAS file's section {server}"
+                "all servers must authenticate as the same user, {name}; remove {other} from the JAAS section {server}"
             ));
         }
         let quoted = |text: &str| {
@@ -195,10 +195,9 @@ fn read_password(disk: &dyn Disk, password: Option<&Password>) -> Result<Secret,
         Some(Password::Text(text)) => Ok(text.clone()),
         Some(Password::File(path)) => match disk.read_file(path, FILE_BYTES_MAX) {
             Ok(content) => Ok(text_of(&content).lines().next().unwrap_or_default().into()),
-            Err(error) => Err(format!(
-                "the password of a store of ssl.quorum can't be read from {}: {error}",
-                path.display()
-            )),
+            Err(error) => {
+                Err(format!("cannot read an ssl.quorum store password from {}: {error}", path.display()))
+            }
         },
     }
 }
@@ -278,10 +277,14 @@ mod tests {
         assert!(
             warnings(&configured(&[&LINES, &both]).expect("good")).contains("portUnification has no effect")
         );
-        assert!(warnings(&configured(&[&LINES, &TLS, &both]).expect("good")).contains("anybody may come"));
+        assert!(
+            warnings(&configured(&[&LINES, &TLS, &both]).expect("good"))
+                .contains("allows plaintext connections")
+        );
         assert!(warnings(&configured(&[&TLS]).expect("it is alone")).contains("sslQuorum has no effect"));
         assert!(
-            warnings(&configured(&[&LINES, &LOGINS[..1]]).expect("good")).contains("servers don't log in")
+            warnings(&configured(&[&LINES, &LOGINS[..1]]).expect("good"))
+                .contains("servers do not authenticate")
         );
     }
 

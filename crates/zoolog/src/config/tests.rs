@@ -171,7 +171,7 @@ fn a_key_that_occurs_twice_in_a_file_is_warned_about() {
     let zoo = files.write("zoo.cfg", "tickTime=5\ntickTime=6\n");
     let config = loaded(&[zoo], &[]);
     assert_eq!(config.ensemble(uuid::Uuid::nil()).tick_ms, 6);
-    assert!(warnings(&config)[0].contains("zoo.cfg:1: tickTime is set again"));
+    assert!(warnings(&config)[0].contains("zoo.cfg:1: tickTime is set more than once"));
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn the_numbers_of_the_node_must_agree() {
     let refused = errors(&[], &[("dataDir", &data), ("node.id", "0")]);
     assert!(refused[0].contains("0 (node.id in --override) and 3 ("), "{refused:?}");
     let both = errors(&[], &[("node.id", "1"), ("broker.id", "2")]);
-    assert!(both[0].contains("must be the same number"), "{both:?}");
+    assert!(both[0].contains("conflicting node IDs"), "{both:?}");
     files.write("data/myid", "three\n");
     let broken = errors(&[], &[("dataDir", &data)]);
     assert!(broken[0].contains("holds \"three\""), "{broken:?}");
@@ -239,7 +239,7 @@ fn a_folder_knows_the_number_of_its_node() {
     let member = load(&SystemDisk, &[], &members("server.3"), &[]).expect("it is one of them");
     assert_eq!(member.node_id, 3);
     let other = load(&SystemDisk, &[], &members("server.4"), &[]).expect_err("it may be any of them");
-    assert!(other[0].to_string().contains("nothing says which"), "{other:?}");
+    assert!(other[0].to_string().contains("this node has no ID"), "{other:?}");
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn a_zookeeper_outside_is_refused() {
     let with = |connect| [&members[..], &[("zookeeper.connect", connect)]].concat();
     loaded(&[], &with("zk1:2181,zk2:2191"));
     let other = errors(&[], &with("zk1:2181,zk2:2181"));
-    assert!(other[0].contains("outside of this cluster"), "{other:?}");
+    assert!(other[0].contains("external ZooKeeper"), "{other:?}");
     loaded(&[], &[("zookeeper.connect", "localhost")]);
     if let Ok(name) = crate::machine::canonical_host_name() {
         loaded(&[], &[("zookeeper.connect", &format!("{name}:2181"))]);
@@ -265,7 +265,7 @@ fn kafkas_metadata_lies_where_zookeeper_connect_ends() {
     assert_eq!(chroot("localhost:2181,127.0.0.1:2181/a/kafka/"), "/a/kafka");
     assert_eq!((chroot("localhost:2181"), chroot("localhost:2181/")), ("/".to_owned(), "/".to_owned()));
     let refused = errors(&[], &[("zookeeper.connect", "localhost:2181/a//b")]);
-    assert!(refused[0].contains("ends with /a//b"), "{refused:?}");
+    assert!(refused[0].contains("has the chroot /a//b"), "{refused:?}");
 }
 
 #[test]
@@ -327,7 +327,7 @@ fn a_volume_that_is_not_mounted_is_no_empty_tree() {
     let data = files.path("data").display().to_string();
     let guarded = [("dataDir", data.as_str()), ("datadir.autocreate", "false")];
     let refused = errors(&[], &guarded);
-    assert!(refused.len() == 1 && refused[0].contains("holds no data"), "{refused:?}");
+    assert!(refused.len() == 1 && refused[0].contains("contains no data"), "{refused:?}");
     loaded(&[], &guarded[..1]);
     fs::create_dir_all(files.path("data/__znodes-0")).expect("a folder");
     loaded(&[], &guarded);

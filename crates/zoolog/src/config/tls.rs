@@ -82,7 +82,7 @@ impl Loading {
         };
         if tls.options.key_store.is_none() {
             self.refuse(
-                "secureClientPort and client.portUnification need the server's key; name its file in ssl.keyStore.location"
+                "secureClientPort and client.portUnification require a key store; set ssl.keyStore.location"
                     .to_owned(),
             );
         }

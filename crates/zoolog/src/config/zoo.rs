@@ -132,7 +132,7 @@ impl Reading {
         let mut warnings = self.cfg.set(key, value)?;
         let mut warn = |text| warnings.push(ConfigWarning::new(key, text));
         if key.ends_with("superDigest") && !value.trim().is_empty() && !value.contains(':') {
-            warn(format!("{key} has no effect: it should be in the form user:base64(sha1(user:password))"));
+            warn(format!("{key} has no effect: expected user:base64(sha1(user:password))"));
         }
         let value_of = |family: &str| {
             let name = key.strip_prefix("zookeeper.").unwrap_or(key).strip_prefix(family)?;
@@ -150,7 +150,7 @@ impl Reading {
             let id = id.ok_or_else(|| invalid(format!("a key server.N where N is 0 to {}", i32::MAX)))?;
             let member = Member::parse(value.trim()).map_err(invalid)?;
             if member.has_alternatives {
-                warn(format!("{key}={}: of several hosts only the first is used", value.trim()));
+                warn(format!("{key}={}: only the first host is used", value.trim()));
             }
             self.members.insert(id, member);
         }
@@ -288,7 +288,7 @@ impl ZooSettings {
             && port != in_line
         {
             found.push(format!(
-                "clientPort is {port}, but server.{id} says that clients connect to port {in_line}; clientPort counts"
+                "clientPort is {port}, but server.{id} specifies the client port {in_line}; clientPort takes precedence"
             ));
         }
         if let (Some(address), Some(in_line)) = (&self.door.client_port_address, &own.client_host)
@@ -296,7 +296,7 @@ impl ZooSettings {
             && !is_unspecified(address)
         {
             found.push(format!(
-                "clientPortAddress is {address}, but server.{id} says that clients connect to {in_line}; clientPortAddress counts"
+                "clientPortAddress is {address}, but server.{id} specifies the client address {in_line}; clientPortAddress takes precedence"
             ));
         }
         found
@@ -397,12 +397,12 @@ mod tests {
         assert_eq!(read(&[("maxClientCnxns", "-1")]).door.max_client_cnxns, 0);
         assert_eq!(read(&[("maxCnxns", "-1")]).door.max_cnxns, 0);
         assert_eq!(read(&[("snapCount", "1")]).snapshot_every, 2);
-        assert!(told("snapCount", "1").contains("snapCount=1 counts as 2"));
+        assert!(told("snapCount", "1").contains("snapCount=1 is treated as 2"));
         for few in ["0", "1", "2"] {
             assert_eq!(read(&[("autopurge.snapRetainCount", few)]).snapshots_kept, 3);
         }
         assert!(!read(&[("enforceQuota", "1")]).tree.enforce_quota);
-        assert!(told("enforceQuota", "1").contains("counts as false"));
+        assert!(told("enforceQuota", "1").contains("is treated as false"));
         assert_eq!(read(&[("globalOutstandingLimit", "many")]).door.global_outstanding_limit, 1_000);
         assert!(told("group.1", "1:2").contains("one vote"));
         assert!(told("superDigest", "nocolon").contains("base64"));
@@ -421,7 +421,7 @@ mod tests {
         assert!(told("preAllocSize", "64").contains("__znodes"));
         let provider =
             |name: &str| told("authProvider.1", &format!("org.apache.zookeeper.server.auth.{name}"));
-        assert!(provider("KeyAuthenticationProvider").contains("ACLs with other schemes are refused"));
+        assert!(provider("KeyAuthenticationProvider").contains("ACLs with other schemes are rejected"));
         assert_eq!(provider("SASLAuthenticationProvider"), "");
         assert_eq!(
             (told("admin.enableServer", "false"), told("initLimit", "10")),

@@ -84,7 +84,7 @@ fn write_out(pieces: &Receiver<Piece>, queue: &Queue, mut out: impl Write) {
         if left_out > 0 {
             let _written = writeln!(
                 out,
-                "ERROR zookeeper.audit: {left_out} lines are missing here: they came faster than they could be written"
+                "ERROR zookeeper.audit: dropped {left_out} lines because the output could not keep up"
             );
         }
     }
@@ -126,7 +126,7 @@ mod tests {
         let text = String::from_utf8(out).expect("text");
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!((lines[0], lines[2]), ("first", "second"));
-        assert!(lines[1].contains("1 lines are missing"), "{lines:?}");
+        assert!(lines[1].contains("dropped 1 lines"), "{lines:?}");
         assert_eq!(bytes.load(Relaxed), 0);
     }
 }

@@ -4,7 +4,7 @@
 use super::{PARTS, audit};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
-const ADVICE: &str = "write error, warn, info, debug, trace, or a list such as info,broker=debug";
+const ADVICE: &str = "use error, warn, info, debug, trace, or a list such as info,broker=debug";
 
 /// A filter, and what is strange about it.
 #[derive(Debug)]
@@ -25,8 +25,7 @@ impl Filter {
         else {
             return Ok(Filter { targets, warning: None });
         };
-        let remark =
-            format!("{source} {text}: {unknown} is neither a level nor a part of the node; {ADVICE}");
+        let remark = format!("{source} {text}: {unknown} is neither a log level nor a module; {ADVICE}");
         if flag.is_some() && text.split(',').any(|word| word == unknown) {
             return Err(remark);
         }

@@ -45,7 +45,7 @@ pub(super) fn take_connect(given: &mut Given) -> Option<String> {
 pub(super) async fn join(connect: &str, given: &mut Given) -> Result<(), String> {
     let ensemble = Ensemble::parse(connect).map_err(|error| format!("{VARIABLE}: {error}"))?;
     let deadline = Instant::now() + PATIENCE;
-    tracing::info!("{VARIABLE} names {connect}; this node joins the cluster there once it serves");
+    tracing::info!("{VARIABLE} is {connect}; this node will join that cluster when it is ready");
     let servers = loop {
         let mut trouble = String::new();
         let mut found = None;
@@ -71,11 +71,11 @@ pub(super) async fn join(connect: &str, given: &mut Given) -> Result<(), String>
 async fn ask(server: &Address) -> Result<Servers, client::Error> {
     let access = Access { timeout: Duration::from_secs(5), ..Access::default() };
     let said = four_letters(server, &access, "srvr").await?;
-    let not_yet = || client::Error::Lost { to: server.clone(), reason: "it doesn't serve yet".to_owned() };
+    let not_yet =
+        || client::Error::Lost { to: server.clone(), reason: "it is not serving requests yet".to_owned() };
     let version = said.lines().find(|line| line.starts_with("Zookeeper version")).ok_or_else(not_yet)?;
     if !version.contains("zoolog") {
-        let reason =
-            "this is Apache's ZooKeeper, which a node cannot join; give that container this image, too";
+        let reason = "the server is Apache ZooKeeper, which a node cannot join; use the Zoolog image for that container too";
         return Err(client::Error::Unfit { to: server.clone(), reason: reason.to_owned() });
     }
     let is = |mode: &str| said.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
@@ -131,7 +131,7 @@ fn choose_number(taken: &[i32], given: &mut Given) {
         Some(number) if !taken.contains(&number) => return,
         Some(number) => {
             let other = number.saturating_add(NUMBER_SHIFT);
-            tracing::warn!("a server of {VARIABLE} has the number {number}, so this broker is node {other}");
+            tracing::warn!("a server in {VARIABLE} already has ID {number}, so this broker is node {other}");
             other
         }
         None => NUMBER_SHIFT + 1,

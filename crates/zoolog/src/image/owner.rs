@@ -15,12 +15,12 @@ pub(crate) fn run_as(user: u32, config: &NodeConfig) -> Result<(), String> {
             Ok(()) => {}
             // A container that has no other user, or may not give files away.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EPERM)) => {
-                tracing::warn!(%error, folder = %folder.display(), "user {user} cannot own the data, so the node stays root");
+                tracing::warn!(%error, dir = %folder.display(), "cannot make user {user} the owner of the data; continuing as root");
                 return Ok(());
             }
             Err(error) => {
                 return Err(format!(
-                    "the folder {} cannot be given to user {user}: {error}",
+                    "cannot change the owner of the directory {} to user {user}: {error}",
                     folder.display()
                 ));
             }
@@ -33,7 +33,7 @@ pub(crate) fn run_as(user: u32, config: &NodeConfig) -> Result<(), String> {
     if is_done {
         Ok(())
     } else {
-        Err(format!("the node cannot go on as user {user}: {}", io::Error::last_os_error()))
+        Err(format!("cannot switch to user {user}: {}", io::Error::last_os_error()))
     }
 }
 

@@ -399,7 +399,7 @@ fn the_port_for_other_nodes_may_be_in_use() {
     let three = Three::new();
     let _taken = TcpListener::bind(("127.0.0.1", three.ports[0])).expect("a free port");
     let address = format!("127.0.0.1:{}", three.ports[0]);
-    run(three.command(1, &[])).assert_refused(1, &["for the other nodes", &address, "quorumListenOnAllIPs"]);
+    run(three.command(1, &[])).assert_refused(1, &["for peers", &address, "quorumListenOnAllIPs"]);
 }
 
 #[test]

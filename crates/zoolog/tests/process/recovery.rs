@@ -67,6 +67,6 @@ fn one_server_goes_on_alone_and_the_others_join_it() {
 fn without_data_there_is_nothing_to_recover() {
     let three = Three::new();
     let refused = three.recover(1, &["--yes"]);
-    refused.assert_failed_with(&["holds no znodes"]);
+    refused.assert_failed_with(&["contains no znodes"]);
     assert!(!three.home.path("1/meta.properties").exists(), "nothing is created");
 }

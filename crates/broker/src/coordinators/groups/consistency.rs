@@ -111,8 +111,8 @@ impl Groups {
                             partition,
                             committed,
                             log_end,
-                            "a committed offset lies beyond the records that the partition has kept, so the group may skip new records; \
-                             reset it to log_end with kafka-consumer-groups.sh --reset-offsets"
+                            "a committed offset is beyond the log end offset, so the group may skip new \
+                             records; reset it to log_end with kafka-consumer-groups.sh --reset-offsets"
                         );
                     }
                 }

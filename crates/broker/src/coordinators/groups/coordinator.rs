@@ -303,7 +303,7 @@ impl Groups {
             tokio::time::sleep(Duration::from_millis(interval.max(1).unsigned_abs())).await;
             let groups = self.clone();
             if let Err(error) = self.world.workers.blocking(move || groups.expire_now()).await {
-                tracing::error!(%error, "looking for expired offsets failed");
+                tracing::error!(%error, "offset expiration failed");
             }
         }
     }

@@ -144,11 +144,11 @@ fn check_offered(protocol: &str, feature_level: i16, view: &ClusterView) -> Resu
             "it needs cluster level 2; finish the rolling upgrade"
         }
         true => "its feature is at level 0; raise it with kafka-features.sh",
-        false => "group.coordinator.rebalance.protocols doesn't name it",
+        false => "it is not listed in group.coordinator.rebalance.protocols",
     };
     Err(Refusal::new(
         ErrorCode::UNSUPPORTED_VERSION,
-        format!("group.protocol={protocol} is switched off: {why}."),
+        format!("group.protocol={protocol} is disabled: {why}."),
     ))
 }
 

@@ -270,7 +270,7 @@ impl Live {
         let (start, end) = (found.progress.start, self.partition.log().log_end_offset());
         if start > end && !is_loaded {
             let (group, partition) = (&*self.key.group, &self.partition);
-            tracing::warn!(group, %partition, start, end, "a share group starts behind the end of the log and gets no record before its start; kafka-share-groups.sh --reset-offsets moves it");
+            tracing::warn!(group, %partition, start, end, "a share group's start offset is beyond the log end offset, so the group skips new records; reset it with kafka-share-groups.sh --reset-offsets");
         }
         let mut inner = self.inner.lock();
         inner.cleared = doubts;

@@ -149,7 +149,7 @@ fn progress(start: i64, batches: &[StateBatch]) -> Result<Progress, String> {
     let span = |batch: &StateBatch| {
         Span::from_wire(batch.first_offset, batch.last_offset, batch.delivery_state, batch.delivery_count)
     };
-    Progress::of(start, batches.iter().map(span)).ok_or_else(|| "its offsets are no ranges".to_owned())
+    Progress::of(start, batches.iter().map(span)).ok_or_else(|| "invalid offset ranges".to_owned())
 }
 
 fn batches(progress: &Progress) -> Vec<StateBatch> {

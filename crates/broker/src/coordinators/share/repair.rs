@@ -43,8 +43,9 @@ impl Store {
             // An administrator's reset looks the same and must not be undone.
             tracing::warn!(
                 group, %partition, start, log_end = inherited_end,
-                "a share group starts beyond where the log ended when this broker became its leader; unless its offset was reset since, it skips \
-                 the records in between, and kafka-share-groups.sh --reset-offsets moves it back to log_end"
+                "a share group's start offset is beyond the log end offset at the last leader change, \
+                 so the group may skip records; unless this is intended, reset it to log_end with \
+                 kafka-share-groups.sh --reset-offsets"
             );
             self.inconsistent.add(1);
             return Ok(());
@@ -54,7 +55,7 @@ impl Store {
         self.inconsistent.add(1);
         tracing::warn!(
             group, %partition, start, new_start,
-            "the partition has lost records that a share group had received; the group is moved back so that it skips no new record"
+            "the partition lost records that a share group had received; rewinding the group so that it does not skip new records"
         );
         Ok(())
     }
@@ -94,7 +95,7 @@ impl Store {
                 group = &**group,
                 topic = topic.as_deref(),
                 partition,
-                "the state of a share group is lost; the group starts again where share.auto.offset.reset says"
+                "share group state was lost; resetting the group according to share.auto.offset.reset"
             );
         }
         Ok(())

@@ -292,7 +292,7 @@ impl Store {
             for index in (0..).take(count) {
                 match self.prune(index).await {
                     Err(error) if !is_passing(error) => {
-                        tracing::warn!(index, %error, "a partition of {STATE_TOPIC} cannot be shortened; it is tried again later");
+                        tracing::warn!(index, %error, "cannot prune a partition of {STATE_TOPIC}; retrying later");
                     }
                     _ => {}
                 }

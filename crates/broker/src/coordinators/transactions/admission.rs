@@ -141,7 +141,7 @@ impl Transactions {
         };
         if response.error_code.is_error() {
             let error = response.error_code;
-            tracing::warn!(coordinator, %error, "a transaction's coordinator refuses this node; nodes have to be super users");
+            tracing::warn!(coordinator, %error, "the transaction coordinator denied this node's request; add the node principal to super.users");
             return vec![ErrorCode::INVALID_TXN_STATE; names.len()];
         }
         let mut told = HashMap::new();
@@ -160,10 +160,9 @@ impl Transactions {
 pub(crate) fn refused_admission(error: ErrorCode) -> ProducedPartition {
     let (error, message) = match error {
         // Producers try again after this one without looking for anything.
-        ErrorCode::COORDINATOR_NOT_AVAILABLE => (
-            ErrorCode::NOT_ENOUGH_REPLICAS,
-            Some("the transaction's coordinator can't be asked at the moment"),
-        ),
+        ErrorCode::COORDINATOR_NOT_AVAILABLE => {
+            (ErrorCode::NOT_ENOUGH_REPLICAS, Some("the transaction coordinator is not available"))
+        }
         ErrorCode::TRANSACTION_ABORTABLE => (
             error,
             Some(

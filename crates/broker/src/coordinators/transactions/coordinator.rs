@@ -265,7 +265,7 @@ impl Transactions {
             tokio::time::sleep(Duration::from_millis(interval_ms.unsigned_abs().into())).await;
             let transactions = self.clone();
             if let Err(error) = self.world.workers.blocking(move || work(&transactions)).await {
-                tracing::error!(%error, "looking through the transactions failed");
+                tracing::error!(%error, "transaction expiration failed");
             }
         }
     }

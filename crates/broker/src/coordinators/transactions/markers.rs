@@ -61,7 +61,10 @@ impl Markers {
             // A partition that knows a later epoch of the producer has seen the end of this transaction.
             failed.retain(|(_, error)| *error != ErrorCode::INVALID_PRODUCER_EPOCH);
             if failed.iter().any(|(_, error)| *error == ErrorCode::TRANSACTION_COORDINATOR_FENCED) {
-                return tracing::info!(transactional_id = &*id, "a later coordinator ends this transaction");
+                return tracing::info!(
+                    transactional_id = &*id,
+                    "a newer coordinator will complete this transaction"
+                );
             }
             if failed.is_empty()
                 && shard.step(&id, |it, context, effects| it.complete(context, effects)).is_ok()
@@ -73,7 +76,7 @@ impl Markers {
             {
                 tracing::warn!(
                     transactional_id = &*id, topic = &**topic, partition, %error,
-                    "a transaction cannot end until this partition takes its marker; see to its leader and its replicas"
+                    "cannot write a transaction marker, so the transaction stays open; check the partition's leader and ISR"
                 );
                 complain_at = Instant::now() + COMPLAINT_INTERVAL;
             }

@@ -74,7 +74,7 @@ fn from_wire(value: TransactionLogValue) -> Result<Option<Status>, String> {
     let state = match TransactionState::ALL.into_iter().find(|state| *state as i8 == number) {
         Some(TransactionState::Dead) => return Ok(None),
         Some(TransactionState::PrepareEpochFence) | None => {
-            return Err(format!("no stored transaction has the state {number}"));
+            return Err(format!("unknown transaction state {number}"));
         }
         Some(state) => state,
     };

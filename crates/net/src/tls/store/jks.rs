@@ -12,8 +12,8 @@ const SALT: &[u8] = b"Mighty Aphrodite";
 /// The type of a key that is hidden this way, as DER.
 const HIDDEN: &[u8] = &[0x06, 0x0a, 0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01, 0x01];
 
-const DAMAGED: &str = "it is damaged; copy the file anew";
-const OTHER_PASSWORD: &str = "its password is another one, or it is damaged";
+const DAMAGED: &str = "it is corrupt; replace the file";
+const OTHER_PASSWORD: &str = "the password is incorrect, or the file is corrupt";
 
 /// Reads a store.
 pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, String> {
@@ -38,7 +38,7 @@ fn read_entries(
     let _magic = reader.number()?;
     let version = reader.number()?;
     if !(1..=2).contains(&version) {
-        return Err(format!("it is a JKS store of version {version}, which isn't known"));
+        return Err(format!("unsupported JKS version {version}"));
     }
     let count = reader.number()?;
     for _ in 0..count {
@@ -71,7 +71,7 @@ fn read_entries(
 
 /// Gives a hidden key back its bytes.
 fn uncover(hidden: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
-    let password = in_utf16(password.ok_or("it has a key; say the password of the key store")?);
+    let password = in_utf16(password.ok_or("it contains a private key; set the key store password")?);
     let hidden = content(hidden).ok_or(DAMAGED)?;
     let (salt, hidden) = hidden.split_first_chunk::<HASH_BYTES>().ok_or(DAMAGED)?;
     let (hidden, check) = hidden.split_last_chunk::<HASH_BYTES>().ok_or(DAMAGED)?;
@@ -82,7 +82,7 @@ fn uncover(hidden: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'stati
         key.extend(chunk.iter().zip(stream).map(|(byte, mask)| byte ^ mask));
     }
     if Sha1::new().chain_update(&password).chain_update(&key).finalize()[..] != check[..] {
-        return Err("the password of its key is another one".to_owned());
+        return Err("the key password is incorrect".to_owned());
     }
     Ok(PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key)))
 }

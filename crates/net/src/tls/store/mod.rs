@@ -93,7 +93,7 @@ fn read_password(password: &Password) -> Result<String, String> {
             let content = read_file(path)
                 .map_err(|error| format!("its password can't be read from {}: {error}", path.display()))?;
             let content = String::from_utf8(content)
-                .map_err(|_| format!("its password in {} is no text", path.display()))?;
+                .map_err(|_| format!("its password in {} is not valid UTF-8", path.display()))?;
             Ok(content.lines().next().unwrap_or_default().to_owned())
         }
     }

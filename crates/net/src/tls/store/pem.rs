@@ -12,18 +12,18 @@ pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<Contents, S
     let mut contents = Contents::default();
     let mut rest = text;
     while let Some(at) = rest.find(BEGIN) {
-        let unfinished = || "a part of it has no end; copy the file anew".to_owned();
+        let unfinished = || "a PEM block is unterminated; replace the file".to_owned();
         let (label, behind) = rest[at + BEGIN.len()..].split_once(DASHES).ok_or_else(unfinished)?;
         let (body, behind) = behind.split_once(&format!("-----END {label}-----")).ok_or_else(unfinished)?;
         rest = behind;
         let bytes = || {
             if body.contains(':') {
                 return Err(format!(
-                    "its {label} is encrypted in the old way of OpenSSL; convert it: openssl pkcs8 -topk8 -in OLD -out NEW"
+                    "its {label} uses legacy OpenSSL encryption; convert it: openssl pkcs8 -topk8 -in OLD -out NEW"
                 ));
             }
             let packed: String = body.chars().filter(|c| !c.is_whitespace()).collect();
-            STANDARD.decode(packed).map_err(|_| format!("its {label} is damaged; copy the file anew"))
+            STANDARD.decode(packed).map_err(|_| format!("its {label} is corrupt; replace the file"))
         };
         match label {
             "CERTIFICATE" | "X509 CERTIFICATE" => contents.certificates.push(bytes()?.into()),
@@ -42,7 +42,7 @@ pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<Contents, S
         }
     }
     if contents.certificates.is_empty() && contents.keys.is_empty() && contents.locked.is_none() {
-        return Err("it has neither a certificate nor a key, as PEM, PKCS12 or JKS".to_owned());
+        return Err("it contains no certificate or key in PEM, PKCS12 or JKS format".to_owned());
     }
     contents.trusted = contents.certificates.clone();
     Ok(contents)

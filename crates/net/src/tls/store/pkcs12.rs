@@ -32,14 +32,14 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Contents, Str
 /// Opens an encrypted key (PKCS8).
 pub(super) fn open_key(encrypted: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     let Some(password) = password else {
-        return Err("its key is encrypted; say the password of the key".to_owned());
+        return Err("its key is encrypted; set the key password".to_owned());
     };
     let bag = der(SEQUENCE, &[ENCRYPTED_KEY, &der(CONTENT, &[encrypted])]);
     let safe = data(&der(SEQUENCE, &[&bag]));
     let store = der(SEQUENCE, &[&[0x02, 0x01, 0x03], &data(&der(SEQUENCE, &[&safe]))]);
     let archive =
         Pkcs12Archive::from_pkcs12(&store, password).map_err(|error| explain(&error, Some(password)))?;
-    archive.keys.first().map(|bag| key(&bag.key)).ok_or_else(|| "its key is damaged".to_owned())
+    archive.keys.first().map(|bag| key(&bag.key)).ok_or_else(|| "its key is corrupt".to_owned())
 }
 
 fn key(key: &p12_keystore::PrivateKey) -> PrivateKeyDer<'static> {
@@ -50,15 +50,15 @@ fn explain(error: &Error, password: Option<&str>) -> String {
     match error {
         Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) | Error::InvalidPrivateKey => {
             match password {
-                Some(_) => "its password is another one".to_owned(),
+                Some(_) => "the password is incorrect".to_owned(),
                 None => "it needs a password".to_owned(),
             }
         }
         Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => {
-            "it is encrypted in a way that isn't known here; write it anew with AES, as keytool and OpenSSL do by default"
+            "it uses an unsupported encryption algorithm; export it again with AES, the default of keytool and OpenSSL"
                 .to_owned()
         }
-        _ => "it is damaged, or no PKCS12 store; copy the file anew".to_owned(),
+        _ => "it is corrupt or not a PKCS12 store; replace the file".to_owned(),
     }
 }
 

@@ -20,7 +20,9 @@ pub struct ScramCredential {
 
 /// A text that is no credential. It doesn't repeat the text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a credential of {mechanism} is salt=...,stored_key=...,server_key=...,iterations=...: {reason}")]
+#[error(
+    "a {mechanism} credential must have the form salt=...,stored_key=...,server_key=...,iterations=...: {reason}"
+)]
 pub struct BadCredential {
     /// Which mechanism it is for.
     pub mechanism: &'static str,
@@ -63,35 +65,35 @@ impl ScramCredential {
         let bad = |reason| BadCredential { mechanism: mechanism.name(), reason };
         let (mut salt, mut stored_key, mut server_key, mut iterations) = (None, None, None, None);
         for part in text.split(',') {
-            let (key, value) = part.split_once('=').ok_or_else(|| bad("a part has no ="))?;
+            let (key, value) = part.split_once('=').ok_or_else(|| bad("a directive has no ="))?;
             let place = match key {
                 "salt" => &mut salt,
                 "stored_key" => &mut stored_key,
                 "server_key" => &mut server_key,
                 "iterations" => &mut iterations,
-                _ => return Err(bad("it has another part")),
+                _ => return Err(bad("it has an unknown field")),
             };
             if place.replace(value).is_some() {
-                return Err(bad("a part is there twice"));
+                return Err(bad("a directive is duplicated"));
             }
         }
         let bytes = |value: Option<&str>, reason| {
             value.and_then(|value| STANDARD.decode(value).ok()).ok_or_else(|| bad(reason))
         };
         let credential = ScramCredential {
-            salt: bytes(salt, "the salt is missing or no base64")?,
-            stored_key: bytes(stored_key, "the stored key is missing or no base64")?,
-            server_key: bytes(server_key, "the server key is missing or no base64")?,
+            salt: bytes(salt, "the salt is missing or not base64")?,
+            stored_key: bytes(stored_key, "the stored key is missing or not base64")?,
+            server_key: bytes(server_key, "the server key is missing or not base64")?,
             iterations: iterations
                 .and_then(|value| value.parse().ok())
-                .ok_or_else(|| bad("the iterations are missing or no number"))?,
+                .ok_or_else(|| bad("the iteration count is missing or not a number"))?,
         };
         let key_bytes = mechanism.key_bytes();
         if credential.stored_key.len() != key_bytes || credential.server_key.len() != key_bytes {
-            return Err(bad("a key has not the length of the hash"));
+            return Err(bad("a key's length does not match the hash"));
         }
         if credential.salt.is_empty() || credential.iterations < ITERATIONS_MIN {
-            return Err(bad("clients refuse an empty salt and less than 4096 iterations"));
+            return Err(bad("a non-empty salt and at least 4096 iterations are required"));
         }
         Ok(credential)
     }

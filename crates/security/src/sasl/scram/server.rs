@@ -127,12 +127,12 @@ impl ScramServer {
         let mut next = |name: &str| attributes.next().and_then(|attribute| attribute.strip_prefix(name));
         let header = next("c=").and_then(|header| STANDARD.decode(header).ok());
         if header.as_deref() != Some(challenge.gs2_header.as_bytes()) {
-            return Err(malformed("its header is not that of the first message"));
+            return Err(malformed("its header does not match the first message"));
         }
         if next("r=") != Some(&challenge.nonce) {
-            return Err(malformed("its nonce is not that of the server's message"));
+            return Err(malformed("the nonce does not match"));
         }
-        let client_proof = STANDARD.decode(client_proof).map_err(|_| malformed("the proof is no base64"))?;
+        let client_proof = STANDARD.decode(client_proof).map_err(|_| malformed("the proof is not base64"))?;
         let transcript = [&challenge.transcript, signed].concat();
         let stored_key = &challenge.credential.stored_key;
         let signature = self.mechanism.hmac(stored_key, transcript.as_bytes());

@@ -11,37 +11,37 @@ zookeeper_rows! { ENSEMBLE, Acts;
     "dynamicConfigFile", ZooCfg, String, None, Any,
         "The file with the `server.N` entries. With `reconfigEnabled=true` the server writes it and updates this key in zoo.cfg.";
     "electionAlg", ZooCfg, Int, Some("3"), Any,
-        "The way in which servers elect a leader; ZooKeeper has only this one left.",
+        "The leader election algorithm; ZooKeeper supports only one.",
         Only(&["3"], ELECTIONS);
     "electionPortBindRetry", ZooKeeperProperty, Int, Some("3"), AtLeast(0),
         "How many times, one second apart, a server tries to resolve and bind the address of its own `server.N` entry; 0 is unlimited.";
     "group.N", ZooCfg, String, None, Any,
-        "Servers that form a group, of which a majority has to agree.",
+        "A group of servers in a hierarchical quorum.",
         Nothing(ONE_VOTE_EACH);
     "initLimit", ZooCfg, Int, None, AtLeast(0),
-        "How many ticks a server may take to connect to the leader and copy the tree.",
-        Differs("`conf` shows it. A server may take as long as it needs.");
+        "How many ticks a server may take to connect to the leader and synchronize.",
+        Differs("It is only reported by `conf`; synchronization has no time limit.");
     "observerMasterPort", ZooCfg, Int, Some("0"), Any,
-        "The port on which a follower feeds observers.",
-        Only(&["0"], "observers follow the leader, over its one port for other nodes");
+        "The port on which a follower serves observers.",
+        Only(&["0"], "observers replicate from the leader's quorum port");
     "oraclePath", ZooCfg, String, None, Any,
-        "A file that decides which of two servers goes on alone.",
-        Nothing("two nodes have no majority without each other; use three");
+        "The oracle file that decides which of two servers continues after a failure.",
+        Nothing("a two-node ensemble tolerates no failure; use three nodes");
     "peerType", ZooCfg, String, Some("participant"), OneOfIgnoringCase(&["participant", "observer"]),
         "Whether this server votes (`participant`) or only follows (`observer`).";
     "quorumListenOnAllIPs", ZooCfg, Boolean, Some("false"), Any,
-        "Whether the port for other servers listens on every interface instead of the address of the server's own line.";
+        "Whether the quorum port binds to all interfaces instead of the address in this server's `server.N` entry.";
     "reconfigEnabled", ZooCfg, Boolean, Some("false"), Any,
         "Whether the operation `reconfig` changes the members of the ensemble. The `server.N` entries then only bootstrap it.",
         Differs("The log holds the membership; `zoo.cfg.dynamic.VERSION` is a copy.");
     "server.N", ZooCfg, String, None, Any,
         "A member of the ensemble, as host:port:electionPort[:participant|:observer][;[clientAddress:]clientPort].",
-        Differs("The first port speaks the Kafka protocol; nothing listens on the second one. Of several hosts the first is used.");
+        Differs("The first port uses the Kafka protocol; the second is unused. If several hosts are listed, only the first is used.");
     "standaloneEnabled", ZooCfg, Boolean, Some("true"), Any,
-        "Whether a server that is alone is `standalone`. If not, one with a line `server.N` is an ensemble of one that others can join.";
+        "Whether a single server runs in standalone mode. If false, a server with a `server.N` entry forms a one-node ensemble that others can join.";
     "syncLimit", ZooCfg, Int, None, AtLeast(0),
         "How many ticks a server may lag behind the leader before it is dropped.",
-        Differs("`conf` shows it. controller.quorum.fetch.timeout.ms says how long a node may be silent.");
+        Differs("It is only reported by `conf`; controller.quorum.fetch.timeout.ms sets the timeout.");
     "weight.N", ZooCfg, Int, None, Any,
         "How many votes a server has.",
         Only(&["1"], ONE_VOTE_EACH);
@@ -57,15 +57,15 @@ zookeeper_rows! { TRAFFIC, Nothing(ELECTIONS);
     "fastleader.minNotificationInterval", ZooKeeperProperty, Int, Some("200"), Any,
         "The shortest wait between two rounds of an election, in milliseconds.";
     "follower.nodelay", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether a follower sends small packets at once.",
+        "Whether a follower sets TCP_NODELAY.",
         Only(&["true"], ELECTIONS);
     "follower.skipLearnerRequestToNextProcessor", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether a follower keeps requests of observers away from its own queue.";
+        "Whether observer requests bypass a follower's request pipeline.";
     "forceSnapshotSync", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the leader always sends a whole snapshot.",
-        Only(&["false"], "a node gets a snapshot when the log no longer reaches back to it");
+        Only(&["false"], "a node receives a snapshot only when it is behind the log start offset");
     "forward_learner_requests_to_commit_processor_disabled", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether requests of followers take a shorter way through the leader.";
+        "Whether forwarded requests bypass part of the leader's request pipeline.";
     "leader.ackLoggingFrequency", ZooKeeperProperty, Int, Some("1000"), Any,
         "After how many transactions the leader logs how long acknowledgements took.";
     "leader.closeSocketAsync", ZooKeeperProperty, Boolean, Some("false"), Any,
@@ -77,41 +77,41 @@ zookeeper_rows! { TRAFFIC, Nothing(ELECTIONS);
     "leader.maxTimeToWaitForEpoch", ZooKeeperProperty, Int, Some("-1"), Any,
         "How long a new leader waits for its followers, in milliseconds; -1 follows initLimit.";
     "leader.nodelay", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether the leader sends small packets at once.",
+        "Whether the leader sets TCP_NODELAY.",
         Only(&["true"], ELECTIONS);
     "leaderConnectDelayDuringRetryMs", ZooKeeperProperty, Int, Some("100"), Any,
         "How long a server waits before it tries the leader again, in milliseconds.";
     "leaderServes", ZooKeeperProperty, String, Some("yes"), Any,
-        "Whether the leader takes connections of clients.",
-        Only(&["yes"], "every node serves clients; name the others in the clients' connect strings to spare the leader");
+        "Whether the leader accepts client connections.",
+        Only(&["yes"], "every node serves clients; omit the leader from connect strings to reduce its load");
     "learner.asyncSending", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether a follower sends to the leader in the background.";
     "learner.closeSocketAsync", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether a follower closes connections in the background.";
     "multiAddress.enabled", ZooCfg, Boolean, Some("false"), Any,
-        "Whether a server line may name several hosts.",
-        Only(&["false"], "of several hosts the first is used");
+        "Whether a server entry can list several addresses.",
+        Only(&["false"], "only the first address is used");
     "multiAddress.reachabilityCheckEnabled", ZooCfg, Boolean, Some("true"), Any,
-        "Whether a server tries out which host of a line answers.",
-        Nothing("of several hosts the first is used");
+        "Whether a server checks which addresses of a server entry are reachable.",
+        Nothing("only the first address is used");
     "multiAddress.reachabilityCheckTimeoutMs", ZooCfg, Int, Some("1000"), Any,
-        "How long that try may take, in milliseconds.",
-        Nothing("of several hosts the first is used");
+        "The timeout of the reachability check, in milliseconds.",
+        Nothing("only the first address is used");
     "observer.election.DelayMs", ZooKeeperProperty, Long, Some("200"), Any,
-        "How long an observer waits before it takes part in looking for a leader, in milliseconds.";
+        "How long an observer waits before it takes part in leader election, in milliseconds.";
     "observer.reconnectDelayMs", ZooKeeperProperty, Long, Some("0"), Any,
         "How long an observer waits before it connects again, in milliseconds.";
     "observer.syncEnabled", ZooKeeperProperty, Boolean, Some("true"), Any,
         "Whether observers write the log and snapshots to their disks.",
         Only(&["true"], "every node has the log on its disk");
     "observerMaster.sizeLimit", ZooKeeperProperty, Int, Some("33554432"), Any,
-        "How many bytes a follower keeps for the observers that it feeds.",
-        Nothing("observers follow the leader, over its one port for other nodes");
+        "How many bytes a follower buffers for the observers that it serves.",
+        Nothing("observers replicate from the leader's quorum port");
     "quorum.cnxn.threads.size", ZooCfg, Int, Some("20"), Any,
         "How many threads set up connections between servers.",
         Nothing(ONE_POOL);
     "quorumCnxnTimeoutMs", ZooKeeperProperty, Int, Some("-1"), Any,
-        "How long an election's connection may be silent, in milliseconds.";
+        "The read timeout for election connections, in milliseconds.";
     "syncEnabled", ZooCfg, Boolean, Some("true"), Any,
         "Whether observers write the log and snapshots to their disks.",
         Only(&["true"], "every node has the log on its disk");

@@ -37,15 +37,15 @@ use zookeeper_rows;
 
 /// All tables, with the headings under which people look for them.
 pub(super) const SECTIONS: &[Section] = &[
-    Section::new("Ports, folders, sessions and limits", &[server::SERVER]),
-    Section::new("Members of an ensemble", &[ensemble::ENSEMBLE]),
+    Section::new("Ports, directories, sessions and limits", &[server::SERVER]),
+    Section::new("Ensemble membership", &[ensemble::ENSEMBLE]),
     Section::new("Log and snapshots", &[storage::STORAGE]),
-    Section::new("Who clients are, and auditing", &[security::SECURITY]),
+    Section::new("Authentication and auditing", &[security::SECURITY]),
     Section::new("TLS", &[security::TLS, security::CLIENT_TLS, security::QUORUM_TLS]),
     Section::new("AdminServer", &[monitoring::ADMIN]),
     Section::new("Metrics", &[monitoring::METRICS]),
     Section::new("Throttles", &[server::THROTTLES]),
     Section::new("Traffic between servers", &[ensemble::TRAFFIC]),
     Section::new("Threads, buffers and caches", &[tuning::TUNING]),
-    Section::new("Keys of clients", &[tuning::CLIENTS]),
+    Section::new("Client settings", &[tuning::CLIENTS]),
 ];

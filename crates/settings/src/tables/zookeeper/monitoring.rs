@@ -5,28 +5,28 @@ use super::zookeeper_rows;
 
 zookeeper_rows! { ADMIN, Acts;
     "admin.commandURL", ZooKeeperProperty, String, Some("/commands"), Any,
-        "The path below which the AdminServer answers.",
+        "The URL path prefix of AdminServer commands.",
         Acts;
     "admin.console.enabled", ZooCfg, Boolean, Some("true"), Any,
-        "Whether the AdminServer's port shows the console.",
+        "Whether the AdminServer's port serves the console.",
         Differs("Apache ZooKeeper has no such key.");
     "admin.console.hosts", ZooCfg, List, None, LIST,
-        "Names by which browsers may ask for the console, besides addresses, localhost and the hosts of this node's listeners.",
+        "Host names allowed for the console, in addition to IP addresses, localhost and the hosts of this node's listeners.",
         Differs("Apache ZooKeeper has no such key.");
     "admin.enableServer", ZooKeeperProperty, Boolean, Some("true"), Any,
         "Whether the AdminServer runs.",
-        Differs("The same port answers /metrics, /livez and /readyz, and shows the console.");
+        Differs("The same port serves /metrics, /livez, /readyz and the console.");
     "admin.forceHttps", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the AdminServer answers over TLS only, with the keys of ssl.quorum.keyStore.location.";
+        "Whether the AdminServer requires HTTPS, using ssl.quorum.keyStore.location.";
     "admin.httpVersion", ZooKeeperProperty, Int, Some("11"), Any,
-        "The version of HTTP that the AdminServer speaks.",
-        Only(&["11"], "HTTP/1.1 is spoken");
+        "The AdminServer's HTTP version.",
+        Only(&["11"], "the server uses HTTP/1.1");
     "admin.idleTimeout", ZooKeeperProperty, Int, Some("30000"), Any,
-        "How long a connection to the AdminServer may be silent, in milliseconds.";
+        "The idle timeout for AdminServer connections, in milliseconds.";
     "admin.needClientAuth", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether clients of the AdminServer must show a certificate.";
+        "Whether clients of the AdminServer must present a certificate.";
     "admin.portUnification", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the AdminServer's port takes HTTP and HTTPS.";
+        "Whether the AdminServer's port accepts both HTTP and HTTPS.";
     "admin.rateLimiterIntervalInMS", ZooKeeperProperty, Long, Some("300000"), Any,
         "The shortest time between two snapshots, or two restores, over the AdminServer, in milliseconds.";
     "admin.restore.enabled", ZooKeeperProperty, Boolean, Some("true"), Any,
@@ -36,14 +36,14 @@ zookeeper_rows! { ADMIN, Acts;
         Acts;
     "admin.serverPort", ZooKeeperProperty, Int, Some("8080"), Any,
         "The port on which the AdminServer listens.",
-        Differs("0 takes a free port. If the default is taken, the node does without it.");
+        Differs("0 selects a free port. If the default port is in use, the node starts without HTTP.");
     "admin.snapshot.enabled", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether the AdminServer takes and hands out snapshots.";
+        "Whether the AdminServer's snapshot command is enabled.";
 }
 
 zookeeper_rows! { METRICS, Nothing(NO_METRICS);
     "jmx.log4j.disable", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether log4j stays out of JMX.",
+        "Whether log4j's JMX registration is disabled.",
         Nothing("there is no JVM");
     "jmx.log4j.mbean", ZooKeeperProperty, String, Some("log4j:hierarchy=default"), Any,
         "The name of log4j in JMX.",
@@ -52,10 +52,10 @@ zookeeper_rows! { METRICS, Nothing(NO_METRICS);
         "Pauses of the JVM longer than this are logged, in milliseconds.",
         Nothing("there is no JVM");
     "jvm.pause.monitor", ZooCfg, Boolean, Some("false"), Any,
-        "Whether pauses of the JVM are watched for.",
+        "Whether JVM pauses are monitored.",
         Nothing("there is no JVM");
     "jvm.pause.sleep.time.ms", ZooCfg, Long, Some("500"), Any,
-        "How often pauses of the JVM are looked for, in milliseconds.",
+        "The JVM pause monitor's check interval, in milliseconds.",
         Nothing("there is no JVM");
     "jvm.pause.warn-threshold.ms", ZooCfg, Long, Some("10000"), Any,
         "Pauses of the JVM longer than this are warned about, in milliseconds.",
@@ -66,12 +66,12 @@ zookeeper_rows! { METRICS, Nothing(NO_METRICS);
         "Whether messages between leader and follower are kept for the log.",
         Only(&["false"], NO_METRICS);
     "metricsProvider.N", ZooCfg, String, None, Any,
-        "A setting of the class that metricsProvider.className names.";
+        "A setting passed to the class in metricsProvider.className.";
     "metricsProvider.className", ZooCfg, String, Some("org.apache.zookeeper.metrics.impl.DefaultMetricsProvider"), Any,
         "The class that exports metrics.",
-        Differs("With org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider metricsProvider.httpPort is opened, too. /metrics is at admin.serverPort in any case.");
+        Differs("org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider also opens metricsProvider.httpPort. /metrics is always available on admin.serverPort.");
     "metricsProvider.exportJvmInfo", ZooCfg, Boolean, Some("true"), Any,
-        "Whether the Prometheus provider exports numbers of the JVM.";
+        "Whether the Prometheus provider exports JVM metrics.";
     "metricsProvider.httpHost", ZooCfg, String, Some("0.0.0.0"), Any,
         "The address on which the Prometheus provider listens.",
         Acts;
@@ -79,11 +79,11 @@ zookeeper_rows! { METRICS, Nothing(NO_METRICS);
         "The port on which the Prometheus provider listens.",
         Acts;
     "metricsProvider.maxQueueSize", ZooCfg, Int, Some("1000000"), Any,
-        "How many measurements may wait in the Prometheus provider.";
+        "The queue size of the Prometheus provider.";
     "metricsProvider.numWorkerThreads", ZooCfg, Int, Some("1"), Any,
-        "How many threads work off these measurements.";
+        "The number of worker threads of the Prometheus provider.";
     "metricsProvider.workerShutdownTimeoutMs", ZooCfg, Long, Some("1000"), Any,
-        "How long a stopping server waits for these threads, in milliseconds.";
+        "The shutdown timeout for the Prometheus provider's workers, in milliseconds.";
     "pathStats.delay", ZooKeeperProperty, Long, Some("5"), Any,
         "How often the busiest paths are computed, in seconds.";
     "pathStats.enabled", ZooKeeperProperty, Boolean, Some("false"), Any,
@@ -92,13 +92,13 @@ zookeeper_rows! { METRICS, Nothing(NO_METRICS);
     "pathStats.initialDelay", ZooKeeperProperty, Long, Some("5"), Any,
         "How long after the start the busiest paths are first computed, in seconds.";
     "pathStats.maxDepth", ZooKeeperProperty, Int, Some("6"), Any,
-        "Down to which depth the busiest paths are told apart.";
+        "The maximum path depth in path statistics.";
     "pathStats.sampleRate", ZooKeeperProperty, Double, Some("0.1"), Any,
-        "The share of requests that the busiest paths are computed from.";
+        "The fraction of requests sampled for path statistics.";
     "pathStats.slotCapacity", ZooKeeperProperty, Int, Some("60"), Any,
-        "How many spans of time the busiest paths are computed from.";
+        "The number of time slots in path statistics.";
     "pathStats.slotDuration", ZooKeeperProperty, Int, Some("15"), Any,
-        "The length of such a span, in seconds.";
+        "The length of a time slot in path statistics, in seconds.";
     "pathStats.topPathMax", ZooKeeperProperty, Int, Some("20"), Any,
         "How many of the busiest paths are shown.";
 }

@@ -5,34 +5,34 @@ use super::zookeeper_rows;
 
 zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
     "DigestAuthenticationProvider.digestAlg", ZooKeeperProperty, String, Some("SHA1"), Any,
-        "The digest of passwords in ids of the scheme `digest`.",
-        Only(&["SHA1", "SHA-1"], "ids of the scheme digest are SHA-1; ids with another digest match nobody");
+        "The hash algorithm of the `digest` scheme.",
+        Only(&["SHA1", "SHA-1"], "the digest scheme uses SHA-1; IDs hashed with another algorithm match no client");
     "DigestAuthenticationProvider.enabled", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether clients may prove who they are by the scheme `digest`.",
+        "Whether `digest` authentication is enabled.",
         Acts;
     "DigestAuthenticationProvider.superDigest", ZooKeeperProperty, String, None, Any,
-        "The user that may do everything, as super:base64(sha1(super:password)). superDigest is the same key.",
+        "The super user's digest, as super:base64(sha1(super:password)). superDigest is an alias.",
         Acts;
     "IPAuthenticationProvider.usexforwardedfor", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the AdminServer takes a client's address from the header X-Forwarded-For.",
-        Only(&["false"], "a client is known by the address that he connects from");
+        Only(&["false"], "a client is identified by its connection's source address");
     "SASLAuthenticationProvider.superPassword", ZooKeeperProperty, Password, None, Any,
         "The password of the SASL user `super`.",
-        Nothing("the SASL user super is one like any other; name it in superUser and give it a password in the JAAS file");
+        Nothing("the SASL user super has no special status; list it in superUser and set its password in the JAAS file");
     "X509AuthenticationProvider.superUser", ZooKeeperProperty, String, None, Any,
-        "The certificate's subject that may do everything.",
+        "The certificate subject of the super user.",
         Acts;
     "allowSaslFailedClients", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether a client whose SASL login failed may stay, as somebody who has proven nothing.",
+        "Whether a client stays connected, unauthenticated, after SASL authentication fails.",
         Acts;
     "audit.enable", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the server tells who changed what, in lines of the targets `zookeeper.audit` and `kafka.authorizer.logger`.",
+        "Whether audit logging is enabled, with the log targets `zookeeper.audit` and `kafka.authorizer.logger`.",
         Acts;
     "audit.impl.class", ZooKeeperProperty, String, None, Any,
         "The class that writes the audit log.",
         Nothing(NO_JAVA);
     "authProvider.N", ZooKeeperProperty, String, None, Any,
-        "A class that proves who clients are.",
+        "An authentication provider class.",
         Only(
             &[
                 "org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
@@ -40,87 +40,87 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
                 "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
                 "org.apache.zookeeper.server.auth.X509AuthenticationProvider",
             ],
-            "clients prove who they are by digest, ip, sasl and x509, and ACLs with other schemes are refused"
+            "the built-in schemes are digest, ip, sasl and x509, and ACLs with other schemes are rejected"
         );
     "enforce.auth.enabled", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether clients must have proved who they are before any request.",
+        "Whether clients must authenticate before sending requests.",
         Acts;
     "enforce.auth.schemes", ZooKeeperProperty, List, None, LIST,
-        "The schemes of which a client must have used one, if enforce.auth.enabled is true: digest, ip, sasl, x509.",
+        "The authentication schemes that satisfy enforce.auth.enabled: digest, ip, sasl, x509.",
         Acts;
     "ensembleAuthName", ZooKeeperProperty, List, None, LIST,
-        "Names of this ensemble, of which clients of the scheme `ensemble` must name one.",
+        "The ensemble names that the `ensemble` authentication scheme accepts.",
         Nothing("the scheme ensemble is not available");
     "java.security.auth.login.config", ZooKeeperProperty, String, None, Any,
-        "The JAAS file. Its section Server lists the users who may log in by SASL, as user_NAME=\"password\", or names a keytab; KafkaServer is for Kafka listeners.",
+        "The JAAS file. Its Server section lists SASL users as user_NAME=\"password\" or specifies a keytab; its KafkaServer section configures Kafka listeners.",
         Acts;
     "kerberos.canonicalizeHostNames", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether host names in principals are looked up first.";
+        "Whether host names in principals are canonicalized.";
     "kerberos.minReLoginTimeMs", ZooKeeperProperty, Long, Some("60000"), Any,
         "The shortest time between two Kerberos logins, in milliseconds.";
     "kerberos.removeHostFromPrincipal", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the host is cut off a client's principal.",
+        "Whether the host is removed from a client's principal.",
         Acts;
     "kerberos.removeRealmFromPrincipal", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the realm is cut off a client's principal.",
+        "Whether the realm is removed from a client's principal.",
         Acts;
     "kinit", ZooKeeperProperty, String, Some("/usr/bin/kinit"), Any,
         "The path of the kinit command.";
     "letAnySaslUserDoX", ZooKeeperProperty, String, None, Any,
-        "An id that every SASL user counts as.",
-        Nothing("an ACL that is for everybody says world:anyone");
+        "An ACL ID that matches every SASL user.",
+        Nothing("use world:anyone in an ACL to match all clients");
     "quorum.auth.enableSasl", ZooCfg, Boolean, Some("false"), Any,
-        "Whether servers log in at each other.",
-        Differs("They do with quorum.auth.serverRequireSasl=true, all by one name, and need sslQuorum=true for it.");
+        "Whether servers authenticate to each other with SASL.",
+        Differs("It requires quorum.auth.serverRequireSasl=true and sslQuorum=true. All servers use the same username.");
     "quorum.auth.kerberos.servicePrincipal", ZooCfg, String, Some("zkquorum/localhost"), Any,
         "The Kerberos principal of the servers.";
     "quorum.auth.learner.saslLoginContext", ZooCfg, String, Some("QuorumLearner"), Any,
-        "The section of the JAAS file for connecting servers.",
+        "The JAAS section for outgoing quorum connections.",
         Acts;
     "quorum.auth.learnerRequireSasl", ZooCfg, Boolean, Some("false"), Any,
-        "Whether a server only connects to servers that log in.",
-        Only(&["true"], "a server knows whom it has called by the certificate");
+        "Whether outgoing quorum connections require SASL.",
+        Only(&["true"], "a server verifies its peer by the TLS certificate");
     "quorum.auth.server.saslLoginContext", ZooCfg, String, Some("QuorumServer"), Any,
-        "The section of the JAAS file for servers that are connected to.",
+        "The JAAS section for incoming quorum connections.",
         Acts;
     "quorum.auth.serverRequireSasl", ZooCfg, Boolean, Some("false"), Any,
-        "Whether a server only takes connections of servers that log in.",
+        "Whether incoming quorum connections require SASL.",
         Acts;
     "requireKerberosConfig", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether a missing Kerberos configuration stops the start.";
+        "Whether a missing Kerberos configuration prevents startup.";
     "sasl.serverconfig", ZooKeeperProperty, String, Some("Server"), Any,
-        "The section of the JAAS file with the users who may log in.",
+        "The JAAS section that lists client accounts.",
         Acts;
     "security.auth_to_local", ZooKeeperProperty, String, Some("DEFAULT"), Any,
-        "Rules that shorten Kerberos principals to names.",
+        "Rules that map Kerberos principals to usernames.",
         Acts;
     "server.principal", ZooKeeperProperty, String, None, Any,
         "The Kerberos principal that clients expect of the server.";
     "server.realm", ZooKeeperProperty, String, None, Any,
         "The Kerberos realm that clients expect of the server.";
     "sessionRequireClientSASLAuth", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether clients must have logged in by SASL before any request.",
+        "Whether clients must authenticate with SASL before sending requests.",
         Acts;
     "superUser", ZooKeeperProperty, String, None, Any,
-        "The SASL user that may do everything.",
+        "The SASL super user.",
         Acts;
     "superUser.N", ZooKeeperProperty, String, None, Any,
-        "A further SASL user that may do everything.",
+        "An additional SASL super user.",
         Acts;
 }
 
 zookeeper_rows! { TLS, Acts;
     "client.certReload", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether changed key and trust stores are read again.",
-        Only(&["true"], "changed stores are always read again, within a minute");
+        "Whether changed key and trust stores are reloaded.",
+        Only(&["true"], "changed stores are always reloaded within a minute");
     "client.portUnification", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether clientPort takes TLS connections, too.",
+        "Whether clientPort also accepts TLS connections.",
         Acts;
     "fips-mode", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether only what FIPS allows is used for TLS.",
-        Nothing("TLS is spoken by one library, with what is safe today");
+        "Whether TLS runs in FIPS mode.",
+        Nothing("the built-in TLS library has no FIPS mode");
     "portUnification", ZooCfg, Boolean, Some("false"), Any,
-        "Whether servers take connections with and without TLS from each other.",
+        "Whether the quorum port accepts both TLS and plaintext connections.",
         Acts;
     "secureClientPort", ZooCfg, Int, None, Any,
         "The port for clients with TLS.",
@@ -130,15 +130,15 @@ zookeeper_rows! { TLS, Acts;
         Acts;
     "ssl.authProvider", ZooKeeperProperty, String, Some("x509"), Any,
         "The scheme that turns a client's certificate into an id.",
-        Only(&["x509"], "a certificate proves an id of the scheme x509");
+        Only(&["x509"], "certificates always map to the x509 scheme");
     "ssl.sslProvider", ZooKeeperProperty, String, Some("JDK"), Any,
-        "The library that does TLS for clients.",
+        "The TLS provider for client connections.",
         Nothing(NO_JAVA);
     "sslQuorum", ZooCfg, Boolean, Some("false"), Any,
-        "Whether servers talk to each other over TLS at the ports of their lines server.N, with the keys ssl.quorum.*.";
+        "Whether the quorum ports in server.N use TLS, as configured by ssl.quorum.*.";
     "sslQuorumReloadCertFiles", ZooCfg, Boolean, Some("false"), Any,
-        "Whether servers read changed key and trust stores again.",
-        Only(&["true"], "changed stores are always read again, within a minute");
+        "Whether changed quorum key and trust stores are reloaded.",
+        Only(&["true"], "changed stores are always reloaded within a minute");
 }
 
 /// Writes the keys that exist for clients (`ssl.`) and for other servers (`ssl.quorum.`) alike.
@@ -146,28 +146,28 @@ macro_rules! tls_rows {
     ($table:ident, $prefix:literal, $of_names:expr) => {
         zookeeper_rows! { $table, Acts;
             concat!($prefix, "allowReverseDnsLookup"), ZooKeeperProperty, Boolean, None, Any,
-                "Whether a certificate may be matched to the name that the peer's address stands for.",
-                Only(&["false"], "names are compared with the host that was connected to");
+                "Whether hostname verification can use a reverse DNS lookup.",
+                Only(&["false"], "certificates are verified against the configured host name");
             concat!($prefix, "ciphersuites"), ZooKeeperProperty, List, None, LIST,
                 "The cipher suites that may be used.";
             concat!($prefix, "clientAuth"), ZooKeeperProperty, String, Some("need"), Any,
-                "Whether the connecting side must (`need`), may (`want`) or need not (`none`) show a certificate.";
+                "Whether a client certificate (mTLS) is required (`need`), optional (`want`) or not used (`none`).";
             concat!($prefix, "clientHostnameVerification"), ZooKeeperProperty, Boolean, None, Any,
-                "Whether the connecting side's certificate must fit its host name.",
-                Only(&["false"], "the connecting side is known by its certificate, wherever it is");
+                "Whether a client's certificate must match its host name.",
+                Only(&["false"], "a client is identified by its certificate, regardless of its address");
             concat!($prefix, "context.supplier.class"), ZooKeeperProperty, String, None, Any,
-                "A class that makes the TLS context.",
+                "A class that supplies the TLS context.",
                 Nothing(NO_JAVA);
             concat!($prefix, "crl"), ZooKeeperProperty, Boolean, Some("false"), Any,
-                "Whether lists of revoked certificates are checked.",
+                "Whether certificate revocation lists (CRLs) are checked.",
                 Only(&["false"], NO_REVOCATION);
             concat!($prefix, "enabledProtocols"), ZooKeeperProperty, List, None, LIST,
                 "The versions of TLS that may be used.";
             concat!($prefix, "handshakeDetectionTimeoutMillis"), ZooKeeperProperty, Int, Some("5000"), Any,
-                "How long a connection may take to show whether it uses TLS, in milliseconds.",
-                Nothing("nio.sessionlessCnxnTimeout says how long a client may take");
+                "The timeout for detecting whether a connection uses TLS, in milliseconds.",
+                Nothing("nio.sessionlessCnxnTimeout sets the timeout");
             concat!($prefix, "hostnameVerification"), ZooKeeperProperty, Boolean, Some("true"), Any,
-                "Whether a server's certificate must fit its host name.",
+                "Whether a server's certificate must match its host name.",
                 $of_names;
             concat!($prefix, "keyStore.location"), ZooKeeperProperty, String, None, Any,
                 "The file with the key and certificate of this server.";
@@ -176,14 +176,14 @@ macro_rules! tls_rows {
             concat!($prefix, "keyStore.passwordPath"), ZooKeeperProperty, String, None, Any,
                 "A file that holds the password of the key store.";
             concat!($prefix, "keyStore.type"), ZooKeeperProperty, String, None, Any,
-                "The format of the key store: JKS, PEM, PKCS12 or BCFKS. Unset goes by the file's name.",
-                Only(&["JKS", "PEM", "PKCS12"], "the format is told by the content, which can be JKS, PEM or PKCS12");
+                "The format of the key store: JKS, PEM, PKCS12 or BCFKS. If unset, the file extension determines it.",
+                Only(&["JKS", "PEM", "PKCS12"], "the format (JKS, PEM or PKCS12) is detected from the content");
             concat!($prefix, "ocsp"), ZooKeeperProperty, Boolean, Some("false"), Any,
-                "Whether certificates are checked online.",
+                "Whether OCSP is enabled.",
                 Only(&["false"], NO_REVOCATION);
             concat!($prefix, "protocol"), ZooKeeperProperty, String, None, Any,
                 "The newest version of TLS.",
-                Nothing("enabledProtocols says which versions may be spoken");
+                Nothing("enabledProtocols selects the TLS versions");
             concat!($prefix, "trustStore.location"), ZooKeeperProperty, String, None, Any,
                 "The file with the trusted certificates.";
             concat!($prefix, "trustStore.password"), ZooKeeperProperty, Password, None, Any,
@@ -191,15 +191,11 @@ macro_rules! tls_rows {
             concat!($prefix, "trustStore.passwordPath"), ZooKeeperProperty, String, None, Any,
                 "A file that holds the password of the trust store.";
             concat!($prefix, "trustStore.type"), ZooKeeperProperty, String, None, Any,
-                "The format of the trust store: JKS, PEM, PKCS12 or BCFKS. Unset goes by the file's name.",
-                Only(&["JKS", "PEM", "PKCS12"], "the format is told by the content, which can be JKS, PEM or PKCS12");
+                "The format of the trust store: JKS, PEM, PKCS12 or BCFKS. If unset, the file extension determines it.",
+                Only(&["JKS", "PEM", "PKCS12"], "the format (JKS, PEM or PKCS12) is detected from the content");
         }
     };
 }
 
-tls_rows!(
-    CLIENT_TLS,
-    "ssl.",
-    Only(&["true"], "it is for the connecting side, which has settings of its own")
-);
+tls_rows!(CLIENT_TLS, "ssl.", Only(&["true"], "it is a client setting"));
 tls_rows!(QUORUM_TLS, "ssl.quorum.", Acts);

@@ -7,35 +7,35 @@ zookeeper_rows! { TUNING, Nothing(NO_CACHES);
     "bitHashCacheSize", ZooKeeperProperty, Int, Some("10"), Any,
         "The cache of the optimized watch manager.";
     "clientTcpKeepAlive", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the operating system looks after silent connections of clients.",
-        Nothing("a session that is silent for its timeout ends, and its connection with it");
+        "Whether client connections use TCP keepalive.",
+        Nothing("the session timeout closes unresponsive connections");
     "closeSessionTxn.enabled", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether the end of a session lists its ephemeral znodes in the log.",
-        Only(&["true"], "the end of a session lists its ephemeral znodes in the log");
+        "Whether a closeSession transaction lists the session's ephemeral znodes.",
+        Only(&["true"], "a closeSession transaction always lists the session's ephemeral znodes");
     "commitProcessor.maxCommitBatchSize", ZooKeeperProperty, Int, Some("1"), Any,
-        "How many commits are applied before reads get their turn.";
+        "The maximum number of commits processed before switching to reads.";
     "commitProcessor.maxReadBatchSize", ZooKeeperProperty, Int, Some("-1"), Any,
-        "How many reads are served before commits get their turn.";
+        "The maximum number of reads processed before switching to commits.";
     "commitProcessor.numWorkerThreads", ZooKeeperProperty, Int, None, Any,
         "How many threads serve requests.",
         Nothing(ONE_POOL);
     "commitProcessor.shutdownTimeout", ZooKeeperProperty, Long, Some("5000"), Any,
-        "How long a stopping server waits for these threads, in milliseconds.";
+        "The shutdown timeout for the Prometheus provider's workers, in milliseconds.";
     "enableEagerACLCheck", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether a follower checks ACLs before it passes a write on.",
+        "Whether a follower checks ACLs before it forwards a write.",
         Only(&["false"], "the leader checks the ACLs of writes");
     "intBufferStartingSizeBytes", ZooKeeperProperty, Int, Some("1024"), Any,
-        "The first size of a buffer for an answer, in bytes.";
+        "The initial size of a response buffer, in bytes.";
     "maxGetChildrenResponseCacheSize", ZooKeeperProperty, Int, Some("400"), Any,
-        "How many answers to getChildren are cached.";
+        "The number of cached getChildren responses.";
     "maxInProcessingDeadWatchers", ZooKeeperProperty, Int, Some("-1"), Any,
-        "How many watches of gone clients may wait to be cleaned up.";
+        "The maximum number of dead watchers queued for cleanup.";
     "maxResponseCacheSize", ZooKeeperProperty, Int, Some("400"), Any,
-        "How many answers to getData are cached.";
+        "The number of cached getData responses.";
     "netty.advancedFlowControl.enabled", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the Netty server limits what it reads ahead of a client.";
     "netty.server.earlyDropSecureConnectionHandshakes", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the Netty server turns TLS connections away while it starts.",
+        "Whether the Netty server rejects TLS connections while it starts.",
         Nothing(HANDSHAKES);
     "netty.server.outstandingHandshake.limit", ZooKeeperProperty, Int, Some("-1"), Any,
         "How many TLS handshakes the Netty server does at a time.",
@@ -46,25 +46,25 @@ zookeeper_rows! { TUNING, Nothing(NO_CACHES);
         "How many threads wait for requests.",
         Nothing(ONE_POOL);
     "nio.numWorkerThreads", ZooKeeperProperty, Int, None, Any,
-        "How many threads read requests and write answers.",
+        "How many threads read requests and write responses.",
         Nothing(ONE_POOL);
     "nio.shutdownTimeout", ZooKeeperProperty, Long, Some("5000"), Any,
-        "How long a stopping server waits for these threads, in milliseconds.";
+        "The shutdown timeout for the Prometheus provider's workers, in milliseconds.";
     "serverCnxnFactory", ZooKeeperProperty, String, Some("org.apache.zookeeper.server.NIOServerCnxnFactory"), Any,
         "The class that serves connections.",
-        Nothing("there is one server for connections, and it needs no class");
+        Nothing("the connection handler is built in");
     "tcpKeepAlive", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether the operating system looks after silent connections between servers.",
-        Nothing("nodes notice a silent connection by themselves");
+        "Whether quorum connections use TCP keepalive.",
+        Nothing("nodes detect unresponsive connections with request timeouts");
     "watchManagerName", ZooKeeperProperty, String, Some("org.apache.zookeeper.server.watch.WatchManager"), Any,
-        "The class that keeps watches.",
-        Nothing("there is one way to keep watches, and it needs no class");
+        "The watch manager class.",
+        Nothing("the watch manager is built in");
     "watcherCleanIntervalInSeconds", ZooKeeperProperty, Int, Some("600"), Any,
-        "How often watches of gone clients are cleaned up, in seconds.";
+        "How often dead watchers are cleaned up, in seconds.";
     "watcherCleanThreadsNum", ZooKeeperProperty, Int, Some("2"), Any,
-        "How many threads clean up watches of gone clients.";
+        "The number of threads that clean up dead watchers.";
     "watcherCleanThreshold", ZooKeeperProperty, Int, Some("1000"), Any,
-        "How many watches of gone clients lead to a clean-up.";
+        "The number of dead watchers that triggers a cleanup.";
 }
 
 zookeeper_rows! { CLIENTS, Nothing("it is for clients");
@@ -73,11 +73,11 @@ zookeeper_rows! { CLIENTS, Nothing("it is for clients");
     "clientCnxnSocket", ZooKeeperProperty, String, None, Any,
         "The class of a Java client's connection.";
     "disableAutoWatchReset", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether a Java client leaves its watches behind when it connects again.";
+        "Whether a Java client skips restoring its watches after reconnecting.";
     "request.timeout", ZooKeeperProperty, Int, Some("0"), Any,
-        "How long a Java client waits for an answer, in milliseconds.";
+        "A Java client's request timeout, in milliseconds.";
     "sasl.client", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether a Java client logs in by SASL.";
+        "Whether a Java client authenticates with SASL.";
     "sasl.client.canonicalize.hostname", ZooKeeperProperty, Boolean, Some("true"), Any,
         "Whether a Java client looks up the server's full name for Kerberos.";
     "sasl.client.username", ZooKeeperProperty, String, Some("zookeeper"), Any,

@@ -13,7 +13,7 @@ use net::Address;
 use uuid::Uuid;
 
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
-const ANEW: &str = "Delete the folders of this topic here, and run the import again.";
+const ANEW: &str = "Delete this topic's local directories and run the import again.";
 
 /// A partition's log here, with what is known of the source's.
 pub(super) struct Copy {
@@ -62,14 +62,10 @@ impl Copy {
         // The name is the source's word, and must not lead out of the folder.
         let named = log::partition_of(&*world.disk, &folder)?.filter(|(named, _)| named == partition);
         let (_, own) = named.ok_or_else(|| {
-            refused(dir.path(), format!("{partition} is no name of a partition"), "Delete that topic.")
+            refused(dir.path(), format!("invalid partition name {partition}"), "Delete that topic.")
         })?;
         if own.is_some() && id.is_some() && own != id {
-            return Err(refused(
-                &folder,
-                "the source has deleted this topic, and has another one of its name",
-                ANEW,
-            ));
+            return Err(refused(&folder, "the topic was deleted and recreated in the source cluster", ANEW));
         }
         let topic_id = own.or(id).unwrap_or_else(|| random_id(&*world.random));
         Ok(Copy {
@@ -172,12 +168,14 @@ impl Copy {
                 Ok(batch) => batches.push(batch),
                 Err(ParseFault::Incomplete { .. } | ParseFault::Header(HeaderFault::Truncated(_))) => break,
                 Err(fault) => {
-                    let what =
-                        format!("the source gives this behind offset {}: {fault}", self.log.log_end_offset());
+                    let what = format!(
+                        "the source returned invalid data after offset {}: {fault}",
+                        self.log.log_end_offset()
+                    );
                     return Err(refused(
                         self.log.dir(),
                         what,
-                        "Have the source delete such records, or copy the topic there.",
+                        "In the source cluster, delete these records or copy the topic to a new one.",
                     ));
                 }
             }
@@ -198,7 +196,10 @@ impl Copy {
     fn diverged(&self) -> crate::TakeoverError {
         refused(
             self.log.dir(),
-            format!("the source no longer has what was copied up to offset {}", self.log.log_end_offset()),
+            format!(
+                "the source no longer has the records that were copied up to offset {}",
+                self.log.log_end_offset()
+            ),
             ANEW,
         )
     }

@@ -46,7 +46,7 @@ pub(super) async fn ask(
         }
     }
     left.extend((!active.is_empty()).then(|| {
-        format!("what these groups commit from now on; they still have members: {}", examples(&active))
+        format!("future offset commits of these groups, which still have members: {}", examples(&active))
     }));
     left.extend((!shared.is_empty()).then(|| format!("share groups: {}", examples(&shared))));
     Ok(groups)

@@ -41,7 +41,7 @@ pub(super) async fn ask(
                 cluster.set(format!("topics/{topic}"), key, Some(value));
             } else if KEEPING.contains(&&*key) {
                 return Err(TakeoverError::from(Error::Settings(format!(
-                    "{key}={value} of the topic {topic} has no meaning here; change it"
+                    "{key}={value} of the topic {topic} is not supported; change it"
                 ))));
             } else if (&*key, &*value) != ("min.insync.replicas", "1") {
                 unfit.insert(key);
@@ -49,8 +49,7 @@ pub(super) async fn ask(
         }
     }
     left.extend(
-        (!unfit.is_empty())
-            .then(|| format!("these settings of topics: {}", Vec::from_iter(unfit).join(", "))),
+        (!unfit.is_empty()).then(|| format!("these topic settings: {}", Vec::from_iter(unfit).join(", "))),
     );
     for (what, asked) in [("ACLs", acls(kafka, cluster).await), ("quotas", quotas(kafka, cluster).await)] {
         match asked {
@@ -61,8 +60,9 @@ pub(super) async fn ask(
     }
     let users: BTreeSet<String> = cluster.acls.iter().map(|acl| acl.entry.principal.to_string()).collect();
     left.extend(
-        (!users.is_empty())
-            .then(|| format!("passwords, which no client can read; set them anew for {}", examples(&users))),
+        (!users.is_empty()).then(|| {
+            format!("passwords, which clients cannot read; set them again for {}", examples(&users))
+        }),
     );
     Ok(())
 }

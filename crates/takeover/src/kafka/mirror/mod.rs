@@ -94,31 +94,32 @@ impl Mirror {
     /// Folders that hold other data, or a source that doesn't answer.
     pub async fn open(world: World, kafka: Kafka, folders: &Folders, broker: BrokerConfig) -> Result<Mirror> {
         let disk = &*world.disk;
-        let advice = "An import needs the new folders of a node that has never run.";
+        let advice = "An import requires the empty directories of a node that has never run.";
         let path = folders
             .log_dirs
             .first()
-            .ok_or_else(|| refused(&folders.znodes, "this node is no broker", advice))?;
+            .ok_or_else(|| refused(&folders.znodes, "this node is not a broker", advice))?;
         folders.require_new(disk, advice)?;
         let versions = kafka.call_any(&ApiVersionsRequest::default()).await?.api_keys;
         let has_epochs = versions
             .iter()
             .any(|api| api.api_key == ApiKey::Fetch.key() && api.max_version >= FETCH_WITH_EPOCHS);
         let id = kafka.cluster_with(&[]).await?.id;
-        let cluster_id =
-            id.ok_or_else(|| refused(path, "the source has no id", "Kafka has one from 0.10.1 on."))?;
+        let cluster_id = id.ok_or_else(|| {
+            refused(path, "the source has no cluster ID", "Kafka 0.10.1 or later is required.")
+        })?;
         let dir = LogDir::open(world.clone(), path)?;
         let mark = path.join(MARK);
         if !disk.exists(&mark) {
             if !Partitions::read(disk, &folders.log_dirs)?.is_empty() {
-                return Err(refused(path, "log.dirs holds partitions", advice));
+                return Err(refused(path, "log.dirs contains partitions", advice));
             }
             disk.write_file_atomic(&mark, cluster_id.as_bytes()).map_err(failed("writing", &mark))?;
         }
         if disk.read_file(&mark, MARK_BYTES_MAX).map_err(failed("reading", &mark))? != cluster_id.as_bytes() {
             return Err(refused(
                 path,
-                format!("it holds an import of another cluster than {cluster_id}"),
+                format!("it contains an import from a cluster other than {cluster_id}"),
                 advice,
             ));
         }
@@ -200,8 +201,8 @@ impl Mirror {
         if cluster_id.as_deref() != Some(&*self.cluster_id) {
             return Err(refused(
                 self.dir.path(),
-                "another cluster answers at the source's address",
-                "Name the brokers of the first one.",
+                "the source address now belongs to another cluster",
+                "Specify the brokers of the original cluster.",
             ));
         }
         let address = |id: i32| {
@@ -286,7 +287,7 @@ impl Mirror {
         let after = self.round(QUIET_MS).await?;
         let (path, advice) = (self.dir.path(), "Stop the source's clients, and run this again.");
         if !after.is_equal() || before != self.ends() {
-            return Err(refused(path, "the source is still written to", advice));
+            return Err(refused(path, "the source is still receiving writes", advice));
         }
         let open: Vec<_> = self
             .copies
@@ -295,7 +296,7 @@ impl Mirror {
             .map(|(partition, _)| partition)
             .collect();
         if !open.is_empty() {
-            let advice = "Let their producers end them, or wait for their timeout, and run this again.";
+            let advice = "Wait until they complete or time out, and run this again.";
             return Err(refused(path, format!("transactions are open in {}", examples(open)), advice));
         }
         let offsets_id = random_id(&*self.world.random);
@@ -311,7 +312,7 @@ impl Mirror {
         let taken = vec![
             format!("cluster {} in {}: {cluster}", self.cluster_id, absolute(path).display()),
             format!("the offsets of {}", counted(committed.len(), "group")),
-            "each partition begins and ends where the source's does, and each batch has its checksum"
+            "the start and end offsets of each partition match the source, and all batch checksums are valid"
                 .to_owned(),
         ];
         Ok(Report { taken, left })

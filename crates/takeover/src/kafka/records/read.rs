@@ -47,7 +47,7 @@ impl Replay {
         let mut fields = Reader(value);
         let (frame, kind, version) = (fields.varint()?, fields.varint()?, fields.varint()?);
         if frame != 1 {
-            return Err(format!("its frame has version {frame}, as before Kafka 3.0"));
+            return Err(format!("its frame version {frame} predates Kafka 3.0"));
         }
         match (kind, &mut self.held) {
             (BEGIN, held) => *held = Some(Vec::new()),
@@ -110,7 +110,7 @@ impl Replay {
                 self.cluster.next_producer_id = self.cluster.next_producer_id.max(next);
             }
             (MIGRATION_STATE, 0) => self.is_migrating = MIGRATING.contains(&fields.byte()?),
-            _ => return Err(format!("it has type {kind} in version {version}, which is unknown here")),
+            _ => return Err(format!("it has type {kind} in version {version}, which is not supported")),
         }
         Ok(())
     }
@@ -154,7 +154,7 @@ impl Replay {
         let topic = self.names.get(&id).and_then(|name| self.cluster.topics.get_mut(name));
         let partition = topic.and_then(|topic| topic.partitions.get_mut(&index));
         let partition = partition.ok_or_else(|| {
-            format!("it changes partition {index} of {}, which is not there", format_id(id))
+            format!("it changes partition {index} of {}, which does not exist", format_id(id))
         })?;
         let eligible = self.eligible.entry(id).or_default().entry(index).or_default();
         partition.partition_epoch = partition.partition_epoch.saturating_add(1);
@@ -197,9 +197,7 @@ impl Replay {
             OF_GROUP => format!("groups/{}", group_entity(&name)),
             OF_CLIENT_METRICS => format!("client-metrics/{}", sanitized(&name)),
             _ => {
-                return Err(format!(
-                    "it holds a setting for resources of type {kind}, which is unknown here"
-                ));
+                return Err(format!("it contains a setting for the unknown resource type {kind}"));
             }
         };
         self.cluster.set(entity, key, value);
@@ -209,8 +207,8 @@ impl Replay {
     fn scram(&mut self, is_set: bool, fields: &mut Reader<'_>) -> Decoded<()> {
         let (user, number) = (fields.text()?, fields.byte()?);
         let mechanism = SCRAM_MECHANISMS.iter().find(|(known, _)| *known == number);
-        let (_, mechanism) = mechanism
-            .ok_or_else(|| format!("it names mechanism {number} of SCRAM, which is unknown here"))?;
+        let (_, mechanism) =
+            mechanism.ok_or_else(|| format!("it uses the unknown SCRAM mechanism {number}"))?;
         let mut credential = None;
         if is_set {
             let mut key = || fields.bytes().map(|bytes| STANDARD.encode(bytes.unwrap_or_default()));
@@ -235,7 +233,7 @@ impl Replay {
 }
 
 fn no_topic(id: Uuid) -> String {
-    format!("it is about the topic {}, which is not there", format_id(id))
+    format!("it refers to the topic {}, which does not exist", format_id(id))
 }
 
 fn principal(fields: &mut Reader<'_>) -> Decoded<Principal> {

@@ -31,8 +31,7 @@ pub(in crate::kafka) fn encode(cluster: &Cluster) -> Decoded<Vec<Vec<u8>>> {
     for (entity, config) in &cluster.configs {
         for (key, value) in config {
             all.push(
-                setting(entity, key, value)
-                    .ok_or_else(|| format!("{key} of /config/{entity} makes no sense"))?,
+                setting(entity, key, value).ok_or_else(|| format!("invalid {key} in /config/{entity}"))?,
             );
         }
     }

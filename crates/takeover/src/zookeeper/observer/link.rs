@@ -106,7 +106,7 @@ impl Link {
             // An observer hears only of what is committed, so this is another history.
             (TRUNC, ..) => {
                 *followed = Followed::new(Znodes::new_tree(), Zxid(0));
-                return Err(damaged("it lacks what was copied before, which is dropped"));
+                return Err(damaged("the leader lacks previously copied transactions; discarding them"));
             }
             (kind, ..) => return Err(unexpected(kind)),
         };
@@ -114,7 +114,7 @@ impl Link {
         while link.step(followed)? != UP_TO_DATE {}
         match link.proposed.is_empty() {
             true => Ok((link, sent)),
-            false => Err(damaged("it sends proposals, as to a voter")),
+            false => Err(damaged("the leader sent a proposal to an observer")),
         }
     }
 
@@ -172,5 +172,5 @@ impl Link {
 }
 
 fn unexpected(kind: i32) -> FormatError {
-    damaged(format!("it sends a packet of type {kind} out of turn"))
+    damaged(format!("unexpected packet of type {kind}"))
 }

@@ -54,7 +54,8 @@ impl Observer<'_> {
     /// Folders that hold data, no leader at first, a tree that isn't the leader's, or a disk that fails.
     pub fn run(&self, folders: &Folders) -> Result<Report> {
         let (disk, dir) = (&*self.world.disk, folders.data_dir.as_ref().unwrap_or(&folders.znodes));
-        folders.require_new(disk, "An import needs the new folders of a node that has never run.")?;
+        folders
+            .require_new(disk, "An import requires the empty directories of a node that has never run.")?;
         disk.create_dir_all(dir).map_err(failed("creating", dir))?;
         let (saved, id) = (dir.join(SAVED), FIRST_ID + (self.world.random.u64() >> 32) as i64);
         let mut followed = Followed::load(disk, &saved);
@@ -64,8 +65,12 @@ impl Observer<'_> {
                 Ok(link) => (has_joined, is_following) = (true, self.follow(link, &mut followed, &saved)?),
                 Err(_) if has_joined => std::thread::sleep(PAUSE),
                 Err(reasons) => {
-                    let advice = "Name the first port of each line server.N. A server that is alone has none, and sslQuorum and SASL between servers are not spoken.";
-                    return Err(refused(dir, format!("no leader lets an observer in ({reasons})"), advice));
+                    let advice = "Specify the quorum port (the first port) of each server.N entry. Standalone servers, sslQuorum and quorum SASL are not supported.";
+                    return Err(refused(
+                        dir,
+                        format!("no leader accepted an observer connection ({reasons})"),
+                        advice,
+                    ));
                 }
             }
         }
@@ -77,7 +82,7 @@ impl Observer<'_> {
         if disk.exists(&saved) {
             disk.remove_file(&saved).map_err(failed("removing", &saved))?;
         }
-        let left = is_following.then(|| "what is written from now on: the old servers still run".to_owned());
+        let left = is_following.then(|| "future writes: the source servers are still running".to_owned());
         Ok(Report { taken: written?, left: left.into_iter().collect() })
     }
 
@@ -112,7 +117,7 @@ impl Observer<'_> {
             }
         })?;
         match sent {
-            Sent::Transactions(from) if from.0 > 0 => (self.tell)(&format!("went on from zxid {from}")),
+            Sent::Transactions(from) if from.0 > 0 => (self.tell)(&format!("resumed from zxid {from}")),
             _ => {
                 (self.tell)(&progress(followed.znodes().node_count(), None, clock.monotonic_ms() - begun_ms))
             }
@@ -125,7 +130,7 @@ impl Observer<'_> {
         let (disk, clock) = (&*self.world.disk, &self.world.clock);
         followed.save(disk, file)?;
         (self.tell)(&format!(
-            "both ends are equal at zxid {}; stop the old servers, then press Ctrl-C",
+            "caught up at zxid {}; stop the source servers, then press Ctrl-C",
             followed.last
         ));
         let mut told = (clock.monotonic_ms(), followed.last);
@@ -134,7 +139,7 @@ impl Observer<'_> {
             if let Err(error) = link.until_ping(followed) {
                 let last = followed.last;
                 (self.tell)(&format!(
-                    "the leader is gone at zxid {last} ({error}); if the old servers are stopped, press Ctrl-C"
+                    "the leader disconnected at zxid {last} ({error}); if the source servers are stopped, press Ctrl-C"
                 ));
                 return Ok(false);
             }
@@ -144,7 +149,7 @@ impl Observer<'_> {
             let now = (clock.monotonic_ms(), followed.last);
             let is_due = |(then_ms, zxid), every_ms| now.0 - then_ms >= every_ms && zxid != now.1;
             if is_due(told, TELL_MS) {
-                (self.tell)(&format!("both ends are equal at zxid {}", now.1));
+                (self.tell)(&format!("caught up at zxid {}", now.1));
                 told = now;
             }
             if is_due(saved, SAVE_MS) {
@@ -159,8 +164,12 @@ impl Observer<'_> {
         let (disk, znodes, &Followed { epoch, last, digest, .. }) =
             (&*self.world.disk, followed.znodes(), followed);
         if znodes.highest_zxid() > last || digest.is_some_and(|digest| !digest::matches(znodes, digest)) {
-            let advice = "Run this again, or copy a stopped server's folders.";
-            return Err(refused(target, format!("the copy at {last} is not the leader's tree"), advice));
+            let advice = "Run this again, or copy a stopped server's data directories.";
+            return Err(refused(
+                target,
+                format!("the copy at {last} does not match the leader's tree"),
+                advice,
+            ));
         }
         files::make_folder(disk, target, |folder| {
             files::write(disk, &folder.join(CURRENT_EPOCH), |out| write!(out, "{epoch}"))?;
@@ -186,10 +195,10 @@ fn progress(count: usize, total: Option<usize>, span_ms: u64) -> String {
     let rate = count as f64 * 1_000.0 / span_ms.max(1) as f64;
     match total.filter(|total| *total > count) {
         Some(total) => format!(
-            "{count} of {total} znodes copied, {rate:.0} a second; about {:.0} s left",
+            "{count} of {total} znodes copied, {rate:.0} per second; about {:.0} s left",
             ((total - count) as f64 / rate).ceil()
         ),
-        None => format!("{} copied, {rate:.0} a second", counted(count, "znode")),
+        None => format!("{} copied, {rate:.0} per second", counted(count, "znode")),
     }
 }
 
@@ -201,8 +210,8 @@ mod tests {
     fn a_line_tells_the_rate_and_the_time_left() {
         assert_eq!(
             progress(4_000, Some(9_000), 2_000),
-            "4000 of 9000 znodes copied, 2000 a second; about 3 s left"
+            "4000 of 9000 znodes copied, 2000 per second; about 3 s left"
         );
-        assert!(progress(4_000, None, 2_000).ends_with("znodes copied, 2000 a second"));
+        assert!(progress(4_000, None, 2_000).ends_with("znodes copied, 2000 per second"));
     }
 }

@@ -75,7 +75,7 @@ fn a_server_that_may_not_be_standalone_leads_an_ensemble_of_one() {
     assert_eq!(config.cluster.members.to_string(), "server.7=a:2888:3888:participant;0.0.0.0:2181\n");
     let without_line = resolved(&[never]);
     assert!(without_line.cluster.is_alone());
-    assert!(without_line.warnings.iter().any(|warning| warning.to_string().contains("a line server.N")));
+    assert!(without_line.warnings.iter().any(|warning| warning.to_string().contains("a server.N entry")));
 }
 
 #[test]
@@ -242,7 +242,7 @@ fn a_node_that_joins_asks_everyone_it_knows() {
     let nameless = resolve(&[], &["a:9092"]).expect_err("it has no number");
     assert!(nameless[0].contains("set node.id"), "{nameless:?}");
     let itself = resolve(&[("node.id", "4")], &["localhost:9092"]).expect_err("it is this node");
-    assert!(itself[0].contains("--join names this node itself"), "{itself:?}");
+    assert!(itself[0].contains("--join refers to this node itself"), "{itself:?}");
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn lines_must_make_sense_together() {
     assert!(port.contains("a:2888") && port.contains("clientPort"), "{port}");
     let observers =
         refused(&[("server.1", "a:1:2:observer"), ("server.2", "b:1:2:observer"), ("node.id", "1")]);
-    assert!(observers.contains("somebody has to vote"), "{observers}");
+    assert!(observers.contains("at least one voter"), "{observers}");
     let both = refused(&[&THREE[..], &[VOTERS, ("node.id", "1")]].concat());
     assert!(both.contains("different voters"), "{both}");
     let agreeing = ("controller.quorum.voters", "1@a:2888,2@b:2888,3@[::1]:2888");
@@ -314,5 +314,5 @@ fn a_node_knows_itself_by_its_advertised_controller_listener() {
 #[test]
 fn a_controller_is_a_broker_too() {
     let config = resolved(&[VOTERS, ("node.id", "1"), ("process.roles", "controller")]);
-    assert!(config.warnings.iter().any(|warning| warning.to_string().contains("gets partitions")));
+    assert!(config.warnings.iter().any(|warning| warning.to_string().contains("is assigned partitions")));
 }

@@ -27,7 +27,7 @@ impl Group {
     ) {
         let nobody: Arc<str> = Arc::from("");
         if let Some(reason) = &request.reason {
-            tracing::debug!(group = &*self.id, member = &*request.member_id, reason, "a member joins");
+            tracing::debug!(group = &*self.id, member = &*request.member_id, reason, "a member is joining");
         }
         if !self.has_room_for(&request.member_id, limits) {
             self.remove(&request.member_id, effects);
@@ -661,7 +661,7 @@ impl Group {
             tracing::info!(
                 group = &*self.id,
                 member = &*id,
-                "a group member was silent for too long and is out"
+                "removed a group member after its session timeout"
             );
             self.remove(&id, effects);
             match self.state {

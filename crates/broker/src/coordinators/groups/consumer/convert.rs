@@ -40,7 +40,7 @@ impl Draft<'_, ConsumerGroup> {
             return Err(refusal("group.consumer.migration.policy forbids it"));
         }
         if !group.uses_consumer_protocol() {
-            return Err(refusal("its members are no consumers"));
+            return Err(refusal("its members do not use the consumer protocol"));
         }
         if group.members.len() > view.broker_config.groups.consumer_max_size.unsigned_abs() as usize {
             return Err(refusal("it has more members than group.consumer.max.size allows"));
@@ -158,9 +158,7 @@ fn inherit(
         if assignment.user_data.is_some_and(|data| !data.is_empty())
             && !STOCK_STRATEGIES.contains(&&*protocol.name)
         {
-            return Err(
-                "an unsupported custom assignor is in use; change to one that comes with the client first",
-            );
+            return Err("an unsupported custom assignor is in use; switch to a built-in assignor first");
         }
         named_partitions(assignment.assigned_partitions.iter().map(|it| (&it.topic, &it.partitions)), view)
     };

@@ -55,7 +55,10 @@ pub(crate) fn validate(request: &Request, view: &ClusterView) -> Result<(), Refu
             let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
             require(owns_nothing, "TopicPartitions must be empty when (re-)joining.")?;
             let subscribes = request.subscribed_topic_names.is_some() || pattern.is_some();
-            require(subscribes, "A member that joins needs SubscribedTopicNames or SubscribedTopicRegex.")?;
+            require(
+                subscribes,
+                "SubscribedTopicNames or SubscribedTopicRegex must be set in first request.",
+            )?;
         }
         AWAY => require(request.instance_id.is_some(), "InstanceId can't be null.")?,
         epoch => require(epoch > AWAY, "MemberEpoch is invalid.")?,

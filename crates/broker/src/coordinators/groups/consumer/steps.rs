@@ -184,7 +184,7 @@ impl Draft<'_, ConsumerGroup> {
         }
         let before = self.members.len();
         while let Some((id, wait)) = self.timers.take_late(context.now.monotonic) {
-            tracing::info!(group = group_id, member = %id, "a member is removed from its group: {}", wait.missed());
+            tracing::info!(group = group_id, member = %id, "removed a group member: {}", wait.missed());
             self.remove(&id);
         }
         if self.members.len() < before {

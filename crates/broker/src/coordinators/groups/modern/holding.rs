@@ -77,7 +77,7 @@ impl<K: Ord + Clone> Holding<K> {
             return Ok(());
         }
         let message = format!(
-            "The member says that its epoch is {epoch}, but it is {}. It must give up all that it has and join again.",
+            "The member epoch {epoch} does not match the current epoch {}. The member must abandon its assignment and rejoin.",
             self.epoch
         );
         Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message))

@@ -72,7 +72,7 @@ impl Refusal {
     }
 
     pub(super) fn full(key: &str, size: usize) -> Refusal {
-        let message = format!("The group has {size} members, and {key} allows no more.");
+        let message = format!("The group has reached its maximum capacity of {size} members ({key}).");
         Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
     }
 }
@@ -161,8 +161,9 @@ pub(super) fn read_value<M: Message>(value: Option<&[u8]>) -> Result<Option<M>, 
 
 /// A value in memory of its own, as a load would find it: its texts would keep the request's frame alive.
 pub(super) fn detached<M: Message>(message: &M) -> Result<M, Refusal> {
-    let unfit =
-        |error: String| Refusal::new(ErrorCode::INVALID_REQUEST, format!("It cannot be stored: {error}."));
+    let unfit = |error: String| {
+        Refusal::new(ErrorCode::INVALID_REQUEST, format!("Cannot store the group metadata: {error}."))
+    };
     let bytes = encode_prefixed(message, 0).map_err(|error| unfit(error.to_string()))?;
     Ok(decode_prefixed(bytes).map_err(|error| unfit(error.to_string()))?.1)
 }

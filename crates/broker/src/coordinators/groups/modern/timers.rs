@@ -20,7 +20,7 @@ impl Wait {
     pub(crate) fn missed(self) -> &'static str {
         match self {
             Wait::Heartbeat => "it sent no heartbeat within its session timeout",
-            Wait::Rebalance => "it did not follow a rebalance within its max.poll.interval.ms",
+            Wait::Rebalance => "it did not complete a rebalance within its max.poll.interval.ms",
             Wait::Sync => "it did not fetch its assignment within its max.poll.interval.ms",
         }
     }

@@ -272,7 +272,7 @@ impl ShareGroup {
                     silent.push(member.clone());
                 }
                 if !silent.is_empty() {
-                    tracing::info!(group = &*self.id, members = ?silent, "members of a share group are removed: they have sent no heartbeat");
+                    tracing::info!(group = &*self.id, members = ?silent, "removed share group members after their session timeout");
                     self.remove(&silent, effects);
                 }
             }

@@ -54,7 +54,7 @@ async fn carry_out(
 pub(crate) async fn tend(shard: Arc<Shard<Entry>>, store: Arc<Store>, group_id: Arc<str>, chores: Chores) {
     let failures = carry_out(&shard, &store, &group_id, chores).await.unwrap_or_default();
     if let Some(error) = failures.values().next() {
-        tracing::warn!(group = &*group_id, partitions = failures.len(), %error, "the state of a share group cannot be set up; it is tried again after group.share.initialize.retry.interval.ms");
+        tracing::warn!(group = &*group_id, partitions = failures.len(), %error, "cannot initialize share group state; retrying after group.share.initialize.retry.interval.ms");
     }
 }
 

@@ -289,7 +289,9 @@ impl Draft<'_, StreamsGroup> {
         let shutdown = self.shutdown_by.as_ref().map(|member| {
             status(
                 SHUTDOWN_APPLICATION,
-                format!("Member {member} has met a fatal error and asks the whole application to shut down."),
+                format!(
+                    "Member {member} encountered a fatal error and requested a shutdown of the application."
+                ),
             )
         });
         stale.into_iter().chain(shutdown)
@@ -320,7 +322,7 @@ impl Draft<'_, StreamsGroup> {
         }
         let before = self.members.len();
         while let Some((id, wait)) = self.timers.take_late(context.now.monotonic) {
-            tracing::info!(group = group_id, member = %id, "a member is removed from its group: {}", wait.missed());
+            tracing::info!(group = group_id, member = %id, "removed a group member: {}", wait.missed());
             self.remove(&id);
         }
         if self.members.len() < before {

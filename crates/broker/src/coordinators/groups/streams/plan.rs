@@ -125,7 +125,7 @@ pub(super) fn repartition_counts(
     match read().find(|topic| !counts.contains_key(&topic.name)) {
         None => Ok(counts),
         Some(topic) => Err(format!(
-            "The number of partitions of the repartition topic {} cannot be found: nothing writes to it, or only a loop.",
+            "Cannot determine the partition count of repartition topic {}: it has no writer, or is part of a cycle.",
             topic.name
         )),
     }

@@ -94,6 +94,7 @@ fn flaw_of_one(subtopology: &Subtopology) -> Option<String> {
         fit(&group.source_topics, source_topics.len())
             && fit(&group.repartition_source_topics, repartition_source_topics.len())
     });
-    (!is_sound)
-        .then(|| format!("A copartition group of subtopology {id} names a topic that it doesn't read."))
+    (!is_sound).then(|| {
+        format!("A copartition group of subtopology {id} refers to a topic that is not one of its sources.")
+    })
 }

@@ -107,7 +107,7 @@ impl Transactions {
                     memory.offsets = offsets;
                     self.check(suspects, &mut memory).await;
                 }
-                Err(error) => tracing::error!(%error, "looking for hanging transactions failed"),
+                Err(error) => tracing::error!(%error, "the check for hanging transactions failed"),
             }
         }
     }
