@@ -1,5 +1,5 @@
 //! Whether the node is of use to clients.
-use crate::server::Shown;
+use crate::state::Shown;
 
 /// What keeps the node from serving, a line each; nothing if it serves.
 pub(crate) fn missing(shown: &Shown) -> Vec<String> {

@@ -1,20 +1,28 @@
-//! HTTP: metrics, health, the commands of ZooKeeper's AdminServer, and the console, on one port.
+//! The admin port: metrics, health checks, ZooKeeper's AdminServer commands and the web console.
 //!
-//! [`bind`] takes the port and [`open`] answers there, from before the node serves until after it has stopped serving: `server` says who is let in,
-//! `wire` carries his bytes, `pages` says what stands where. `metrics` is what Prometheus reads, `console` what a browser asks; the browser's own
-//! files lie in `web/`. `visitor` says who somebody is to the two doors.
+//! Each layer imports only those before it:
 //!
-//! Invariants: whatever the console shows or changes of topics, groups and znodes, it asks of the doors as their guest; whoever asks, and however
-//! slowly, takes a bounded number of connections, bytes and seconds.
+//! 1. `http`, the server core, which knows no route.
+//! 2. `config`, `state` and `visitor`: the settings, the shared state and the client's identity.
+//! 3. `health`, `metrics`, `console` (with its browser assets in `web/`) and `backup`: the handlers.
+//! 4. `routes`, which maps paths to handlers, and `service`, which starts and stops the port.
+//!
+//! Invariant: the console accesses topics, groups and znodes only as an in-process client of the two protocol
+//! front ends, so their access control applies.
 mod backup;
+mod config;
 mod console;
 mod health;
+mod http;
 mod metrics;
 mod offsets;
-mod pages;
-mod server;
+mod routes;
+mod service;
+mod state;
 mod visitor;
-mod wire;
 
+pub use config::AdminConfig;
 pub use console::sql::{SQL_IS_MISSING, sql_program};
-pub use server::{AdminConfig, Https, Port, RunningAdmin, Sources, bind, open};
+pub use http::Https;
+pub use service::{Port, RunningAdmin, bind, open};
+pub use state::Sources;

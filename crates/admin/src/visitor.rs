@@ -2,7 +2,8 @@
 //!
 //! Invariants: nobody gets through a door here whose address he couldn't reach himself; where one door demands proof, somebody from another machine
 //! gets through neither without any; who comes through a proxy is from another machine.
-use crate::server::{Shown, Sources};
+use crate::http::ConnectionInfo;
+use crate::state::{Shown, Sources};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::HeaderMap;
@@ -14,17 +15,10 @@ use std::time::Duration;
 /// How long somebody waits to hear that his password is wrong.
 const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 
-/// The two ends of a connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
-    pub(crate) remote: SocketAddr,
-    pub(crate) local: IpAddr,
-}
-
 /// Somebody who asks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Visitor {
-    way: Way,
+    connection: ConnectionInfo,
     /// Whether he is at this machine.
     pub(crate) is_local: bool,
 }
@@ -57,24 +51,26 @@ pub(crate) fn demands_proof(sources: &Sources) -> bool {
 }
 
 impl Visitor {
-    pub(crate) fn new(way: Way, headers: &HeaderMap) -> Visitor {
+    pub(crate) fn new(connection: ConnectionInfo, headers: &HeaderMap) -> Visitor {
         let of_proxies = [FORWARDED.as_str(), "x-forwarded-for", "x-real-ip"];
         let is_passed_on = of_proxies.into_iter().any(|name| headers.contains_key(name));
-        Visitor { way, is_local: way.remote.ip().is_loopback() && !is_passed_on }
+        Visitor { connection, is_local: connection.remote.ip().is_loopback() && !is_passed_on }
     }
 
     /// His address, as ACLs see it. That of a proxy on this machine must not lend him what ACLs give to this machine.
     pub(crate) fn address(&self) -> SocketAddr {
-        match self.way.remote.ip().is_loopback() && !self.is_local {
+        match self.connection.remote.ip().is_loopback() && !self.is_local {
             true => SocketAddr::from(([0, 0, 0, 0], 0)),
-            false => self.way.remote,
+            false => self.connection.remote,
         }
     }
 
     /// Whether he could connect to a port of this node that has this address.
     fn reaches(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        self.is_local || address.is_unspecified() || (address == self.way.local && !address.is_loopback())
+        self.is_local
+            || address.is_unspecified()
+            || (address == self.connection.local && !address.is_loopback())
     }
 
     /// Shows a name and a password to both doors. Where neither knows them he has proven a digest at most, and waits for the answer.
@@ -152,7 +148,7 @@ mod tests {
             headers.insert(name, "10.0.0.9".parse().expect("a value"));
         }
         let remote = SocketAddr::new(remote.parse().expect("an address"), 5);
-        Visitor::new(Way { remote, local: local.parse().expect("an address") }, &headers)
+        Visitor::new(ConnectionInfo { remote, local: local.parse().expect("an address") }, &headers)
     }
 
     #[test]

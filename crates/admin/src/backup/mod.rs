@@ -6,10 +6,8 @@ mod owner;
 mod restore;
 mod snapshot;
 
-pub(crate) use owner::Certified;
-
-use crate::pages::{self, Page};
-use crate::server::Shown;
+use crate::http::{self, Page};
+use crate::state::Shown;
 use crate::visitor::Visitor;
 use base::Mutex;
 use hyper::StatusCode;
@@ -47,22 +45,25 @@ impl Command {
         }
     }
 
-    pub(crate) async fn answer(self, shown: &Shown, visitor: Visitor, head: &Parts, body: Incoming) -> Page {
+    pub(crate) async fn answer(
+        self,
+        shown: &Shown,
+        turns: &Turns,
+        visitor: Visitor,
+        head: &Parts,
+        body: Incoming,
+    ) -> Page {
         let answered = match self {
-            Command::Snapshot => snapshot::answer(shown, visitor, head).await,
-            Command::Restore => restore::answer(shown, visitor, head, body).await,
+            Command::Snapshot => snapshot::answer(shown, turns, visitor, head).await,
+            Command::Restore => restore::answer(shown, turns, visitor, head, body).await,
         };
         answered.unwrap_or_else(|(status, error)| {
-            pages::page(
-                status,
-                pages::JSON,
-                pages::pretty(&json!({ "command": self.name(), "error": error })),
-            )
+            http::page(status, http::JSON, http::pretty(&json!({ "command": self.name(), "error": error })))
         })
     }
 
     /// Notes that it is begun, unless it is switched off or was begun a short while ago.
-    fn take_turn(self, shown: &Shown) -> Result<(), Refusal> {
+    fn take_turn(self, shown: &Shown, turns: &Turns) -> Result<(), Refusal> {
         let (config, name) = (&shown.config, self.name());
         let is_on = match self {
             Command::Snapshot => config.has_snapshot,
@@ -75,7 +76,7 @@ impl Command {
             ));
         }
         let (now_ms, interval_ms) = (shown.sources.world.clock.monotonic_ms(), config.backup_interval_ms);
-        let mut last = shown.turns.0[self as usize].lock();
+        let mut last = turns.0[self as usize].lock();
         if last.is_some_and(|last_ms| now_ms.saturating_sub(last_ms) < interval_ms) {
             let text = format!(
                 "The previous {name} was requested less than {interval_ms} ms ago (admin.rateLimiterIntervalInMS)"

@@ -1,6 +1,7 @@
 //! Somebody who has proven that he may do everything with the root.
 use super::Refusal;
-use crate::server::Shown;
+use crate::http::ClientCertificate;
+use crate::state::Shown;
 use crate::visitor::{self, Login, Visitor};
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
@@ -10,10 +11,6 @@ use tree::Perms;
 use zookeeper::{Guest, Pass};
 
 const EVERY_PERMISSION: [Perms; 5] = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
-
-/// The subject of the certificate that a request's connection has shown.
-#[derive(Clone)]
-pub(crate) struct Certified(pub(crate) String);
 
 /// How much of the tree is his.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,8 +33,8 @@ pub(super) fn authorize(shown: &Shown, visitor: Visitor, head: &Parts) -> Result
         (_, Some(credentials)) => door.digest(credentials.to_owned().into(), address),
         (Some(scheme), _) if scheme == "ip" => Pass::default(),
         (Some(scheme), _) => {
-            let certified = head.extensions.get::<Certified>().filter(|_| scheme == "x509");
-            let pass = certified.and_then(|Certified(subject)| door.certificate(subject));
+            let certified = head.extensions.get::<ClientCertificate>().filter(|_| scheme == "x509");
+            let pass = certified.and_then(|ClientCertificate(subject)| door.certificate(subject));
             pass.ok_or_else(|| refusal(StatusCode::UNAUTHORIZED, "Not authenticated"))?
         }
     };

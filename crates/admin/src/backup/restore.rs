@@ -3,10 +3,10 @@
 //! Invariants: nothing is read of the body before its sender is known, and nothing is written before all of it is judged; what is begun goes on if
 //! the client leaves.
 use super::owner::{Reach, authorize};
-use super::{Command, Refusal};
+use super::{Command, Refusal, Turns};
 use crate::console;
-use crate::pages::{self, Page};
-use crate::server::Shown;
+use crate::http::{self, Page};
+use crate::state::Shown;
 use crate::visitor::Visitor;
 use ensemble::{ClusterLevel, Ensemble};
 use http_body_util::BodyExt;
@@ -27,6 +27,7 @@ const LEFT_OUT_MAX: usize = 100;
 
 pub(super) async fn answer(
     shown: &Shown,
+    turns: &Turns,
     visitor: Visitor,
     head: &Parts,
     body: Incoming,
@@ -44,7 +45,7 @@ pub(super) async fn answer(
     // A node of level 1 stops at the record kind `counters`.
     let allowed = shown.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
     allowed.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
-    Command::Restore.take_turn(shown)?;
+    Command::Restore.take_turn(shown, turns)?;
     let file = read(shown, body).await?;
     let ensemble = shown.sources.ensemble.clone();
     tokio::spawn(carry_out(ensemble, guest, reach, file)).await.map_err(failed)?
@@ -101,7 +102,7 @@ async fn carry_out(ensemble: Ensemble, guest: Guest, reach: Reach, file: Vec<u8>
         "command": "restore",
         "error": null,
     });
-    Ok(pages::page(StatusCode::OK, pages::JSON, pages::pretty(&answer)))
+    Ok(http::page(StatusCode::OK, http::JSON, http::pretty(&answer)))
 }
 
 fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {

@@ -1,8 +1,8 @@
 //! `snapshot`: the tree at one moment, handed out or kept in the node's folder.
 use super::owner::{Reach, authorize};
-use super::{Command, Refusal};
-use crate::pages::{self, Page};
-use crate::server::Shown;
+use super::{Command, Refusal, Turns};
+use crate::http::{self, Page};
+use crate::state::Shown;
 use crate::visitor::Visitor;
 use ensemble::Ensemble;
 use hyper::StatusCode;
@@ -12,9 +12,14 @@ use serde_json::json;
 use takeover::Znodes;
 use tree::{Owner, View, Zxid};
 
-pub(super) async fn answer(shown: &Shown, visitor: Visitor, head: &Parts) -> Result<Page, Refusal> {
+pub(super) async fn answer(
+    shown: &Shown,
+    turns: &Turns,
+    visitor: Visitor,
+    head: &Parts,
+) -> Result<Page, Refusal> {
     let (_, reach) = authorize(shown, visitor, head)?;
-    Command::Snapshot.take_turn(shown)?;
+    Command::Snapshot.take_turn(shown, turns)?;
     let mut asked =
         head.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix("streaming="));
     let streams = asked.all(|value| value.eq_ignore_ascii_case("true"));
@@ -52,14 +57,14 @@ fn stream(ensemble: &Ensemble, reach: Reach) -> Result<Page, Refusal> {
     let mut file = Vec::new();
     takeover::write_snapshot(&mut file, &znodes, last).map_err(|error| failed(error.to_string()))?;
     let size = file.len() as u64;
-    Ok(described(pages::page(StatusCode::OK, "application/octet-stream", file), last, size))
+    Ok(described(http::page(StatusCode::OK, "application/octet-stream", file), last, size))
 }
 
 /// A snapshot that stays in the node's folder.
 fn keep(ensemble: &Ensemble) -> Result<Page, Refusal> {
     let (last, size) = ensemble.write_snapshot().map_err(failed)?;
-    let answer = pages::pretty(&json!({ "command": "snapshot", "error": null }));
-    Ok(described(pages::page(StatusCode::OK, pages::JSON, answer), last, size))
+    let answer = http::pretty(&json!({ "command": "snapshot", "error": null }));
+    Ok(described(http::page(StatusCode::OK, http::JSON, answer), last, size))
 }
 
 fn described(mut page: Page, last: Zxid, size: u64) -> Page {

@@ -59,7 +59,7 @@ async fn at_once<'a>(_: &Asker<'a>) -> Turn<'a> {
 }
 
 async fn read<'a>(asker: &Asker<'a>) -> Turn<'a> {
-    Ok(asker.shown.console.workers.acquire().await.ok())
+    Ok(asker.console.workers.acquire().await.ok())
 }
 
 async fn change<'a>(asker: &Asker<'a>) -> Turn<'a> {

@@ -1,5 +1,5 @@
 //! The files of `web/`, which are part of the program.
-use crate::pages::{self, Page};
+use crate::http::{self, Page};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY};
 
@@ -25,8 +25,8 @@ pub(crate) fn file(name: &str) -> Option<Page> {
         Some("js") => "text/javascript; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
         Some("svg") => "image/svg+xml",
-        _ => pages::HTML,
+        _ => http::HTML,
     };
-    let page = pages::with(pages::page(StatusCode::OK, kind, *content), CONTENT_SECURITY_POLICY, POLICY);
-    Some(pages::with(page, REFERRER_POLICY, "same-origin"))
+    let page = http::with(http::page(StatusCode::OK, kind, *content), CONTENT_SECURITY_POLICY, POLICY);
+    Some(http::with(page, REFERRER_POLICY, "same-origin"))
 }

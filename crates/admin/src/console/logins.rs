@@ -85,12 +85,12 @@ pub(super) async fn log_in(asker: &Asker<'_>, Credentials { name, password, dige
         tracing::info!(remote = %visitor.address(), "console authentication failed");
         return Err(Problem::forbidden("Invalid username or password."));
     };
-    Ok(json!({ "token": shown.console.logins.add(login, &shown.sources.world)? }))
+    Ok(json!({ "token": asker.console.logins.add(login, &shown.sources.world)? }))
 }
 
 pub(super) async fn log_out(asker: &Asker<'_>, _: Nothing) -> Answer {
     if let Some(token) = asker.token {
-        asker.shown.console.logins.0.lock().remove(token);
+        asker.console.logins.0.lock().remove(token);
     }
     Ok(json!({}))
 }

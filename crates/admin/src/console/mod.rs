@@ -27,8 +27,8 @@ mod znodes;
 
 pub(crate) use files::file;
 
-use crate::pages::{self, Page};
-use crate::server::Shown;
+use crate::http::{self, Page};
+use crate::state::Shown;
 use crate::visitor::{self, Guests, Login, Visitor};
 use brokers::Brokers;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -67,6 +67,7 @@ impl Default for Console {
 /// Who calls.
 struct Asker<'a> {
     shown: &'a Shown,
+    console: &'a Console,
     visitor: Visitor,
     token: Option<&'a str>,
     login: Option<Arc<Login>>,
@@ -76,16 +77,17 @@ struct Asker<'a> {
 /// Answers a call.
 pub(crate) async fn answer(
     shown: &Shown,
+    console: &Console,
     visitor: Visitor,
     name: &str,
     head: &Parts,
     body: Incoming,
 ) -> Page {
-    let (status, answer) = match carry_out(shown, visitor, name, head, body).await {
+    let (status, answer) = match carry_out(shown, console, visitor, name, head, body).await {
         Ok(answer) => (StatusCode::OK, answer),
         Err(Problem { status, text }) => (status, json!({ "error": text })),
     };
-    pages::page(status, pages::JSON, answer.to_string())
+    http::page(status, http::JSON, answer.to_string())
 }
 
 /// Whether a request came from no page or the console's own, and by one of this node's names.
@@ -97,13 +99,20 @@ fn own_names(shown: &Shown) -> impl Iterator<Item = &String> {
     shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host)
 }
 
-async fn carry_out(shown: &Shown, visitor: Visitor, name: &str, head: &Parts, body: Incoming) -> Answer {
+async fn carry_out(
+    shown: &Shown,
+    console: &Console,
+    visitor: Visitor,
+    name: &str,
+    head: &Parts,
+    body: Incoming,
+) -> Answer {
     guard::check(head, own_names(shown))?;
     let body = read(shown, body).await?;
     let token = visitor::credentials(&head.headers, "bearer");
-    let login = token.map(|token| shown.console.logins.find(token, &shown.sources.world)).transpose()?;
+    let login = token.map(|token| console.logins.find(token, &shown.sources.world)).transpose()?;
     let guests = visitor.admit(&shown.sources, login.as_deref());
-    calls::carry_out(&Asker { shown, visitor, token, login, guests }, name, &body).await
+    calls::carry_out(&Asker { shown, console, visitor, token, login, guests }, name, &body).await
 }
 
 async fn read(shown: &Shown, body: Incoming) -> Result<Bytes, Problem> {

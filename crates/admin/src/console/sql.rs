@@ -4,18 +4,17 @@
 //! `end` or `error`, however the process has ended.
 use super::problem::Problem;
 use super::relay::Relay;
-use super::{Asker, guard, own_names, read};
-use crate::pages::{self, Page};
-use crate::server::Shown;
+use super::{Asker, Console, guard, own_names, read};
+use crate::http::{self, Page, Response};
+use crate::state::Shown;
 use crate::visitor::{self, Login, Visitor};
-use futures_util::stream::{self, BoxStream, StreamExt as _};
-use http_body_util::{Either, Full, StreamBody};
+use futures_util::stream::{self, StreamExt as _};
+use http_body_util::{Either, StreamBody};
+use hyper::StatusCode;
 use hyper::body::{Bytes, Frame, Incoming};
 use hyper::http::request::Parts;
-use hyper::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
-use std::convert::Infallible;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -43,10 +42,6 @@ const COMPLAINT_BYTES_MAX: u64 = 2 << 10;
 /// How the two last lines begin.
 const LAST: [&[u8]; 2] = [b"{\"end\"", b"{\"erro"];
 
-/// A page, or lines as they come.
-pub(crate) type Answer =
-    Response<Either<Full<Bytes>, StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>>>;
-
 /// Where the program is, if it is there.
 pub fn sql_program() -> Option<PathBuf> {
     Some(std::env::current_exe().ok()?.with_file_name("zoolog-sql")).filter(|path| path.is_file())
@@ -58,16 +53,22 @@ struct Question {
 }
 
 /// Answers a statement.
-pub(crate) async fn answer(shown: &Shown, visitor: Visitor, head: &Parts, body: Incoming) -> Answer {
-    match begin(shown, visitor, head, body).await {
+pub(crate) async fn answer(
+    shown: &Shown,
+    console: &Console,
+    visitor: Visitor,
+    head: &Parts,
+    body: Incoming,
+) -> Response {
+    match begin(shown, console, visitor, head, body).await {
         Ok(pieces) => {
             let next = |mut pieces: mpsc::Receiver<Bytes>| async {
                 Some((Ok(Frame::data(pieces.recv().await?)), pieces))
             };
-            let page: Page = pages::page(StatusCode::OK, "application/x-ndjson", "");
+            let page: Page = http::page(StatusCode::OK, "application/x-ndjson", "");
             page.map(|_| Either::Right(StreamBody::new(stream::unfold(pieces, next).boxed())))
         }
-        Err(Problem { status, text }) => pages::page(status, pages::JSON, line(&text)).map(Either::Left),
+        Err(Problem { status, text }) => http::page(status, http::JSON, line(&text)).map(Either::Left),
     }
 }
 
@@ -77,6 +78,7 @@ fn line(error: &str) -> String {
 
 async fn begin(
     shown: &Shown,
+    console: &Console,
     visitor: Visitor,
     head: &Parts,
     body: Incoming,
@@ -85,9 +87,15 @@ async fn begin(
     let question = serde_json::from_slice(&read(shown, body).await?);
     let Question { sql } =
         question.map_err(|error| Problem::bad(format!("Send {{\"sql\": \"SELECT ...\"}}: {error}.")))?;
-    let login = login(shown, visitor, head).await?;
-    let asker =
-        Asker { shown, visitor, token: None, guests: visitor.admit(&shown.sources, login.as_deref()), login };
+    let login = login(shown, console, visitor, head).await?;
+    let asker = Asker {
+        shown,
+        console,
+        visitor,
+        token: None,
+        guests: visitor.admit(&shown.sources, login.as_deref()),
+        login,
+    };
     let relay = Relay::of(asker)?;
     let program = sql_program()
         .ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, format!("{SQL_IS_MISSING}.")))?;
@@ -97,7 +105,7 @@ async fn begin(
             format!("This node is already running {QUERIES_MAX} queries. Retry when one has finished."),
         )
     };
-    let turn = shown.console.queries.clone().try_acquire_owned().map_err(|_| busy())?;
+    let turn = console.queries.clone().try_acquire_owned().map_err(|_| busy())?;
     let (child, socket) = start(program)
         .map_err(|error| Problem::unavailable(format!("zoolog-sql cannot be started: {error}.")))?;
     let (sender, pieces) = mpsc::channel(1);
@@ -124,9 +132,14 @@ async fn begin(
 }
 
 /// Who has logged in: at the console, or with this request as HTTP's `Basic` has it.
-async fn login(shown: &Shown, visitor: Visitor, head: &Parts) -> Result<Option<Arc<Login>>, Problem> {
+async fn login(
+    shown: &Shown,
+    console: &Console,
+    visitor: Visitor,
+    head: &Parts,
+) -> Result<Option<Arc<Login>>, Problem> {
     if let Some(token) = visitor::credentials(&head.headers, "bearer") {
-        return shown.console.logins.find(token, &shown.sources.world).map(Some);
+        return console.logins.find(token, &shown.sources.world).map(Some);
     }
     let Some((name, password)) = visitor::basic(&head.headers) else { return Ok(None) };
     let login = visitor.log_in(shown, name, password).await.filter(Login::is_known);

@@ -12,7 +12,7 @@ mod process;
 mod requests;
 mod zookeeper;
 
-use crate::server::Shown;
+use crate::state::Shown;
 use exposition::Exposition;
 
 /// The whole page; without names of topics and groups for somebody who may not know them.

@@ -1,6 +1,6 @@
-//! Carries the bytes of a connection, with or without TLS, to HTTP and back.
+//! Copies bytes between a connection, with or without TLS, and the HTTP implementation.
 //!
-//! Invariant: a client that doesn't take what it has asked for loses its connection, and holds no more than one answer until then.
+//! Invariant: a client that does not read its response is disconnected, and holds at most one response until then.
 use net::Stream;
 use std::io;
 use std::time::Duration;

@@ -1,0 +1,51 @@
+//! The settings of one HTTP port.
+use crate::http::Https;
+use std::time::Duration;
+
+/// Where it listens and what it answers.
+#[derive(Clone, Debug)]
+pub struct AdminConfig {
+    /// `admin.serverAddress`; none is every address of the machine.
+    pub host: Option<String>,
+    /// `admin.serverPort`
+    pub port: u16,
+    /// `admin.commandURL`: the path below which the AdminServer's commands are.
+    pub commands_path: String,
+    /// Whether nobody asked for the port: if it is taken, the node does without it.
+    pub is_default: bool,
+    /// `admin.idleTimeout`: how long a request may take to arrive, a piece of an answer to be taken, and a connection may rest.
+    pub patience: Duration,
+    /// How TLS is spoken, if it is.
+    pub https: Option<Https>,
+    /// `admin.console.enabled`
+    pub has_console: bool,
+    /// `admin.console.hosts`
+    pub console_hosts: Vec<String>,
+    /// `admin.snapshot.enabled`
+    pub has_snapshot: bool,
+    /// `admin.restore.enabled`
+    pub has_restore: bool,
+    /// `admin.rateLimiterIntervalInMS`
+    pub backup_interval_ms: u64,
+    /// Whether this is the port of `metricsProvider.httpPort`, which was opened for Prometheus and tells it everything.
+    pub is_for_metrics: bool,
+}
+
+impl Default for AdminConfig {
+    fn default() -> AdminConfig {
+        AdminConfig {
+            host: None,
+            port: 8080,
+            commands_path: "/commands".to_owned(),
+            is_default: true,
+            patience: Duration::from_secs(30),
+            https: None,
+            has_console: true,
+            console_hosts: Vec::new(),
+            has_snapshot: true,
+            has_restore: true,
+            backup_interval_ms: 300_000,
+            is_for_metrics: false,
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! The HTTP/1 server core: listener, TLS, limits and response helpers. It imports nothing else from this crate.
+//!
+//! Invariant: a client, however slow, uses a bounded number of connections, bytes and seconds.
+mod response;
+mod server;
+mod transport;
+
+pub(crate) use response::{HTML, JSON, Page, Response, TEXT, page, pretty, with};
+pub use server::Https;
+pub(crate) use server::{ClientCertificate, ConnectionInfo, Listener};

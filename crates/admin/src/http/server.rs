@@ -1,0 +1,156 @@
+//! Accepts connections within the limits and passes their requests to a handler.
+use super::response::Response;
+use super::transport;
+use futures_util::future::BoxFuture;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use net::{Greeting, Sockets, TlsOptions, TlsServer, TlsStream};
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::task::JoinSet;
+
+/// How many connections there may be; who comes beyond that waits.
+const CONNECTIONS_MAX: usize = 128;
+/// How many of them one address may have, so that it can't keep health checks out; a further one is closed.
+const CONNECTIONS_PER_ADDRESS_MAX: usize = 32;
+/// How long the head of a request may be.
+const HEAD_BYTES_MAX: usize = 16 << 10;
+/// How long accepting rests after the kernel refused to give a connection.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Connections that the kernel holds until they are accepted.
+const BACKLOG: u32 = 64;
+
+/// TLS at the port.
+#[derive(Clone, Debug)]
+pub struct Https {
+    /// The keys of `ssl.quorum.*`, and `admin.needClientAuth`.
+    pub options: TlsOptions,
+    /// `admin.forceHttps`: whether nobody is answered without it.
+    pub is_forced: bool,
+}
+
+/// The connection on which a request arrived.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ConnectionInfo {
+    pub(crate) remote: SocketAddr,
+    pub(crate) local: IpAddr,
+}
+
+/// A request extension: the subject of the verified client certificate.
+#[derive(Clone)]
+pub(crate) struct ClientCertificate(pub(crate) String);
+
+/// Produces the response to a request.
+type Handler = Arc<dyn Fn(ConnectionInfo, Request<Incoming>) -> BoxFuture<'static, Response> + Send + Sync>;
+
+/// A bound port.
+#[derive(Debug)]
+pub(crate) struct Listener {
+    sockets: Sockets<TcpListener>,
+    greeting: Greeting,
+}
+
+impl Listener {
+    /// Binds `port` on `host`, or on all addresses without one.
+    pub(crate) async fn bind(host: Option<&str>, port: u16, https: Option<&Https>) -> io::Result<Listener> {
+        let open = |address: SocketAddr| {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+            socket.set_reuseaddr(true)?;
+            socket.bind(address)?;
+            socket.listen(BACKLOG)
+        };
+        let greeting = match https {
+            None => Greeting::Plain,
+            Some(https) => {
+                let tls = Arc::new(TlsServer::open(&https.options).map_err(io::Error::other)?);
+                if https.is_forced { Greeting::Tls(tls) } else { Greeting::Either(tls) }
+            }
+        };
+        Ok(Listener { sockets: Sockets::open(host, port, open, TcpListener::local_addr).await?, greeting })
+    }
+
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.sockets.first().local_addr()
+    }
+
+    /// Serves until the future is dropped, which closes all connections.
+    pub(crate) async fn serve(self, idle_timeout: Duration, handler: Handler) {
+        let mut serving = JoinSet::new();
+        let mut addresses: HashMap<tokio::task::Id, IpAddr> = HashMap::new();
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                Some(ended) = serving.join_next_with_id() => {
+                    addresses.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
+                    continue;
+                }
+                accepted = self.sockets.accept(), if serving.len() < CONNECTIONS_MAX => accepted,
+            };
+            let (socket, remote) = match accepted {
+                Ok((socket, remote)) => (socket, SocketAddr::new(remote.ip().to_canonical(), remote.port())),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept an HTTP connection; retrying");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            if addresses.values().filter(|address| **address == remote.ip()).count()
+                >= CONNECTIONS_PER_ADDRESS_MAX
+            {
+                tracing::debug!(%remote, limit = CONNECTIONS_PER_ADDRESS_MAX, "too many HTTP connections from this address");
+                continue;
+            }
+            let (greeting, handler) = (self.greeting.clone(), handler.clone());
+            let task = serving.spawn(async move {
+                if let Err(error) = serve_connection(socket, remote, greeting, idle_timeout, handler).await {
+                    tracing::debug!(%remote, %error, "HTTP connection closed");
+                }
+            });
+            addresses.insert(task.id(), remote.ip());
+        }
+    }
+}
+
+async fn serve_connection(
+    socket: TcpStream,
+    remote: SocketAddr,
+    greeting: Greeting,
+    idle_timeout: Duration,
+    handler: Handler,
+) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    let local = socket.local_addr()?.ip().to_canonical();
+    let stream = tokio::time::timeout(idle_timeout, greeting.greet(socket)).await??;
+    let connection = ConnectionInfo { remote, local };
+    let certified = stream.tls().and_then(TlsStream::subject).map(ClientCertificate);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        if let Some(certified) = &certified {
+            request.extensions_mut().insert(certified.clone());
+        }
+        let response = handler(connection, request);
+        async move { Ok::<_, Infallible>(response.await) }
+    });
+    let (theirs, ours) = tokio::io::duplex(transport::PIECE_BYTES);
+    let http = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(idle_timeout)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .half_close(true)
+        .serve_connection(TokioIo::new(theirs), service);
+    // The end of HTTP's half is what ends the other, so that it must be dropped as soon as it is done.
+    let answering = async move {
+        if let Err(error) = http.await {
+            tracing::debug!(%remote, %error, "HTTP request failed");
+        }
+        Ok(())
+    };
+    tokio::try_join!(transport::carry(stream, ours, idle_timeout), answering).map(|_| ())
+}

@@ -1,0 +1,177 @@
+//! Maps request paths to their handlers.
+use crate::backup::{self, Turns};
+use crate::console::{self, Console};
+use crate::http::{ConnectionInfo, HTML, JSON, Page, Response, TEXT, page, pretty, with};
+use crate::state::Shown;
+use crate::visitor::Visitor;
+use crate::{health, metrics};
+use http_body_util::Either;
+use hyper::body::Incoming;
+use hyper::header::{ALLOW, LOCATION, WWW_AUTHENTICATE};
+use hyper::http::request::Parts;
+use hyper::{Method, Request, StatusCode};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// How many pages of metrics and commands are made at a time; further ones wait. Health checks never do.
+const WORKERS: usize = 2;
+/// Prometheus 3 refuses any other.
+const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// What a path leads to.
+#[derive(Clone, Copy)]
+enum Route<'a> {
+    Liveness,
+    Readiness,
+    Metrics,
+    Sql,
+    ConsoleRedirect,
+    ConsoleFile(&'a str),
+    ConsoleCall(&'a str),
+    CommandList,
+    Command(&'a str),
+    Backup(backup::Command),
+}
+
+/// The routes with a fixed path.
+const FIXED: [(&str, Route<'static>); 6] = [
+    ("/livez", Route::Liveness),
+    ("/readyz", Route::Readiness),
+    ("/metrics", Route::Metrics),
+    ("/sql", Route::Sql),
+    ("/", Route::ConsoleRedirect),
+    ("/console", Route::ConsoleRedirect),
+];
+
+/// The handlers of one port, with their state.
+pub(crate) struct Router {
+    shown: Arc<Shown>,
+    console: Console,
+    backups: Turns,
+    /// Limits the concurrent responses whose cost grows with the cluster.
+    workers: Semaphore,
+}
+
+impl Router {
+    pub(crate) fn new(shown: Arc<Shown>) -> Router {
+        Router {
+            shown,
+            console: Console::default(),
+            backups: Turns::default(),
+            workers: Semaphore::new(WORKERS),
+        }
+    }
+
+    fn route<'a>(&self, path: &'a str) -> Option<Route<'a>> {
+        let config = &self.shown.config;
+        if let Some(name) = path.strip_prefix("/console/").filter(|_| config.has_console) {
+            return Some(name.strip_prefix("api/").map_or(Route::ConsoleFile(name), Route::ConsoleCall));
+        }
+        let command = below(&config.commands_path, path).map(|name| match name {
+            "" => Route::CommandList,
+            _ => backup::Command::called(name).map_or(Route::Command(name), Route::Backup),
+        });
+        match FIXED.iter().find(|(fixed, _)| *fixed == path).map(|(_, route)| *route) {
+            Some(Route::Sql | Route::ConsoleRedirect) if !config.has_console => command,
+            // `admin.commandURL` may be the root.
+            redirect @ Some(Route::ConsoleRedirect) => command.or(redirect),
+            fixed => fixed.or(command),
+        }
+    }
+
+    pub(crate) async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Response {
+        let (shown, (head, body)) = (&*self.shown, request.into_parts());
+        let visitor = Visitor::new(connection, &head.headers);
+        let page = match self.route(head.uri.path()) {
+            Some(Route::Sql) => {
+                return console::sql::answer(shown, &self.console, visitor, &head, body).await;
+            }
+            Some(Route::ConsoleCall(name)) => {
+                console::answer(shown, &self.console, visitor, name, &head, body).await
+            }
+            Some(Route::Backup(command)) => command.answer(shown, &self.backups, visitor, &head, body).await,
+            _ if !matches!(head.method, Method::GET | Method::HEAD) => {
+                let refused = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD are allowed\n");
+                with(refused, ALLOW, "GET, HEAD")
+            }
+            Some(Route::Liveness) => page(StatusCode::OK, TEXT, "ok\n"),
+            Some(Route::Readiness) => match health::missing(shown).as_slice() {
+                [] => page(StatusCode::OK, TEXT, "ok\n"),
+                reasons => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons.join("\n") + "\n"),
+            },
+            Some(Route::Metrics) => {
+                let with_names =
+                    shown.config.is_for_metrics || visitor.may_monitor(shown, &head.headers).await;
+                let _turn = self.workers.acquire().await;
+                page(StatusCode::OK, METRICS, metrics::text(shown, with_names).await)
+            }
+            Some(Route::ConsoleRedirect) => with(page(StatusCode::FOUND, TEXT, ""), LOCATION, "console/"),
+            Some(Route::ConsoleFile(name)) => console::file(name).unwrap_or_else(nothing),
+            Some(Route::CommandList) => page(StatusCode::OK, HTML, links(&shown.config.commands_path)),
+            Some(Route::Command(name)) => self.command(visitor, name, &head).await,
+            None => nothing(),
+        };
+        page.map(Either::Left)
+    }
+
+    /// A command of the AdminServer. Its errors stand in the answer, whose status is 200.
+    async fn command(&self, visitor: Visitor, name: &str, head: &Parts) -> Page {
+        let shown = &*self.shown;
+        let Some(commands) = &shown.sources.zookeeper else { return nothing() };
+        if zookeeper::Commands::is_private(name) && !visitor.may_monitor(shown, &head.headers).await {
+            let refusal =
+                "this node requires authentication; send a username and password with this command\n";
+            return with(
+                page(StatusCode::UNAUTHORIZED, TEXT, refusal),
+                WWW_AUTHENTICATE,
+                "Basic realm=\"zoolog\"",
+            );
+        }
+        let _turn = self.workers.acquire().await;
+        match commands.answer(name, head.uri.query().unwrap_or_default()).await {
+            Some(answer) => page(StatusCode::OK, JSON, pretty(&answer)),
+            None => nothing(),
+        }
+    }
+}
+
+/// What of a path lies below another one.
+fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
+    let rest = path.strip_prefix(parent.trim_end_matches('/'))?;
+    (rest.is_empty() || rest.starts_with('/')).then(|| rest.trim_matches('/'))
+}
+
+/// The names are our own, so that nothing has to be escaped but the path, which an administrator chose.
+fn links(path: &str) -> String {
+    let path = path.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
+    let links = zookeeper::Commands::names()
+        .chain(["restore", "snapshot"])
+        .map(|name| format!("<a href=\"{path}/{name}\">{name}</a>\n<br/>\n"));
+    links.collect()
+}
+
+fn nothing() -> Page {
+    page(
+        StatusCode::NOT_FOUND,
+        TEXT,
+        "not found; available paths: /metrics, /livez, /readyz, /commands and /console/\n",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_stand_below_their_path_wherever_that_is() {
+        for (parent, path, name) in [
+            ("/commands", "/commands", Some("")),
+            ("/commands", "/commands/", Some("")),
+            ("/commands", "/commands/ruok", Some("ruok")),
+            ("/commands", "/commandsruok", None),
+            ("/", "/ruok", Some("ruok")),
+        ] {
+            assert_eq!(below(parent, path), name, "{path}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Starts and stops the admin port: an HTTP server with the routes of this crate.
+use crate::config::AdminConfig;
+use crate::http::Listener;
+use crate::routes::Router;
+use crate::state::{Shown, Sources};
+use base::Mutex;
+use broker::Broker;
+use controller::Controller;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+/// A port that is bound but not served yet.
+#[derive(Debug)]
+pub struct Port {
+    config: AdminConfig,
+    listener: Listener,
+}
+
+/// A port that is being served. Dropping it does not close it; [`RunningAdmin::stop`] does.
+pub struct RunningAdmin {
+    address: SocketAddr,
+    shown: Arc<Shown>,
+    accepting: JoinHandle<()>,
+}
+
+/// Binds the port.
+///
+/// # Errors
+/// The address cannot be bound, or the TLS stores are unusable.
+pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
+    let listener = Listener::bind(config.host.as_deref(), config.port, config.https.as_ref()).await?;
+    Ok(Port { config: config.clone(), listener })
+}
+
+/// Starts to serve a port.
+///
+/// # Errors
+/// The local address of the socket is unavailable.
+pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result<RunningAdmin> {
+    let address = listener.local_addr()?;
+    config.commands_path = format!("/{}", config.commands_path.trim_matches('/'));
+    let shown = Arc::new(Shown {
+        begun_ms: sources.world.clock.monotonic_ms(),
+        sources,
+        config,
+        kafka: Mutex::default(),
+        passwords: Semaphore::new(1),
+    });
+    let router = Arc::new(Router::new(shown.clone()));
+    let accepting = tokio::spawn(listener.serve(
+        shown.config.patience,
+        Arc::new(move |connection, request| {
+            let router = router.clone();
+            Box::pin(async move { router.respond(connection, request).await })
+        }),
+    ));
+    Ok(RunningAdmin { address, shown, accepting })
+}
+
+impl RunningAdmin {
+    /// Where it listens.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Shows partitions, too, from now on.
+    pub fn show_broker(&self, controller: Controller, broker: Arc<Broker>) {
+        *self.shown.kafka.lock() = Some((controller, broker));
+    }
+
+    /// Closes the port with its connections and lets go of what was shown.
+    pub fn stop(&self) {
+        self.accepting.abort();
+        *self.shown.kafka.lock() = None;
+    }
+}

@@ -1,0 +1,39 @@
+//! The state that all routes share. State that only one route needs belongs to that route.
+use crate::config::AdminConfig;
+use base::{Mutex, World};
+use broker::Broker;
+use controller::Controller;
+use ensemble::Ensemble;
+use net::Peers;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// What is shown.
+#[derive(Clone)]
+pub struct Sources {
+    /// Clock and files.
+    pub world: World,
+    /// The coordination side.
+    pub ensemble: Ensemble,
+    /// The door for ZooKeeper clients, if there is one.
+    pub zookeeper: Option<zookeeper::Commands>,
+    /// The door of the Kafka protocol.
+    pub kafka: kafka::DoorNumbers,
+    /// Where guests come through that door; none if there is to be no broker.
+    pub reception: Option<kafka::Reception>,
+    /// How other brokers are asked, if there are any.
+    pub peers: Option<Peers>,
+    /// The names by which clients know this node.
+    pub hosts: Vec<String>,
+}
+
+/// Everything that the pages are made of.
+pub(crate) struct Shown {
+    pub(crate) sources: Sources,
+    pub(crate) config: AdminConfig,
+    /// The half of the node that is Kafka's, once it serves.
+    pub(crate) kafka: Mutex<Option<(Controller, Arc<Broker>)>>,
+    /// Passwords are looked at one after the other, which keeps guessing from taking more than one processor.
+    pub(crate) passwords: Semaphore,
+    pub(crate) begun_ms: u64,
+}
