@@ -4,8 +4,6 @@ use crate::http::Listener;
 use crate::routes::Router;
 use crate::state::{Shown, Sources};
 use base::Mutex;
-use broker::Broker;
-use controller::Controller;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -67,8 +65,8 @@ impl RunningAdmin {
     }
 
     /// Shows partitions, too, from now on.
-    pub fn show_broker(&self, controller: Controller, broker: Arc<Broker>) {
-        *self.shown.kafka.lock() = Some((controller, broker));
+    pub fn show_broker(&self, node: kafka::Node) {
+        *self.shown.kafka.lock() = Some(node);
     }
 
     /// Closes the port with its connections and lets go of what was shown.

@@ -1,11 +1,8 @@
 //! The state that all routes share. State that only one route needs belongs to that route.
 use crate::config::AdminConfig;
 use base::{Mutex, World};
-use broker::Broker;
-use controller::Controller;
 use ensemble::Ensemble;
 use net::Peers;
-use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// What is shown.
@@ -32,7 +29,7 @@ pub(crate) struct Shown {
     pub(crate) sources: Sources,
     pub(crate) config: AdminConfig,
     /// The half of the node that is Kafka's, once it serves.
-    pub(crate) kafka: Mutex<Option<(Controller, Arc<Broker>)>>,
+    pub(crate) kafka: Mutex<Option<kafka::Node>>,
     /// Passwords are looked at one after the other, which keeps guessing from taking more than one processor.
     pub(crate) passwords: Semaphore,
     pub(crate) begun_ms: u64,

@@ -1,36 +1,29 @@
 //! The broker: what the door asks, put to partitions and coordinators; and the tasks that keep them going.
 use crate::ErrorCode;
-use crate::coordinators::Brokers;
 use crate::fetch::{FetchLimits, FetchSessions, ReplicaSessions, fetch};
-use crate::groups::{Groups, OFFSETS_TOPIC};
-use crate::internal_topics::{InternalTopics, is_closed_to_producers};
 use crate::lease::follow_lease;
+use crate::listener::PartitionListener;
 use crate::partition::{Partition, Reader};
 use crate::partitions::{Change, Partitions, Step, log_config};
-use crate::producer_ids::{InitProducerId, ProducerIdBlocks, ProducerIds};
 use crate::production::Production;
 use crate::replication::{Fetchers, InSyncReplicas, Neighbours, carry_proposals, watch_lag};
 use crate::requests::{
     DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchReply, FetchRequest, FetchedPartition,
-    Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition, ProduceRequest,
-    ProducedPartition, TopicKey,
+    Isolation, ListOffset, ListedOffset, LogDirDescription, ProduceRequest, ProducedPartition, TopicKey,
 };
-use crate::share::{STATE_TOPIC, Shares, Store};
 use crate::source::Source;
-use crate::telemetry::Telemetry;
 use crate::traffic::PartitionNumbers;
-use crate::transactions::api::Producer;
-use crate::transactions::{TRANSACTIONS_TOPIC, Transactions};
 use crate::waiters::Waiter;
 use crate::znodes::{ZnodeFeed, Znodes};
 use base::{Mutex, World};
 use controller::Lease;
 use controller::config::TopicConfig;
 use controller::view::{BrokerView, ClusterView};
+use controller::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, is_coordinator_topic};
 use log::{LogDir, LogError, TailBudget, TopicPartition};
 use net::{Address, Peers};
 use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -49,10 +42,6 @@ pub struct BrokerOptions {
     pub views: watch::Receiver<Arc<ClusterView>>,
     /// The znode log, if this node serves it as a topic.
     pub znodes: Option<Arc<dyn ZnodeFeed>>,
-    /// Who creates the coordinators' topics.
-    pub internal_topics: Arc<dyn InternalTopics>,
-    /// Where producer ids come from.
-    pub producer_ids: Arc<dyn ProducerIdBlocks>,
     /// How other brokers are reached; none for a node that follows nobody.
     pub peers: Option<Peers>,
     /// Where this node's own files say that others are.
@@ -78,12 +67,8 @@ pub struct Broker {
     partitions: Arc<Partitions>,
     sessions: FetchSessions,
     replica_sessions: ReplicaSessions,
-    groups: Arc<Groups>,
-    transactions: Arc<Transactions>,
-    producer_ids: Arc<ProducerIds>,
+    listener: OnceLock<Arc<dyn PartitionListener>>,
     fetchers: Option<Fetchers>,
-    shares: Arc<Shares>,
-    telemetry: Telemetry,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while partitions change and those who build on them hear of it.
     following: tokio::sync::Mutex<()>,
@@ -102,8 +87,6 @@ impl Broker {
             tail,
             mut views,
             znodes,
-            internal_topics,
-            producer_ids,
             peers,
             places,
             in_sync_replicas,
@@ -120,32 +103,16 @@ impl Broker {
             Znodes::new(feed, node_id, config)
         });
         let neighbours = Neighbours::new(node_id, world.clock.clone(), places);
-        let brokers = Brokers::new(neighbours.clone(), peers.clone());
         let fetchers = peers.map(|peers| Fetchers::new(neighbours.clone(), peers));
         let partitions = Partitions::new(world.clone(), neighbours, log_dirs, tail, znodes.clone())?;
         let partitions = Arc::new(partitions);
-        let store = Store::new(world.clone(), partitions.clone(), internal_topics.clone(), brokers.clone());
-        let groups = Groups::new(world.clone(), partitions.clone(), internal_topics.clone(), store.clone());
-        let producer_ids = Arc::new(ProducerIds::new(producer_ids));
-        let transactions = Transactions::new(
-            world.clone(),
-            partitions.clone(),
-            internal_topics,
-            groups.clone(),
-            brokers,
-            producer_ids.clone(),
-        );
         let slots = usize::try_from(view.broker_config.network.fetch_session_slots_max).unwrap_or(0);
         let broker = Arc::new(Broker {
-            telemetry: Telemetry::new(world.clone()),
-            shares: Shares::new(store),
             world,
             partitions,
             sessions: FetchSessions::new(slots),
             replica_sessions: ReplicaSessions::default(),
-            groups,
-            transactions,
-            producer_ids,
+            listener: OnceLock::new(),
             fetchers,
             tasks: Mutex::new(Vec::new()),
             following: tokio::sync::Mutex::default(),
@@ -155,11 +122,7 @@ impl Broker {
         let mut tasks = vec![
             tokio::spawn(broker.clone().follow_views(views)),
             tokio::spawn(broker.partitions.clone().keep_up()),
-            tokio::spawn(broker.shares.store.clone().keep_short()),
             tokio::spawn(broker.clone().move_replicas()),
-            tokio::spawn(broker.groups.clone().expire_offsets()),
-            tokio::spawn(broker.groups.clone().check_consistency()),
-            tokio::spawn(broker.transactions.clone().keep_order()),
         ];
         if let Some(keeper) = in_sync_replicas {
             tasks.push(tokio::spawn(broker.partitions.clone().report_logs(keeper.clone())));
@@ -245,9 +208,10 @@ impl Broker {
         self.tell(changes);
         self.partitions.publish(view);
         drop(following);
-        if !gone.is_empty() {
-            let groups = self.groups.clone();
-            let forget = self.world.workers.blocking(move || groups.topics_gone(&gone));
+        if !gone.is_empty()
+            && let Some(listener) = self.listener.get().cloned()
+        {
+            let forget = self.world.workers.blocking(move || listener.topics_deleted(&gone));
             if let Err(error) = forget.await {
                 tracing::error!(%error, "removing the offsets of deleted topics failed");
             }
@@ -257,29 +221,15 @@ impl Broker {
     /// Tells those who build on partitions what has changed.
     fn tell(&self, changes: Vec<Change>) {
         for change in changes {
-            match change {
-                Change::Leads(partition) if &**partition.topic() == OFFSETS_TOPIC => {
-                    self.groups.lead(partition);
-                }
-                Change::Resigned { topic, index } if &*topic == OFFSETS_TOPIC => self.groups.resign(index),
-                Change::Leads(partition) if &**partition.topic() == TRANSACTIONS_TOPIC => {
-                    self.transactions.lead(partition)
-                }
-                Change::Resigned { topic, index } if &*topic == TRANSACTIONS_TOPIC => {
-                    self.transactions.resign(index)
-                }
-                Change::Moved(partition) => {
+            match (change, self.listener.get()) {
+                (Change::Moved(partition), _) => {
                     if let Some(fetchers) = &self.fetchers {
                         fetchers.place(&partition);
                     }
                 }
-                Change::Leads(partition) if &**partition.topic() == STATE_TOPIC => {
-                    self.shares.store.lead(partition)
-                }
-                Change::Resigned { topic, index } if &*topic == STATE_TOPIC => {
-                    self.shares.store.resign(index)
-                }
-                Change::Leads(_) | Change::Resigned { .. } | Change::TopicGone(_) => {}
+                (Change::Leads(partition), Some(listener)) => listener.lead(partition),
+                (Change::Resigned { topic, index }, Some(listener)) => listener.resign(&topic, index),
+                (Change::TopicGone(_), _) | (_, None) => {}
             }
         }
     }
@@ -302,9 +252,9 @@ impl Broker {
             // An aborted task is what was asked for.
             let _aborted = task.await;
         }
-        self.transactions.close();
-        self.groups.close();
-        self.shares.close();
+        if let Some(listener) = self.listener.get() {
+            listener.close();
+        }
         let partitions = self.partitions.clone();
         match self.world.workers.blocking(move || partitions.close()).await {
             Ok(clean) => clean,
@@ -320,24 +270,33 @@ impl Broker {
         self.partitions.applied()
     }
 
-    /// The records of share groups.
-    pub fn shares(&self) -> &Arc<Shares> {
-        &self.shares
+    /// The clock, disk and threads that the broker uses.
+    pub fn world(&self) -> &World {
+        &self.world
     }
 
-    /// The metrics of clients.
-    pub fn telemetry(&self) -> &Telemetry {
-        &self.telemetry
+    /// The replicas on this node.
+    pub fn partitions(&self) -> &Arc<Partitions> {
+        &self.partitions
     }
 
-    /// The group coordinator.
-    pub fn groups(&self) -> &Arc<Groups> {
-        &self.groups
+    /// Sets the broker's only listener, and tells it which partitions of the coordinators' topics the broker already leads.
+    pub async fn attach(&self, listener: Arc<dyn PartitionListener>) {
+        let _following = self.following.lock().await;
+        let listener = self.listener.get_or_init(|| listener);
+        let view = self.partitions.view();
+        for name in [OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC] {
+            let count = view.topic(name).map_or(0, |topic| topic.partitions.len());
+            let hosted = (0..).take(count).filter_map(|index| self.partitions.get(name, index));
+            for partition in hosted.filter(|partition| partition.is_leader()) {
+                listener.lead(partition);
+            }
+        }
     }
 
-    /// The transaction coordinator.
-    pub fn transactions(&self) -> &Arc<Transactions> {
-        &self.transactions
+    /// Runs a task until the broker shuts down.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.lock().push(tokio::spawn(task));
     }
 
     /// The numbers of every partition that this node has open, in the order of their names.
@@ -351,8 +310,8 @@ impl Broker {
     }
 
     /// A partition that this node has.
-    #[cfg(test)]
-    pub(crate) fn partition_for_test(&self, topic: &str, partition: i32) -> Arc<Partition> {
+    #[cfg(any(test, feature = "fixtures"))]
+    pub fn partition_for_test(&self, topic: &str, partition: i32) -> Arc<Partition> {
         self.partitions.get(topic, partition).expect("the test has made it")
     }
 
@@ -361,41 +320,22 @@ impl Broker {
         self.sessions.counts()
     }
 
-    /// Gives a producer its id and epoch (InitProducerId). One without a transactional id that bumps its epoch (KIP-360) gets a new id, as
-    /// in Kafka.
-    ///
-    /// # Errors
-    /// 42 for an id without an epoch or the reverse, 14 while no id can be had, and those of the transaction coordinator.
-    pub async fn init_producer_id(&self, request: &InitProducerId) -> Result<Producer, ErrorCode> {
-        let known = match (request.producer_id, request.producer_epoch) {
-            (-1, -1) => None,
-            (-1, _) | (_, -1) => return Err(ErrorCode::INVALID_REQUEST),
-            (id, epoch) => Some(Producer { id, epoch }),
-        };
-        match &request.transactional_id {
-            Some(id) => self.transactions.init(id, known, request.transaction_timeout_ms).await,
-            None => Ok(Producer { id: self.producer_ids.next().await?, epoch: 0 }),
-        }
-    }
-
     /// Appends batches. With acks=all it waits for the in-sync replicas, no longer than the request's timeout.
     pub async fn produce(&self, request: ProduceRequest) -> Vec<ProducedPartition> {
-        let admitted = match &request.transaction {
-            // In a box, so that other producers don't carry its state around.
-            Some(within) => Box::pin(self.transactions.admit_batches(within, &request.partitions)).await,
-            None => Vec::new(),
-        };
-        Production::alone(&self.partitions, &*self.world.clock, request, &admitted).replies().await
+        self.append(request, &[]).replies().await
     }
 
-    /// Whether these batches of a transaction can be appended without a question to its coordinator.
-    pub fn is_within_open_transaction(&self, batches: &[ProducePartition]) -> bool {
-        self.transactions.are_within_open(batches)
+    /// Appends the batches of one request. For a transactional request, `admitted` holds the coordinator's decision on each.
+    pub fn append(
+        &self,
+        request: ProduceRequest,
+        admitted: &[Result<Option<log::Guard>, ErrorCode>],
+    ) -> Production<'_> {
+        Production::alone(&self.partitions, &*self.world.clock, request, admitted)
     }
 
     /// Appends the batches of requests that have arrived together, those of a partition with one write. Each gets the replies that it would get by
-    /// itself. Nobody asks a coordinator here: a transactional batch is refused unless it [is within an open
-    /// transaction](Broker::is_within_open_transaction).
+    /// itself. Nobody asks a coordinator here: a transactional batch is refused unless it is within an open transaction.
     pub fn produce_together(&self, requests: Vec<ProduceRequest>) -> Vec<Production<'_>> {
         Production::together(&self.partitions, &*self.world.clock, requests)
     }
@@ -571,7 +511,7 @@ impl Broker {
 
     fn delete_records_of(&self, wanted: &DeleteRecords) -> Result<Deletion, ErrorCode> {
         match self.named_source(&wanted.topic, wanted.partition)? {
-            Source::Partition(partition) if is_closed_to_producers(partition.topic()) => {
+            Source::Partition(partition) if is_coordinator_topic(partition.topic()) => {
                 Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
             }
             Source::Partition(partition) => {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// The end of the lease that applies to the view which the partitions follow.
-pub(crate) struct BrokerLease {
+pub struct BrokerLease {
     clock: Arc<dyn Clock>,
     until_ms: AtomicU64,
 }
@@ -26,7 +26,7 @@ impl BrokerLease {
     }
 
     /// Whether the lease holds now.
-    pub(crate) fn holds(&self) -> bool {
+    pub fn holds(&self) -> bool {
         let until_ms = self.until_ms.load(Ordering::Relaxed);
         until_ms == u64::MAX || self.clock.monotonic_ms() < until_ms
     }

@@ -4,38 +4,36 @@
 //! authorization are the door's. Nothing here knows znode paths: what exists comes from the controller's view, and the
 //! znode log is one more source of records behind [`znodes::ZnodeFeed`].
 mod broker;
-mod coordinators;
 mod fetch;
-mod internal_topics;
 mod lease;
+mod listener;
 mod partition;
 mod partitions;
-mod pattern;
-mod producer_ids;
 mod production;
 mod replication;
 mod requests;
 mod source;
 mod suppliers;
-pub mod telemetry;
-#[cfg(test)]
-mod tests;
+#[cfg(any(test, feature = "fixtures"))]
+#[doc(hidden)]
+pub mod tests;
 mod traffic;
 mod waiters;
 pub mod znodes;
 
 pub use broker::{Broker, BrokerOptions, StartError};
-pub use coordinators::{groups, share, transactions};
-pub use internal_topics::{Created, InternalTopics, NewTopic};
 pub use kafka_wire::{ErrorCode, Records};
-pub use log::{Marker, ProducerEntry};
-pub use pattern::Pattern;
-pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks};
+pub use listener::PartitionListener;
+pub use log::{Guard, Marker, ProducerEntry};
+pub use partition::{Appended, Partition, PartitionRead, Portion, Reader, error_code};
+pub use partitions::Partitions;
 pub use production::Production;
-pub use replication::{AlteredIsr, InSyncReplicas, UnreportedLogs};
+pub use replication::{AlteredIsr, InSyncReplicas, Neighbours, UnreportedLogs};
 pub use requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchPartition, FetchReply, FetchRequest,
     FetchedPartition, Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition,
     ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
 };
+pub use source::Source;
 pub use traffic::{PartitionNumbers, TrafficNumbers};
+pub use waiters::{Waiter, Waiters};

@@ -3,16 +3,15 @@
 //! Invariants: the batches of a partition are appended in the order of their requests; a request gets the same replies whether it comes alone or
 //! together with others, and waits for nothing of those behind it.
 use crate::ErrorCode;
-use crate::internal_topics::is_closed_to_producers;
 use crate::lease::BrokerLease;
 use crate::partition::{Appended, Guard, Partition};
 use crate::partitions::Partitions;
 use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition};
 use crate::source::Source;
-use crate::transactions::refused_admission;
 use crate::waiters::Waiter;
 use crate::znodes::Znodes;
 use base::Clock;
+use controller::view::is_coordinator_topic;
 use log::Batch;
 use std::sync::Arc;
 use std::time::Duration;
@@ -209,9 +208,27 @@ fn append_checked(all: &mut [Production<'_>], mut checked: Vec<(Route, Batch)>) 
     }
 }
 
+/// The reply for a batch that was not admitted.
+fn refused_admission(error: ErrorCode) -> ProducedPartition {
+    let (error, message) = match error {
+        // Producers try again after this one without looking for anything.
+        ErrorCode::COORDINATOR_NOT_AVAILABLE => {
+            (ErrorCode::NOT_ENOUGH_REPLICAS, Some("the transaction coordinator is not available"))
+        }
+        ErrorCode::TRANSACTION_ABORTABLE => (
+            error,
+            Some(
+                "the partition is not part of an open transaction of this producer; abort and begin a new one",
+            ),
+        ),
+        _ => (error, None),
+    };
+    ProducedPartition::refused(error, message.map(str::to_owned))
+}
+
 fn source_of(partitions: &Partitions, wanted: &ProducePartition) -> Result<Source, ErrorCode> {
     match partitions.source_for_client(&wanted.topic, wanted.partition)? {
-        Source::Partition(partition) if is_closed_to_producers(partition.topic()) => {
+        Source::Partition(partition) if is_coordinator_topic(partition.topic()) => {
             Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
         }
         source => Ok(source),

@@ -2,7 +2,6 @@
 //!
 //! Replies about partitions come in the order of the request.
 use crate::ErrorCode;
-use crate::transactions::api::InTransaction;
 use bytes::Bytes;
 use ensemble::Identities;
 use kafka_wire::Records;
@@ -59,8 +58,6 @@ pub struct ProduceRequest {
     pub allows_zstd: bool,
     /// What the client has proven, by which the tree judges records of `__znodes`.
     pub identities: Identities,
-    /// The transaction that transactional batches belong to.
-    pub transaction: Option<InTransaction>,
     /// The batches.
     pub partitions: Vec<ProducePartition>,
 }

@@ -10,8 +10,10 @@ use std::sync::Arc;
 
 /// A source of records.
 #[derive(Clone)]
-pub(crate) enum Source {
+pub enum Source {
+    /// A replica on this node.
     Partition(Arc<Partition>),
+    /// The topic `__znodes`.
     Znodes(Arc<Znodes>),
 }
 

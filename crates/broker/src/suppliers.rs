@@ -1,50 +1,12 @@
-//! The rooms below as the broker's suppliers: the controller creates its internal topics, hands out producer ids and keeps the in-sync
-//! replicas, the ensemble's topic is the feed of znodes.
-use crate::internal_topics::{Created, InternalTopics, NewTopic};
-use crate::producer_ids::{ProducerIdBlock, ProducerIdBlocks};
+//! Implements the broker's traits for the lower crates: the controller stores the ISR, and the ensemble provides `__znodes`.
 use crate::replication::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 use crate::znodes::{ZnodeFeed, ZnodeFeedError, ZnodeProduced, ZnodeRecords};
 use bytes::Bytes;
-use controller::admin::AdminError;
 use controller::layout::OfflineReplicas;
 use controller::{Controller, IsrChange, ReplicaLog};
 use ensemble::{Identities, ZnodeProduceError, ZnodeReadError, ZnodeTopic};
 use std::sync::Arc;
 use tokio::sync::watch;
-
-/// How long an internal topic may take to show after its creation, in milliseconds.
-const CREATION_TIMEOUT_MS: u64 = 10_000;
-
-impl InternalTopics for Controller {
-    fn create(&self, topic: NewTopic) -> Created<'_> {
-        Box::pin(async move {
-            let topic = controller::admin::NewTopic {
-                name: topic.name.to_owned(),
-                partitions: topic.partitions,
-                replication_factor: topic.replication_factor,
-                assignments: Vec::new(),
-                configs: topic
-                    .configs
-                    .into_iter()
-                    .map(|(key, value)| (key.to_owned(), Some(value)))
-                    .collect(),
-            };
-            match self.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
-                Ok(_) | Err(AdminError::TopicExists(_)) => Ok(()),
-                Err(error) => Err(error.to_string()),
-            }
-        })
-    }
-}
-
-impl ProducerIdBlocks for Controller {
-    fn next_block(&self) -> ProducerIdBlock<'_> {
-        Box::pin(async {
-            let block = self.producer_id_block().await.map_err(|error| error.to_string())?;
-            Ok(block.start..=block.end - 1)
-        })
-    }
-}
 
 impl InSyncReplicas for Controller {
     fn alter(&self, changes: Vec<IsrChange>) -> AlteredIsr<'_> {

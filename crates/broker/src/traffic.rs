@@ -6,7 +6,7 @@ use base::Counter;
 
 /// The running numbers of one partition.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     batches_in: Counter,
     messages_in: Counter,
     bytes_in: Counter,
@@ -32,7 +32,7 @@ impl Traffic {
     }
 
     /// A consumer got an answer with so many bytes.
-    pub(crate) fn gave(&self, bytes: usize) {
+    pub fn gave(&self, bytes: usize) {
         self.fetches.add(1);
         if bytes > 0 {
             self.bytes_out.add(bytes as u64);

@@ -12,14 +12,14 @@ use tokio::sync::Notify;
 
 /// How far a source's news had come when somebody looked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Mark {
+pub struct Mark {
     version: u64,
     bytes: u64,
 }
 
 /// The waiters of one source.
 #[derive(Debug, Default)]
-pub(crate) struct Waiters {
+pub struct Waiters {
     inner: Mutex<Inner>,
     /// The first of those who wait has come.
     arrival: Notify,
@@ -46,9 +46,9 @@ struct Waiting {
 
 /// What woke a waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Woken {
+pub struct Woken {
     /// Which of the waiter's sources.
-    pub(crate) index: usize,
+    pub index: usize,
     /// How many bytes became visible since the mark.
     pub(crate) bytes: u64,
     /// Whether it must be looked at whatever the bytes: an error, a deletion, a moved start.
@@ -59,7 +59,7 @@ pub(crate) struct Woken {
 
 /// Something that waits.
 #[derive(Debug)]
-pub(crate) struct Waiter {
+pub struct Waiter {
     id: u64,
     notify: Notify,
     woken: Mutex<Vec<Woken>>,
@@ -67,14 +67,14 @@ pub(crate) struct Waiter {
 
 impl Waiter {
     /// A waiter that is registered nowhere.
-    pub(crate) fn new() -> Arc<Waiter> {
+    pub fn new() -> Arc<Waiter> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         Arc::new(Waiter { id, notify: Notify::new(), woken: Mutex::new(Vec::new()) })
     }
 
     /// Waits until a source has news; each source is reported once per registration.
-    pub(crate) async fn woken(&self) -> Vec<Woken> {
+    pub async fn woken(&self) -> Vec<Woken> {
         loop {
             let woken = std::mem::take(&mut *self.woken.lock());
             if !woken.is_empty() {
@@ -97,13 +97,13 @@ impl Waiter {
 
 impl Waiters {
     /// How far the news has come; to be taken before looking.
-    pub(crate) fn mark(&self) -> Mark {
+    pub fn mark(&self) -> Mark {
         let inner = self.inner.lock();
         Mark { version: inner.version, bytes: inner.bytes }
     }
 
     /// Registers a waiter's source for the next news after `since`; what came already wakes it at once.
-    pub(crate) fn register(&self, waiter: &Arc<Waiter>, index: usize, since: Mark) {
+    pub fn register(&self, waiter: &Arc<Waiter>, index: usize, since: Mark) {
         let mut inner = self.inner.lock();
         if inner.version != since.version {
             let bytes = inner.bytes - since.bytes;
@@ -131,7 +131,7 @@ impl Waiters {
     }
 
     /// Forgets a waiter.
-    pub(crate) fn deregister(&self, waiter: &Waiter) {
+    pub fn deregister(&self, waiter: &Waiter) {
         self.inner.lock().waiting.remove(&waiter.id);
     }
 
@@ -147,7 +147,7 @@ impl Waiters {
     }
 
     /// Tells everybody to look again at once.
-    pub(crate) fn changed(&self) {
+    pub fn changed(&self) {
         self.news(0, true);
     }
 

@@ -85,7 +85,7 @@ pub trait ZnodeFeed: Send + Sync + 'static {
 }
 
 /// The topic.
-pub(crate) struct Znodes {
+pub struct Znodes {
     feed: Arc<dyn ZnodeFeed>,
     node_id: i32,
     waiters: Waiters,

@@ -234,10 +234,20 @@ impl PartitionView {
     }
 }
 
+/// The topic of the group coordinator.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The topic of the transaction coordinator.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+/// The topic of the share coordinator.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+/// Whether a coordinator owns the topic's records, so that clients may not produce to it.
+#[inline]
+pub fn is_coordinator_topic(name: &str) -> bool {
+    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | SHARE_STATE_TOPIC)
+}
+
 /// Whether a topic holds the server's own state.
 pub fn is_internal_topic(name: &str) -> bool {
-    matches!(
-        name,
-        "__consumer_offsets" | "__transaction_state" | "__share_group_state" | ensemble::ZNODES_TOPIC
-    )
+    is_coordinator_topic(name) || name == ensemble::ZNODES_TOPIC
 }

@@ -59,8 +59,12 @@ pub struct Node {
     pub world: World,
     /// Who changes the cluster's metadata.
     pub controller: Controller,
-    /// Partitions, groups and producer ids.
+    /// The partitions.
     pub broker: Arc<Broker>,
+    /// Groups, transactions and producer IDs.
+    pub coordinators: Arc<coordinators::Coordinators>,
+    /// The metrics that clients push.
+    pub telemetry: Arc<crate::telemetry::Telemetry>,
 }
 
 /// Numbers since the door was opened.

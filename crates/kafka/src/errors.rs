@@ -46,8 +46,8 @@ impl From<AdminError> for Failure {
     }
 }
 
-impl From<broker::groups::Refusal> for Failure {
-    fn from(refusal: broker::groups::Refusal) -> Failure {
+impl From<coordinators::groups::Refusal> for Failure {
+    fn from(refusal: coordinators::groups::Refusal) -> Failure {
         Failure::new(refusal.code, refusal.message)
     }
 }

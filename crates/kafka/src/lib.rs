@@ -38,6 +38,7 @@ mod quorum;
 mod quotas;
 mod software;
 mod stranger;
+pub mod telemetry;
 mod tls;
 mod tokens;
 

@@ -20,6 +20,7 @@ use base::World;
 use broker::{Broker, BrokerOptions};
 use controller::config::SecurityProtocol;
 use controller::{ClusterLevel, Controller, ControllerOptions, layout};
+use coordinators::Coordinators;
 use ensemble::{Chroot, ClusterConfig, Coordinator, EmbeddedClient, Ensemble, RunningEnsemble, ZnodeTopic};
 use log::TailBudget;
 use net::{Address, TlsError};
@@ -128,6 +129,7 @@ pub struct Node {
     controller: Option<(Controller, JoinHandle<()>)>,
     levels: Option<LevelTasks>,
     broker: Option<Arc<Broker>>,
+    coordinators: Option<Arc<Coordinators>>,
     fence: Arc<Fence>,
     /// None where the broker has no threads of its own.
     _watchdog: Option<Watchdog>,
@@ -247,6 +249,7 @@ impl Node {
             controller: None,
             levels: None,
             broker: None,
+            coordinators: None,
             fence,
             _watchdog: watchdog,
             broker_runtime,
@@ -320,8 +323,6 @@ impl Node {
             tail: TailBudget::new(TAIL_BYTES, TAIL_BYTES_PER_PARTITION),
             views: controller.subscribe(),
             znodes: Some(Arc::new(ZnodeTopic::new(self.ensemble()))),
-            internal_topics: Arc::new(controller.clone()),
-            producer_ids: Arc::new(controller.clone()),
             peers: self.ways.as_ref().map(|ways| ways.to_brokers.clone()),
             places: places.map(|(id, place)| (id, place.clone())).collect(),
             in_sync_replicas: self.ways.is_some().then(|| Arc::new(controller.clone()) as _),
@@ -331,8 +332,14 @@ impl Node {
         self.folders.identity.forget_former_node_ids().map_err(FolderError::from)?;
         broker.require_lease(controller.lease());
         self.broker = Some(broker.clone());
-        self.admin.iter().for_each(|admin| admin.show_broker(controller.clone(), broker.clone()));
-        self.kafka.serve(kafka::Node { world: self.world.clone(), controller, broker });
+        let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
+        let metadata = Arc::new(controller.clone());
+        let coordinators = Coordinators::start(&broker, metadata.clone(), metadata, peers).await;
+        self.coordinators = Some(coordinators.clone());
+        let telemetry = Arc::new(kafka::telemetry::Telemetry::new(self.world.clone()));
+        let serving = kafka::Node { world: self.world.clone(), controller, broker, coordinators, telemetry };
+        self.admin.iter().for_each(|admin| admin.show_broker(serving.clone()));
+        self.kafka.serve(serving);
         Ok(())
     }
 
@@ -380,6 +387,11 @@ impl Node {
     /// The partitions; none before the node serves, or without a broker.
     pub fn broker(&self) -> Option<&Arc<Broker>> {
         self.broker.as_ref()
+    }
+
+    /// The coordinators; none before the node serves, or without a broker.
+    pub fn coordinators(&self) -> Option<&Arc<Coordinators>> {
+        self.coordinators.as_ref()
     }
 
     /// Where the node can be found.

@@ -5,8 +5,8 @@
 //! | `source.rs` | what a node's folders hold of Apache's, and the takeover itself |
 //! | `note.rs` | what was taken over, so that a later start notices if the old server ran again |
 //! | `place.rs` | where a tree has this cluster's own Kafka |
-//! | `znodes.rs` | a tree on its way in or out |
-//! | `zookeeper/` | snapshots and transaction logs, the tree of a running ensemble, and the way from a tree to a snapshot's |
+//! | `znodes.rs` | validation of Apache's znodes, and the first znode log |
+//! | `zookeeper/` | snapshots and transaction logs, and the tree of a running ensemble |
 //! | `kafka/` | KRaft's metadata, a look at the partitions, which are used as they lie, and the copy of a running cluster |
 //!
 //! Invariants: no file of Apache's is changed. A takeover makes one folder, `__znodes-0`, which appears whole or not at all. Servers with the
@@ -27,9 +27,8 @@ pub use kafka::mirror::{Mirror, Progress};
 pub use place::{KAFKA_PLACE, is_kafka_at_root, kafka_place};
 pub use report::Report;
 pub use source::{Folders, foreign_folders, rehearse};
-pub use znodes::{Incomplete, Znodes};
+pub use znodes::{Incomplete, settle};
 pub use zookeeper::FormatError;
 pub use zookeeper::export::export_zookeeper;
 pub use zookeeper::observer::Observer;
-pub use zookeeper::restore::Restore;
 pub use zookeeper::snapshot::{ApacheSnapshot, read_snapshot, write_snapshot};

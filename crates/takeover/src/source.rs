@@ -8,10 +8,10 @@ use crate::kafka::metadata_log::{self, MetadataLog};
 use crate::kafka::partitions::Partitions;
 use crate::note::Note;
 use crate::report::Report;
-use crate::znodes::Znodes;
 use crate::zookeeper::folder::{self as zookeeper, Folder};
 use base::{Disk, World};
 use ensemble::Chroot;
+use history::znodes::Znodes;
 use log::LogDir;
 use std::path::{Path, PathBuf};
 
@@ -147,7 +147,7 @@ impl Folders {
         }
         let Converted { znodes, position: Position { end, epoch, last }, mut report } = surveyed?;
         files::make_folder(disk, &own, |part| {
-            znodes.write_log(disk, part, end, epoch).map_err(failed("writing", part))?;
+            crate::znodes::write_log(&znodes, disk, part, end, epoch).map_err(failed("writing", part))?;
             Note { last, changed_ms }.write(disk, part)
         })?;
         let (old, new) = (source.path().display(), absolute(&own));

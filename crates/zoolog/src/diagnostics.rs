@@ -21,11 +21,12 @@ use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// The parts of the program that have a level: its crates, and what tells of each use of a right, under Kafka's name for it.
-const PARTS: [&str; 15] = [
+const PARTS: [&str; 16] = [
     "admin",
     "base",
     "broker",
     "controller",
+    "coordinators",
     "ensemble",
     "kafka",
     "kafka.authorizer.logger",

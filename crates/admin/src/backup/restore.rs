@@ -9,12 +9,12 @@ use crate::http::{self, Page};
 use crate::state::Shown;
 use crate::visitor::Visitor;
 use ensemble::{ClusterLevel, Ensemble};
+use history::{Restore, Znodes};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use serde_json::json;
-use takeover::{Restore, Znodes};
 use tree::Op;
 use zookeeper::{Guest, WriteError};
 
@@ -113,7 +113,7 @@ fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {
         )
     };
     let mut wanted = takeover::read_snapshot(file).map_err(|error| unfit(error.to_string()))?.znodes;
-    wanted.settle().map_err(|error| unfit(error.to_string()))?;
+    takeover::settle(&mut wanted).map_err(|error| unfit(error.to_string()))?;
     let kafka = ensemble.read(|view| takeover::kafka_place(view.tree())).map_err(failed)?;
     let mut live = Znodes::default();
     ensemble.copy_tree(|view| live.add(view)).map_err(failed)?;

@@ -5,11 +5,11 @@ use crate::http::{self, Page};
 use crate::state::Shown;
 use crate::visitor::Visitor;
 use ensemble::Ensemble;
+use history::Znodes;
 use hyper::StatusCode;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use serde_json::json;
-use takeover::Znodes;
 use tree::{Owner, View, Zxid};
 
 pub(super) async fn answer(

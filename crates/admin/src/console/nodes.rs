@@ -66,7 +66,7 @@ async fn partitions(asker: &Asker<'_>, brokers: Brokers<'_>) -> Answer {
     let all = || metadata.topics.iter().flat_map(|topic| &topic.partitions);
     let own = || metadata.topics.iter().filter(|topic| !topic.is_internal);
     let broker = asker.shown.kafka.lock().clone().filter(|_| brokers.guest.may_describe_cluster());
-    let numbers = broker.map(|(_, broker)| broker.numbers());
+    let numbers = broker.map(|node| node.broker.numbers());
     let of_users = |one: &&broker::PartitionNumbers| !controller::view::is_internal_topic(&one.topic);
     let sum = |part: fn(&broker::PartitionNumbers) -> u64| {
         numbers.as_ref().map(|all| all.iter().filter(of_users).map(part).sum::<u64>())

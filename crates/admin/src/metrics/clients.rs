@@ -1,6 +1,6 @@
 //! The metrics that Kafka clients have pushed to this node (KIP-714), each with the labels that say whose it is.
 use super::exposition::{Exposition, Kind, Label};
-use broker::telemetry::{CLIENT_LABELS, Reading, TelemetryNumbers};
+use kafka::telemetry::{CLIENT_LABELS, Reading, TelemetryNumbers};
 use std::collections::BTreeMap;
 use std::fmt;
 

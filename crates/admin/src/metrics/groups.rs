@@ -1,9 +1,9 @@
 //! Consumer groups, each told by the node that coordinates it: how many there are, and how far they are behind.
 use super::exposition::{Exposition, Kind};
 use crate::offsets;
-use broker::groups::api::{FetchedOffset, OffsetFetchRequest};
 use broker::{Broker, ErrorCode, PartitionNumbers};
 use controller::ClusterView;
+use coordinators::groups::api::{FetchedOffset, OffsetFetchRequest};
 use futures_util::future::join_all;
 use kafka_wire::Response;
 use net::{Lane, Peers};
@@ -41,12 +41,13 @@ impl Committed {
 pub(super) async fn put(
     out: &mut Exposition,
     broker: &Broker,
+    coordinators: &coordinators::Coordinators,
     numbers: &[PartitionNumbers],
     view: &ClusterView,
     peers: Option<&Peers>,
 ) {
     // While some are being loaded nobody can say how many there are.
-    let Ok(groups) = broker.groups().list(&[], &[]) else { return };
+    let Ok(groups) = coordinators.groups().list(&[], &[]) else { return };
     let prefix = "kafka_coordinator_group_groupmetadatamanager_numgroups";
     out.one(Kind::Gauge, prefix, groups.len());
     for (name, state) in STATES {
@@ -61,7 +62,7 @@ pub(super) async fn put(
     for group in groups {
         let request =
             OffsetFetchRequest { group_id: group.group_id.clone(), partitions: None, require_stable: false };
-        let offsets = broker.groups().fetch_offsets(request).await.unwrap_or_default();
+        let offsets = coordinators.groups().fetch_offsets(request).await.unwrap_or_default();
         committed.extend(offsets.into_iter().filter(|offset| offset.error == ErrorCode::NONE).map(
             |offset| {
                 let end = end_of((&offset.topic, offset.partition));

@@ -26,17 +26,17 @@ pub(crate) async fn text(shown: &Shown, with_names: bool) -> String {
     if shown.sources.reception.is_some() {
         cluster::put_state(&mut out, kafka.is_some());
     }
-    if let Some((controller, broker)) = kafka {
+    if let Some(kafka::Node { controller, broker, coordinators, telemetry, .. }) = kafka {
         let own = shown.sources.ensemble.config().node_id;
         let view = controller.view();
         let numbers = broker.numbers();
         cluster::put(&mut out, &view, own);
         partitions::put(&mut out, &view, &numbers, &broker, own);
-        consistency::put(&mut out, &broker);
+        consistency::put(&mut out, &coordinators);
         if with_names {
-            clients::put(&mut out, &broker.telemetry().numbers());
+            clients::put(&mut out, &telemetry.numbers());
         }
-        groups::put(&mut out, &broker, &numbers, &view, shown.sources.peers.as_ref()).await;
+        groups::put(&mut out, &broker, &coordinators, &numbers, &view, shown.sources.peers.as_ref()).await;
     }
     requests::put(&mut out, &shown.sources.kafka);
     process::put(&mut out, &shown.sources.world, shown.begun_ms);

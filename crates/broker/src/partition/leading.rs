@@ -239,7 +239,7 @@ impl Partition {
     ///
     /// # Errors
     /// 44 for a topic that is only compacted, 1 for an offset that is not committed.
-    pub(crate) fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
+    pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
         self.check_leader(-1)?;
         let cleanup = self.log.config().cleanup;
         if cleanup.compact && !cleanup.delete {

@@ -34,10 +34,10 @@ use integrity::Integrity;
 use leadership::Leadership;
 pub(crate) use leadership::{FollowerFetch, FollowerState, Role, Terms, Turn};
 pub(crate) use log::{Guard, Marker};
-pub(crate) use reading::{PartitionRead, Portion, Reader};
+pub use reading::{PartitionRead, Portion, Reader};
 
 /// A replica on this node.
-pub(crate) struct Partition {
+pub struct Partition {
     topic: Arc<str>,
     index: i32,
     topic_id: Uuid,
@@ -67,11 +67,12 @@ impl std::fmt::Display for Partition {
 
 /// What an append did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Appended {
+pub struct Appended {
     pub(crate) base_offset: i64,
-    pub(crate) last_offset: i64,
-    /// The epoch of the leader that appended.
-    pub(crate) leader_epoch: i32,
+    /// The offset of the last record.
+    pub last_offset: i64,
+    /// The leader epoch in which the batch was appended.
+    pub leader_epoch: i32,
     pub(crate) log_append_time_ms: i64,
     pub(crate) log_start_offset: i64,
 }
@@ -103,11 +104,13 @@ impl Partition {
         }
     }
 
-    pub(crate) fn topic(&self) -> &Arc<str> {
+    /// The name of the topic.
+    pub fn topic(&self) -> &Arc<str> {
         &self.topic
     }
 
-    pub(crate) fn index(&self) -> i32 {
+    /// The partition index.
+    pub fn index(&self) -> i32 {
         self.index
     }
 
@@ -115,12 +118,13 @@ impl Partition {
         self.topic_id
     }
 
-    pub(crate) fn log(&self) -> &Arc<Log> {
+    /// This replica's log.
+    pub fn log(&self) -> &Arc<Log> {
         &self.log
     }
 
     /// What went through it.
-    pub(crate) fn traffic(&self) -> &Traffic {
+    pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
 
@@ -138,21 +142,26 @@ impl Partition {
     }
 
     /// Who waits for committed records.
-    pub(crate) fn waiters(&self) -> &Waiters {
+    pub fn waiters(&self) -> &Waiters {
         &self.waiters
     }
 
     /// The newest picture of the cluster.
-    pub(crate) fn view(&self) -> Arc<ClusterView> {
+    pub fn view(&self) -> Arc<ClusterView> {
         self.neighbours.view()
     }
 
-    pub(crate) fn high_watermark(&self) -> i64 {
+    /// The offset after the last committed record.
+    pub fn high_watermark(&self) -> i64 {
         self.log.high_watermark()
     }
 
+    pub(crate) fn is_leader(&self) -> bool {
+        self.leadership.read().is_leader()
+    }
+
     /// The epoch since which this node has led without interruption.
-    pub(crate) fn leading_since(&self) -> i32 {
+    pub fn leading_since(&self) -> i32 {
         self.leadership.read().since_epoch
     }
 
@@ -242,7 +251,7 @@ impl Partition {
     }
 
     /// Checks that this node leads and that the client believes so, too; gives the leader epoch.
-    pub(crate) fn check_leader(&self, current_leader_epoch: i32) -> Result<i32, ErrorCode> {
+    pub fn check_leader(&self, current_leader_epoch: i32) -> Result<i32, ErrorCode> {
         let leadership = self.leadership.read();
         self.check_role(&leadership, current_leader_epoch, true)?;
         Ok(leadership.role.leader_epoch)
@@ -318,7 +327,7 @@ impl Partition {
     ///
     /// # Errors
     /// As for a producer with acks=all.
-    pub(crate) fn append_own(&self, batch: BatchBuilder) -> Result<i64, ErrorCode> {
+    pub fn append_own(&self, batch: BatchBuilder) -> Result<i64, ErrorCode> {
         self.append_built(batch, None)
     }
 
@@ -395,11 +404,7 @@ impl Partition {
     }
 
     /// Whether records up to `last_offset`, appended in `leader_epoch`, are committed: none while they are not.
-    pub(crate) fn commit_outcome(
-        &self,
-        last_offset: i64,
-        leader_epoch: i32,
-    ) -> Option<Result<(), ErrorCode>> {
+    pub fn commit_outcome(&self, last_offset: i64, leader_epoch: i32) -> Option<Result<(), ErrorCode>> {
         let leadership = self.leadership.read();
         if let Err(error) = self.check_role(&leadership, -1, true) {
             return Some(Err(error));
@@ -421,7 +426,7 @@ impl Partition {
     ///
     /// # Errors
     /// 7 if it takes too long, 6 if this node stops leading, 20 if the ISR has shrunk too much meanwhile.
-    pub(crate) async fn wait_for_commit(
+    pub async fn wait_for_commit(
         &self,
         last_offset: i64,
         leader_epoch: i32,
@@ -480,7 +485,7 @@ pub(crate) fn refused_batch(error: BatchError) -> ProducedPartition {
 }
 
 /// A log's error as clients know it.
-pub(crate) fn error_code(error: &LogError) -> ErrorCode {
+pub fn error_code(error: &LogError) -> ErrorCode {
     match error {
         LogError::Io { .. } | LogError::Offline { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
         LogError::Closed { .. } => ErrorCode::NOT_LEADER_OR_FOLLOWER,

@@ -19,7 +19,7 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// Who reads.
 #[derive(Clone, Debug)]
-pub(crate) enum Reader {
+pub enum Reader {
     /// A consumer.
     Consumer {
         /// Which records it sees.
@@ -42,13 +42,13 @@ impl Reader {
 
 /// How much a read may give, and in which form.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Portion {
+pub struct Portion {
     /// The most bytes; 0 reads offsets only.
-    pub(crate) max_bytes: usize,
+    pub max_bytes: usize,
     /// Whether the first batch may be larger than that.
-    pub(crate) at_least_one: bool,
+    pub at_least_one: bool,
     /// Whether records may be a range of a file.
-    pub(crate) takes_files: bool,
+    pub takes_files: bool,
 }
 
 /// A file of the log on its way to a socket.
@@ -68,20 +68,21 @@ impl BatchFile for Lent {
 
 /// What a read gave.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PartitionRead {
+pub struct PartitionRead {
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
     /// Where the reader's part of the log ends; records behind it are not for it.
-    pub(crate) until: i64,
+    pub until: i64,
     pub(crate) diverging: Option<(i32, i64)>,
     /// A replica that is nearer to the consumer; then there are no records.
     pub(crate) preferred: Option<i32>,
-    pub(crate) records: Records,
+    /// The batches.
+    pub records: Records,
     /// The offset behind the records; none if there are none or the last batch is cut off.
-    pub(crate) next_offset: Option<i64>,
+    pub next_offset: Option<i64>,
     /// For a reader of committed data, the aborted transactions among the records: producer id and first offset.
-    pub(crate) aborted: Vec<(i64, i64)>,
+    pub aborted: Vec<(i64, i64)>,
 }
 
 impl PartitionRead {
@@ -108,7 +109,7 @@ impl Partition {
     ///
     /// # Errors
     /// 1 for an offset outside the log, 78 for one that this follower may lack, 74 and 75 for a wrong leader epoch, 6 and 56.
-    pub(crate) fn read(
+    pub fn read(
         &self,
         request: &FetchPartition,
         reader: &Reader,
@@ -260,7 +261,7 @@ impl Partition {
     ///
     /// # Errors
     /// 78 while the high watermark lies before this leader's epoch, and those of [`Partition::read`].
-    pub(crate) fn list_offset(
+    pub fn list_offset(
         &self,
         timestamp: i64,
         current_leader_epoch: i32,
@@ -322,7 +323,7 @@ impl Partition {
     ///
     /// # Errors
     /// Those of [`Partition::read`] about leaders.
-    pub(crate) fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<EpochEnd, ErrorCode> {
+    pub fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<EpochEnd, ErrorCode> {
         self.check_leader(current_leader_epoch)?;
         let (leader_epoch, end_offset) = self.log.end_offset_for_epoch(epoch);
         Ok(EpochEnd { error: ErrorCode::NONE, leader_epoch, end_offset })

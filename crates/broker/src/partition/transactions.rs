@@ -13,7 +13,7 @@ impl Partition {
     ///
     /// # Errors
     /// 47 for an old epoch, 6 and 56.
-    pub(crate) fn verification(
+    pub fn verification(
         &self,
         producer_id: i64,
         producer_epoch: i16,
@@ -29,7 +29,7 @@ impl Partition {
     ///
     /// # Errors
     /// 47 for an old epoch, 48 for a first batch without its guard, and those of [`Partition::append_own`].
-    pub(crate) fn append_own_transactional(
+    pub fn append_own_transactional(
         &self,
         batch: BatchBuilder,
         producer_id: i64,
@@ -44,7 +44,7 @@ impl Partition {
     ///
     /// # Errors
     /// 47 for an old epoch of the producer, 52 for one of the coordinator, and as for a producer with acks=all.
-    pub(crate) fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
+    pub fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
         let appended = self.append(Acks::All, |epoch| self.log.append_marker(marker, epoch));
         appended.map(|(appended, _)| appended).map_err(|(code, _)| code)
     }
@@ -53,7 +53,7 @@ impl Partition {
     ///
     /// # Errors
     /// Those of [`Partition::append_marker`].
-    pub(crate) fn append_marker_if(
+    pub fn append_marker_if(
         &self,
         marker: Marker,
         expected: &ProducerEntry,

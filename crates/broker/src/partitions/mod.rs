@@ -72,7 +72,7 @@ struct Topic {
 }
 
 /// All partitions of this node.
-pub(crate) struct Partitions {
+pub struct Partitions {
     world: World,
     neighbours: Arc<Neighbours>,
     folders: Folders,
@@ -130,17 +130,17 @@ impl Partitions {
     }
 
     /// The view that the partitions follow at the moment.
-    pub(crate) fn view(&self) -> Arc<ClusterView> {
+    pub fn view(&self) -> Arc<ClusterView> {
         self.applied.borrow().clone()
     }
 
     /// Hears of each view after the partitions follow it.
-    pub(crate) fn applied(&self) -> watch::Receiver<Arc<ClusterView>> {
+    pub fn applied(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.applied.subscribe()
     }
 
     /// Whether clients may be answered from the view.
-    pub(crate) fn lease(&self) -> &BrokerLease {
+    pub fn lease(&self) -> &BrokerLease {
         &self.lease
     }
 
@@ -148,7 +148,7 @@ impl Partitions {
     ///
     /// # Errors
     /// NOT_LEADER_OR_FOLLOWER without a lease, and those of [`Partitions::source`].
-    pub(crate) fn source_for_client(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
+    pub fn source_for_client(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
         match self.lease.holds() {
             true => self.source(topic, index),
             false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
@@ -159,7 +159,7 @@ impl Partitions {
     ///
     /// # Errors
     /// 3 or 100 for what does not exist, 6 for what this node does not have, 56 for what it cannot open.
-    pub(crate) fn source(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
+    pub fn source(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
         let view;
         let name = match topic {
             TopicKey::Name(name) => name,
@@ -200,7 +200,7 @@ impl Partitions {
     }
 
     /// A partition of this node, by topic name.
-    pub(crate) fn get(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
+    pub fn get(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         match self.topics.read().get(topic)?.partitions.get(&index)? {
             Hosted::Online(replica) => Some(replica.partition.clone()),
             Hosted::Offline(_) => None,
@@ -268,12 +268,12 @@ impl Partitions {
     }
 
     /// What the partitions know of the other brokers.
-    pub(crate) fn neighbours(&self) -> &Arc<Neighbours> {
+    pub fn neighbours(&self) -> &Arc<Neighbours> {
         &self.neighbours
     }
 
     /// Does something with every partition that is open.
-    pub(crate) fn each_partition(&self, work: impl Fn(&Partition)) {
+    pub fn each_partition(&self, work: impl Fn(&Partition)) {
         for replica in self.replicas().iter() {
             work(&replica.partition);
         }

@@ -14,5 +14,5 @@ mod throttle;
 pub(crate) use fetchers::Fetchers;
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 pub(crate) use isr::{carry_proposals, watch_lag};
-pub(crate) use neighbours::Neighbours;
+pub use neighbours::Neighbours;
 pub(crate) use throttle::Throttle;

@@ -32,7 +32,7 @@ const DEPARTED_MS: u64 = 500;
 pub(crate) type PartitionName = (Arc<str>, i32);
 
 /// The other brokers, as this node's partitions see them.
-pub(crate) struct Neighbours {
+pub struct Neighbours {
     node_id: i32,
     clock: Arc<dyn Clock>,
     /// Where this node's own files say that others are.
@@ -115,7 +115,7 @@ impl Neighbours {
 
     /// Where to call another broker, the likeliest place first. What this node's own files say counts more than what the broker says of itself,
     /// which may be a name that means nothing here. Whoever chose a listener for brokers wants them to be called there.
-    pub(crate) fn places_of(&self, id: i32) -> Vec<Address> {
+    pub fn places_of(&self, id: i32) -> Vec<Address> {
         let view = self.view.load();
         let Some(broker) = view.brokers.get(&id) else { return Vec::new() };
         let config = &view.broker_config;
@@ -128,7 +128,8 @@ impl Neighbours {
         places
     }
 
-    pub(crate) fn node_id(&self) -> i32 {
+    /// This node's ID.
+    pub fn node_id(&self) -> i32 {
         self.node_id
     }
 

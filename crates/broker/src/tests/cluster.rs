@@ -1,7 +1,6 @@
 //! Several brokers in one process: views made by hand in place of the controller, a network of function calls that can be cut, and
 //! in-sync replicas kept by compare-and-set as the znodes keep them.
-use super::{Ids, TestClock, TestDisk, WALL_START_MS, topic_id};
-use crate::internal_topics::{Created, InternalTopics, NewTopic};
+use super::{TestClock, TestDisk, WALL_START_MS, topic_id};
 use crate::requests::{
     Acks, FetchPartition, FetchRequest, Isolation, ProducePartition, ProduceRequest, ProducedPartition,
     Replica, TopicKey,
@@ -38,7 +37,7 @@ const KNOCK_INTERVAL: Duration = Duration::from_secs(1);
 const STEPS_MAX: usize = 20_000;
 
 /// What the brokers of a test share.
-pub(super) struct Shared {
+pub struct Shared {
     /// What the znodes say.
     truth: Mutex<ClusterView>,
     /// Counts the writes of it.
@@ -50,17 +49,17 @@ pub(super) struct Shared {
     /// Pairs of nodes that can't call each other.
     cut: Mutex<BTreeSet<(i32, i32)>>,
     /// Fetches of replicas that were answered, by the node that asked.
-    pub(super) fetches: Mutex<BTreeMap<i32, u64>>,
+    pub fetches: Mutex<BTreeMap<i32, u64>>,
     /// How many partitions each fetch named that found nobody.
-    pub(super) named_in_vain: Mutex<Vec<usize>>,
+    pub named_in_vain: Mutex<Vec<usize>>,
     /// Whether changes of in-sync replicas get through: if not, they are lost before or after they take effect.
-    pub(super) keeper: Mutex<Keeping>,
+    pub keeper: Mutex<Keeping>,
     /// What was asked for, in order.
-    pub(super) altered: Mutex<Vec<IsrChange>>,
+    pub altered: Mutex<Vec<IsrChange>>,
     /// The last log report of each node.
-    pub(super) reported: Mutex<BTreeMap<i32, controller::ReplicaLog>>,
+    pub reported: Mutex<BTreeMap<i32, controller::ReplicaLog>>,
     /// The part of the path by which each node's disk fails.
-    pub(super) broken: Mutex<BTreeMap<i32, Arc<Mutex<Option<String>>>>>,
+    pub broken: Mutex<BTreeMap<i32, Arc<Mutex<Option<String>>>>>,
     order: Mutex<Lanes>,
 }
 
@@ -69,31 +68,31 @@ type Lanes = BTreeMap<(i32, i32, Lane), Arc<tokio::sync::Mutex<()>>>;
 
 /// What becomes of changes of in-sync replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keeping {
+pub enum Keeping {
     Kept,
     LostBefore,
     LostAfter,
 }
 
 /// A cluster under test.
-pub(super) struct TestCluster {
-    pub(super) shared: Arc<Shared>,
+pub struct TestCluster {
+    pub shared: Arc<Shared>,
     folders: BTreeMap<i32, TempDir>,
     /// Whether nodes have another folder in `log.dirs`, within the first.
     has_second_folder: bool,
     clock: Arc<TestClock>,
     /// Where the files of nodes that start say that others are.
-    pub(super) places: BTreeMap<i32, Address>,
+    pub places: BTreeMap<i32, Address>,
 }
 
 impl TestCluster {
     /// Nodes 1 to `count`, each in a rack of its own (`r1`, `r2`, ...).
-    pub(super) async fn start(count: i32, settings: &[(&str, &str)]) -> TestCluster {
+    pub async fn start(count: i32, settings: &[(&str, &str)]) -> TestCluster {
         TestCluster::start_with(count, settings, false).await
     }
 
     /// The same with two folders in the `log.dirs` of each.
-    pub(super) async fn start_with_two_folders(count: i32) -> TestCluster {
+    pub async fn start_with_two_folders(count: i32) -> TestCluster {
         TestCluster::start_with(count, &[], true).await
     }
 
@@ -136,13 +135,13 @@ impl TestCluster {
     }
 
     /// Starts a node under a new broker epoch.
-    pub(super) async fn start_node(&mut self, id: i32) {
+    pub async fn start_node(&mut self, id: i32) {
         self.shared.reregister(id);
         self.start_node_as_registered(id).await;
     }
 
     /// Starts a node under the broker epoch that it has.
-    pub(super) async fn start_node_as_registered(&mut self, id: i32) {
+    pub async fn start_node_as_registered(&mut self, id: i32) {
         let disk = TestDisk::new(&self.clock);
         self.shared.broken.lock().insert(id, disk.broken.clone());
         let world = World {
@@ -175,8 +174,6 @@ impl TestCluster {
             tail: TailBudget::new(16 << 20, 1 << 20),
             views,
             znodes: None,
-            internal_topics: Arc::new(Maker(self.shared.clone())),
-            producer_ids: Arc::new(Ids(AtomicI64::new(0))),
             peers: Some(Arc::new(transport)),
             places: self.places.clone(),
             in_sync_replicas: Some(Arc::new(Keeper { node: id, shared: self.shared.clone() })),
@@ -187,13 +184,13 @@ impl TestCluster {
     }
 
     /// Stops a node; its registration stays until [`Shared::change`] removes it.
-    pub(super) async fn stop_node(&self, id: i32) {
+    pub async fn stop_node(&self, id: i32) {
         let broker = self.shared.brokers.lock().remove(&id).expect("it runs");
         drop(broker.shutdown().await);
     }
 
     /// Takes the last batch of `t` off the disk of a node that is stopped, as the loss of a page cache would.
-    pub(super) fn forget_last_batch(&self, id: i32) {
+    pub fn forget_last_batch(&self, id: i32) {
         let path = self.folders[&id].path().join("t-0/00000000000000000000.log");
         let content = std::fs::read(&path).expect("the segment");
         let last = log::Batch::iter(content.clone().into()).map_while(Result::ok).last().expect("a batch");
@@ -201,28 +198,28 @@ impl TestCluster {
     }
 
     /// The folder of a node.
-    pub(super) fn path(&self, id: i32) -> &Path {
+    pub fn path(&self, id: i32) -> &Path {
         self.folders[&id].path()
     }
 
     /// A node that is stopped gets another disk, an empty one.
-    pub(super) fn empty_disk(&self, id: i32) {
+    pub fn empty_disk(&self, id: i32) {
         std::fs::remove_dir_all(self.path(id)).expect("the disk works");
         std::fs::create_dir(self.path(id)).expect("the disk works");
     }
 
-    pub(super) fn broker(&self, id: i32) -> Arc<Broker> {
+    pub fn broker(&self, id: i32) -> Arc<Broker> {
         self.shared.brokers.lock()[&id].clone()
     }
 
     /// Creates topic `t` with one partition, led by the first replica and with all of them in sync.
-    pub(super) async fn create(&self, replicas: &[i32], settings: &[(&str, &str)]) {
+    pub async fn create(&self, replicas: &[i32], settings: &[(&str, &str)]) {
         self.shared.create("t", 1, replicas, settings);
         self.settle().await;
     }
 
     /// Waits until all nodes that see follow what there is.
-    pub(super) async fn settle(&self) {
+    pub async fn settle(&self) {
         let nodes: Vec<_> = self.shared.brokers.lock().iter().map(|(id, node)| (*id, node.clone())).collect();
         for (id, broker) in nodes {
             if self.shared.blind.lock().contains(&id) {
@@ -240,7 +237,7 @@ impl TestCluster {
     }
 
     /// Makes a node lead `t` in the next epoch.
-    pub(super) async fn elect(&self, leader: i32, isr: &[i32]) {
+    pub async fn elect(&self, leader: i32, isr: &[i32]) {
         self.shared.change_partition("t", 0, |partition| {
             partition.leader = leader;
             partition.leader_epoch += 1;
@@ -251,7 +248,7 @@ impl TestCluster {
     }
 
     /// Removes a node's registration, and leaves the rest as it is.
-    pub(super) async fn deregister(&self, id: i32) {
+    pub async fn deregister(&self, id: i32) {
         self.shared.change(|view| {
             view.brokers.remove(&id);
         });
@@ -259,7 +256,7 @@ impl TestCluster {
     }
 
     /// Waits until something holds.
-    pub(super) async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
+    pub async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
         for _ in 0..STEPS_MAX {
             if holds() {
                 return;
@@ -270,7 +267,7 @@ impl TestCluster {
     }
 
     /// Waits until a node's replica of `t` is that of another one, byte by byte up to the end, and as committed.
-    pub(super) async fn until_same(&self, one: i32, other: i32) {
+    pub async fn until_same(&self, one: i32, other: i32) {
         self.until(&format!("{one} and {other} have the same"), || {
             self.content(one) == self.content(other) && self.high_watermark(one) == self.high_watermark(other)
         })
@@ -278,28 +275,28 @@ impl TestCluster {
     }
 
     /// The monotonic time of all nodes.
-    pub(super) fn now_ms(&self) -> u64 {
+    pub fn now_ms(&self) -> u64 {
         base::Clock::monotonic_ms(&*self.clock)
     }
 
-    pub(super) fn isr(&self) -> Vec<i32> {
+    pub fn isr(&self) -> Vec<i32> {
         self.shared.partition("t").isr
     }
 
-    pub(super) fn log_end(&self, id: i32) -> i64 {
+    pub fn log_end(&self, id: i32) -> i64 {
         self.broker(id).partition_for_test("t", 0).log().log_end_offset()
     }
 
-    pub(super) fn log_start(&self, id: i32) -> i64 {
+    pub fn log_start(&self, id: i32) -> i64 {
         self.broker(id).partition_for_test("t", 0).log().log_start_offset()
     }
 
-    pub(super) fn high_watermark(&self, id: i32) -> i64 {
+    pub fn high_watermark(&self, id: i32) -> i64 {
         self.broker(id).partition_for_test("t", 0).high_watermark()
     }
 
     /// All bytes of a node's replica of `t`.
-    pub(super) fn content(&self, id: i32) -> Vec<u8> {
+    pub fn content(&self, id: i32) -> Vec<u8> {
         let partition = self.broker(id).partition_for_test("t", 0);
         let log = partition.log();
         let (mut offset, end) = (log.log_start_offset(), log.log_end_offset());
@@ -315,12 +312,11 @@ impl TestCluster {
     }
 
     /// Produces to `t` at a node; it waits up to a second.
-    pub(super) async fn produce(&self, id: i32, acks: Acks, records: Bytes) -> ProducedPartition {
+    pub async fn produce(&self, id: i32, acks: Acks, records: Bytes) -> ProducedPartition {
         let request = ProduceRequest {
             acks,
             timeout_ms: 1_000,
             allows_zstd: true,
-            transaction: None,
             identities: Default::default(),
             partitions: vec![ProducePartition { topic: TopicKey::Name("t".into()), partition: 0, records }],
         };
@@ -330,7 +326,7 @@ impl TestCluster {
 
 impl Shared {
     /// Changes what there is, and shows it to every node that sees.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut ClusterView) -> T) -> T {
+    pub fn change<T>(&self, change: impl FnOnce(&mut ClusterView) -> T) -> T {
         let mut truth = self.truth.lock();
         let result = change(&mut truth);
         let view = Arc::new(truth.clone());
@@ -343,7 +339,7 @@ impl Shared {
     }
 
     /// Makes a node miss what happens, or see it again.
-    pub(super) fn blind(&self, id: i32, blind: bool) {
+    pub fn blind(&self, id: i32, blind: bool) {
         match blind {
             true => self.blind.lock().insert(id),
             false => self.blind.lock().remove(&id),
@@ -352,7 +348,7 @@ impl Shared {
     }
 
     /// Cuts the line between two nodes, or mends it.
-    pub(super) fn cut(&self, one: i32, other: i32, cut: bool) {
+    pub fn cut(&self, one: i32, other: i32, cut: bool) {
         for pair in [(one, other), (other, one)] {
             match cut {
                 true => self.cut.lock().insert(pair),
@@ -361,7 +357,7 @@ impl Shared {
         }
     }
 
-    fn create(&self, name: &str, partitions: i32, replicas: &[i32], settings: &[(&str, &str)]) {
+    pub fn create(&self, name: &str, partitions: i32, replicas: &[i32], settings: &[(&str, &str)]) {
         self.change(|view| {
             let overrides: ConfigMap =
                 settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
@@ -391,24 +387,24 @@ impl Shared {
     }
 
     /// Topics `many0`, `many1`, ... of one partition each.
-    pub(super) fn create_many(&self, count: usize, replicas: &[i32]) {
+    pub fn create_many(&self, count: usize, replicas: &[i32]) {
         for index in 0..count {
             self.create(&format!("many{index}"), 1, replicas, &[]);
         }
     }
 
     /// The first partition of a topic, as the znodes have it.
-    pub(super) fn partition(&self, topic: &str) -> PartitionView {
+    pub fn partition(&self, topic: &str) -> PartitionView {
         self.truth.lock().partition(topic, 0).expect("it was created").clone()
     }
 
     /// Whether a node has said that it can't serve the first partition of a topic.
-    pub(super) fn is_offline(&self, id: i32, topic: &str) -> bool {
+    pub fn is_offline(&self, id: i32, topic: &str) -> bool {
         self.truth.lock().brokers[&id].is_offline(topic, 0)
     }
 
     /// Gives a node a new broker epoch.
-    pub(super) fn reregister(&self, id: i32) {
+    pub fn reregister(&self, id: i32) {
         let epoch = self.next_zxid();
         self.change(|view| view.brokers.insert(id, Arc::new(registration(id, epoch))));
     }
@@ -417,12 +413,7 @@ impl Shared {
         self.zxid.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(super) fn change_partition(
-        &self,
-        topic: &str,
-        index: usize,
-        change: impl FnOnce(&mut PartitionView),
-    ) {
+    pub fn change_partition(&self, topic: &str, index: usize, change: impl FnOnce(&mut PartitionView)) {
         self.change(|view| {
             let mut next = TopicView::clone(view.topic(topic).expect("it was created"));
             let partition = &mut next.partitions[index];
@@ -445,21 +436,6 @@ fn registration(id: i32, epoch: i64) -> BrokerView {
     };
     let (rack, offline) = (Some(format!("r{id}")), OfflineReplicas::new());
     BrokerView { id, epoch, endpoints: vec![endpoint], rack, offline }
-}
-
-/// Creates internal topics with as many replicas as are asked for.
-struct Maker(Arc<Shared>);
-
-impl InternalTopics for Maker {
-    fn create(&self, topic: NewTopic) -> Created<'_> {
-        Box::pin(async move {
-            let configs: Vec<(&str, &str)> =
-                topic.configs.iter().map(|(key, value)| (*key, value.as_str())).collect();
-            let replicas: Vec<i32> = (1..=i32::from(topic.replication_factor)).collect();
-            self.0.create(topic.name, topic.partitions, &replicas, &configs);
-            Ok(())
-        })
-    }
 }
 
 /// Keeps in-sync replicas for one node.
@@ -636,7 +612,7 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
 }
 
 /// A consumer's fetch of `t` at a node, from a rack.
-pub(super) fn consumer_fetch(offset: i64, rack: &str, allows_follower: bool) -> FetchRequest {
+pub fn consumer_fetch(offset: i64, rack: &str, allows_follower: bool) -> FetchRequest {
     FetchRequest {
         max_wait_ms: 0,
         min_bytes: 1,
@@ -665,6 +641,6 @@ pub(super) fn consumer_fetch(offset: i64, rack: &str, allows_follower: bool) -> 
 }
 
 /// A batch of one record at the test's time.
-pub(super) fn record(value: &str) -> Bytes {
+pub fn record(value: &str) -> Bytes {
     super::batch_at(WALL_START_MS, &[value])
 }

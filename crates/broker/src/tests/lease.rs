@@ -6,16 +6,14 @@ use controller::Lease;
 use tokio::sync::watch;
 
 #[tokio::test(start_paused = true)]
-async fn without_a_lease_a_broker_is_neither_leader_nor_coordinator() {
-    let settings = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
-    let cluster = TestCluster::start(2, &settings).await;
+async fn without_a_lease_a_broker_is_not_a_leader() {
+    let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     let broker = cluster.broker(1);
     let broker_epoch = broker.applied().borrow().brokers[&1].epoch;
     let until = |broker_epoch, ms| Lease::Until { broker_epoch, until_ms: cluster.now_ms() + ms };
     let leases = watch::Sender::new(until(broker_epoch, 60_000));
     broker.require_lease(leases.subscribe());
-    assert_eq!(broker.groups().find("g").await, Ok(1));
     let errors = async || {
         let latest = ListOffset { topic: "t".into(), partition: 0, current_leader_epoch: -1, timestamp: -1 };
         let fetched = broker.fetch_as(consumer_fetch(99, "", false), |_| true, |_| true).await;
@@ -30,7 +28,6 @@ async fn without_a_lease_a_broker_is_neither_leader_nor_coordinator() {
     assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, refused);
     assert_eq!(cluster.produce(1, Acks::Leader, record("b")).await.error, refused);
     assert_eq!(errors().await, [refused, refused]);
-    assert_eq!(broker.groups().find("g").await, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
 
     leases.send_replace(until(broker_epoch + 1, 60_000));
     assert_eq!(errors().await, [refused, refused], "the view is that of another registration");

@@ -1,22 +1,29 @@
 //! Tests of the broker's parts together: real logs in a temporary folder, a disk that can be made to fail, a clock that can be
 //! paused, and views made by hand in place of the controller.
-mod cluster;
+pub mod cluster;
+#[cfg(test)]
 mod evidence;
+#[cfg(test)]
 mod fetching;
-mod groups;
+#[cfg(test)]
 mod lease;
+#[cfg(test)]
 mod lost;
+#[cfg(test)]
 mod moving;
+#[cfg(test)]
 mod partition;
+#[cfg(test)]
 mod partitions;
+#[cfg(test)]
 mod replication;
+#[cfg(test)]
 mod takeover;
+#[cfg(test)]
 mod transactional;
+#[cfg(test)]
 mod znodes;
 
-use crate::groups::{Groups, OFFSETS_TOPIC};
-use crate::internal_topics::{Created, InternalTopics, NewTopic};
-use crate::producer_ids::{ProducerIdBlock, ProducerIdBlocks};
 use crate::requests::{
     Acks, FetchReply, FetchRequest, ProducePartition, ProduceRequest, ProducedPartition, TopicKey,
 };
@@ -25,6 +32,7 @@ use crate::{Broker, BrokerOptions};
 use base::{Clock, Disk, File, Mutex, OpenMode, SystemDisk, SystemRandom, Workers, World, disk::Entry};
 use bytes::Bytes;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
+use controller::view::OFFSETS_TOPIC;
 use controller::view::{ClusterView, PartitionView, TopicView};
 use log::{BatchBuilder, LogDir, TailBudget};
 use std::io::{self, IoSlice};
@@ -47,12 +55,12 @@ const NODE: i32 = 0;
 const WALL_START_MS: i64 = 1_700_000_000_000;
 
 /// Time as tokio's timers see it, so that a paused runtime owns it; `skipped_ms` moves the wall clock alone.
-struct TestClock {
-    origin: tokio::time::Instant,
-    skipped_ms: AtomicI64,
+pub struct TestClock {
+    pub origin: tokio::time::Instant,
+    pub skipped_ms: AtomicI64,
     /// How long a read of `__consumer_offsets` takes, and how long all of them took.
-    read_cost_ms: AtomicU64,
-    read_ms: AtomicU64,
+    pub read_cost_ms: AtomicU64,
+    pub read_ms: AtomicU64,
 }
 
 impl TestClock {
@@ -90,12 +98,12 @@ struct TestDisk {
 
 /// What the disk is asked for.
 #[derive(Default)]
-struct Counts {
+pub struct Counts {
     /// Flushes of folders.
-    folder_syncs: AtomicU64,
+    pub folder_syncs: AtomicU64,
     /// Folders that are being removed, and the most at once.
-    removing: AtomicU64,
-    removing_most: AtomicU64,
+    pub removing: AtomicU64,
+    pub removing_most: AtomicU64,
 }
 
 struct TestFile {
@@ -198,37 +206,13 @@ impl Disk for TestDisk {
     }
 }
 
-/// Blocks of ten producer ids, one after another.
-struct Ids(AtomicI64);
-
-impl ProducerIdBlocks for Ids {
-    fn next_block(&self) -> ProducerIdBlock<'_> {
-        let first = self.0.fetch_add(10, Ordering::Relaxed);
-        Box::pin(async move { Ok(first..=first + 9) })
-    }
-}
-
-/// Creates topics by publishing a view that has them, as a controller would.
-struct Maker(Arc<Cluster>);
-
-impl InternalTopics for Maker {
-    fn create(&self, topic: NewTopic) -> Created<'_> {
-        Box::pin(async move {
-            let configs: Vec<(&str, &str)> =
-                topic.configs.iter().map(|(key, value)| (*key, value.as_str())).collect();
-            self.0.put(topic.name, topic.partitions, &configs);
-            Ok(())
-        })
-    }
-}
-
 /// The views that a controller would publish.
-struct Cluster {
-    views: watch::Sender<Arc<ClusterView>>,
+pub struct Cluster {
+    pub views: watch::Sender<Arc<ClusterView>>,
 }
 
 impl Cluster {
-    fn new(settings: &[(&str, &str)]) -> Arc<Cluster> {
+    pub fn new(settings: &[(&str, &str)]) -> Arc<Cluster> {
         let pairs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let (config, _) = BrokerConfig::from_file(pairs).expect("the test's settings are allowed");
         let view = ClusterView {
@@ -240,7 +224,7 @@ impl Cluster {
     }
 
     /// Creates or replaces a topic that this node leads.
-    fn put(&self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
+    pub fn put(&self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
         let led = PartitionView {
             evidence: Default::default(),
             replicas: vec![NODE],
@@ -258,7 +242,7 @@ impl Cluster {
         self.put_led(name, vec![led; partitions as usize], settings);
     }
 
-    fn put_led(&self, name: &str, partitions: Vec<PartitionView>, settings: &[(&str, &str)]) {
+    pub fn put_led(&self, name: &str, partitions: Vec<PartitionView>, settings: &[(&str, &str)]) {
         self.views.send_modify(|view| {
             let mut next = ClusterView::clone(view);
             let overrides: ConfigMap =
@@ -280,7 +264,7 @@ impl Cluster {
     }
 
     /// Gives a topic the id of a later incarnation.
-    fn recreate(&self, name: &str, incarnation: u8) {
+    pub fn recreate(&self, name: &str, incarnation: u8) {
         self.views.send_modify(|view| {
             let mut next = ClusterView::clone(view);
             let mut topic = TopicView::clone(next.topic(name).expect("it was created"));
@@ -292,7 +276,7 @@ impl Cluster {
         });
     }
 
-    fn remove(&self, name: &str) {
+    pub fn remove(&self, name: &str) {
         self.views.send_modify(|view| {
             let mut next = ClusterView::clone(view);
             if let Some(topic) = next.topics.remove(name) {
@@ -313,30 +297,30 @@ fn topic_id(name: &str, incarnation: u8) -> Uuid {
 }
 
 /// A node's broker with everything around it.
-struct Node {
-    broker: Arc<Broker>,
-    cluster: Arc<Cluster>,
-    clock: Arc<TestClock>,
-    broken: Arc<Mutex<Option<String>>>,
-    counts: Arc<Counts>,
-    folder: Arc<TempDir>,
+pub struct Node {
+    pub broker: Arc<Broker>,
+    pub cluster: Arc<Cluster>,
+    pub clock: Arc<TestClock>,
+    pub broken: Arc<Mutex<Option<String>>>,
+    pub counts: Arc<Counts>,
+    pub folder: Arc<TempDir>,
 }
 
 /// What a node is made of, to be started more than once.
-struct Setup {
-    cluster: Arc<Cluster>,
-    folder: Arc<TempDir>,
-    folders: usize,
-    znodes: Option<Arc<dyn ZnodeFeed>>,
+pub struct Setup {
+    pub cluster: Arc<Cluster>,
+    pub folder: Arc<TempDir>,
+    pub folders: usize,
+    pub znodes: Option<Arc<dyn ZnodeFeed>>,
 }
 
 impl Setup {
-    fn new(settings: &[(&str, &str)]) -> Setup {
+    pub fn new(settings: &[(&str, &str)]) -> Setup {
         let folder = Arc::new(tempfile::tempdir().expect("a temporary folder"));
         Setup { cluster: Cluster::new(settings), folder, folders: 1, znodes: None }
     }
 
-    async fn start(&self) -> Node {
+    pub async fn start(&self) -> Node {
         let clock = TestClock::new();
         let disk = TestDisk::new(&clock);
         let (broken, counts) = (disk.broken.clone(), disk.counts.clone());
@@ -357,8 +341,6 @@ impl Setup {
             tail: TailBudget::new(64 << 20, 4 << 20),
             views: self.cluster.views.subscribe(),
             znodes: self.znodes.clone(),
-            internal_topics: Arc::new(Maker(self.cluster.clone())),
-            producer_ids: Arc::new(Ids(AtomicI64::new(0))),
             peers: None,
             places: std::collections::BTreeMap::new(),
             in_sync_replicas: None,
@@ -382,41 +364,42 @@ async fn open_once_free(world: &World, path: &Path) -> Arc<LogDir> {
 
 impl Node {
     /// A node with a topic `t` of one partition.
-    async fn with_topic(settings: &[(&str, &str)]) -> Node {
+    pub async fn with_topic(settings: &[(&str, &str)]) -> Node {
         let setup = Setup::new(&[]);
         setup.cluster.put("t", 1, settings);
         setup.start().await
     }
 
-    fn groups(&self) -> Arc<Groups> {
-        self.broker.groups().clone()
-    }
-
     /// Waits until the partitions follow the newest view.
-    async fn settle(&self) {
+    pub async fn settle(&self) {
         let wanted = self.cluster.views.borrow().clone();
         let mut applied = self.broker.applied();
         applied.wait_for(|view| Arc::ptr_eq(view, &wanted)).await.expect("the broker lives");
     }
 
-    async fn produce_to(&self, topic: &str, partition: i32, acks: Acks, records: Bytes) -> ProducedPartition {
+    pub async fn produce_to(
+        &self,
+        topic: &str,
+        partition: i32,
+        acks: Acks,
+        records: Bytes,
+    ) -> ProducedPartition {
         let request = ProduceRequest {
             acks,
             timeout_ms: 1_000,
             allows_zstd: true,
-            transaction: None,
             identities: Default::default(),
             partitions: vec![ProducePartition { topic: TopicKey::Name(topic.into()), partition, records }],
         };
         self.broker.produce(request).await.remove(0)
     }
 
-    async fn produce(&self, records: Bytes) -> ProducedPartition {
+    pub async fn produce(&self, records: Bytes) -> ProducedPartition {
         self.produce_to("t", 0, Acks::All, records).await
     }
 
     /// The names of the folders in the first of `log.dirs` that begin with a text.
-    fn folders(&self, prefix: &str) -> Vec<String> {
+    pub fn folders(&self, prefix: &str) -> Vec<String> {
         let mut names: Vec<String> = std::fs::read_dir(self.folder.path().join("data0"))
             .expect("the folder is there")
             .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
@@ -428,7 +411,7 @@ impl Node {
 }
 
 /// A batch of records as a client sends it: keys `k0`, `k1`, ... and the given values, at the test's time.
-fn batch(values: &[&str]) -> Bytes {
+pub fn batch(values: &[&str]) -> Bytes {
     batch_at(WALL_START_MS, values)
 }
 
@@ -443,24 +426,4 @@ fn builder(timestamp: i64, values: &[&str]) -> BatchBuilder {
         builder.append(timestamp, Some(key.as_bytes()), Some(value.as_bytes()), &[]).expect("small");
     }
     builder
-}
-
-/// A node with `__consumer_offsets` whose shards are loaded.
-async fn node_with_groups(settings: &[(&str, &str)]) -> Node {
-    let mut all = vec![("offsets.topic.num.partitions", "3"), ("offsets.topic.replication.factor", "1")];
-    all.extend_from_slice(settings);
-    let node = Setup::new(&all).start().await;
-    node.groups().find("g").await.expect("it is created");
-    loaded(&node).await;
-    node
-}
-
-/// Waits until every shard has been loaded.
-async fn loaded(node: &Node) {
-    while node.groups().list(&[], &[]).is_err()
-        || node.broker.applied().borrow().topic(OFFSETS_TOPIC).is_none()
-    {
-        tokio::task::yield_now().await;
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-    }
 }

@@ -59,7 +59,6 @@ async fn kafka_2_7_zstd_needs_a_new_version() {
         acks: Acks::All,
         timeout_ms: 1_000,
         allows_zstd: false,
-        transaction: None,
         identities: Default::default(),
         partitions: vec![ProducePartition { topic: TopicKey::Name("t".into()), partition: 0, records }],
     };
@@ -281,7 +280,6 @@ async fn kafka_2_20_acks_all_waits_for_the_isr_and_needs_enough_of_it() {
             acks: Acks::All,
             timeout_ms: 60_000,
             allows_zstd: true,
-            transaction: None,
             identities: Default::default(),
             partitions: vec![ProducePartition {
                 topic: TopicKey::Name("t".into()),

@@ -576,8 +576,22 @@ async fn kafka_2_21_compaction_keeps_the_latest_of_every_key_at_its_offset() {
     let node = restart(&setup, node, true).await;
     let partition = node.broker.partition_for_test("t", 0);
     let mut offsets = Vec::new();
-    crate::coordinators::scan(partition.log(), 1 << 20, |offset, _| offsets.push(offset))
-        .expect("it can be read");
+    let (mut offset, until) = (0, partition.log().log_end_offset());
+    while offset < until {
+        let limits = log::ReadLimits { max_bytes: 1 << 20, at_least_one: true, until };
+        for batch in
+            log::Batch::iter(partition.log().read(offset, limits).expect("it can be read").into_bytes())
+        {
+            let batch = batch.expect("a whole batch");
+            offsets.extend(
+                batch
+                    .records(&mut log::Scratch::default())
+                    .expect("records")
+                    .map(|record| record.expect("a record").offset),
+            );
+            offset = batch.header().next_offset();
+        }
+    }
     assert!(offsets.len() < 40, "{offsets:?}");
     assert_eq!(offsets[offsets.len() - 2..], [38, 39]);
     assert_eq!(latest(&node, "t"), 40);

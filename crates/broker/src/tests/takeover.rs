@@ -1,10 +1,7 @@
-//! Another node takes over: what was acknowledged stays, who waits is told, and groups move with their partition.
+//! Another node takes over: what was acknowledged stays, and waiting producers get an error.
 use super::cluster::{TestCluster, record};
 use crate::ErrorCode;
-use crate::groups::OFFSETS_TOPIC;
-use crate::groups::api::{CommitRequest, FetchedOffset, OffsetFetchRequest, OffsetToCommit};
 use crate::requests::Acks;
-use std::sync::Arc;
 use std::time::Duration;
 
 #[tokio::test(start_paused = true)]
@@ -102,67 +99,4 @@ async fn repeated_batches_are_recognized_by_the_new_leader() {
     assert_eq!(cluster.produce(2, Acks::All, batch(2)).await.base_offset, 2);
     assert_eq!(cluster.produce(2, Acks::All, batch(3)).await.base_offset, 3);
     assert_eq!(cluster.log_end(2), 4);
-}
-
-fn commit(offset: i64) -> CommitRequest {
-    CommitRequest {
-        group_id: "g".into(),
-        generation: -1,
-        member_id: "".into(),
-        instance_id: None,
-        retention_ms: None,
-        knows_group_id_not_found: true,
-        offsets: vec![OffsetToCommit {
-            topic: Arc::from("t"),
-            partition: 0,
-            offset,
-            leader_epoch: -1,
-            metadata: None,
-        }],
-    }
-}
-
-async fn committed(cluster: &TestCluster, id: i32) -> Result<Vec<FetchedOffset>, ErrorCode> {
-    let request = OffsetFetchRequest {
-        group_id: "g".into(),
-        partitions: Some(vec![("t".into(), 0)]),
-        require_stable: false,
-    };
-    cluster.broker(id).groups().fetch_offsets(request).await
-}
-
-#[tokio::test(start_paused = true)]
-async fn groups_move_with_their_partition_and_commits_wait_for_the_isr() {
-    let offsets = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "3")];
-    let cluster = TestCluster::start(3, &offsets).await;
-    cluster.create(&[1, 2, 3], &[]).await;
-    assert_eq!(cluster.broker(2).groups().find("g").await, Ok(1));
-    cluster.settle().await;
-    let error = |results: Vec<ErrorCode>| results[0];
-    let commit_at = async |id, offset| error(cluster.broker(id).groups().commit(commit(offset)).await);
-    while commit_at(1, 5).await == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    assert_eq!(commit_at(1, 6).await, ErrorCode::NONE);
-    assert_eq!(commit_at(2, 7).await, ErrorCode::NOT_COORDINATOR);
-    let end = |id| cluster.broker(id).partition_for_test(OFFSETS_TOPIC, 0).log().log_end_offset();
-    assert_eq!((end(2), end(3)), (end(1), end(1)), "the in-sync replicas have it");
-    cluster.shared.change_partition(OFFSETS_TOPIC, 0, |partition| {
-        partition.leader = 2;
-        partition.leader_epoch += 1;
-        partition.partition_epoch += 1;
-    });
-    cluster.settle().await;
-    assert_eq!(commit_at(1, 7).await, ErrorCode::NOT_COORDINATOR);
-    let fetched = loop {
-        match committed(&cluster, 2).await {
-            Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => {
-                tokio::time::sleep(Duration::from_millis(1)).await
-            }
-            fetched => break fetched,
-        }
-    };
-    assert_eq!(fetched.expect("it is loaded")[0].offset, 6);
-    assert_eq!(commit_at(2, 8).await, ErrorCode::NONE);
-    assert_eq!(committed(&cluster, 2).await.expect("it serves")[0].offset, 8);
 }

@@ -175,7 +175,6 @@ async fn the_tree_hears_who_reads_and_who_writes() {
         acks: Acks::All,
         timeout_ms: 1_000,
         allows_zstd: true,
-        transaction: None,
         identities: ann.clone(),
         partitions: vec![ProducePartition { topic: topic.clone(), partition: 0, records }],
     };

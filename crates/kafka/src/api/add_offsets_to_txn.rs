@@ -1,8 +1,8 @@
 //! AddOffsetsToTxn: the partition of `__consumer_offsets` that holds a group joins a transaction.
 use super::Call;
 use crate::errors::for_version;
-use broker::groups::OFFSETS_TOPIC;
-use broker::transactions::api::{Joining, Producer};
+use coordinators::groups::OFFSETS_TOPIC;
+use coordinators::transactions::api::{Joining, Producer};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use security::authorizer::AclOperation;
@@ -14,7 +14,7 @@ pub(super) async fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest) -> 
 }
 
 async fn add(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
-    let (rights, broker) = (call.rights(), &call.door.node.broker);
+    let (rights, coordinators) = (call.rights(), &call.door.node.coordinators);
     if !rights.on_transactional_id(AclOperation::Write, &request.transactional_id) {
         return ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
     }
@@ -23,13 +23,13 @@ async fn add(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
     }
     // Clients look for the group's coordinator only afterwards, so the topic may be still to be made.
     if call.view().topic(OFFSETS_TOPIC).is_none()
-        && let Err(error) = broker.groups().find(&request.group_id).await
+        && let Err(error) = coordinators.groups().find(&request.group_id).await
     {
         return error;
     }
-    let partition = [(Arc::from(OFFSETS_TOPIC), broker.groups().partition_of(&request.group_id))];
+    let partition = [(Arc::from(OFFSETS_TOPIC), coordinators.groups().partition_of(&request.group_id))];
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let id = Arc::from(&*request.transactional_id);
-    let errors = broker.transactions().join(&id, producer, &partition, Joining::Announce).await;
+    let errors = coordinators.transactions().join(&id, producer, &partition, Joining::Announce).await;
     errors.into_iter().next().unwrap_or_default()
 }

@@ -1,8 +1,8 @@
 //! AddPartitionsToTxn: partitions join a transaction. Clients announce them up to version 3; from 4 on the partitions' leaders ask.
 use super::Call;
 use crate::errors::for_version;
-use broker::transactions::api::{Joining, PartitionName, Producer};
 use controller::view::is_internal_topic;
+use coordinators::transactions::api::{Joining, PartitionName, Producer};
 use ensemble::ZNODES_TOPIC;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::add_partitions_to_txn::{
@@ -31,7 +31,7 @@ pub(super) async fn handle(
             ..Default::default()
         };
     }
-    let transactions = call.door.node.broker.transactions();
+    let transactions = call.door.node.coordinators.transactions();
     let mut results = Vec::with_capacity(request.transactions.len());
     for one in request.transactions {
         let producer = Producer { id: one.producer_id, epoch: one.producer_epoch };
@@ -67,7 +67,7 @@ async fn announce(call: &Call<'_>, request: &AddPartitionsToTxnRequest) -> Vec<E
     let id = Arc::from(&*request.v3_and_below_transactional_id);
     let producer =
         Producer { id: request.v3_and_below_producer_id, epoch: request.v3_and_below_producer_epoch };
-    call.door.node.broker.transactions().join(&id, producer, &names, Joining::Announce).await
+    call.door.node.coordinators.transactions().join(&id, producer, &names, Joining::Announce).await
 }
 
 fn names(topics: &[AddPartitionsToTxnTopic]) -> Vec<PartitionName> {

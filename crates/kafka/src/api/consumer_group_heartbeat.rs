@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat: a member of a consumer group joins, stays or leaves, and learns its partitions (KIP-848).
 use super::Call;
 use crate::errors::Failure;
-use broker::groups::Client;
+use coordinators::groups::Client;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use security::authorizer::AclOperation;
@@ -42,5 +42,5 @@ async fn beat(
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let rights = rights.quietly();
     let may_describe = |name: &str| rights.on_topic(AclOperation::Describe, name);
-    Ok(call.door.node.broker.groups().consumer_heartbeat(request, client, may_describe).await?)
+    Ok(call.door.node.coordinators.groups().consumer_heartbeat(request, client, may_describe).await?)
 }

@@ -1,6 +1,6 @@
 //! DescribeGroups: groups with their members.
 use super::{Call, keep_first, operations};
-use broker::groups::api::{DescribedGroup as Group, DescribedMember as Member};
+use coordinators::groups::api::{DescribedGroup as Group, DescribedMember as Member};
 use kafka_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
 use kafka_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -22,7 +22,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DescribeGroupsRequest) 
             ..Default::default()
         });
     let ids: Vec<Arc<str>> = request.groups.iter().map(|id| Arc::from(&**id)).collect();
-    let groups = call.door.node.broker.groups().describe(&ids);
+    let groups = call.door.node.coordinators.groups().describe(&ids);
     let groups = groups.into_iter().map(|group| {
         let mut group = to_wire(call.version, group);
         let is_shown = request.include_authorized_operations && !group.error_code.is_error();

@@ -1,7 +1,7 @@
 //! DescribeShareGroupOffsets: where share groups start in partitions, and how many records they still have to work on (KIP-932, KIP-1226).
 use super::{Call, keep_first, share};
 use crate::errors::Failure;
-use broker::share::{PartitionId, ShareOffset};
+use coordinators::share::{PartitionId, ShareOffset};
 use kafka_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequestTopic as WantedTopic, DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition, DescribeShareGroupOffsetsResponseTopic as Topic,
@@ -40,7 +40,7 @@ pub(super) async fn handle(
 /// All topics of a group that the client may describe.
 async fn describe_all(call: &Call<'_>, id: &str) -> Result<Vec<Topic>, Failure> {
     let group = share::group(call, AclOperation::Describe, id)?;
-    let offsets = call.door.node.broker.groups().share_offsets(&group, None).await;
+    let offsets = call.door.node.coordinators.groups().share_offsets(&group, None).await;
     let offsets = offsets.map_err(|error| share::failure(error, id))?;
     let (view, rights) = (call.view(), call.rights().quietly());
     let partitions = offsets.into_iter().map(|((topic, index), offset)| (topic, to_wire(index, offset)));
@@ -71,8 +71,13 @@ async fn describe_some(
     let partitions =
         wanted.iter().flat_map(|topic| topic.partitions.iter().filter_map(|index| known(topic, *index)));
     let partitions: std::collections::BTreeSet<PartitionId> = partitions.collect();
-    let offsets =
-        call.door.node.broker.groups().share_offsets(&group, Some(partitions.into_iter().collect())).await?;
+    let offsets = call
+        .door
+        .node
+        .coordinators
+        .groups()
+        .share_offsets(&group, Some(partitions.into_iter().collect()))
+        .await?;
     let shown = wanted.iter().map(|topic| {
         let offset =
             |index| known(topic, index).and_then(|id| offsets.get(&id).copied()).unwrap_or(Ok(UNREAD));

@@ -1,7 +1,7 @@
 //! EndTxn: a producer commits or aborts its transaction.
 use super::Call;
 use crate::errors::for_version;
-use broker::transactions::api::{InTransaction, Producer};
+use coordinators::transactions::api::{InTransaction, Producer};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{EndTxnRequest, EndTxnResponse};
 use security::authorizer::AclOperation;
@@ -17,7 +17,7 @@ pub(super) async fn handle(call: &Call<'_>, request: EndTxnRequest) -> EndTxnRes
     };
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let ended = match call.rights().on_transactional_id(AclOperation::Write, &within.id) {
-        true => call.door.node.broker.transactions().end(&within, producer, request.committed).await,
+        true => call.door.node.coordinators.transactions().end(&within, producer, request.committed).await,
         false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
     };
     match ended {

@@ -39,22 +39,22 @@ pub(super) async fn handle(call: &Call<'_>, mut request: FindCoordinatorRequest)
 }
 
 async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, Failure> {
-    let (rights, broker) = (call.rights(), &call.door.node.broker);
+    let (rights, coordinators) = (call.rights(), &call.door.node.coordinators);
     let require_level = |features| {
         let allowed = call.view().level.require(ClusterLevel::TRANSACTIONS, features);
         allowed.map_err(|reason| Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, reason))
     };
     let id = match key_type {
-        GROUP if rights.on_group(AclOperation::Describe, key) => broker.groups().find(key).await?,
+        GROUP if rights.on_group(AclOperation::Describe, key) => coordinators.groups().find(key).await?,
         GROUP => return Err(Failure::from(ErrorCode::GROUP_AUTHORIZATION_FAILED)),
         TRANSACTION if rights.on_transactional_id(AclOperation::Describe, key) => {
             require_level("Transactions")?;
-            broker.transactions().find(key).await?
+            coordinators.transactions().find(key).await?
         }
         TRANSACTION => return Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
         SHARE if rights.on_cluster(AclOperation::ClusterAction) => {
             require_level("Share groups")?;
-            broker.shares().find(key).await?
+            coordinators.shares().find(key).await?
         }
         SHARE => return Err(Failure::from(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
         other => {

@@ -1,6 +1,6 @@
 //! GetTelemetrySubscriptions: a client asks which of its metrics it is to push (KIP-714).
 use super::Call;
-use broker::telemetry::{CODECS, TelemetryClient};
+use crate::telemetry::{CODECS, TelemetryClient};
 use kafka_wire::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 use kafka_wire::{Str, Uuid};
 
@@ -9,7 +9,7 @@ pub(super) async fn handle(
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
     let view = call.view();
-    match call.door.node.broker.telemetry().subscribe(&view, client(call, request.client_instance_id)) {
+    match call.door.node.telemetry.subscribe(&view, client(call, request.client_instance_id)) {
         Ok(wanted) => GetTelemetrySubscriptionsResponse {
             client_instance_id: wanted.instance_id,
             subscription_id: wanted.subscription_id,

@@ -10,11 +10,12 @@ pub(super) async fn handle(call: &Call<'_>, request: HeartbeatRequest) -> Heartb
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return HeartbeatResponse { error_code, ..Default::default() };
     }
-    let error_code = call.door.node.broker.groups().heartbeat(&broker::groups::api::HeartbeatRequest {
-        group_id: Arc::from(&*request.group_id),
-        generation: request.generation_id,
-        member_id: Arc::from(&*request.member_id),
-        instance_id: request.group_instance_id.as_deref().map(Arc::from),
-    });
+    let error_code =
+        call.door.node.coordinators.groups().heartbeat(&coordinators::groups::api::HeartbeatRequest {
+            group_id: Arc::from(&*request.group_id),
+            generation: request.generation_id,
+            member_id: Arc::from(&*request.member_id),
+            instance_id: request.group_instance_id.as_deref().map(Arc::from),
+        });
     HeartbeatResponse { error_code, ..Default::default() }
 }

@@ -2,7 +2,7 @@
 use super::Call;
 use crate::access::Rights;
 use crate::errors::for_version;
-use broker::InitProducerId;
+use coordinators::InitProducerId;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use security::authorizer::AclOperation;
@@ -17,7 +17,7 @@ pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> I
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
         };
-        call.door.node.broker.init_producer_id(&request).await
+        call.door.node.coordinators.init_producer_id(&request).await
     };
     match given.await {
         Ok(given) => InitProducerIdResponse {

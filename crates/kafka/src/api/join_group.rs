@@ -1,7 +1,7 @@
 //! JoinGroup: a member takes part in its group's next generation.
 use super::Call;
-use broker::groups::Protocol;
-use broker::groups::api::{JoinReply, JoinRequest};
+use coordinators::groups::Protocol;
+use coordinators::groups::api::{JoinReply, JoinRequest};
 use kafka_wire::messages::join_group::JoinGroupResponseMember;
 use kafka_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -25,7 +25,7 @@ pub(super) async fn handle(call: &Call<'_>, request: JoinGroupRequest) -> JoinGr
             ..Default::default()
         };
     }
-    let reply = call.door.node.broker.groups().join(to_domain(call, &request)).await;
+    let reply = call.door.node.coordinators.groups().join(to_domain(call, &request)).await;
     to_wire(call.version, reply)
 }
 

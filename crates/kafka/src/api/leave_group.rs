@@ -1,6 +1,6 @@
 //! LeaveGroup: one member leaves, or from version 3 on any number of them.
 use super::Call;
-use broker::groups::api::{LeaveReply, Leaver};
+use coordinators::groups::api::{LeaveReply, Leaver};
 use kafka_wire::messages::leave_group::MemberResponse;
 use kafka_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -26,7 +26,7 @@ pub(super) async fn handle(call: &Call<'_>, request: LeaveGroupRequest) -> Leave
             })
             .collect(),
     };
-    let reply = call.door.node.broker.groups().leave(Arc::from(&*request.group_id), leavers).await;
+    let reply = call.door.node.coordinators.groups().leave(Arc::from(&*request.group_id), leavers).await;
     to_wire(call.version, reply)
 }
 

@@ -1,6 +1,6 @@
 //! ListTransactions: the transactional ids that this node coordinates, as far as they pass the filters and the client may know of them.
 use super::Call;
-use broker::transactions::api::{Status, TransactionState as State};
+use coordinators::transactions::api::{Status, TransactionState as State};
 use kafka_wire::messages::list_transactions::TransactionState;
 use kafka_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -20,7 +20,7 @@ pub(super) async fn handle(call: &Call<'_>, request: ListTransactionsRequest) ->
 
 fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ErrorCode> {
     let pattern = request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty());
-    let pattern = pattern.map(broker::Pattern::new).transpose()?;
+    let pattern = pattern.map(coordinators::Pattern::new).transpose()?;
     let states: HashSet<&str> = request.state_filters.iter().map(Str::as_str).collect();
     let producers: HashSet<i64> = request.producer_id_filters.iter().copied().collect();
     let now = call.door.node.world.clock.wall_ms();
@@ -31,7 +31,7 @@ fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<Transa
                 || now.saturating_sub(status.started_at) > request.duration_filter)
     };
     let rights = call.rights().quietly();
-    let listed = call.door.node.broker.transactions().list(passes)?.into_iter().filter(|(id, _)| {
+    let listed = call.door.node.coordinators.transactions().list(passes)?.into_iter().filter(|(id, _)| {
         pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
             && rights.on_transactional_id(AclOperation::Describe, id)
     });

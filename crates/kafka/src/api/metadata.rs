@@ -170,9 +170,9 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
         Some(creating) => creating,
         None => return ErrorCode::LEADER_NOT_AVAILABLE,
     };
-    if &*name == broker::groups::OFFSETS_TOPIC {
+    if &*name == coordinators::groups::OFFSETS_TOPIC {
         // Its settings are the coordinator's affair.
-        let found = call.door.node.broker.groups().find("").await;
+        let found = call.door.node.coordinators.groups().find("").await;
         // The coordinator's own codes would be final for some clients, see below.
         return found.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |_| ErrorCode::LEADER_NOT_AVAILABLE);
     }

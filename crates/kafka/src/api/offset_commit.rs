@@ -1,6 +1,6 @@
 //! OffsetCommit: a group's progress is kept.
 use super::{Call, topics};
-use broker::groups::api::{CommitRequest, OffsetToCommit};
+use coordinators::groups::api::{CommitRequest, OffsetToCommit};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponsePartition,
@@ -41,7 +41,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetCommitRequest) ->
     }
     let committed = match offsets.is_empty() {
         true => Vec::new(),
-        false => call.door.node.broker.groups().commit(to_domain(call, &request, offsets)).await,
+        false => call.door.node.coordinators.groups().commit(to_domain(call, &request, offsets)).await,
     };
     let mut committed = committed.into_iter();
     let mut errors =

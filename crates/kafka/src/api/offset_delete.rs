@@ -36,7 +36,8 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) ->
             wanted.extend(known.then(|| (name.clone(), partition.partition_index)));
         }
     }
-    let deleted = call.door.node.broker.groups().delete_offsets(Arc::from(&*request.group_id), wanted).await;
+    let deleted =
+        call.door.node.coordinators.groups().delete_offsets(Arc::from(&*request.group_id), wanted).await;
     let deleted = match deleted {
         Ok(deleted) => deleted,
         Err(error_code) => return OffsetDeleteResponse { error_code, ..Default::default() },

@@ -1,7 +1,7 @@
 //! OffsetFetch: a group's progress is looked up, from version 8 on that of many groups at once.
 use super::{Call, topics};
-use broker::groups::api::{FetchedOffset, OffsetFetchRequest as GroupRequest};
 use controller::view::ClusterView;
+use coordinators::groups::api::{FetchedOffset, OffsetFetchRequest as GroupRequest};
 use kafka_wire::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, OffsetFetchResponseGroup,
     OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
@@ -105,7 +105,7 @@ async fn fetch(
     }
     let wants_all = partitions.is_none();
     let request = GroupRequest { group_id: Arc::from(group_id), partitions, require_stable };
-    let mut offsets = call.door.node.broker.groups().fetch_offsets_as(member, request).await?;
+    let mut offsets = call.door.node.coordinators.groups().fetch_offsets_as(member, request).await?;
     if wants_all && rights.are_limited() {
         let rights = rights.quietly();
         offsets.retain(|offset| rights.on_topic(AclOperation::Describe, &offset.topic));

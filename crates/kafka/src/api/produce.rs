@@ -2,8 +2,8 @@
 use super::{Answer, Call, nodes, topics};
 use crate::door::Door;
 use crate::errors::{for_version, text};
-use broker::transactions::api::InTransaction;
 use broker::{Acks, ProducePartition, ProducedPartition};
+use coordinators::transactions::api::InTransaction;
 use kafka_wire::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
     PartitionProduceResponse, TopicProduceData, TopicProduceResponse,
@@ -40,7 +40,20 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> Answer {
     }
     let admitted = Admitted::new(call, request);
     let results = match admitted.acks {
-        Ok(acks) => call.door.node.broker.produce(to_domain(call, &admitted.request, acks)).await,
+        Ok(acks) => {
+            let request = to_domain(call, &admitted.request, acks);
+            let guards = match admitted.request.transactional_id.as_deref() {
+                Some(id) => {
+                    let within =
+                        InTransaction { id: Arc::from(id), is_v2: call.version >= TRANSACTIONS_V2_SINCE };
+                    let transactions = call.door.node.coordinators.transactions();
+                    // Boxed, so that the future of a non-transactional request stays small.
+                    Box::pin(transactions.admit_batches(&within, &request.partitions)).await
+                }
+                None => Vec::new(),
+            };
+            call.door.node.broker.append(request, &guards).replies().await
+        }
         Err(error) => refuse_all(&admitted.request, error),
     };
     admitted.answer(call, results)
@@ -48,7 +61,7 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> Answer {
 
 /// Whether a request can be handled together with others: nobody has to be asked before its appends.
 pub(crate) fn can_join(call: &Call<'_>, request: &ProduceRequest) -> bool {
-    let is_open = || call.door.node.broker.is_within_open_transaction(&batches(call, request));
+    let is_open = || call.door.node.coordinators.transactions().are_within_open(&batches(call, request));
     !lacks_records(request) && (request.transactional_id.is_none() || is_open())
 }
 
@@ -164,8 +177,6 @@ fn to_domain(call: &Call<'_>, request: &ProduceRequest, acks: Acks) -> broker::P
         timeout_ms: request.timeout_ms,
         allows_zstd: call.version >= ZSTD_SINCE,
         identities: call.peer.identities.clone(),
-        transaction: (request.transactional_id.as_deref())
-            .map(|id| InTransaction { id: Arc::from(id), is_v2: call.version >= TRANSACTIONS_V2_SINCE }),
         partitions: batches(call, request),
     }
 }

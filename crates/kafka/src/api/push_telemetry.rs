@@ -1,7 +1,7 @@
 //! PushTelemetry: a client sends its metrics (KIP-714).
 use super::Call;
 use super::get_telemetry_subscriptions::client;
-use broker::telemetry::Push;
+use crate::telemetry::Push;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
@@ -12,7 +12,6 @@ pub(super) async fn handle(call: &Call<'_>, request: PushTelemetryRequest) -> Pu
         codec: request.compression_type,
         metrics: &request.metrics,
     };
-    let pushed =
-        call.door.node.broker.telemetry().push(&call.view(), client(call, request.client_instance_id), push);
+    let pushed = call.door.node.telemetry.push(&call.view(), client(call, request.client_instance_id), push);
     PushTelemetryResponse { error_code: pushed.err().unwrap_or(ErrorCode::NONE), ..Default::default() }
 }

@@ -2,8 +2,9 @@
 use super::{Call, nodes};
 use crate::errors::Failure;
 use broker::TopicKey;
-use broker::share::{PartitionId, SharedRecords};
 use controller::{ClusterLevel, ClusterView};
+use coordinators::delivery::SharedRecords;
+use coordinators::share::PartitionId;
 use kafka_wire::{ApiKey, ErrorCode, Str, Uuid};
 use security::authorizer::AclOperation;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,7 +111,7 @@ macro_rules! share_request {
         for topic in $request.topics {
             for partition in topic.partitions {
                 let said = partition.acknowledgement_batches.into_iter().map(|batch| {
-                    broker::share::Acknowledgement {
+                    coordinators::delivery::Acknowledgement {
                         first: batch.first_offset,
                         last: batch.last_offset,
                         types: batch.acknowledge_types,
@@ -120,7 +121,7 @@ macro_rules! share_request {
             }
         }
         let (epoch, is_renewal) = ($request.share_session_epoch, $request.is_renew_ack);
-        broker::share::ShareRequest { group, member, epoch, is_renewal, partitions }
+        coordinators::delivery::ShareRequest { group, member, epoch, is_renewal, partitions }
     }};
 }
 pub(super) use share_request;

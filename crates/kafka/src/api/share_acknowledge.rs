@@ -21,8 +21,13 @@ async fn acknowledge(
 ) -> Result<ShareAcknowledgeResponse, Failure> {
     let request = share_request!(call, request);
     let group = request.group.clone();
-    let reply =
-        call.door.node.broker.shares().acknowledge(request, |topic| share::may_read(call, topic)).await?;
+    let reply = call
+        .door
+        .node
+        .coordinators
+        .shares()
+        .acknowledge(request, |topic| share::may_read(call, topic))
+        .await?;
     let view = call.view();
     let mut leaders = Leaders::new(call, &view);
     let partitions = reply.into_iter().map(|(id, answered)| {

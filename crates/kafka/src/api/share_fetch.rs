@@ -2,7 +2,8 @@
 use super::Call;
 use super::share::{self, Leaders, share_request};
 use crate::errors::Failure;
-use broker::share::{PartitionId, ShareFetch, SharedRecords};
+use coordinators::delivery::{ShareFetch, SharedRecords};
+use coordinators::share::PartitionId;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::share_fetch::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
@@ -24,7 +25,7 @@ pub(super) async fn handle(call: &Call<'_>, request: ShareFetchRequest) -> Share
 async fn fetch(call: &Call<'_>, request: ShareFetchRequest) -> Result<ShareFetchResponse, Failure> {
     let wanted = wanted(call, &request);
     let request = share_request!(call, request);
-    let (shares, group) = (call.door.node.broker.shares(), request.group.clone());
+    let (shares, group) = (call.door.node.coordinators.shares(), request.group.clone());
     let connection = call.peer.share_connection.get_or_init(|| Box::new(shares.connect()));
     let reply = shares.fetch(connection, request, wanted?, |topic| share::may_read(call, topic)).await?;
     // The records are locked for the member by now, so he gets them in any case, and waits afterwards.

@@ -1,8 +1,8 @@
 //! ShareGroupDescribe: share groups with their members (KIP-932).
 use super::{Call, keep_first, operations, share};
 use crate::errors::Failure;
-use broker::groups::share::ShareMember;
 use controller::ClusterView;
+use coordinators::groups::share::ShareMember;
 use kafka_wire::messages::share_group_describe::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_wire::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -35,7 +35,7 @@ pub(super) async fn handle(
 
 fn describe(call: &Call<'_>, id: &str) -> Result<DescribedGroup, Failure> {
     let group_id = share::group(call, AclOperation::Describe, id)?;
-    let group = call.door.node.broker.groups().describe_share_group(&group_id);
+    let group = call.door.node.coordinators.groups().describe_share_group(&group_id);
     let (group, view, rights) =
         (group.map_err(|error| share::failure(error, id))?, call.view(), call.rights());
     let members: Vec<Member> = group.members.into_iter().map(|member| to_wire(&view, member)).collect();

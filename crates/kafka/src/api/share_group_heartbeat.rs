@@ -1,7 +1,7 @@
 //! ShareGroupHeartbeat: a member joins a share group, stays in it or leaves, and learns its partitions (KIP-932).
 use super::{Call, share};
 use crate::errors::Failure;
-use broker::groups::share::ShareHeartbeat;
+use coordinators::groups::share::ShareHeartbeat;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::share_group_heartbeat::{Assignment, TopicPartitions};
 use kafka_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -40,7 +40,7 @@ async fn beat(
         client_id: call.client_id().into(),
         client_host: call.peer.host.clone(),
     };
-    let reply = call.door.node.broker.groups().share_heartbeat(heartbeat).await;
+    let reply = call.door.node.coordinators.groups().share_heartbeat(heartbeat).await;
     let reply = reply.map_err(|error| share::failure(error, &request.group_id))?;
     let assignment = reply.assignment.map(|assignment| {
         let topics = assignment.into_iter();

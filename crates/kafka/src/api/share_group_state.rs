@@ -2,10 +2,10 @@
 //! coordinator of a share partition's state (KIP-932). The broker sends these itself, so it also reads and answers them.
 use super::Call;
 use crate::errors::Failure;
-use broker::share::StateRequest;
+use coordinators::share::StateRequest;
 
 pub(super) async fn handle<R: StateRequest>(call: &Call<'_>, request: R) -> R::Response {
-    call.door.node.broker.shares().serve(request).await
+    call.door.node.coordinators.shares().serve(request).await
 }
 
 pub(super) fn refused<R: StateRequest>(_: &Call<'_>, request: R, failure: Failure) -> R::Response {

@@ -2,8 +2,8 @@
 //! the application lacks are created on the way, with the member's rights.
 use super::Call;
 use crate::errors::{Failure, text};
-use broker::groups::{Client, StreamsReply, topology_topics};
 use controller::admin::{AdminError, NewTopic};
+use coordinators::groups::{Client, StreamsReply, topology_topics};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::streams_group_heartbeat::{KeyValue, TopicInfo};
 use kafka_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
@@ -42,7 +42,7 @@ async fn beat(
     }
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let StreamsReply { mut response, missing } =
-        call.door.node.broker.groups().streams_heartbeat(&request, client).await?;
+        call.door.node.coordinators.groups().streams_heartbeat(&request, client).await?;
     let mut failures = Vec::new();
     for topic in missing.iter().take(CREATIONS_MAX) {
         failures.extend(create(call, topic).await.err().map(|why| format!("{} ({why})", topic.name)));

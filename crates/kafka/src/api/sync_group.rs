@@ -1,6 +1,6 @@
 //! SyncGroup: the leader hands in the assignment, every member gets its part.
 use super::Call;
-use broker::groups::api::SyncRequest;
+use coordinators::groups::api::SyncRequest;
 use kafka_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
@@ -21,7 +21,7 @@ pub(super) async fn handle(call: &Call<'_>, request: SyncGroupRequest) -> SyncGr
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return SyncGroupResponse { error_code, ..Default::default() };
     }
-    let reply = call.door.node.broker.groups().sync(to_domain(request)).await;
+    let reply = call.door.node.coordinators.groups().sync(to_domain(request)).await;
     let text = |text: Arc<str>| Str::from(&*text);
     SyncGroupResponse {
         error_code: reply.error,

@@ -1,8 +1,8 @@
 //! TxnOffsetCommit: a group's progress is kept if the producer's transaction commits.
 use super::{Call, topics};
 use crate::errors::for_version;
-use broker::groups::api::{CommitRequest, OffsetToCommit};
-use broker::transactions::api::{InTransaction, Producer};
+use coordinators::groups::api::{CommitRequest, OffsetToCommit};
+use coordinators::transactions::api::{InTransaction, Producer};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::txn_offset_commit::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -96,5 +96,5 @@ async fn stage(
         knows_group_id_not_found: true,
         offsets,
     };
-    call.door.node.broker.transactions().commit_offsets(&within, producer, commit).await
+    call.door.node.coordinators.transactions().commit_offsets(&within, producer, commit).await
 }

@@ -1,7 +1,7 @@
 //! WriteTxnMarkers: a coordinator ends transactions in partitions that this node leads; or an administrator aborts one that hangs.
 use super::Call;
 use broker::Marker;
-use broker::transactions::api::PartitionName;
+use coordinators::transactions::api::PartitionName;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -23,7 +23,7 @@ pub(super) async fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest) -> 
         });
         let names: Vec<PartitionName> = names.collect();
         let errors = match is_allowed {
-            true => call.door.node.broker.transactions().write_marker(to_domain(&marker), &names).await,
+            true => call.door.node.coordinators.transactions().write_marker(to_domain(&marker), &names).await,
             false => vec![ErrorCode::CLUSTER_AUTHORIZATION_FAILED; names.len()],
         };
         markers.push(to_wire(marker, errors));

@@ -129,7 +129,7 @@ async fn guarded() -> (Node, Person, Person) {
         );
     }
     create(&admin, vec![allow("ann", (Read, Group), "g"), allow("ann", (Describe, Topic), "open")]).await;
-    let groups = node.broker.groups().clone();
+    let groups = node.coordinators.groups().clone();
     while groups.find("g").await.is_err()
         || groups.describe(&["g".into()])[0].error != ErrorCode::GROUP_ID_NOT_FOUND
     {

@@ -38,6 +38,7 @@ pub(crate) struct Node {
     pub(crate) address: SocketAddr,
     pub(crate) controller: Controller,
     pub(crate) broker: Arc<Broker>,
+    pub(crate) coordinators: Arc<coordinators::Coordinators>,
     /// A client of the tree in the same process.
     pub(crate) tree: EmbeddedClient,
     pub(crate) node: node::Node,
@@ -100,7 +101,8 @@ impl Opened {
         let tree = EmbeddedClient::connect(node.ensemble(), 30_000).await.expect("a session");
         let controller = node.controller().expect("a serving node has a controller").clone();
         let broker = node.broker().expect("a serving node has a broker").clone();
-        Node { id: controller.node_id(), address, controller, broker, tree, node, folder }
+        let coordinators = node.coordinators().expect("a serving node has coordinators").clone();
+        Node { id: controller.node_id(), address, controller, broker, coordinators, tree, node, folder }
     }
 
     pub(crate) async fn client(&self) -> Client {
@@ -157,8 +159,8 @@ impl Node {
 
     /// The same; `change` gets the data directory while the node is stopped.
     pub(crate) async fn reopen_after(self, settings: &[(&str, &str)], change: impl FnOnce(&Path)) -> Opened {
-        let Node { node, tree, folder, controller, broker, .. } = self;
-        drop((tree, controller, broker));
+        let Node { node, tree, folder, controller, broker, coordinators, .. } = self;
+        drop((tree, controller, broker, coordinators));
         assert_eq!(node.stop().await, Ok(0), "connections were left behind");
         change(folder.path());
         Bound::on(folder, settings).await.open().await

@@ -74,7 +74,7 @@ async fn a_forgotten_transaction_is_aborted_with_its_offsets_and_its_producer_ca
         let mut client = node.client().await;
         assert_eq!(aborted_below(&mut client, 4).await, [2], "{is_v2} {kept}");
         assert_eq!(stable_offset(&mut client).await, -1);
-        wait_until(|| node.broker.transactions().hanging_ended() == (2, 0)).await;
+        wait_until(|| node.coordinators.transactions().hanging_ended() == (2, 0)).await;
 
         let mut writer = writer.reconnected(node.client().await);
         assert_eq!(writer.send(&mut client, "t").await.0, ErrorCode::INVALID_PRODUCER_EPOCH);
@@ -105,7 +105,7 @@ async fn a_lost_marker_is_written_again_as_the_coordinator_had_decided() {
         let (aborted, offset, counts) = if commits { (vec![], 7, (0, 2)) } else { (vec![2], -1, (2, 0)) };
         assert_eq!(aborted_below(&mut client, 4).await, aborted, "{is_v2} {commits}");
         assert_eq!(stable_offset(&mut client).await, offset);
-        wait_until(|| node.broker.transactions().hanging_ended() == counts).await;
+        wait_until(|| node.coordinators.transactions().hanging_ended() == counts).await;
         node.stop().await;
     }
 }
@@ -161,7 +161,7 @@ async fn a_live_transaction_survives_checks_from_another_broker_that_may_not_des
     // Without verification a batch that the coordinator never heard of opens a transaction that hangs.
     assert_eq!(writers[2].send(&mut leader, "t").await.0, ErrorCode::NONE);
 
-    let ended = || cluster.node(leader_id).broker.transactions().hanging_ended();
+    let ended = || cluster.node(leader_id).coordinators.transactions().hanging_ended();
     wait_until(|| ended() != (0, 0)).await;
     assert_eq!(committed(&mut leader).await.0, 0);
     assert_eq!(writers[0].end(true).await, ErrorCode::NONE);
@@ -200,7 +200,7 @@ async fn committed_offsets_beyond_what_the_partition_kept_are_counted() {
     }
     let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
     assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 3])).await.base_offset, 5);
-    wait_until(|| node.broker.groups().offsets_beyond_log_end() >= 2).await;
-    assert_eq!(node.broker.groups().offsets_beyond_log_end(), 2);
+    wait_until(|| node.coordinators.groups().offsets_beyond_log_end() >= 2).await;
+    assert_eq!(node.coordinators.groups().offsets_beyond_log_end(), 2);
     node.stop().await;
 }

@@ -122,7 +122,7 @@ async fn beat(node: &Node, member_epoch: i32) -> ShareGroupHeartbeatResponse {
 
 /// The node that coordinates the group.
 async fn coordinator(nodes: &[Node]) -> &Node {
-    let id = nodes[0].broker.groups().find(GROUP).await.unwrap();
+    let id = nodes[0].coordinators.groups().find(GROUP).await.unwrap();
     nodes.iter().find(|node| node.id == id).unwrap()
 }
 
@@ -394,7 +394,7 @@ async fn another_leader_goes_on_where_the_last_one_has_ended() {
     // With one partition of the state, the leader of the records can be another node than its coordinator.
     let mut cluster =
         Cluster::with(&[SETTINGS, &[("share.coordinator.state.topic.num.partitions", "1")]].concat()).await;
-    let keeper = cluster.nodes[0].broker.shares().find("g:AAAAAAAAAAAAAAAAAAAAAQ:0").await.unwrap();
+    let keeper = cluster.nodes[0].coordinators.shares().find("g:AAAAAAAAAAAAAAAAAAAAAQ:0").await.unwrap();
     let (first, second) = (keeper % 3 + 1, (keeper + 1) % 3 + 1);
     let topic_id = cluster.create("t", &[first, second]).await;
     join(coordinator(&cluster.nodes).await).await;
@@ -439,7 +439,7 @@ async fn a_group_that_was_ahead_of_what_the_partition_kept_skips_no_new_record()
     let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
     assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 2])).await.base_offset, 5);
     assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 6, 1)]);
-    assert_eq!(node.broker.groups().inconsistent_share_states(), 1);
+    assert_eq!(node.coordinators.groups().inconsistent_share_states(), 1);
     node.stop().await;
 }
 
@@ -448,7 +448,7 @@ async fn a_lost_state_is_initialized_again() {
     let one = [("share.coordinator.state.topic.num.partitions", "1")];
     let (node, topic_id) = furnished(&one).await;
     let node = lose_power(node, &[SETTINGS, &one].concat(), &[("__share_group_state-0", 0)]).await;
-    wait_until(|| node.broker.groups().inconsistent_share_states() == 1).await;
+    wait_until(|| node.coordinators.groups().inconsistent_share_states() == 1).await;
     assert_eq!(Session::new(&node, "a", topic_id).await.take(100).await, [(0, 9, 1)]);
     node.stop().await;
 }

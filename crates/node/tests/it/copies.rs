@@ -52,7 +52,6 @@ async fn produce(server: &Running) -> Option<i64> {
         acks: Acks::All,
         timeout_ms: 20_000,
         allows_zstd: true,
-        transaction: None,
         identities: Default::default(),
         partitions: vec![partition],
     };

@@ -3,10 +3,10 @@
 //! Invariants: the same cluster gives the same znodes. What can't be a znode, or can't be read of one, is an error: it may be an ACL that denies.
 use super::cluster::{Cluster, Partition, Topic};
 use super::fields::Decoded;
-use crate::znodes::{Znode, Znodes, parent_of};
 use controller::layout::{self, ClusterId, ConfigEntity, PartitionState, ProducerIdBlock, TopicAssignment};
 use controller::tokens::DelegationToken;
 use ensemble::{Chroot, ZNODES_TOPIC};
+use history::znodes::{Znode, Znodes, parent_of};
 use log::id::format_id;
 use security::authorizer::{AccessControlEntry, AclBinding, PatternType, ResourcePattern, payload};
 use serde::Serialize;
@@ -147,7 +147,7 @@ impl Cluster {
             };
             tree.put_json(layout::PRODUCER_ID_BLOCK, &block)?;
         }
-        tree.znodes.settle().map_err(|incomplete| incomplete.to_string())?;
+        crate::znodes::settle(&mut tree.znodes).map_err(|incomplete| incomplete.to_string())?;
         Ok(tree.znodes)
     }
 

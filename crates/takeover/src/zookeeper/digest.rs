@@ -1,7 +1,7 @@
 //! The digest of a tree that Apache's server writes behind each transaction from 3.6 on (`DigestCalculator`): the sum of one CRC-32 per znode
 //! outside of `/zookeeper/`, over its path, data and stat. ACLs and sessions are not in it.
-use crate::znodes::{ROOT, Znode, Znodes};
 use flate2::Crc;
+use history::znodes::{ROOT, Znode, Znodes};
 use std::borrow::Cow;
 use tree::RawStat;
 

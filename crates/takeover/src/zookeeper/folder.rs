@@ -13,9 +13,9 @@ use crate::error::{Result, TakeoverError, absolute, failed, refused};
 use crate::files::{self, name_of};
 use crate::report::{Report, counted};
 use crate::source::{Converted, Position};
-use crate::znodes::Znodes;
 use base::Disk;
 use flate2::bufread::MultiGzDecoder;
+use history::znodes::Znodes;
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use tree::Zxid;
@@ -163,7 +163,8 @@ impl Folder {
         ));
         let last = history.last;
         let (mut znodes, proof) = history.prove(&self.path)?;
-        let left = znodes.settle().map_err(|incomplete| refused(&self.path, incomplete, INCOMPLETE))?;
+        let left = crate::znodes::settle(&mut znodes)
+            .map_err(|incomplete| refused(&self.path, incomplete, INCOMPLETE))?;
         let ephemerals = znodes.nodes.values().filter(|node| node.session().is_some()).count();
         let what = format!(
             "Apache ZooKeeper's data in {}: {}, {} with {}, up to zxid {last}",

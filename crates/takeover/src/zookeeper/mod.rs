@@ -8,7 +8,6 @@ pub(crate) mod folder;
 mod input;
 pub(crate) mod observer;
 mod replay;
-pub(crate) mod restore;
 mod snappy;
 pub(crate) mod snapshot;
 mod txn;

@@ -4,7 +4,7 @@
 //! same. A create begins its znode anew, since all that happened to it afterwards follows; counters of a parent only rise; what is missing is
 //! passed over.
 use super::txn::{Change, Create, Txn};
-use crate::znodes::{Znode, Znodes, parent_of};
+use history::znodes::{Znode, Znodes, parent_of};
 use std::collections::{BTreeSet, HashSet};
 use tree::{AclList, RawStat, Zxid};
 

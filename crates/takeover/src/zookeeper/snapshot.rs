@@ -7,8 +7,8 @@
 //! A seal is the Adler-32 of everything before it, and the text "/". Invariant: nothing is returned whose seals don't hold.
 use super::digest::{self, DIGEST_VERSION};
 use super::input::{FormatError, Input, Parsed, damaged};
-use crate::znodes::{ROOT, Znode, Znodes};
 use adler2::Adler32;
+use history::znodes::{ROOT, Znode, Znodes};
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use tree::{AclList, RawStat, Zxid};

@@ -2,12 +2,13 @@
 use crate::apache::{Server, Wish, entry};
 use crate::home::{Files, Home, files_in, state_of};
 use base::SystemDisk;
+use history::Znodes;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use sha2::{Digest, Sha256};
 use std::io::Write;
 use std::time::{Duration, SystemTime};
-use takeover::{Znodes, read_snapshot, write_snapshot};
+use takeover::{read_snapshot, write_snapshot};
 use tree::{AclList, NodeView, Owner, RawStat, SessionId, SessionImage, View, Zxid};
 
 fn wishes() -> impl Strategy<Value = Vec<Wish>> {

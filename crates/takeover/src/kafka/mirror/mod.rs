@@ -353,8 +353,9 @@ impl Mirror {
             ..MetaProperties::default()
         })?;
         // By the time, so that two imports never pass for the same history.
-        let write =
-            |part: &std::path::Path| znodes.write_log(disk, part, now_ms, 1).map_err(failed("writing", part));
+        let write = |part: &std::path::Path| {
+            crate::znodes::write_log(&znodes, disk, part, now_ms, 1).map_err(failed("writing", part))
+        };
         files::make_folder(disk, &self.znodes.join(ZNODES_FOLDER), write)?;
         let mark = self.dir.path().join(MARK);
         disk.remove_file(&mark).map_err(failed("removing", &mark))

@@ -3,12 +3,12 @@
 //! Invariant: no node takes that file for a snapshot, so that an old tree can't pass for the last one.
 use crate::error::{Result, failed};
 use crate::files;
-use crate::znodes::Znodes;
 use crate::zookeeper::input::{Parsed, damaged};
 use crate::zookeeper::replay::Replay;
 use crate::zookeeper::snapshot::{read_snapshot, write_snapshot};
 use crate::zookeeper::txn::Txn;
 use base::Disk;
+use history::znodes::Znodes;
 use std::path::Path;
 use tree::Zxid;
 

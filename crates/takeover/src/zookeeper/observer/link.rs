@@ -2,10 +2,10 @@
 //!
 //! Invariant: it never votes and never raises an epoch.
 use super::followed::Followed;
-use crate::znodes::Znodes;
 use crate::zookeeper::input::{FormatError, Input, Parsed, damaged};
 use crate::zookeeper::snapshot::read_znodes;
 use crate::zookeeper::txn::Txn;
+use history::znodes::Znodes;
 use net::Address;
 use std::collections::VecDeque;
 use std::io::{self, BufReader, Read, Write};

@@ -1,0 +1,56 @@
+//! Calls of a coordinator to other brokers, by their number.
+use broker::Neighbours;
+use kafka_wire::ErrorCode;
+use kafka_wire::{Request, Response};
+use net::{Lane, Peers};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How many connections of one kind lead to a broker at most. Each answers in order, and an answer waits for replicas.
+const LANES: i32 = 8;
+
+/// How long a broker that lives may take for an answer that waits for its replicas.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The other brokers.
+#[derive(Clone)]
+pub(crate) struct Brokers {
+    neighbours: Arc<Neighbours>,
+    /// None for a node that is alone.
+    peers: Option<Peers>,
+}
+
+impl Brokers {
+    pub(crate) fn new(neighbours: Arc<Neighbours>, peers: Option<Peers>) -> Brokers {
+        Brokers { neighbours, peers }
+    }
+
+    /// Whether a number is this node's, which is asked without a call.
+    pub(crate) fn is_own(&self, broker: i32) -> bool {
+        broker == self.neighbours.node_id()
+    }
+
+    /// Sends a request that may be executed twice, in its newest version. Calls with the same `kind` of lane and the same `line` keep their order.
+    ///
+    /// # Errors
+    /// 13 if the broker answers at none of its places.
+    pub(crate) async fn call(
+        &self,
+        broker: i32,
+        kind: fn(u8) -> Lane,
+        line: i32,
+        request: Request,
+    ) -> Result<Response, ErrorCode> {
+        let peers = self.peers.as_ref().ok_or(ErrorCode::NETWORK_EXCEPTION)?;
+        let (lane, version) = (kind(line.rem_euclid(LANES) as u8), request.api().versions().max);
+        for place in self.neighbours.places_of(broker) {
+            match peers.call(&place, lane, version, request.clone(), PATIENCE).await {
+                Ok(response) => return Ok(response),
+                Err(error) => {
+                    tracing::debug!(broker, api = %request.api(), %error, "a broker did not respond")
+                }
+            }
+        }
+        Err(ErrorCode::NETWORK_EXCEPTION)
+    }
+}

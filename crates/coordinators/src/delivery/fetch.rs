@@ -1,0 +1,177 @@
+//! A share fetch over the partitions of a session, which waits until there is something to be acquired.
+//!
+//! It registers at the log and at the share partition of each, and looks again only where there was news. Invariants: nothing is acquired
+//! before the fetch is answered with it, and nothing for a session that has ended; each request begins with another partition, so that a full
+//! one does not starve the others.
+use super::live::Live;
+use super::partition::Lot;
+use super::reading::Room;
+use super::sessions::SessionKey;
+use super::shares::{SharedRecords, Shares};
+use crate::share::PartitionId;
+use crate::share::records::ShareKey;
+use broker::Waiter;
+use kafka_wire::ErrorCode;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// What a ShareFetch wants.
+#[derive(Clone, Debug)]
+pub struct ShareFetch {
+    /// How long it may wait.
+    pub max_wait: Duration,
+    /// How many bytes end the wait.
+    pub min_bytes: usize,
+    /// How many bytes it takes, but for a first batch that is larger.
+    pub max_bytes: usize,
+    /// How many records it takes.
+    pub max_records: i32,
+    /// Whether it takes no more than these, even if a batch has to be divided.
+    pub is_exact: bool,
+    /// The partitions that leave the session.
+    pub forgotten: Vec<PartitionId>,
+}
+
+/// One partition of a fetch.
+struct Slot {
+    partition: PartitionId,
+    live: Result<Arc<Live>, ErrorCode>,
+    /// Whether there was news since the last look.
+    is_stale: bool,
+    /// How many bytes there were at the last look, if the fetch asks for more than any.
+    bytes_ready: usize,
+}
+
+/// A fetch under way. Dropping it takes its registrations back.
+struct Round<'a, F> {
+    shares: &'a Arc<Shares>,
+    key: &'a SessionKey,
+    wanted: &'a ShareFetch,
+    may_read: &'a F,
+    slots: Vec<Slot>,
+    waiter: Arc<Waiter>,
+}
+
+/// Acquires records; the partitions that have some, or an error. `turn` counts the requests of the session.
+pub(super) async fn fetch(
+    shares: &Arc<Shares>,
+    key: &SessionKey,
+    mut partitions: Vec<(PartitionId, bool)>,
+    turn: i32,
+    wanted: &ShareFetch,
+    may_read: &impl Fn(Uuid) -> bool,
+) -> BTreeMap<PartitionId, SharedRecords> {
+    let first = (turn.unsigned_abs() as usize).checked_rem(partitions.len()).unwrap_or(0);
+    partitions.rotate_left(first);
+    let slot = |(partition, is_new)| {
+        let live = shares.live(ShareKey { group: key.0.clone(), partition }, is_new, may_read);
+        Slot { partition, live, is_stale: true, bytes_ready: 0 }
+    };
+    let slots: Vec<Slot> = partitions.into_iter().map(slot).collect();
+    if slots.is_empty() || wanted.max_records <= 0 {
+        return BTreeMap::new();
+    }
+    let mut round = Round { shares, key, wanted, may_read, slots, waiter: Waiter::new() };
+    match tokio::time::timeout(wanted.max_wait, round.wait()).await {
+        Ok(reply) => reply,
+        Err(_) => {
+            round.slots.iter_mut().for_each(|slot| slot.is_stale = true);
+            round.take()
+        }
+    }
+}
+
+impl<F: Fn(Uuid) -> bool> Round<'_, F> {
+    async fn wait(&mut self) -> BTreeMap<PartitionId, SharedRecords> {
+        loop {
+            self.register();
+            if self.has_enough() {
+                let reply = self.take();
+                if !reply.is_empty() || !self.shares.sessions.lock().has(self.key) {
+                    return reply;
+                }
+            }
+            for woken in self.waiter.woken().await {
+                self.slots[woken.index].is_stale = true;
+            }
+            // There may be news each time; the timeout has to get its turn.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Registers for the next news of the partitions that are about to be looked at.
+    fn register(&mut self) {
+        for (index, slot) in self.slots.iter_mut().enumerate().filter(|(_, slot)| slot.is_stale) {
+            let Ok(live) = &slot.live else { continue };
+            if live.check() == Err(ErrorCode::NONE) {
+                live.partition.waiters().deregister(&self.waiter);
+                slot.live = self.shares.live(live.key.clone(), false, self.may_read);
+            }
+            for waiters in slot.live.iter().flat_map(|live| [&live.waiters, live.partition.waiters()]) {
+                waiters.register(&self.waiter, index, waiters.mark());
+            }
+        }
+    }
+
+    /// Whether it is worth acquiring now, by the bytes that the fetch waits for.
+    fn has_enough(&mut self) -> bool {
+        let enough = self.wanted.min_bytes.min(self.wanted.max_bytes);
+        if enough <= 1 {
+            return true;
+        }
+        let view = self.shares.store.partitions.view();
+        for slot in self.slots.iter_mut().filter(|slot| slot.is_stale) {
+            let live = slot.live.as_ref().ok().filter(|live| live.check().is_ok());
+            slot.bytes_ready =
+                live.map_or(enough, |live| live.bytes_ready(enough, view.group_config(&self.key.0)));
+            slot.is_stale = false;
+        }
+        let has_enough = self.slots.iter().map(|slot| slot.bytes_ready).sum::<usize>() >= enough;
+        self.slots.iter_mut().for_each(|slot| slot.is_stale = has_enough);
+        has_enough
+    }
+
+    /// Acquires what there is where there was news.
+    fn take(&mut self) -> BTreeMap<PartitionId, SharedRecords> {
+        let mut reply = BTreeMap::new();
+        if !self.shares.sessions.lock().has(self.key) {
+            return reply;
+        }
+        let view = self.shares.store.partitions.view();
+        let config = view.group_config(&self.key.0);
+        let (member, is_exact) = (self.key.1.clone(), self.wanted.is_exact);
+        let mut lot = Lot { member, room: self.wanted.max_records.into(), is_exact, acquired: Vec::new() };
+        let mut room = Room { bytes_max: self.wanted.max_bytes, taken: 0 };
+        for slot in self.slots.iter_mut().filter(|slot| slot.is_stale) {
+            slot.is_stale = false;
+            let taken = slot.live.as_ref().map_err(|error| *error).and_then(|live| {
+                live.check()?;
+                // What is taken away while a fetch waits is taken away.
+                if !(self.may_read)(slot.partition.0) {
+                    return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+                }
+                let is_full = lot.room <= 0 || (room.taken > 0 && room.taken >= room.bytes_max);
+                if is_full { Ok(Default::default()) } else { live.take(&mut lot, &mut room, config) }
+            });
+            let (error, records) =
+                taken.map_or_else(|error| (error, Default::default()), |it| (ErrorCode::NONE, it));
+            if error.is_error() || !lot.acquired.is_empty() {
+                let acquired = std::mem::take(&mut lot.acquired);
+                reply
+                    .insert(slot.partition, SharedRecords { error, records, acquired, ..Default::default() });
+            }
+        }
+        reply
+    }
+}
+
+impl<F> Drop for Round<'_, F> {
+    fn drop(&mut self) {
+        for live in self.slots.iter().filter_map(|slot| slot.live.as_ref().ok()) {
+            live.waiters.deregister(&self.waiter);
+            live.partition.waiters().deregister(&self.waiter);
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! A share partition: which records of one partition are with which member of one group (KIP-932). It decides and does no I/O.
+//!
+//! A record is available, locked for a member, settling, or done with. Invariants: only an available record is handed out; what a member says
+//! of a record counts once it is written, and until then the record is nobody else's and its lock doesn't run out; a write that fails gives the
+//! record back to the member. What happens without a member's word (a lock runs out, a record is none for consumers) counts at once and is
+//! written afterwards: if that is lost, a record is delivered once more than its count says, and nothing else.
+use crate::share::progress::{Delivery, Fate, Progress};
+use crate::share::spans::{Span, Spans};
+use controller::config::GroupConfig;
+use kafka_wire::ErrorCode;
+use std::sync::Arc;
+
+/// What a member says of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// There is no record at this offset.
+    Gap,
+    Accept,
+    Release,
+    Reject,
+    /// It is still at work on it.
+    Renew,
+}
+
+/// Records that a member has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AcquiredRecords {
+    /// The first offset.
+    pub first: i64,
+    /// The last offset.
+    pub last: i64,
+    /// How often they were delivered, this time included.
+    pub delivery_count: i16,
+}
+
+/// What one fetch takes.
+#[derive(Debug)]
+pub(crate) struct Lot {
+    pub(crate) member: Arc<str>,
+    /// How many more records it wants.
+    pub(crate) room: i64,
+    /// Whether it takes no more than that, even if a batch has to be divided.
+    pub(crate) is_exact: bool,
+    /// What it has got of the partition.
+    pub(crate) acquired: Vec<AcquiredRecords>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Lock {
+    member: Arc<str>,
+    until_ms: u64,
+    count: i16,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Slot {
+    /// Available again, or done with.
+    Resting(Delivery),
+    Locked(Lock),
+    /// Its member has spoken; `is_sent` once that is in the write under way.
+    Settling {
+        lock: Lock,
+        fate: Fate,
+        is_sent: bool,
+    },
+}
+
+/// How often a record was delivered, if it is available.
+fn available(slot: Option<&Slot>) -> Option<i16> {
+    match slot {
+        None => Some(0),
+        Some(Slot::Resting(delivery)) if !delivery.is_done() => Some(delivery.count),
+        Some(_) => None,
+    }
+}
+
+/// The fate of a record that comes back after so many deliveries.
+fn returned(count: i16, config: &GroupConfig) -> Fate {
+    if i32::from(count) >= config.share_delivery_count_limit { Fate::Archived } else { Fate::Available }
+}
+
+/// The records in flight.
+#[derive(Debug)]
+pub(crate) struct SharePartition {
+    start: i64,
+    /// Offsets from the start on that are not in here were never delivered.
+    slots: Spans<Slot>,
+    /// What counts already and is in no write yet.
+    unwritten: Progress,
+    /// The start that is known to be written.
+    written_start: i64,
+}
+
+impl SharePartition {
+    /// Goes on where the written progress ends.
+    pub(crate) fn new(progress: &Progress) -> SharePartition {
+        let Progress { start, deliveries } = progress;
+        let mut slots = Spans::default();
+        deliveries.iter().for_each(|span| slots.set(span.with(Slot::Resting(span.value))));
+        let mut partition =
+            SharePartition { start: *start, slots, unwritten: Progress::at(*start), written_start: *start };
+        partition.advance();
+        partition
+    }
+
+    /// The start that is known to be written.
+    pub(crate) fn written_start(&self) -> i64 {
+        self.written_start
+    }
+
+    /// The first offset that can be handed out; none while as many records are in flight as may be.
+    pub(crate) fn next_offset(&self, config: &GroupConfig) -> Option<i64> {
+        let mut next = self.start;
+        for span in self.slots.iter() {
+            if span.first > next || available(Some(&span.value)).is_some() {
+                return Some(next);
+            }
+            next = span.last + 1;
+        }
+        (next < self.window_end(config)).then_some(next)
+    }
+
+    /// Where the offsets end that may be in flight.
+    fn window_end(&self, config: &GroupConfig) -> i64 {
+        let end = self.slots.iter().next_back().map_or(self.start, |span| span.last + 1);
+        end.max(self.start.saturating_add(i64::from(config.share_partition_max_record_locks)))
+    }
+
+    /// Locks the available records of the batch from `first` to `last` for a member, as far as he may have them. False if the lot is to get no
+    /// more of this partition.
+    pub(crate) fn acquire(
+        &mut self,
+        (first, last): (i64, i64),
+        lot: &mut Lot,
+        config: &GroupConfig,
+        now_ms: u64,
+    ) -> bool {
+        let window_end = self.window_end(config);
+        let is_welcome = lot.room > 0 && first.max(self.start) < window_end;
+        if !is_welcome {
+            return false;
+        }
+        for span in self.slots.cover(first.max(self.start), last) {
+            let Some(count) = available(span.value.as_ref()) else { continue };
+            if returned(count, config) == Fate::Archived {
+                // The limit was lowered since.
+                self.rest(span.with(Delivery { fate: Fate::Archived, count }));
+                self.advance();
+                continue;
+            }
+            let careful = careful_lot(span.offsets(), count, config);
+            let mut most = careful.unwrap_or(span.offsets());
+            if lot.is_exact {
+                most = most.min(lot.room).min(window_end - span.first);
+            }
+            if most <= 0 || (careful.is_some() && !lot.acquired.is_empty()) {
+                return false;
+            }
+            self.lock(
+                Span { first: span.first, last: span.first + most - 1, value: count + 1 },
+                lot,
+                until(now_ms, config),
+            );
+            if careful.is_some() || most < span.offsets() {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn lock(&mut self, span: Span<i16>, lot: &mut Lot, until_ms: u64) {
+        let Span { first, last, value: count } = span;
+        self.slots.set(span.with(Slot::Locked(Lock { member: lot.member.clone(), until_ms, count })));
+        lot.room -= span.offsets();
+        match lot.acquired.last_mut() {
+            Some(before) if before.last + 1 == first && before.delivery_count == count => before.last = last,
+            _ => lot.acquired.push(AcquiredRecords { first, last, delivery_count: count }),
+        }
+    }
+
+    /// Is done with the available offsets from `first` to `last`: they are compacted away, aborted, or markers.
+    pub(crate) fn pass_over(&mut self, first: i64, last: i64) {
+        for span in self.slots.cover(first.max(self.start), last) {
+            if let Some(count) = available(span.value.as_ref()) {
+                self.rest(span.with(Delivery { fate: Fate::Archived, count }));
+            }
+        }
+        self.advance();
+    }
+
+    /// The log begins at `offset` now: what lay before is done with, whoever has it.
+    pub(crate) fn follow_log_start(&mut self, offset: i64) {
+        self.start = self.start.max(offset);
+        self.slots.cut_before(self.start);
+        self.advance();
+    }
+
+    /// Takes what a member says of records, all of it or nothing. Whether it counts only after a write.
+    ///
+    /// # Errors
+    /// 121 if one of the records is not locked for him.
+    pub(crate) fn acknowledge(
+        &mut self,
+        member: &str,
+        verdicts: &[Span<Verdict>],
+        config: &GroupConfig,
+        now_ms: u64,
+    ) -> Result<bool, ErrorCode> {
+        let mut changes = Vec::new();
+        for verdict in verdicts {
+            // Records before the start may have left the log while he had them.
+            for span in self.slots.cover(verdict.first.max(self.start), verdict.last) {
+                let lock = match &span.value {
+                    Some(Slot::Locked(lock)) if *lock.member == *member => lock.clone(),
+                    _ => return Err(ErrorCode::INVALID_RECORD_STATE),
+                };
+                let fate = match verdict.value {
+                    Verdict::Accept => Fate::Acknowledged,
+                    Verdict::Gap | Verdict::Reject => Fate::Archived,
+                    Verdict::Release => returned(lock.count, config),
+                    Verdict::Renew => {
+                        changes
+                            .push(span.with(Slot::Locked(Lock { until_ms: until(now_ms, config), ..lock })));
+                        continue;
+                    }
+                };
+                changes.push(span.with(Slot::Settling { lock, fate, is_sent: false }));
+            }
+        }
+        // Who accepts a record that he had long ago hears of success: that must hold after a crash too.
+        let relies_on_start =
+            verdicts.iter().any(|verdict| verdict.first < self.start) && self.written_start < self.start;
+        let settles = changes.iter().any(|change| matches!(change.value, Slot::Settling { .. }));
+        changes.into_iter().for_each(|change| self.slots.set(change));
+        Ok(settles || relies_on_start)
+    }
+
+    /// Takes back the records whose locks have run out; whether there were any.
+    pub(crate) fn expire(&mut self, now_ms: u64, config: &GroupConfig) -> bool {
+        self.take_back(|lock| lock.until_ms <= now_ms, config)
+    }
+
+    /// Takes back the records of a member that has gone; whether there were any.
+    pub(crate) fn release(&mut self, member: &str, config: &GroupConfig) -> bool {
+        self.take_back(|lock| *lock.member == *member, config)
+    }
+
+    fn take_back(&mut self, is_meant: impl Fn(&Lock) -> bool, config: &GroupConfig) -> bool {
+        let meant = self.slots.iter().filter_map(|span| match &span.value {
+            Slot::Locked(lock) if is_meant(lock) => {
+                Some(span.with(Delivery { fate: returned(lock.count, config), count: lock.count }))
+            }
+            _ => None,
+        });
+        let meant: Vec<_> = meant.collect();
+        meant.iter().for_each(|span| self.rest(*span));
+        self.advance();
+        !meant.is_empty()
+    }
+
+    /// When the next lock runs out.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        let ends = self.slots.iter().filter_map(|span| match &span.value {
+            Slot::Locked(lock) => Some(lock.until_ms),
+            _ => None,
+        });
+        ends.min()
+    }
+
+    /// Whether something counts already that is in no write yet.
+    pub(crate) fn has_unwritten(&self) -> bool {
+        self.start > self.written_start || self.unwritten.deliveries.iter().next().is_some()
+    }
+
+    /// What is to be written next, if anything is. Its outcome goes to [`SharePartition::written`] before this is asked again.
+    pub(crate) fn next_write(&mut self) -> Option<Progress> {
+        let mut start = self.start;
+        for span in self.slots.iter() {
+            let is_done = match &span.value {
+                Slot::Resting(delivery) => delivery.is_done(),
+                Slot::Locked(_) => false,
+                Slot::Settling { fate, .. } => *fate != Fate::Available,
+            };
+            if span.first > start || !is_done {
+                break;
+            }
+            start = span.last + 1;
+        }
+        let mut write = Progress::at(start);
+        write.merge(&std::mem::replace(&mut self.unwritten, Progress::at(self.start)));
+        let settles = self.slots.change(|span| {
+            let Slot::Settling { lock, fate, .. } = &span.value else { return None };
+            write.note(span.with(Delivery { fate: *fate, count: lock.count }));
+            Some(Slot::Settling { lock: lock.clone(), fate: *fate, is_sent: true })
+        });
+        let is_news = settles || start > self.written_start || write.deliveries.iter().next().is_some();
+        is_news.then_some(write)
+    }
+
+    /// Takes the outcome of a write.
+    pub(crate) fn written(&mut self, write: &Progress, is_written: bool) {
+        self.slots.change(|span| match &span.value {
+            Slot::Settling { lock, fate, is_sent: true } if is_written => {
+                Some(Slot::Resting(Delivery { fate: *fate, count: lock.count }))
+            }
+            Slot::Settling { lock, is_sent: true, .. } => Some(Slot::Locked(lock.clone())),
+            _ => None,
+        });
+        if is_written {
+            self.written_start = self.written_start.max(write.start);
+            return self.advance();
+        }
+        for span in self.slots.iter() {
+            if let Slot::Resting(delivery) = span.value {
+                self.unwritten.note(span.with(delivery));
+            }
+        }
+    }
+
+    fn rest(&mut self, span: Span<Delivery>) {
+        self.slots.set(span.with(Slot::Resting(span.value)));
+        self.unwritten.note(span);
+    }
+
+    /// Moves the start behind the records that are done with.
+    fn advance(&mut self) {
+        for span in self.slots.iter() {
+            if span.first > self.start || !matches!(span.value, Slot::Resting(done) if done.is_done()) {
+                break;
+            }
+            self.start = span.last + 1;
+        }
+        self.slots.cut_before(self.start);
+        self.unwritten.merge(&Progress::at(self.start));
+    }
+}
+
+fn until(now_ms: u64, config: &GroupConfig) -> u64 {
+    now_ms + u64::from(config.share_record_lock_duration_ms.unsigned_abs())
+}
+
+/// How many of `offsets` records go into one lot if they have come back so often that one of them may be what their consumers die of: ever
+/// fewer, and for its last try each is alone, so that the good ones are not given up with it. None for records that are under no suspicion.
+fn careful_lot(offsets: i64, count: i16, config: &GroupConfig) -> Option<i64> {
+    let (count, limit) = (i32::from(count), config.share_delivery_count_limit);
+    let suspect_from = ((limit + 1) / 2).max(2);
+    (count >= suspect_from).then(|| match count + 1 >= limit {
+        true => 1,
+        false => (offsets >> (count - suspect_from + 1)).max(1),
+    })
+}

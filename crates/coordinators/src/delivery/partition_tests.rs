@@ -1,0 +1,315 @@
+//! Tests of the share partition by itself: single rules, and its promises under any order of events.
+use super::partition::{AcquiredRecords, Lot, SharePartition, Verdict};
+use crate::share::progress::Progress;
+use crate::share::spans::Span;
+use controller::config::{BrokerConfig, GroupConfig};
+use kafka_wire::ErrorCode;
+use proptest::prelude::*;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+/// The log of the tests has batches of so many records.
+const BATCH: i64 = 8;
+const LOCK_MS: u64 = 30_000;
+
+static DEFAULTS: LazyLock<GroupConfig> = LazyLock::new(|| BrokerConfig::default().group_defaults);
+
+/// A share partition with what is written of it.
+struct Bench {
+    partition: SharePartition,
+    stored: Progress,
+    config: GroupConfig,
+    log_end: i64,
+    now_ms: u64,
+}
+
+impl Bench {
+    fn new(log_end: i64) -> Bench {
+        let stored = Progress::at(0);
+        Bench {
+            partition: SharePartition::new(&stored),
+            stored,
+            config: DEFAULTS.clone(),
+            log_end,
+            now_ms: 0,
+        }
+    }
+
+    /// What a member gets: first offset, last offset, count of deliveries.
+    fn fetch(&mut self, member: &str, room: i64, is_exact: bool) -> Vec<(i64, i64, i16)> {
+        let mut lot = Lot { member: member.into(), room, is_exact, acquired: Vec::new() };
+        while let Some(next) = self.partition.next_offset(&self.config).filter(|next| *next < self.log_end) {
+            let first = next - next % BATCH;
+            if !self.partition.acquire((first, first + BATCH - 1), &mut lot, &self.config, self.now_ms) {
+                break;
+            }
+        }
+        let shown = |AcquiredRecords { first, last, delivery_count }| (first, last, delivery_count);
+        lot.acquired.into_iter().map(shown).collect()
+    }
+
+    fn say(&mut self, member: &str, first: i64, last: i64, value: Verdict) -> Result<bool, ErrorCode> {
+        self.partition.acknowledge(member, &[Span { first, last, value }], &self.config, self.now_ms)
+    }
+
+    fn write(&mut self) {
+        if let Some(write) = self.partition.next_write() {
+            self.stored.merge(&write);
+            self.partition.written(&write, true);
+        }
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.now_ms += ms;
+        self.partition.expire(self.now_ms, &self.config);
+    }
+}
+
+#[test]
+fn members_get_whole_batches_unless_they_want_no_more_than_they_ask_for() {
+    let mut bench = Bench::new(32);
+    assert_eq!(bench.fetch("a", 9, false), [(0, 15, 1)]);
+    assert_eq!(bench.fetch("b", 3, true), [(16, 18, 1)]);
+    assert_eq!(bench.fetch("c", 1, false), [(19, 23, 1)]);
+}
+
+#[test]
+fn each_verdict_has_its_consequence_once_it_is_written() {
+    let mut bench = Bench::new(8);
+    bench.fetch("a", 8, false);
+    for (first, verdict) in
+        [(0, Verdict::Accept), (2, Verdict::Release), (4, Verdict::Reject), (6, Verdict::Gap)]
+    {
+        assert_eq!(bench.say("a", first, first + 1, verdict), Ok(true));
+    }
+    bench.wait(LOCK_MS);
+    assert_eq!(bench.fetch("b", 8, false), [], "no lock runs out while its record settles");
+    bench.write();
+    assert_eq!((bench.stored.start, bench.stored.done_count()), (2, 4));
+    assert_eq!(bench.fetch("b", 8, false), [(2, 3, 2)]);
+}
+
+#[test]
+fn a_member_speaks_only_of_his_own_records_and_of_all_or_none() {
+    let mut bench = Bench::new(16);
+    bench.fetch("a", 8, false);
+    bench.fetch("b", 8, false);
+    for (first, last) in [(8, 8), (0, 8), (16, i64::MAX - 1)] {
+        assert_eq!(bench.say("a", first, last, Verdict::Accept), Err(ErrorCode::INVALID_RECORD_STATE));
+    }
+    assert_eq!(bench.partition.next_write(), None);
+}
+
+#[test]
+fn a_renewed_lock_lasts_longer() {
+    let mut bench = Bench::new(8);
+    bench.fetch("a", 8, false);
+    bench.wait(LOCK_MS - 1);
+    assert_eq!(bench.say("a", 0, 3, Verdict::Renew), Ok(false));
+    bench.wait(1);
+    assert_eq!(bench.partition.deadline(), Some(2 * LOCK_MS - 1));
+    assert_eq!(bench.fetch("b", 8, false), [(4, 7, 2)]);
+}
+
+#[test]
+fn a_write_that_fails_leaves_the_records_with_their_member() {
+    let mut bench = Bench::new(8);
+    bench.fetch("a", 8, false);
+    bench.say("a", 0, 7, Verdict::Accept).unwrap();
+    let write = bench.partition.next_write().unwrap();
+    bench.partition.written(&write, false);
+    assert_eq!(bench.fetch("b", 8, false), []);
+    assert_eq!(bench.say("a", 0, 7, Verdict::Release), Ok(true));
+}
+
+#[test]
+fn a_record_that_kills_its_consumers_is_given_up_alone() {
+    let mut bench = Bench::new(8);
+    let (mut accepted, mut tries) = (Vec::new(), 0);
+    while let [(first, last, count)] = bench.fetch("a", 500, false)[..] {
+        if (first..=last).contains(&5) {
+            tries += 1;
+            assert_eq!(count, tries);
+            bench.wait(LOCK_MS);
+        } else {
+            bench.say("a", first, last, Verdict::Accept).unwrap();
+            accepted.extend(first..=last);
+        }
+        bench.write();
+    }
+    assert_eq!((accepted, tries, bench.stored.start), (vec![0, 1, 2, 3, 4, 6, 7], 5, 8));
+}
+
+#[test]
+fn no_more_records_are_in_flight_than_the_group_allows() {
+    let mut bench = Bench::new(64);
+    bench.config.share_partition_max_record_locks = 20;
+    assert_eq!(bench.fetch("a", 500, true), [(0, 19, 1)]);
+    bench.say("a", 1, 19, Verdict::Accept).unwrap();
+    bench.write();
+    assert_eq!(bench.fetch("b", 500, false), [], "the oldest record holds the others up");
+    bench.partition.release("a", &bench.config);
+    assert_eq!(bench.fetch("b", 500, false), [(0, 0, 2)]);
+}
+
+#[test]
+fn what_is_not_in_the_log_is_passed_over() {
+    let mut bench = Bench::new(1 << 50);
+    bench.fetch("a", 8, false);
+    bench.partition.pass_over(4, (1 << 40) - 1);
+    bench.partition.follow_log_start(6);
+    assert_eq!(bench.say("a", 0, 7, Verdict::Accept), Ok(true));
+    bench.write();
+    assert_eq!(bench.stored, Progress::at(1 << 40));
+}
+
+#[derive(Clone, Debug)]
+enum Event {
+    Fetch {
+        member: usize,
+        room: i64,
+        is_exact: bool,
+    },
+    /// A member speaks of some of the records that he has ever got.
+    Say {
+        member: usize,
+        which: usize,
+        count: i64,
+        verdict: Verdict,
+    },
+    BeginWrite,
+    /// A write ends: it is confirmed, or not; and then it may still arrive, at any later time.
+    EndWrite {
+        is_confirmed: bool,
+    },
+    LateWrite,
+    Wait(u64),
+    Leave(usize),
+    Crash,
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    let verdict = prop_oneof![
+        3 => Just(Verdict::Accept), 2 => Just(Verdict::Release), 1 => Just(Verdict::Reject), 1 => Just(Verdict::Renew)
+    ];
+    prop_oneof![
+        5 => (0..3usize, 1..12i64, any::<bool>()).prop_map(|(member, room, is_exact)| Event::Fetch { member, room, is_exact }),
+        8 => (0..3usize, 0..12usize, 1..5i64, verdict)
+            .prop_map(|(member, which, count, verdict)| Event::Say { member, which, count, verdict }),
+        4 => Just(Event::BeginWrite),
+        4 => prop::bool::weighted(0.7).prop_map(|is_confirmed| Event::EndWrite { is_confirmed }),
+        1 => Just(Event::LateWrite),
+        2 => (0..LOCK_MS).prop_map(Event::Wait),
+        1 => (0..3usize).prop_map(Event::Leave),
+        1 => Just(Event::Crash),
+    ]
+}
+
+/// What the members have seen and said.
+#[derive(Default)]
+struct Witness {
+    got: [Vec<i64>; 3],
+    /// Who has a record, and until when.
+    holders: BTreeMap<i64, (usize, u64)>,
+    deliveries: BTreeMap<i64, i32>,
+    /// Records that somebody accepted or rejected, whether he was answered or not.
+    spoken: BTreeSet<i64>,
+    /// Those that wait for the next write, that are in the one under way, and that were confirmed.
+    waiting: Vec<i64>,
+    sent: Vec<i64>,
+    confirmed: BTreeSet<i64>,
+}
+
+impl Witness {
+    fn fetch(&mut self, bench: &mut Bench, member: usize, room: i64, is_exact: bool) -> Vec<i64> {
+        let lot = bench.fetch(&member.to_string(), room, is_exact);
+        let offsets: Vec<i64> = lot.iter().flat_map(|(first, last, _)| *first..=*last).collect();
+        assert!(!is_exact || offsets.len() as i64 <= room);
+        for offset in &offsets {
+            assert!(!self.confirmed.contains(offset), "{offset} is delivered after it was done with");
+            let before = self.holders.insert(*offset, (member, bench.now_ms + LOCK_MS));
+            assert!(before.is_none_or(|(_, until)| until <= bench.now_ms), "{offset} is with two members");
+            *self.deliveries.entry(*offset).or_default() += 1;
+        }
+        self.got[member].extend(&offsets);
+        offsets
+    }
+
+    fn say(&mut self, bench: &mut Bench, member: usize, first: i64, last: i64, verdict: Verdict) {
+        let Ok(needs_write) = bench.say(&member.to_string(), first, last, verdict) else { return };
+        let offsets = first..=last;
+        match verdict {
+            Verdict::Release => self.holders.retain(|offset, _| !offsets.contains(offset)),
+            Verdict::Renew => {
+                self.holders.extend(offsets.map(|offset| (offset, (member, bench.now_ms + LOCK_MS))))
+            }
+            _ if needs_write => {
+                self.spoken.extend(offsets.clone());
+                self.waiting.extend(offsets);
+            }
+            _ => self.confirmed.extend(offsets),
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_record_is_lost_or_delivered_after_it_was_accepted(events in prop::collection::vec(event(), 0..150)) {
+        let (mut bench, mut witness) = (Bench::new(6 * BATCH), Witness::default());
+        bench.config.share_partition_max_record_locks = 20;
+        let (mut under_way, mut late) = (None, Vec::new());
+        for event in events {
+            match event {
+                Event::Fetch { member, room, is_exact } => drop(witness.fetch(&mut bench, member, room, is_exact)),
+                Event::Say { member, which, count, verdict } => {
+                    if let Some(first) = witness.got[member].iter().rev().nth(which).copied() {
+                        witness.say(&mut bench, member, first, first + count - 1, verdict);
+                    }
+                }
+                Event::BeginWrite if under_way.is_none() => {
+                    under_way = bench.partition.next_write();
+                    witness.sent = std::mem::take(&mut witness.waiting);
+                    if under_way.is_none() {
+                        witness.confirmed.extend(witness.sent.drain(..));
+                    }
+                }
+                Event::BeginWrite => {}
+                Event::EndWrite { is_confirmed } => {
+                    let Some(write) = under_way.take() else { continue };
+                    bench.partition.written(&write, is_confirmed);
+                    if is_confirmed {
+                        bench.stored.merge(&write);
+                        witness.confirmed.extend(&witness.sent);
+                    }
+                    late.push(write);
+                }
+                Event::LateWrite => late.pop().iter().for_each(|write| bench.stored.merge(write)),
+                Event::Wait(ms) => bench.wait(ms),
+                Event::Leave(member) => {
+                    bench.partition.release(&member.to_string(), &bench.config);
+                    witness.holders.retain(|_, (holder, _)| *holder != member);
+                }
+                Event::Crash => {
+                    late.extend(under_way.take());
+                    bench.partition = SharePartition::new(&bench.stored);
+                    witness.holders.clear();
+                    witness.waiting.clear();
+                }
+            }
+        }
+        bench.partition = SharePartition::new(&bench.stored);
+        witness.holders.clear();
+        while let offsets @ [_, ..] = &witness.fetch(&mut bench, 0, 500, false)[..] {
+            offsets.iter().for_each(|offset| witness.say(&mut bench, 0, *offset, *offset, Verdict::Accept));
+            bench.write();
+        }
+        bench.write();
+        prop_assert_eq!(&bench.stored, &Progress::at(bench.log_end));
+        for offset in 0..bench.log_end {
+            let is_given_up = witness.deliveries.get(&offset) >= Some(&bench.config.share_delivery_count_limit);
+            prop_assert!(witness.spoken.contains(&offset) || is_given_up, "{} is lost", offset);
+        }
+    }
+}

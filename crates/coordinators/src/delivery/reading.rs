@@ -1,0 +1,183 @@
+//! How a share partition reads the log for a member.
+//!
+//! Invariants: a member gets whole batches, and only those of which he has acquired a record. Markers, what compaction has removed, and under
+//! `read_committed` aborted records are passed over and reach nobody.
+use super::live::Live;
+use super::partition::{Lot, SharePartition};
+use broker::{FetchPartition, Isolation, TopicKey};
+use broker::{PartitionRead, Portion, Reader};
+use controller::config::GroupConfig;
+use kafka_wire::ErrorCode;
+use kafka_wire::Records;
+use log::{Batch, BatchHeader};
+use std::collections::BTreeSet;
+
+/// The fewest and the most bytes of one read. Between them it is as large as the wanted records are likely to be.
+const READ_BYTES: (usize, usize) = (16 << 10, 1 << 20);
+/// How often one look at a partition reads; a long stretch of aborted records must not hold up a thread.
+const READS_MAX: usize = 16;
+
+/// The bytes of a response.
+pub(super) struct Room {
+    pub(super) bytes_max: usize,
+    pub(super) taken: usize,
+}
+
+impl Room {
+    /// Whether a batch fits. The first always does, or a large one would stop its partition for ever.
+    fn has(&self, size: usize) -> bool {
+        self.taken == 0 || self.taken + size <= self.bytes_max
+    }
+}
+
+/// Tells the batches of aborted transactions, from a read's first batch on.
+struct Aborted {
+    /// Producer and first offset of those that have not begun, the last first.
+    coming: Vec<(i64, i64)>,
+    open: BTreeSet<i64>,
+}
+
+impl Aborted {
+    fn new(mut coming: Vec<(i64, i64)>) -> Aborted {
+        coming.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
+        Aborted { coming, open: BTreeSet::new() }
+    }
+
+    /// Whether the next batch is none for consumers.
+    fn hides(&mut self, header: &BatchHeader) -> bool {
+        while let Some((producer, _)) = self.coming.pop_if(|(_, first)| *first <= header.last_offset()) {
+            self.open.insert(producer);
+        }
+        if header.is_control() {
+            self.open.remove(&header.producer_id);
+            return true;
+        }
+        header.is_transactional() && self.open.contains(&header.producer_id)
+    }
+}
+
+impl Live {
+    /// Acquires records for a lot; the batches that hold them.
+    ///
+    /// # Errors
+    /// Why the log cannot be read, if nothing was acquired before that.
+    pub(super) fn take(
+        &self,
+        lot: &mut Lot,
+        room: &mut Room,
+        config: &GroupConfig,
+    ) -> Result<Records, ErrorCode> {
+        let mut inner = self.inner.lock();
+        let (record_bytes, wanted) = (inner.record_bytes, lot.room);
+        let Some(share) = inner.ready() else { return Ok(Records::EMPTY) };
+        let (deadline, mut records) = (share.deadline(), Records::EMPTY);
+        let mut goes_on = true;
+        for _ in 0..READS_MAX {
+            let likely = record_bytes.saturating_mul(usize::try_from(lot.room).unwrap_or(0));
+            let read = match self.read_next(share, likely.clamp(READ_BYTES.0, READ_BYTES.1), config) {
+                Err(error) if records.is_empty() => return Err(error),
+                read => read.unwrap_or_default(),
+            };
+            goes_on = read.is_some_and(|read| self.share_out(share, read, (lot, room), &mut records, config));
+            if !goes_on {
+                break;
+            }
+        }
+        // The task has to learn of a lock that ends first. What was passed over is written now, unless an acknowledgement is to come.
+        if share.deadline() != deadline || (records.is_empty() && share.has_unwritten()) {
+            self.kick.notify_one();
+        }
+        if goes_on {
+            self.waiters.changed();
+        }
+        if let Ok(taken @ 1..) = usize::try_from(wanted - lot.room) {
+            inner.record_bytes = records.len() / taken + 1;
+            self.partition.traffic().gave(records.len());
+        }
+        Ok(records)
+    }
+
+    /// How many bytes there are to be had, as far as `enough` of them.
+    pub(super) fn bytes_ready(&self, enough: usize, config: &GroupConfig) -> usize {
+        let mut inner = self.inner.lock();
+        let Some(share) = inner.ready() else { return 0 };
+        match self.read_next(share, enough, config) {
+            Ok(None) => 0,
+            Ok(Some((_, read))) if read.next_offset.is_some_and(|next| next >= read.until) => {
+                read.records.len()
+            }
+            // There is more behind it, or an error to be told.
+            _ => enough,
+        }
+    }
+
+    /// Reads from the first available record on: its offset, and what the log has there. None if that is nothing.
+    fn read_next(
+        &self,
+        share: &mut SharePartition,
+        max_bytes: usize,
+        config: &GroupConfig,
+    ) -> Result<Option<(i64, PartitionRead)>, ErrorCode> {
+        share.follow_log_start(self.partition.log().log_start_offset());
+        let Some(fetch_offset) = share.next_offset(config) else { return Ok(None) };
+        let request = FetchPartition {
+            topic: TopicKey::Id(self.key.partition.0),
+            partition: self.key.partition.1,
+            current_leader_epoch: -1,
+            fetch_offset,
+            last_fetched_epoch: -1,
+            log_start_offset: -1,
+            max_bytes: i32::MAX,
+        };
+        let isolation = match &*config.share_isolation_level {
+            "read_committed" => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        };
+        let reader = Reader::Consumer { isolation, allows_follower: false, rack: Default::default() };
+        let portion = Portion { max_bytes, at_least_one: true, takes_files: false };
+        match self.partition.read(&request, &reader, portion, false) {
+            Ok(read) => Ok((!read.records.is_empty()).then_some((fetch_offset, read))),
+            // The group starts behind the log's end, or the log's start has just moved, which wakes whoever waits.
+            Err(ErrorCode::OFFSET_OUT_OF_RANGE) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Goes through the batches that were read from `next` on; whether the lot wants more than these.
+    fn share_out(
+        &self,
+        share: &mut SharePartition,
+        (mut next, read): (i64, PartitionRead),
+        (lot, room): (&mut Lot, &mut Room),
+        records: &mut Records,
+        config: &GroupConfig,
+    ) -> bool {
+        let (bytes, now_ms) = (read.records.to_bytes(), self.now_ms());
+        let (mut aborted, mut position) = (Aborted::new(read.aborted), 0);
+        // The last batch may be cut off; it is the first of the next read.
+        for batch in Batch::iter(bytes.clone()).map_while(Result::ok) {
+            let header = batch.header();
+            let whole = bytes.slice(position..position + batch.size());
+            position += batch.size();
+            share.pass_over(next, header.base_offset - 1);
+            next = header.next_offset();
+            if aborted.hides(header) || header.record_count == 0 {
+                share.pass_over(header.base_offset, header.last_offset());
+                continue;
+            }
+            if !room.has(whole.len()) {
+                return false;
+            }
+            let before = lot.room;
+            let goes_on = share.acquire((header.base_offset, header.last_offset()), lot, config, now_ms);
+            if lot.room < before {
+                room.taken += whole.len();
+                records.push(whole);
+            }
+            if !goes_on || lot.room <= 0 {
+                return false;
+            }
+        }
+        position > 0
+    }
+}

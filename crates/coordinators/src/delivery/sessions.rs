@@ -1,0 +1,103 @@
+//! Share sessions: which partitions a member fetches from at this node, so that a request names only what changes.
+//!
+//! Invariants: there are at most `group.share.max.share.sessions`; each has no more partitions than the cluster, and a few that this node may not
+//! have heard of yet; a session belongs to the connection that opened it.
+use crate::share::PartitionId;
+use controller::ClusterView;
+use kafka_wire::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The epoch of a request that opens a session, and of one that closes it.
+pub(super) const OPENING: i32 = 0;
+pub(super) const CLOSING: i32 = -1;
+
+/// How many partitions a session may have beyond those of the cluster.
+const UNKNOWN_PARTITIONS_MAX: usize = 1_000;
+
+/// A group and one of its members.
+pub(super) type SessionKey = (Arc<str>, Arc<str>);
+
+struct Session {
+    connection: u64,
+    /// That of the next request.
+    epoch: i32,
+    partitions: BTreeSet<PartitionId>,
+}
+
+/// The sessions of this node.
+#[derive(Default)]
+pub(super) struct Sessions(BTreeMap<SessionKey, Session>);
+
+impl Sessions {
+    /// Opens a session without partitions, in the place of the member's former one.
+    ///
+    /// # Errors
+    /// 133 if there is no room.
+    pub(super) fn open(
+        &mut self,
+        key: &SessionKey,
+        connection: u64,
+        view: &ClusterView,
+    ) -> Result<(), ErrorCode> {
+        let most = view.broker_config.share.sessions_max.unsigned_abs() as usize;
+        if self.0.len() >= most && !self.0.contains_key(key) {
+            return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
+        }
+        self.0.insert(key.clone(), Session { connection, epoch: 1, partitions: BTreeSet::new() });
+        Ok(())
+    }
+
+    /// Takes the next request of a session, or its last.
+    ///
+    /// # Errors
+    /// 122 if there is no session, 123 if the request is not the next.
+    pub(super) fn advance(&mut self, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
+        let session = self.0.get_mut(key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
+        match epoch {
+            CLOSING => drop(self.0.remove(key)),
+            _ if epoch == session.epoch => session.epoch = epoch.checked_add(1).unwrap_or(1),
+            _ => return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH),
+        }
+        Ok(())
+    }
+
+    /// Adds and removes partitions; all that the session has now, each with whether it is new.
+    ///
+    /// # Errors
+    /// 133 if they are too many; then the session has none.
+    pub(super) fn change(
+        &mut self,
+        key: &SessionKey,
+        named: impl Iterator<Item = PartitionId>,
+        forgotten: &[PartitionId],
+        view: &ClusterView,
+    ) -> Result<Vec<(PartitionId, bool)>, ErrorCode> {
+        let Some(Session { partitions, .. }) = self.0.get_mut(key) else { return Ok(Vec::new()) };
+        let added: BTreeSet<PartitionId> = named.filter(|partition| partitions.insert(*partition)).collect();
+        for partition in forgotten {
+            partitions.remove(partition);
+        }
+        let known = || view.topics.values().map(|topic| topic.partitions.len()).sum::<usize>();
+        if !added.is_empty() && partitions.len() > known() + UNKNOWN_PARTITIONS_MAX {
+            partitions.clear();
+            return Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED);
+        }
+        Ok(partitions.iter().map(|partition| (*partition, added.contains(partition))).collect())
+    }
+
+    /// Whether a member has a session.
+    pub(super) fn has(&self, key: &SessionKey) -> bool {
+        self.0.contains_key(key)
+    }
+
+    /// Ends the sessions of a connection; whose they were.
+    pub(super) fn disconnect(&mut self, connection: u64) -> Vec<SessionKey> {
+        let mut ended = Vec::new();
+        self.0.retain(|key, session| {
+            ended.extend((session.connection == connection).then(|| key.clone()));
+            session.connection != connection
+        });
+        ended
+    }
+}

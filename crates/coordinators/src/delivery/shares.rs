@@ -1,0 +1,339 @@
+//! What the door asks about the records of share groups: ShareFetch, ShareAcknowledge, and the requests of other nodes about their state.
+//!
+//! Invariants: a group has one share partition for each partition that this node leads; an acknowledgement is answered once it is written;
+//! whatever is locked for a member comes back when his session ends, be it by a request or with its connection.
+use super::fetch::{self, ShareFetch};
+use super::live::{Live, Settled};
+use super::partition::{AcquiredRecords, Verdict};
+use super::sessions::{CLOSING, OPENING, SessionKey, Sessions};
+use crate::share::PartitionId;
+use crate::share::calls::{Orders, Outcomes, StateRequest};
+use crate::share::records::ShareKey;
+use crate::share::spans::Span;
+use crate::share::store::Store;
+use base::Mutex;
+use broker::Partition;
+use broker::Source;
+use broker::TopicKey;
+use controller::config::GroupConfig;
+use kafka_wire::ErrorCode;
+use kafka_wire::Records;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use uuid::Uuid;
+
+/// What a member says of the offsets from `first` to `last`, in Kafka's numbers: one for all of them, or one for each.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acknowledgement {
+    /// The first offset.
+    pub first: i64,
+    /// The last offset.
+    pub last: i64,
+    /// 0 no record, 1 accept, 2 release, 3 reject, 4 renew.
+    pub types: Vec<i8>,
+}
+
+/// What ShareFetch and ShareAcknowledge have in common.
+#[derive(Clone, Debug)]
+pub struct ShareRequest {
+    /// The group.
+    pub group: Arc<str>,
+    /// The member.
+    pub member: Arc<str>,
+    /// 0 opens the session, -1 closes it, others count its requests.
+    pub epoch: i32,
+    /// Whether locks may be renewed.
+    pub is_renewal: bool,
+    /// The partitions that it names, with what it says of their records in the order of the offsets.
+    pub partitions: BTreeMap<PartitionId, Vec<Acknowledgement>>,
+}
+
+/// What is answered of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SharedRecords {
+    /// Why nothing could be fetched.
+    pub error: ErrorCode,
+    /// Why the acknowledgements don't count.
+    pub acknowledge_error: ErrorCode,
+    /// The batches that hold the acquired records; they may hold others, too.
+    pub records: Records,
+    /// What is locked for the member now.
+    pub acquired: Vec<AcquiredRecords>,
+}
+
+/// The answer to a request.
+type Reply = BTreeMap<PartitionId, SharedRecords>;
+
+/// A client's connection. The sessions that were opened over it end when this is dropped.
+pub struct ShareConnection {
+    shares: Weak<Shares>,
+    number: u64,
+}
+
+impl Drop for ShareConnection {
+    fn drop(&mut self) {
+        let Some(shares) = self.shares.upgrade() else { return };
+        let ended = shares.sessions.lock().disconnect(self.number);
+        ended.iter().for_each(|key| shares.release(key));
+    }
+}
+
+/// The share partitions and sessions of this node.
+pub struct Shares {
+    pub(crate) store: Arc<Store>,
+    /// None once the node has stopped.
+    lives: Mutex<Option<BTreeMap<ShareKey, Arc<Live>>>>,
+    pub(super) sessions: Mutex<Sessions>,
+    connections: AtomicU64,
+}
+
+impl Shares {
+    pub(crate) fn new(store: Arc<Store>) -> Arc<Shares> {
+        let (lives, sessions) = (Mutex::new(Some(BTreeMap::new())), Mutex::default());
+        Arc::new(Shares { store, lives, sessions, connections: AtomicU64::new(0) })
+    }
+
+    /// Ends everything: whoever waits is told to look for another node.
+    pub(crate) fn close(&self) {
+        let lives = self.lives.lock().take().unwrap_or_default();
+        lives.values().for_each(|live| live.end(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+        self.store.shards.close();
+    }
+
+    /// What a connection has to keep for as long as it lasts, if it fetches for share groups.
+    pub fn connect(self: &Arc<Self>) -> ShareConnection {
+        ShareConnection {
+            shares: Arc::downgrade(self),
+            number: self.connections.fetch_add(1, Ordering::Relaxed),
+        }
+    }
+
+    /// The broker that keeps the state of `GROUP:TOPIC_ID:PARTITION` (FindCoordinator); the first call creates `__share_group_state`.
+    ///
+    /// # Errors
+    /// 42 for a key of another form, 15 while there is none.
+    pub async fn find(&self, key: &str) -> Result<i32, ErrorCode> {
+        let parsed = || {
+            let mut parts = key.rsplitn(3, ':');
+            let (index, topic) = (parts.next()?.parse().ok()?, log::id::parse_id(parts.next()?)?);
+            Some(ShareKey { group: parts.next()?.into(), partition: (topic, index) })
+        };
+        self.store.shards.find(&parsed().ok_or(ErrorCode::INVALID_REQUEST)?.text()).await
+    }
+
+    /// Answers a request about the state that this node coordinates.
+    pub async fn serve<R: StateRequest>(&self, request: R) -> R::Response {
+        let Orders { group, orders } = request.orders();
+        let (mut outcomes, mut sound) = (Vec::new(), Vec::new());
+        for (partition, order) in orders {
+            match order {
+                Some(order) => sound.push((partition, order)),
+                None => outcomes.push((partition, Err(ErrorCode::INVALID_REQUEST))),
+            }
+        }
+        let served = self.store.serve(&group, &sound).await;
+        outcomes.extend(sound.iter().map(|(partition, _)| *partition).zip(served));
+        R::response(Outcomes(outcomes))
+    }
+
+    /// ShareAcknowledge. `may_read` says which topics are open to the client.
+    ///
+    /// # Errors
+    /// 122 and 123 of the session.
+    pub async fn acknowledge(
+        &self,
+        request: ShareRequest,
+        may_read: impl Fn(Uuid) -> bool,
+    ) -> Result<Reply, ErrorCode> {
+        let key = (request.group.clone(), request.member.clone());
+        if request.epoch == OPENING {
+            return Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH);
+        }
+        self.sessions.lock().advance(&key, request.epoch)?;
+        let begun = self.begin_acknowledging(&request, &may_read);
+        let named = request.partitions.keys().map(|partition| (*partition, SharedRecords::default()));
+        Ok(settle(begun, named.collect()).await)
+    }
+
+    /// ShareFetch: takes the acknowledgements, and acquires records of the session's partitions, waiting for them if need be.
+    ///
+    /// # Errors
+    /// 42 for acknowledgements that open a session; 122, 123 and 133 of the session.
+    pub async fn fetch(
+        self: &Arc<Self>,
+        connection: &ShareConnection,
+        request: ShareRequest,
+        wanted: ShareFetch,
+        may_read: impl Fn(Uuid) -> bool,
+    ) -> Result<Reply, ErrorCode> {
+        let key = (request.group.clone(), request.member.clone());
+        let partitions = match self.enter(&key, connection, &request, &wanted) {
+            Err(error @ ErrorCode::SHARE_SESSION_LIMIT_REACHED) => {
+                // The client asks again as soon as it is answered.
+                tokio::time::sleep(wanted.max_wait).await;
+                return Err(error);
+            }
+            entered => entered?,
+        };
+        let begun = self.begin_acknowledging(&request, &may_read);
+        let mut reply = fetch::fetch(self, &key, partitions, request.epoch, &wanted, &may_read).await;
+        if request.epoch == OPENING {
+            request.partitions.keys().for_each(|partition| _ = reply.entry(*partition).or_default());
+        }
+        Ok(settle(begun, reply).await)
+    }
+
+    /// Takes a fetch into its session; the partitions to be read, each with whether it is new there.
+    fn enter(
+        &self,
+        key: &SessionKey,
+        connection: &ShareConnection,
+        request: &ShareRequest,
+        wanted: &ShareFetch,
+    ) -> Result<Vec<(PartitionId, bool)>, ErrorCode> {
+        let view = self.store.partitions.view();
+        let mut sessions = self.sessions.lock();
+        match request.epoch {
+            OPENING if request.partitions.values().any(|said| !said.is_empty()) => {
+                Err(ErrorCode::INVALID_REQUEST)
+            }
+            OPENING => sessions.open(key, connection.number, &view),
+            epoch => sessions.advance(key, epoch),
+        }?;
+        sessions.change(key, request.partitions.keys().copied(), &wanted.forgotten, &view)
+    }
+
+    /// Takes the acknowledgements of a request, and then gives back what is left if it closes its session.
+    fn begin_acknowledging(
+        &self,
+        request: &ShareRequest,
+        may_read: &impl Fn(Uuid) -> bool,
+    ) -> Vec<Acknowledging> {
+        let view = self.store.partitions.view();
+        let begin = |partition: PartitionId, said: &[Acknowledgement]| {
+            let verdicts = verdicts(said, request.is_renewal, view.group_config(&request.group))?;
+            let led = self.led(partition, may_read)?;
+            let key = ShareKey { group: request.group.clone(), partition };
+            let live = self.lives.lock().as_ref().and_then(|lives| lives.get(&key).cloned());
+            // Locks don't outlive their leader.
+            let live = live.filter(|live| live.serves(&led)).ok_or(ErrorCode::INVALID_RECORD_STATE)?;
+            live.acknowledge(&request.member, &verdicts)
+        };
+        let speaking = request.partitions.iter().filter(|(_, said)| !said.is_empty());
+        let begun = speaking.map(|(partition, said)| (*partition, begin(*partition, said))).collect();
+        if request.epoch == CLOSING {
+            self.release(&(request.group.clone(), request.member.clone()));
+        }
+        begun
+    }
+
+    /// A partition that this node leads.
+    fn led(
+        &self,
+        (topic, index): PartitionId,
+        may_read: &impl Fn(Uuid) -> bool,
+    ) -> Result<Arc<Partition>, ErrorCode> {
+        if !may_read(topic) {
+            return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+        }
+        match self.store.partitions.source_for_client(&TopicKey::Id(topic), index)? {
+            Source::Partition(partition) => partition.check_leader(-1).map(|_| partition),
+            // Each reader sees other records of it, by the ACLs of the znodes, so there is nothing to be shared.
+            Source::Znodes(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
+        }
+    }
+
+    /// The share partition of a group, begun if there is none. One that there is reads its state again for a session that it `is_new` to.
+    pub(super) fn live(
+        self: &Arc<Self>,
+        key: ShareKey,
+        is_new: bool,
+        may_read: &impl Fn(Uuid) -> bool,
+    ) -> Result<Arc<Live>, ErrorCode> {
+        let partition = self.led(key.partition, may_read)?;
+        let mut lives = self.lives.lock();
+        let lives = lives.as_mut().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        if let Some(live) = lives.get(&key).filter(|live| live.serves(&partition)) {
+            if is_new {
+                live.doubt();
+            }
+            return Ok(live.clone());
+        }
+        let live = Live::new(key.clone(), partition, self.store.clone());
+        if let Some(former) = lives.insert(key, live.clone()) {
+            former.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let (shares, running) = (self.clone(), live.clone());
+        tokio::spawn(async move {
+            running.run().await;
+            if let Some(lives) = &mut *shares.lives.lock()
+                && lives.get(&running.key).is_some_and(|live| Arc::ptr_eq(live, &running))
+            {
+                lives.remove(&running.key);
+            }
+        });
+        Ok(live)
+    }
+
+    /// Takes back whatever is locked for a member.
+    fn release(&self, (group, member): &SessionKey) {
+        let key = |partition| ShareKey { group: group.clone(), partition };
+        let of_group = key((Uuid::nil(), i32::MIN))..=key((Uuid::max(), i32::MAX));
+        let lives = self.lives.lock();
+        let all = lives.iter().flat_map(|lives| lives.range(of_group.clone()));
+        let all: Vec<Arc<Live>> = all.map(|(_, live)| live.clone()).collect();
+        drop(lives);
+        all.iter().for_each(|live| live.release(member));
+    }
+}
+
+/// The acknowledgements of one partition, on their way.
+type Acknowledging = (PartitionId, Result<Option<Settled>, ErrorCode>);
+
+/// Waits for acknowledgements, and puts what came of them into the reply.
+async fn settle(begun: Vec<Acknowledging>, mut reply: Reply) -> Reply {
+    for (partition, begun) in begun {
+        let outcome = match begun {
+            Ok(Some(settled)) => settled.await.unwrap_or(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
+            other => other.map(drop),
+        };
+        reply.entry(partition).or_default().acknowledge_error = outcome.err().unwrap_or(ErrorCode::NONE);
+    }
+    reply
+}
+
+/// What acknowledgements say, as ranges of equal verdicts.
+///
+/// # Errors
+/// 42 unless they ascend without overlapping and have one type, or one for each offset; 121 for a renewal that the group doesn't allow.
+fn verdicts(
+    said: &[Acknowledgement],
+    is_renewal: bool,
+    config: &GroupConfig,
+) -> Result<Vec<Span<Verdict>>, ErrorCode> {
+    let mut verdicts: Vec<Span<Verdict>> = Vec::new();
+    for Acknowledgement { first, last, types } in said {
+        let free_from = verdicts.last().map_or(0, |before| before.last + 1);
+        let is_range = free_from <= *first && first <= last && *last < i64::MAX;
+        if !is_range || (types.len() != 1 && types.len() as i64 != last - first + 1) {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        let mut next = *first;
+        for same in types.chunk_by(i8::eq) {
+            let value = match same[0] {
+                0 => Verdict::Gap,
+                1 => Verdict::Accept,
+                2 => Verdict::Release,
+                3 => Verdict::Reject,
+                4 if is_renewal && config.share_renew_acknowledge_enable => Verdict::Renew,
+                4 if is_renewal => return Err(ErrorCode::INVALID_RECORD_STATE),
+                _ => return Err(ErrorCode::INVALID_REQUEST),
+            };
+            let last = if types.len() == 1 { *last } else { next + same.len() as i64 - 1 };
+            verdicts.push(Span { first: next, last, value });
+            next = last + 1;
+        }
+    }
+    Ok(verdicts)
+}

@@ -1,0 +1,123 @@
+//! Groups of the classic protocol, in which a member assigns: `group` is their state, `rebalance` their moves, and [`Classic`] puts them on a shard.
+//!
+//! Invariant: every reply that is owed has exactly one sender in `parked`. A sender that is dropped tells its client to look for the coordinator.
+mod group;
+mod member;
+mod rebalance;
+#[cfg(test)]
+mod tests;
+
+use super::api::{JoinReply, JoinRequest, SyncReply, SyncRequest};
+use super::entry::Entry;
+use super::records::GroupRecord;
+use crate::effects::Effects;
+use crate::machine::{Context, Event, Now};
+use group::Limits;
+use member::Ticket;
+use std::collections::HashMap;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+pub(super) use group::{CONSUMER_PROTOCOL_TYPE, Group, State, Then};
+pub(super) use member::Member;
+pub use member::Protocol;
+
+/// A classic group with the requests that wait for its rebalance.
+#[derive(Debug)]
+pub(crate) struct Classic {
+    pub(super) group: Group,
+    parked: HashMap<Ticket, Parked>,
+    tickets: u64,
+}
+
+#[derive(Debug)]
+enum Parked {
+    Join(oneshot::Sender<JoinReply>),
+    Sync(oneshot::Sender<SyncReply>),
+}
+
+impl Classic {
+    pub(super) fn new(group: Group) -> Classic {
+        Classic { group, parked: HashMap::new(), tickets: 0 }
+    }
+
+    /// JoinGroup; `fresh_id` is the id that a new member gets.
+    pub(super) fn join(
+        &mut self,
+        request: JoinRequest,
+        fresh_id: Arc<str>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> oneshot::Receiver<JoinReply> {
+        let (sender, reply) = oneshot::channel();
+        let ticket = self.park(Parked::Join(sender));
+        self.step(context, effects, |group, now, limits, moves| {
+            group.join(now, limits, request, fresh_id, ticket, moves);
+        });
+        reply
+    }
+
+    /// SyncGroup.
+    pub(super) fn sync(
+        &mut self,
+        request: SyncRequest,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> oneshot::Receiver<SyncReply> {
+        let (sender, reply) = oneshot::channel();
+        let ticket = self.park(Parked::Sync(sender));
+        self.step(context, effects, |group, _, _, moves| group.sync(request, ticket, moves));
+        reply
+    }
+
+    pub(super) fn handle(&mut self, event: Event<Then>, context: &Context<'_>, effects: &mut Effects<Entry>) {
+        self.step(context, effects, |group, now, limits, moves| match event {
+            Event::Loaded => group.loaded(now, limits, moves),
+            Event::Due => group.tick(now, limits, moves),
+            Event::Written(then, outcome) => group.written(now, limits, then, outcome, moves),
+            Event::Unloaded => group.unload(now, moves),
+        });
+    }
+
+    /// Makes a move, sends the replies that are due and hands on the records.
+    pub(super) fn step<T>(
+        &mut self,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+        make: impl FnOnce(&mut Group, Now, &Limits, &mut group::Effects) -> T,
+    ) -> T {
+        let settings = &context.view.broker_config.groups;
+        let limits = Limits {
+            max_size: usize::try_from(settings.max_size).unwrap_or(usize::MAX),
+            initial_delay_ms: settings.initial_rebalance_delay_ms,
+        };
+        let mut moves = group::Effects::default();
+        let made = make(&mut self.group, context.now, &limits, &mut moves);
+        // A client that is gone does not matter.
+        for (ticket, reply) in moves.joins {
+            if let Some(Parked::Join(sender)) = self.parked.remove(&ticket) {
+                let _gone = sender.send(reply);
+            }
+        }
+        for (ticket, reply) in moves.syncs {
+            if let Some(Parked::Sync(sender)) = self.parked.remove(&ticket) {
+                let _gone = sender.send(reply);
+            }
+        }
+        for write in moves.writes {
+            effects
+                .notes
+                .push(GroupRecord::Group { group_id: self.group.id.clone(), value: Some(write.value) });
+            if !matches!(write.then, Then::Nothing) {
+                effects.thens.push(write.then);
+            }
+        }
+        made
+    }
+
+    fn park(&mut self, parked: Parked) -> Ticket {
+        self.tickets += 1;
+        self.parked.insert(Ticket(self.tickets), parked);
+        Ticket(self.tickets)
+    }
+}

@@ -1,0 +1,238 @@
+//! A group changes between the classic and the consumer protocol while it runs, and the bytes that classic consumers exchange.
+//!
+//! Invariant: a change is one batch with the tombstones of the old kind and the records of the new one; members keep their ids and partitions.
+use super::TopicId;
+use super::group::{ConsumerGroup, assignable, classic};
+use super::record::{ConsumerRecord, Epoch, Profile, sort};
+use crate::groups::classic::{CONSUMER_PROTOCOL_TYPE, Group, Member, Protocol};
+use crate::groups::modern::{Change, Draft, Holding, Refusal, Target, TargetEpoch, Unit, by_key};
+use crate::groups::records::{GroupValue, MemberValue};
+use crate::machine::Context;
+use bytes::Bytes;
+use controller::ClusterView;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::consumer_group_records::{ClassicMemberMetadata, ClassicProtocol, Tagged};
+use kafka_wire::messages::consumer_protocol::ConsumerProtocolAssignmentTopicPartition as Assigned;
+use kafka_wire::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use kafka_wire::{Decoder, Field, Message, Str, encode_prefixed};
+use std::sync::Arc;
+
+/// Strategies that come with Kafka's clients. What they put beside an assignment is only their own memory of it.
+const STOCK_STRATEGIES: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
+/// Whether `group.consumer.migration.policy` allows `upgrade` or `downgrade`.
+fn is_allowed(direction: &str, view: &ClusterView) -> bool {
+    let policy = &view.broker_config.groups.consumer_migration_policy;
+    policy.eq_ignore_ascii_case(direction) || policy.eq_ignore_ascii_case("bidirectional")
+}
+
+impl Draft<'_, ConsumerGroup> {
+    /// Makes a new group the heir of a classic one with members.
+    pub(crate) fn upgrade(&mut self, group: &Group, view: &ClusterView) -> Result<(), Refusal> {
+        let refusal = |why: &str| {
+            let message =
+                format!("Cannot upgrade classic group {} to consumer group because {why}.", group.id);
+            Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+        };
+        if !is_allowed("upgrade", view) {
+            return Err(refusal("group.consumer.migration.policy forbids it"));
+        }
+        if !group.uses_consumer_protocol() {
+            return Err(refusal("its members do not use the consumer protocol"));
+        }
+        if group.members.len() > view.broker_config.groups.consumer_max_size.unsigned_abs() as usize {
+            return Err(refusal("it has more members than group.consumer.max.size allows"));
+        }
+        let epoch = group.generation;
+        for member in group.members.values() {
+            let (profile, target) = inherit(member, group.protocol.as_deref(), view).map_err(refusal)?;
+            let assigned = target.iter().map(|partition| (*partition, epoch)).collect();
+            let holding = Holding { epoch, previous_epoch: epoch, assigned, ..Holding::default() };
+            let id = Str::from(&*member.id);
+            self.write(ConsumerRecord::Member(id.clone(), Some(Arc::new(profile))));
+            self.write(Change::Target(id.clone(), Some(Arc::new(target))));
+            self.write(Change::Holding(id, Some(Arc::new(holding))));
+        }
+        self.write(ConsumerRecord::Epoch(Some(Epoch { epoch, metadata_hash: self.topics_hash(view) })));
+        self.write(Change::TargetEpoch(Some(TargetEpoch {
+            assignment_epoch: epoch,
+            assignment_timestamp: 0,
+        })));
+        Ok(())
+    }
+
+    /// Ends the group if all its members are classic ones, and returns the record of the classic group that they are then.
+    pub(crate) fn downgrade(&mut self, context: &Context<'_>) -> Option<GroupValue> {
+        let size_max = context.view.broker_config.groups.max_size.unsigned_abs() as usize;
+        let fits = self.index.classic_members == self.members.len() && self.members.len() <= size_max;
+        if !fits || !is_allowed("downgrade", context.view) {
+            return None;
+        }
+        let strategy = self.common_strategy()?;
+        let member =
+            |(id, profile): (&Str, &Arc<Profile>)| self.bequeath(id, profile, strategy, context.view);
+        let mut members: Vec<MemberValue> = self.members.iter().map(member).collect::<Option<_>>()?;
+        let leader = members.first().map(|member| member.member_id.clone());
+        if !self.is_settled() {
+            members.push(reason_to_rebalance());
+        }
+        let value = GroupValue {
+            protocol_type: Arc::from(CONSUMER_PROTOCOL_TYPE),
+            generation: self.assignments.epoch(),
+            protocol: Some(Arc::from(strategy.as_str())),
+            leader,
+            state_since: context.now.wall,
+            members,
+        };
+        self.write_all(self.tombstones());
+        Some(value)
+    }
+}
+
+/// A classic group's record cannot say that a rebalance is due. A member whose session ends at once brings it about, also on the next coordinator.
+fn reason_to_rebalance() -> MemberValue {
+    MemberValue {
+        member_id: Arc::from("(the consumer protocol)"),
+        instance_id: None,
+        client_id: Arc::default(),
+        client_host: Arc::default(),
+        rebalance_timeout_ms: 1,
+        session_timeout_ms: 1,
+        subscription: encode_prefixed(&ConsumerProtocolSubscription::default(), 0).unwrap_or_default(),
+        assignment: Bytes::new(),
+    }
+}
+
+impl ConsumerGroup {
+    /// Of the first member's strategies the first that all classic members have.
+    pub(super) fn common_strategy(&self) -> Option<&Str> {
+        let own = &classic(self.members.values().next()?)?.supported_protocols;
+        own.iter().map(|protocol| &protocol.name).find(|name| self.is_common(name))
+    }
+
+    /// A classic member as its own kind of group stores it.
+    fn bequeath(
+        &self,
+        id: &Str,
+        profile: &Profile,
+        strategy: &Str,
+        view: &ClusterView,
+    ) -> Option<MemberValue> {
+        let classic = classic(profile)?;
+        let protocol = classic.supported_protocols.iter().find(|protocol| protocol.name == *strategy)?;
+        Some(MemberValue {
+            member_id: Arc::from(id.as_str()),
+            instance_id: profile.instance_id.as_deref().map(Arc::from),
+            client_id: Arc::from(profile.client_id.as_str()),
+            client_host: Arc::from(profile.client_host.as_str()),
+            rebalance_timeout_ms: profile.rebalance_timeout_ms,
+            session_timeout_ms: classic.session_timeout_ms,
+            subscription: protocol.metadata.clone(),
+            assignment: assignment_bytes(
+                self.assignments.holding(id).assigned.keys(),
+                &protocol.metadata,
+                view,
+            ),
+        })
+    }
+}
+
+/// A member of a classic group as one of a consumer group, with its partitions; or why it can't be that.
+fn inherit(
+    member: &Member,
+    strategy: Option<&str>,
+    view: &ClusterView,
+) -> Result<(Profile, Target<TopicId>), &'static str> {
+    const MALFORMED: &str = "the embedded consumer protocol is malformed";
+    // Before the first rebalance has ended, no strategy is chosen.
+    let chosen = member.protocols.iter().find(|protocol| Some(&*protocol.name) == strategy);
+    let protocol = chosen.or(member.protocols.first()).ok_or(MALFORMED)?;
+    let subscription = read_subscription(&protocol.metadata).ok_or(MALFORMED)?;
+    let partitions = if member.assignment.is_empty() {
+        // In the middle of a rebalance a cooperative member goes on with what it had.
+        named_partitions(subscription.owned_partitions.iter().map(|it| (&it.topic, &it.partitions)), view)
+    } else {
+        let assignment: ConsumerProtocolAssignment = read(&member.assignment).ok_or(MALFORMED)?;
+        if assignment.user_data.is_some_and(|data| !data.is_empty())
+            && !STOCK_STRATEGIES.contains(&&*protocol.name)
+        {
+            return Err("an unsupported custom assignor is in use; switch to a built-in assignor first");
+        }
+        named_partitions(assignment.assigned_partitions.iter().map(|it| (&it.topic, &it.partitions)), view)
+    };
+    let profile = Profile {
+        instance_id: member.instance_id.as_deref().map(Str::from),
+        client_id: Str::from(&*member.client_id),
+        client_host: Str::from(&*member.client_host),
+        rebalance_timeout_ms: member.rebalance_timeout_ms,
+        ..classic_profile(&subscription, member.session_timeout_ms, &member.protocols)
+    };
+    Ok((profile, partitions))
+}
+
+/// What a classic member's strategies say of it. Their metadata is in memory of its own already.
+pub(super) fn classic_profile(
+    subscription: &ConsumerProtocolSubscription,
+    session_timeout_ms: i32,
+    protocols: &[Protocol],
+) -> Profile {
+    let stored =
+        |it: &Protocol| ClassicProtocol { name: Str::from(&*it.name), metadata: it.metadata.clone() };
+    let classic = ClassicMemberMetadata {
+        session_timeout_ms,
+        supported_protocols: protocols.iter().map(stored).collect(),
+    };
+    let mut subscribed_topic_names = subscription.topics.clone();
+    sort(&mut subscribed_topic_names);
+    Profile {
+        rack_id: subscription.rack_id.clone().filter(|rack| !rack.is_empty()),
+        subscribed_topic_names,
+        subscribed_topic_regex: Some(Str::default()),
+        classic_member_metadata: Tagged(Some(classic)),
+        ..Profile::default()
+    }
+}
+
+pub(super) fn read_subscription(metadata: &Bytes) -> Option<ConsumerProtocolSubscription> {
+    read(metadata)
+}
+
+/// Reads a message of classic consumers. Later versions only add to the end.
+fn read<M: Message>(bytes: &Bytes) -> Option<M> {
+    let mut decoder = Decoder::new(bytes.clone());
+    let version = i16::read(&mut decoder, false).ok()?;
+    M::decode(&mut decoder, version.min(M::VERSIONS.max)).ok()
+}
+
+/// Those of the partitions of named topics that exist.
+pub(super) fn named_partitions<'a>(
+    topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>,
+    view: &ClusterView,
+) -> Target<TopicId> {
+    let known = topics.filter_map(|(name, indexes)| Some((assignable(view, name)?, indexes)));
+    let of = |(topic, indexes): (&controller::view::TopicView, &Vec<i32>)| {
+        indexes
+            .iter()
+            .filter(|index| topic.partition(**index).is_some())
+            .map(|index| (topic.id, *index))
+            .collect::<Vec<_>>()
+    };
+    known.flat_map(of).collect()
+}
+
+/// Sorted partitions as SyncGroup carries them, in the version of the member's subscription.
+pub(super) fn assignment_bytes<'a>(
+    partitions: impl Iterator<Item = &'a Unit<TopicId>>,
+    subscription: &[u8],
+    view: &ClusterView,
+) -> Bytes {
+    let named =
+        |(id, partitions)| Some(Assigned { topic: Str::from(&**view.topic_names.get(&id)?), partitions });
+    let assignment = ConsumerProtocolAssignment {
+        assigned_partitions: by_key(partitions).filter_map(named).collect(),
+        user_data: None,
+    };
+    let version = subscription.first_chunk().map_or(0, |version| i16::from_be_bytes(*version));
+    encode_prefixed(&assignment, version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max))
+        .expect("the version exists, and names of topics are short")
+}

@@ -1,0 +1,318 @@
+//! The group coordinator: carries requests to the entry of their group.
+//!
+//! Invariants: a request is answered only after the records that it caused are committed; strings and blobs that are kept
+//! beyond a request are copies, so that no network frame stays in memory for a group's sake.
+use super::api::{
+    CommitRequest, DescribedGroup, FetchedOffset, HeartbeatRequest, JoinReply, JoinRequest, LeaveReply,
+    Leaver, ListedGroup, OffsetFetchRequest, SyncReply, SyncRequest,
+};
+use super::classic::State;
+use super::entry::Entry;
+use super::members::Reply;
+use crate::effects::Effects;
+use crate::internal_topics::InternalTopics;
+use crate::machine::Context;
+use crate::shard::{Errands, Shard, Sweep};
+use crate::shards::Shards;
+use crate::share::Store;
+use base::{Counter, World};
+use broker::Partition;
+use broker::Partitions;
+use bytes::Bytes;
+use kafka_wire::ErrorCode;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use controller::view::OFFSETS_TOPIC;
+
+/// The group coordinator of this node.
+pub struct Groups {
+    pub(super) world: World,
+    pub(super) partitions: Arc<Partitions>,
+    pub(super) shards: Shards<Entry>,
+    pub(super) share_store: Arc<Store>,
+    /// Committed offsets that were found beyond the end of their partition.
+    pub(super) beyond_log_end: Counter,
+}
+
+impl Groups {
+    pub(crate) fn new(
+        world: World,
+        partitions: Arc<Partitions>,
+        topics: Arc<dyn InternalTopics>,
+        share_store: Arc<Store>,
+    ) -> Arc<Groups> {
+        let store = share_store.clone();
+        let errands: Errands<Entry> =
+            Arc::new(move |shard, id, chores| Box::pin(super::share::tend(shard, store.clone(), id, chores)));
+        let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
+        Arc::new(Groups { world, partitions, shards, share_store, beyond_log_end: Counter::default() })
+    }
+
+    /// This node leads a partition of `__consumer_offsets`: its groups are loaded in the background.
+    pub(crate) fn lead(&self, partition: Arc<Partition>) {
+        tokio::spawn(self.install(partition).run());
+    }
+
+    /// Puts a shard that is still to be loaded in the place of the partition's former one.
+    pub(crate) fn install(&self, partition: Arc<Partition>) -> Arc<Shard<Entry>> {
+        let shard = self.shards.install(partition);
+        // Topics may have been deleted while nobody led this partition. A later topic of the name must not be read from there on.
+        let forget: Sweep<Entry> = Arc::new(|entry, context, effects| {
+            let view = context.view;
+            entry.forget_topics(
+                |topic| view.topic(topic).is_none() && !view.unreadable.contains(topic),
+                effects,
+            );
+        });
+        shard.sweep(&forget);
+        shard
+    }
+
+    /// This node does not lead the partition any more.
+    pub(crate) fn resign(&self, index: i32) {
+        self.shards.resign(index);
+    }
+
+    /// Ends the coordinator: everybody who waits is told to look for another one.
+    pub(crate) fn close(&self) {
+        self.shards.close();
+    }
+
+    /// The partition of `__consumer_offsets` that a group belongs to.
+    pub fn partition_of(&self, group_id: &str) -> i32 {
+        self.shards.partition_of(group_id)
+    }
+
+    /// The broker that coordinates a group (FindCoordinator); the first call creates `__consumer_offsets`.
+    ///
+    /// # Errors
+    /// 15 while there is none.
+    pub async fn find(&self, group_id: &str) -> Result<i32, ErrorCode> {
+        self.shards.find(group_id).await
+    }
+
+    /// JoinGroup: answered when the rebalance is through, or at once where none is needed.
+    pub async fn join(&self, request: JoinRequest) -> JoinReply {
+        let asked_as = request.member_id.clone();
+        self.try_join(request).await.unwrap_or_else(|error| JoinReply::refused(asked_as, error))
+    }
+
+    async fn try_join(&self, mut request: JoinRequest) -> Result<JoinReply, ErrorCode> {
+        let group_id = named(&request.group_id)?.clone();
+        for protocol in &mut request.protocols {
+            protocol.metadata = Bytes::copy_from_slice(&protocol.metadata);
+        }
+        let checked = self.shards.step(&group_id, |entry, context, effects| {
+            let groups = &context.view.broker_config.groups;
+            let allowed = groups.min_session_timeout_ms..=groups.max_session_timeout_ms;
+            if !allowed.contains(&request.session_timeout_ms) {
+                return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
+            }
+            entry.make_way_for_classic(effects);
+            Ok(())
+        });
+        checked?.at_once()?;
+        let fresh_id = self.fresh_member_id(&request);
+        self.reply(&group_id, |entry, context, effects| entry.join(request, fresh_id, context, effects)).await
+    }
+
+    /// Has a group decide about a JoinGroup or a SyncGroup, and waits for the reply.
+    async fn reply<T>(
+        &self,
+        group_id: &Arc<str>,
+        decide: impl FnOnce(&mut Entry, &Context<'_>, &mut Effects<Entry>) -> Result<Reply<T>, ErrorCode>,
+    ) -> Result<T, ErrorCode> {
+        let mut is_decided = false;
+        let answer = self.shards.step(group_id, |entry, context, effects| {
+            decide(entry, context, effects).inspect(|reply| is_decided = matches!(reply, Reply::Decided(_)))
+        })?;
+        match if is_decided { answer.committed().await?? } else { answer.at_once()? } {
+            Reply::Decided(reply) => Ok(reply),
+            Reply::Parked(reply) => reply.await.map_err(|_| ErrorCode::NOT_COORDINATOR),
+        }
+    }
+
+    /// The id of a new member: its instance or client id and a random part, as Kafka makes it.
+    fn fresh_member_id(&self, request: &JoinRequest) -> Arc<str> {
+        let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
+        let name = request.instance_id.as_ref().unwrap_or(&request.client_id);
+        Arc::from(format!("{name}-{unique}"))
+    }
+
+    /// SyncGroup: answered when the leader's assignment is committed. A member that comes while the groups are being loaded has to join again:
+    /// its rebalance is forgotten, and Java's consumers give up at COORDINATOR_LOAD_IN_PROGRESS here.
+    pub async fn sync(&self, request: SyncRequest) -> SyncReply {
+        match self.try_sync(request).await {
+            Ok(reply) => reply,
+            Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => {
+                SyncReply::refused(ErrorCode::REBALANCE_IN_PROGRESS)
+            }
+            Err(error) => SyncReply::refused(error),
+        }
+    }
+
+    async fn try_sync(&self, mut request: SyncRequest) -> Result<SyncReply, ErrorCode> {
+        let group_id = named(&request.group_id)?.clone();
+        for (_, assignment) in &mut request.assignments {
+            *assignment = Bytes::copy_from_slice(assignment);
+        }
+        self.reply(&group_id, |entry, context, effects| entry.sync(request, context, effects)).await
+    }
+
+    /// Heartbeat. While the groups are being loaded every member is taken to be alive.
+    pub fn heartbeat(&self, request: &HeartbeatRequest) -> ErrorCode {
+        let beaten = named(&request.group_id).and_then(|group_id| {
+            self.shards.step(group_id, |entry, context, _| entry.heartbeat(request, context))
+        });
+        match beaten {
+            Ok(answer) => answer.at_once(),
+            Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => ErrorCode::NONE,
+            Err(error) => error,
+        }
+    }
+
+    /// LeaveGroup of one or more members.
+    pub async fn leave(&self, group_id: Arc<str>, leavers: Vec<Leaver>) -> LeaveReply {
+        let left = async {
+            self.shards
+                .ask(named(&group_id)?, |entry, context, effects| entry.leave(leavers, context, effects))
+                .await
+        };
+        match left.await {
+            Ok(members) => LeaveReply { error: ErrorCode::NONE, members },
+            Err(error) => LeaveReply { error, members: Vec::new() },
+        }
+    }
+
+    /// OffsetCommit: a result for each offset, in order.
+    pub async fn commit(&self, request: CommitRequest) -> Vec<ErrorCode> {
+        let (group_id, count) = (request.group_id.clone(), request.offsets.len());
+        let committed =
+            self.shards.ask(&group_id, |entry, context, effects| entry.commit(request, context, effects));
+        committed.await.unwrap_or_else(|error| vec![error; count])
+    }
+
+    /// One group of OffsetFetch: its offsets, those that were asked for in the order of the request.
+    ///
+    /// # Errors
+    /// 16 and 14 for the whole group.
+    pub async fn fetch_offsets(&self, request: OffsetFetchRequest) -> Result<Vec<FetchedOffset>, ErrorCode> {
+        self.fetch_offsets_as(None, request).await
+    }
+
+    /// The same for somebody who may name his member id and epoch (v9 on).
+    ///
+    /// # Errors
+    /// Also 25 and 113 if those are not the group's.
+    pub async fn fetch_offsets_as(
+        &self,
+        member: Option<(&str, i32)>,
+        request: OffsetFetchRequest,
+    ) -> Result<Vec<FetchedOffset>, ErrorCode> {
+        let group_id = request.group_id.clone();
+        let fetched = self.shards.ask(&group_id, |entry, _, _| {
+            member.map_or(Ok(()), |(id, epoch)| entry.kind.admit_fetch(id, epoch))?;
+            Ok(entry.fetch_offsets(request))
+        });
+        match fetched.await {
+            // Java's consumers before 3.9 give up at 15 where offsets are fetched.
+            Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) => Err(ErrorCode::NOT_COORDINATOR),
+            fetched => fetched,
+        }
+    }
+
+    /// OffsetDelete: a result for each partition, in order.
+    ///
+    /// # Errors
+    /// 69 for an unknown group, 68 for one that is in use by something else than consumers, and the coordinator's own.
+    pub async fn delete_offsets(
+        &self,
+        group_id: Arc<str>,
+        partitions: Vec<(Arc<str>, i32)>,
+    ) -> Result<Vec<ErrorCode>, ErrorCode> {
+        self.shards
+            .ask(named(&group_id)?, |entry, _, effects| entry.delete_offsets(&partitions, effects))
+            .await
+    }
+
+    /// DescribeGroups.
+    pub fn describe(&self, group_ids: &[Arc<str>]) -> Vec<DescribedGroup> {
+        group_ids.iter().map(|id| self.describe_one(id)).collect()
+    }
+
+    fn describe_one(&self, group_id: &Arc<str>) -> DescribedGroup {
+        let described = self.shards.step(group_id, |entry, _, _| {
+            entry.check_exists(ErrorCode::GROUP_ID_NOT_FOUND)?;
+            entry.kind.describe()
+        });
+        described.and_then(|answer| answer.at_once()).unwrap_or_else(|error| DescribedGroup {
+            group_id: group_id.clone(),
+            error,
+            state: if error == ErrorCode::GROUP_ID_NOT_FOUND { State::Dead.name() } else { "" },
+            protocol_type: Arc::from(""),
+            protocol: Arc::from(""),
+            members: Vec::new(),
+        })
+    }
+
+    /// ListGroups: the groups that this node coordinates, of the given states and types (all if none are given). Names
+    /// are compared without regard to case.
+    ///
+    /// # Errors
+    /// 14 while any group is still being loaded.
+    pub fn list(&self, states: &[String], types: &[String]) -> Result<Vec<ListedGroup>, ErrorCode> {
+        let passes = |filter: &[String], own: &str| {
+            filter.is_empty() || filter.iter().any(|name| name.eq_ignore_ascii_case(own))
+        };
+        let mut listed = Vec::new();
+        self.shards.visit(|entry| listed.push(entry.kind.list(&entry.id)))?;
+        listed.retain(|group| passes(states, group.state) && passes(types, group.group_type));
+        listed.sort_by(|left, right| left.group_id.cmp(&right.group_id));
+        Ok(listed)
+    }
+
+    /// DeleteGroups: a result for each group, in order.
+    pub async fn delete(&self, group_ids: &[Arc<str>]) -> Vec<ErrorCode> {
+        let delete = |group_id| self.shards.step(group_id, |entry, _, effects| entry.delete(effects));
+        let mut started = Vec::with_capacity(group_ids.len());
+        for group_id in group_ids {
+            started.push(self.delete_share_states(group_id).await.and_then(|()| delete(group_id)));
+        }
+        let mut errors = Vec::with_capacity(started.len());
+        for answer in started {
+            let deleted = async { answer?.committed().await? };
+            errors.push(deleted.await.err().unwrap_or(ErrorCode::NONE));
+        }
+        errors
+    }
+
+    /// Removes the offsets of topics that were deleted.
+    pub(crate) fn topics_gone(&self, topics: &[Arc<str>]) {
+        let gone: HashSet<Arc<str>> = topics.iter().cloned().collect();
+        self.shards
+            .sweep(move |entry, _, effects| entry.forget_topics(|topic| gone.contains(topic), effects));
+    }
+
+    /// Looks for expired offsets at `offsets.retention.check.interval.ms`, until the future is dropped.
+    pub(crate) async fn expire_offsets(self: Arc<Groups>) {
+        loop {
+            let interval = self.partitions.view().broker_config.offsets.retention_check_interval_ms;
+            tokio::time::sleep(Duration::from_millis(interval.max(1).unsigned_abs())).await;
+            let groups = self.clone();
+            if let Err(error) = self.world.workers.blocking(move || groups.expire_now()).await {
+                tracing::error!(%error, "offset expiration failed");
+            }
+        }
+    }
+
+    pub(crate) fn expire_now(&self) {
+        self.shards.sweep(|entry, context, effects| entry.expire(context, effects));
+    }
+}
+
+/// Refuses the empty group id, which only offsets may have.
+fn named(group_id: &Arc<str>) -> Result<&Arc<str>, ErrorCode> {
+    if group_id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { Ok(group_id) }
+}

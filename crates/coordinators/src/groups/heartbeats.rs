@@ -1,0 +1,247 @@
+//! The requests of consumer groups and streams groups on their way to the entry of their group, which may have to change its kind for them.
+use super::consumer::{self, Beat, ConsumerGroup, Heartbeat, Matched};
+use super::coordinator::Groups;
+use super::entry::Entry;
+use super::kind::Kind;
+use super::modern::{Client, Draft, JOINING, Refusal};
+use super::records::GroupRecord;
+use super::streams::{self, StreamsGroup, StreamsReply};
+use crate::effects::Effects;
+use crate::machine::{Context, Machine};
+use controller::{ClusterLevel, ClusterView};
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, StreamsGroupHeartbeatRequest,
+    consumer_group_describe, streams_group_describe,
+};
+use std::sync::Arc;
+
+impl Groups {
+    /// ConsumerGroupHeartbeat. A member without an id is given one if it joins; `may_describe` says which topics its regular expression may match.
+    ///
+    /// # Errors
+    /// Why the member cannot be in the group, or not as it says; and the coordinator's own.
+    pub async fn consumer_heartbeat(
+        &self,
+        mut request: ConsumerGroupHeartbeatRequest,
+        client: Client<'_>,
+        may_describe: impl Fn(&str) -> bool,
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let view = self.partitions.view();
+        let exists = |kind: &Kind| matches!(kind, Kind::Consumer(_));
+        self.check_heartbeat("consumer", view.features.group_version, &view, &request.group_id, exists)?;
+        if request.member_id.is_empty() && request.member_epoch == JOINING {
+            request.member_id =
+                log::id::format_id(uuid::Uuid::from_bytes(self.world.random.bytes16())).into();
+        }
+        consumer::validate(&request, &view)?;
+        let group_id = Arc::from(&*request.group_id);
+        let mut matched = None;
+        loop {
+            let beat = Heartbeat { request: &request, client, matched: matched.as_ref() };
+            let beaten = self.shards.ask(&group_id, |entry, context, effects| {
+                Ok(entry.consumer_heartbeat(beat, context, effects))
+            });
+            match beaten.await?? {
+                Beat::Answered(response) => return Ok(response),
+                Beat::Unmatched(pattern) => {
+                    matched = Some(Matched::find(pattern, &self.partitions.view(), &may_describe).await?);
+                }
+            }
+        }
+    }
+
+    /// StreamsGroupHeartbeat.
+    ///
+    /// # Errors
+    /// Why the member cannot be in the group, or not as it says; and the coordinator's own.
+    pub async fn streams_heartbeat(
+        &self,
+        request: &StreamsGroupHeartbeatRequest,
+        client: Client<'_>,
+    ) -> Result<StreamsReply, Refusal> {
+        let view = self.partitions.view();
+        let exists = |kind: &Kind| matches!(kind, Kind::Streams(_));
+        self.check_heartbeat("streams", view.features.streams_version, &view, &request.group_id, exists)?;
+        streams::validate(request)?;
+        let group_id = Arc::from(&*request.group_id);
+        let beaten = self.shards.ask(&group_id, |entry, context, effects| {
+            Ok(entry.streams_heartbeat(request, client, context, effects))
+        });
+        beaten.await?
+    }
+
+    /// One group of ConsumerGroupDescribe, without its id.
+    ///
+    /// # Errors
+    /// 69 unless it is a consumer group, and the coordinator's own.
+    pub fn describe_consumer_group(
+        &self,
+        group_id: &str,
+    ) -> Result<consumer_group_describe::DescribedGroup, Refusal> {
+        let view = self.partitions.view();
+        check_offered("consumer", view.features.group_version, &view)?;
+        self.look_at(group_id, |entry, context| match &entry.kind {
+            Kind::Consumer(group) => Ok(group.describe(context)),
+            _ => Err(entry.is_no("consumer")),
+        })
+    }
+
+    /// One group of StreamsGroupDescribe, without its id.
+    ///
+    /// # Errors
+    /// 69 unless it is a streams group, and the coordinator's own.
+    pub fn describe_streams_group(
+        &self,
+        group_id: &str,
+    ) -> Result<streams_group_describe::DescribedGroup, Refusal> {
+        let view = self.partitions.view();
+        check_offered("streams", view.features.streams_version, &view)?;
+        self.look_at(group_id, |entry, context| match &mut entry.kind {
+            Kind::Streams(group) => Ok(group.describe(context.view)),
+            _ => Err(entry.is_no("streams")),
+        })
+    }
+
+    /// Checks that a member may use a protocol. Below cluster level 2 no group gets one of these protocols, and its members retry until
+    /// the upgrade is finished. A group that has it already keeps it: level 1 may be only an assumption about a node that is down.
+    fn check_heartbeat(
+        &self,
+        protocol: &str,
+        feature_level: i16,
+        view: &ClusterView,
+        group_id: &str,
+        exists: impl FnOnce(&Kind) -> bool,
+    ) -> Result<(), Refusal> {
+        let Err(reason) = view.level.require(ClusterLevel::TRANSACTIONS, "Consumer and streams groups")
+        else {
+            return check_offered(protocol, feature_level, view);
+        };
+        check_offered(protocol, 1, view)?;
+        match self.look_at(group_id, |entry, _| Ok(exists(&entry.kind)))? {
+            true => Ok(()),
+            false => Err(Refusal::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, reason)),
+        }
+    }
+
+    fn look_at<T>(
+        &self,
+        group_id: &str,
+        look: impl FnOnce(&mut Entry, &Context<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        if group_id.is_empty() {
+            return Err(ErrorCode::INVALID_GROUP_ID.into());
+        }
+        self.shards.step(&Arc::from(group_id), |entry, context, _| look(entry, context))?.at_once()
+    }
+}
+
+/// Refuses a protocol that the settings or the cluster's features have switched off.
+fn check_offered(protocol: &str, feature_level: i16, view: &ClusterView) -> Result<(), Refusal> {
+    let why = match view.broker_config.groups.rebalance_protocols.iter().any(|offered| offered == protocol) {
+        true if feature_level >= 1 => return Ok(()),
+        true if view.level < ClusterLevel::TRANSACTIONS => {
+            "it needs cluster level 2; finish the rolling upgrade"
+        }
+        true => "its feature is at level 0; raise it with kafka-features.sh",
+        false => "it is not listed in group.coordinator.rebalance.protocols",
+    };
+    Err(Refusal::new(
+        ErrorCode::UNSUPPORTED_VERSION,
+        format!("group.protocol={protocol} is disabled: {why}."),
+    ))
+}
+
+impl Entry {
+    /// Who joins a classic group makes it a consumer group.
+    pub(super) fn consumer_heartbeat(
+        &mut self,
+        beat: Heartbeat<'_>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> Result<Beat, Refusal> {
+        let classic = match &mut self.kind {
+            Kind::Consumer(group) => {
+                let mut draft = Draft::of(&mut **group);
+                let beaten = draft.heartbeat(beat, context)?;
+                if matches!(beaten, Beat::Answered(_)) {
+                    record_consumers(&self.id, draft, context, effects);
+                }
+                return Ok(beaten);
+            }
+            Kind::Classic(classic) if beat.request.member_epoch == JOINING => classic,
+            _ => return Err(self.is_no("consumer")),
+        };
+        let mut heir = ConsumerGroup::default();
+        let mut draft = Draft::of(&mut heir);
+        if !classic.group.members.is_empty() {
+            draft.upgrade(&classic.group, context.view)?;
+        }
+        let beaten = draft.heartbeat(beat, context)?;
+        if matches!(beaten, Beat::Answered(_)) {
+            classic.step(context, effects, |group, now, _, moves| group.send_back(now, moves));
+            self.record_classic_end(effects);
+            record_consumers(&self.id, draft, context, effects);
+        }
+        Ok(beaten)
+    }
+
+    /// Who joins a classic group without members makes it a streams group.
+    pub(super) fn streams_heartbeat(
+        &mut self,
+        request: &StreamsGroupHeartbeatRequest,
+        client: Client<'_>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> Result<StreamsReply, Refusal> {
+        let mut heir = StreamsGroup::default();
+        let (group, is_heir) = match &mut self.kind {
+            Kind::Streams(group) => (&mut **group, false),
+            Kind::Classic(classic) if request.member_epoch == JOINING && classic.group.members.is_empty() => {
+                (&mut heir, true)
+            }
+            _ => return Err(self.is_no("streams")),
+        };
+        let mut draft = Draft::of(group);
+        let reply = draft.heartbeat(request, client, context)?;
+        let records = draft.finish();
+        if is_heir {
+            self.record_classic_end(effects);
+        }
+        effects
+            .records
+            .extend(records.into_iter().map(|record| GroupRecord::Streams(self.id.clone(), record)));
+        Ok(reply)
+    }
+
+    fn record_classic_end(&self, effects: &mut Effects<Entry>) {
+        if self.is_founded {
+            self.record_end(effects);
+        }
+    }
+
+    fn is_no(&self, kind: &str) -> Refusal {
+        let message = match self.is_vacant() {
+            true => format!("Group {} not found.", self.id),
+            false => format!("Group {} is not a {kind} group.", self.id),
+        };
+        Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
+    }
+}
+
+/// Asks for the records of a consumer group's decision. If only classic members are left by it, they are a classic group again.
+pub(super) fn record_consumers(
+    group_id: &Arc<str>,
+    mut draft: Draft<'_, ConsumerGroup>,
+    context: &Context<'_>,
+    effects: &mut Effects<Entry>,
+) {
+    // A tick that wrote nothing must not try it: while appends fail, each try would bring the next tick at once.
+    let classic = if draft.is_blank() { None } else { draft.downgrade(context) };
+    effects
+        .records
+        .extend(draft.finish().into_iter().map(|record| GroupRecord::Consumer(group_id.clone(), record)));
+    effects
+        .records
+        .extend(classic.map(|value| GroupRecord::Group { group_id: group_id.clone(), value: Some(value) }));
+}

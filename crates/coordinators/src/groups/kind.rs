@@ -1,0 +1,235 @@
+//! The kinds of groups, and what all of them answer in their own way.
+use super::api::{CommitRequest, DescribedGroup, ListedGroup};
+use super::classic::{CONSUMER_PROTOCOL_TYPE, Classic, Group, State, Then};
+use super::consumer::{ConsumerGroup, ConsumerRecord};
+use super::entry::Entry;
+use super::heartbeats::record_consumers;
+use super::modern::{Draft, Recorded};
+use super::offsets::ExpiryBasis;
+use super::records::GroupRecord;
+use super::share::ShareGroup;
+use super::streams::{StreamsGroup, StreamsRecord};
+use crate::effects::Effects;
+use crate::machine::{Context, Event, Now};
+use kafka_wire::ErrorCode;
+use std::sync::Arc;
+
+/// The members of a group, by the protocol that they speak. A group that only has offsets is a classic one that nobody has joined.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "every entry begins as a classic group")]
+pub(crate) enum Kind {
+    Classic(Classic),
+    Share(Box<ShareGroup>),
+    Consumer(Box<ConsumerGroup>),
+    Streams(Box<StreamsGroup>),
+}
+
+impl Kind {
+    /// That of a group that nobody has joined.
+    pub(super) fn new(group_id: Arc<str>, now: Now) -> Kind {
+        Kind::Classic(Classic::new(Group::new(group_id, now)))
+    }
+
+    pub(super) fn handle(
+        &mut self,
+        id: &Arc<str>,
+        event: Event<Then>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) {
+        match (self, event) {
+            (Kind::Share(group), event) => group.handle(&event, context, effects),
+            (Kind::Classic(classic), event) => classic.handle(event, context, effects),
+            (Kind::Consumer(group), Event::Loaded | Event::Due) => {
+                let mut draft = Draft::of(&mut **group);
+                draft.tick(id, context);
+                record_consumers(id, draft, context, effects);
+            }
+            (Kind::Streams(group), event @ (Event::Loaded | Event::Due)) => {
+                if matches!(event, Event::Loaded) {
+                    group.loaded();
+                }
+                let mut draft = Draft::of(&mut **group);
+                draft.tick(id, context);
+                effects.records.extend(
+                    draft.finish().into_iter().map(|record| GroupRecord::Streams(id.clone(), record)),
+                );
+            }
+            (Kind::Consumer(_) | Kind::Streams(_), Event::Written(..) | Event::Unloaded) => {}
+        }
+    }
+
+    /// Takes in a record of a consumer group. A value makes the group one; a tombstone may be all that compaction has left of an earlier life.
+    pub(super) fn apply_consumer(&mut self, record: ConsumerRecord) {
+        if !matches!(self, Kind::Consumer(_)) && !record.is_tombstone() {
+            *self = Kind::Consumer(Box::default());
+        }
+        if let Kind::Consumer(group) = self {
+            group.apply(record);
+        }
+    }
+
+    /// The same for a streams group.
+    pub(super) fn apply_streams(&mut self, record: StreamsRecord) {
+        if !matches!(self, Kind::Streams(_)) && !record.is_tombstone() {
+            *self = Kind::Streams(Box::default());
+        }
+        if let Kind::Streams(group) = self {
+            group.apply(record);
+        }
+    }
+
+    /// The tombstones of the members' records.
+    pub(super) fn tombstones(&self, id: &Arc<str>) -> Vec<GroupRecord> {
+        match self {
+            Kind::Share(group) => group.tombstones(),
+            Kind::Classic(_) => vec![GroupRecord::Group { group_id: id.clone(), value: None }],
+            Kind::Consumer(group) => {
+                group.tombstones().into_iter().map(|it| GroupRecord::Consumer(id.clone(), it)).collect()
+            }
+            Kind::Streams(group) => {
+                group.tombstones().into_iter().map(|it| GroupRecord::Streams(id.clone(), it)).collect()
+            }
+        }
+    }
+
+    /// When a session or a rebalance next runs out.
+    pub(super) fn deadline(&self) -> Option<u64> {
+        match self {
+            Kind::Share(group) => group.deadline(),
+            Kind::Classic(classic) => classic.group.next_deadline(),
+            Kind::Consumer(group) => group.deadline(),
+            Kind::Streams(group) => group.deadline(),
+        }
+    }
+
+    /// Whether the sender may commit offsets. A member that does is alive.
+    pub(super) fn admit_commit(
+        &mut self,
+        request: &CommitRequest,
+        context: &Context<'_>,
+    ) -> Result<(), ErrorCode> {
+        let member = (&*request.member_id, request.generation);
+        let partitions = request.offsets.iter().map(|one| (&*one.topic, one.partition));
+        match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            Kind::Consumer(group) => group.check_commit(member, partitions, context.view),
+            Kind::Streams(group) => group.check_commit(member, partitions),
+            Kind::Classic(Classic { group, .. }) => {
+                group.validate_commit(
+                    &request.member_id,
+                    request.instance_id.as_deref(),
+                    request.generation,
+                )?;
+                if matches!(group.state, State::Stable | State::PreparingRebalance) {
+                    group.renew(context.now, &request.member_id);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Whether this is a member that has an epoch of its own, and no generation.
+    pub(super) fn has_modern_member(&self, id: &str) -> bool {
+        match self {
+            Kind::Consumer(group) => group.has_modern_member(id),
+            Kind::Streams(group) => group.has_member(id),
+            _ => false,
+        }
+    }
+
+    /// Whether somebody who names himself as a member with this epoch may fetch offsets.
+    pub(super) fn admit_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
+        match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            Kind::Consumer(group) => group.check_fetch(member_id, epoch),
+            Kind::Streams(group) => group.check_fetch(member_id, epoch),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether OffsetDelete may pass; topics that are subscribed to are judged one by one.
+    pub(super) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
+        match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            Kind::Classic(classic) => classic.group.validate_offset_delete(),
+            Kind::Consumer(_) | Kind::Streams(_) => Ok(()),
+        }
+    }
+
+    /// Whether DeleteGroups may pass.
+    pub(super) fn validate_delete(&self) -> Result<(), ErrorCode> {
+        match self {
+            Kind::Share(group) => group.validate_delete(),
+            Kind::Classic(classic) => classic.group.validate_delete(),
+            Kind::Consumer(_) | Kind::Streams(_) => {
+                self.is_deserted().then_some(()).ok_or(ErrorCode::NON_EMPTY_GROUP)
+            }
+        }
+    }
+
+    /// Whether a member reads the topic, or may.
+    pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
+        match self {
+            Kind::Share(_) => false,
+            Kind::Classic(classic) => classic.group.is_subscribed_to(topic),
+            Kind::Consumer(group) => group.is_subscribed_to(topic),
+            Kind::Streams(group) => group.is_subscribed_to(topic),
+        }
+    }
+
+    /// Whether it has no members and expects none.
+    pub(super) fn is_deserted(&self) -> bool {
+        match self {
+            // It never expires, and never makes way: its states say which records are still to be worked on.
+            Kind::Share(_) => false,
+            Kind::Classic(Classic { group, .. }) => {
+                group.state == State::Empty && group.pending_joins.is_empty()
+            }
+            Kind::Consumer(group) => group.is_empty(),
+            Kind::Streams(group) => group.is_empty(),
+        }
+    }
+
+    /// From when on the retention of its offsets counts; none while its state forbids expiry.
+    pub(super) fn expiry_basis(&self) -> Option<ExpiryBasis> {
+        match self {
+            Kind::Share(_) => None,
+            Kind::Classic(Classic { group, .. }) => match group.state {
+                // Nobody ever joined: the offsets are those of a client that assigns its partitions itself.
+                _ if group.protocol_type.is_none() => Some(ExpiryBasis::Commit),
+                State::Empty => Some(ExpiryBasis::EmptySince(group.state_since)),
+                State::Stable if group.uses_consumer_protocol() && group.subscribed.is_some() => {
+                    Some(ExpiryBasis::Commit)
+                }
+                _ => None,
+            },
+            Kind::Consumer(_) | Kind::Streams(_) => Some(ExpiryBasis::Commit),
+        }
+    }
+
+    /// The group as DescribeGroups shows it.
+    pub(super) fn describe(&self) -> Result<DescribedGroup, ErrorCode> {
+        match self {
+            Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+            Kind::Classic(classic) => Ok(classic.group.describe()),
+            Kind::Consumer(_) | Kind::Streams(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+        }
+    }
+
+    /// The group as ListGroups shows it.
+    pub(super) fn list(&self, id: &Arc<str>) -> ListedGroup {
+        let listed = |protocol_type: &str, group_type, state| ListedGroup {
+            group_id: id.clone(),
+            protocol_type: Arc::from(protocol_type),
+            state,
+            group_type,
+        };
+        match self {
+            Kind::Share(group) => group.list(),
+            Kind::Classic(classic) => classic.group.list(),
+            Kind::Consumer(group) => listed(CONSUMER_PROTOCOL_TYPE, "consumer", group.state()),
+            Kind::Streams(group) => listed("streams", "streams", group.state()),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! What consumer groups (KIP-848) and streams groups (KIP-1071) have in common: the coordinator computes a target, and each member moves towards
+//! its part of it, heartbeat by heartbeat.
+//!
+//! ```text
+//!   members or topics change         an assignor runs            each member revokes, then gets what is free
+//!   ------------------------> group epoch ------------> target epoch ------------------------------> member epochs
+//! ```
+//!
+//! Invariant: what lasts of such a group is one value for each key of its records and nothing else, so the order of loading doesn't matter.
+mod assignments;
+mod draft;
+mod holding;
+mod tally;
+mod timers;
+
+pub(super) use assignments::{Assignments, Change, Target, TargetEpoch};
+pub(super) use draft::{Draft, Recorded};
+pub(super) use holding::{Holding, Progress, Unit, by_key, with_epochs};
+pub(super) use tally::Tally;
+pub(super) use timers::{Timers, Wait};
+
+use bytes::Bytes;
+use controller::view::TopicView;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::consumer_group_records::{GroupKey, GroupPartKey};
+use kafka_wire::{DecodeError, EncodeError, Message, Str, decode_prefixed, encode_prefixed};
+use std::collections::BTreeMap;
+
+/// The epoch of a group and of its target before anybody has joined.
+pub(super) const FIRST_EPOCH: i32 = 1;
+/// The epoch with which a member joins.
+pub(super) const JOINING: i32 = 0;
+/// The epoch with which a member leaves.
+pub(super) const LEAVING: i32 = -1;
+/// The epoch of a static member that has left and whose successor is expected.
+pub(super) const AWAY: i32 = -2;
+
+/// The longest id of a group or a member, and the longest regular expression: keys of records have no room for more.
+pub(super) const NAME_BYTES_MAX: usize = 32_767;
+
+/// How often the members of a small group send heartbeats while it changes, in milliseconds.
+const HURRIED_MS_MIN: usize = 250;
+
+/// Who sends a heartbeat.
+#[derive(Clone, Copy, Debug)]
+pub struct Client<'a> {
+    /// The client id of the request's header.
+    pub id: &'a str,
+    /// The address as Kafka writes it: `/127.0.0.1`.
+    pub host: &'a str,
+}
+
+/// Why a request is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// Kafka's code.
+    pub code: ErrorCode,
+    /// What happened, for people.
+    pub message: String,
+}
+
+impl Refusal {
+    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
+        Refusal { code, message: message.into() }
+    }
+
+    pub(super) fn unknown_member(group: &str, member: &str) -> Refusal {
+        Refusal::new(
+            ErrorCode::UNKNOWN_MEMBER_ID,
+            format!("Member {member} is not a member of group {group}."),
+        )
+    }
+
+    pub(super) fn full(key: &str, size: usize) -> Refusal {
+        let message = format!("The group has reached its maximum capacity of {size} members ({key}).");
+        Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message)
+    }
+}
+
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Refusal {
+        Refusal::new(code, code.message())
+    }
+}
+
+/// Refuses a request of which something doesn't hold.
+pub(super) fn require(holds: bool, message: &str) -> Result<(), Refusal> {
+    if holds { Ok(()) } else { Err(Refusal::new(ErrorCode::INVALID_REQUEST, message)) }
+}
+
+/// Refuses a name that is there and blank or too long.
+pub(super) fn require_name(field: &str, name: Option<&str>) -> Result<(), Refusal> {
+    let problem = match name {
+        Some(name) if name.trim().is_empty() => format!("{field} can't be empty."),
+        Some(name) if name.len() > NAME_BYTES_MAX => {
+            format!("{field} can't be longer than {NAME_BYTES_MAX} bytes.")
+        }
+        _ => return Ok(()),
+    };
+    Err(Refusal::new(ErrorCode::INVALID_REQUEST, problem))
+}
+
+/// The heartbeat interval for a group that changes. A partition passes from one member to the next in two heartbeats, so those come sooner,
+/// but no more than a thousand a second.
+pub(super) fn hurried_ms(interval_ms: i32, members: usize) -> i32 {
+    interval_ms.min(i32::try_from(members.max(HURRIED_MS_MIN)).unwrap_or(i32::MAX))
+}
+
+/// A number that changes when one of these topics comes, goes or grows. It is stored, so it must be the same on every node.
+pub(super) fn topics_hash<'a>(topics: impl Iterator<Item = &'a TopicView>) -> i64 {
+    let of = |topic: &TopicView| {
+        let (high, low) = topic.id.as_u64_pair();
+        mixed(mixed(mixed(high) ^ low) ^ topic.partitions.len() as u64)
+    };
+    topics.map(of).fold(0, u64::wrapping_add).cast_signed()
+}
+
+/// SplitMix64's step: every bit of the result depends on every bit of the number.
+fn mixed(number: u64) -> u64 {
+    let z = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}
+
+/// Sets or removes a value, and returns the one before.
+pub(super) fn put<V>(map: &mut BTreeMap<Str, V>, key: &Str, value: Option<V>) -> Option<V> {
+    match value {
+        Some(value) => map.insert(key.clone(), value),
+        None => map.remove(key),
+    }
+}
+
+/// The key of a record of this type about a group, or about a member or a regular expression of it.
+pub(super) fn key(kind: i16, group: &str, name: Option<&Str>) -> Result<Bytes, EncodeError> {
+    let group_id = Str::from(group);
+    match name {
+        Some(name) => encode_prefixed(&GroupPartKey { group_id, name: name.clone() }, kind),
+        None => encode_prefixed(&GroupKey { group_id }, kind),
+    }
+}
+
+/// The group that a key names, and the member or regular expression if `has_name`.
+pub(super) fn read_key(key: &[u8], has_name: bool) -> Result<(Str, Str), DecodeError> {
+    let key = Bytes::copy_from_slice(key);
+    match has_name {
+        true => decode_prefixed(key).map(|(_, key): (_, GroupPartKey)| (key.group_id, key.name)),
+        false => decode_prefixed(key).map(|(_, key): (_, GroupKey)| (key.group_id, Str::default())),
+    }
+}
+
+/// The value of a record; none is a tombstone.
+pub(super) fn value<M: Message>(message: Option<&M>) -> Result<Option<Bytes>, EncodeError> {
+    message.map(|message| encode_prefixed(message, 0)).transpose()
+}
+
+/// Reads a value into memory of its own: its texts would keep all that was read with it alive.
+pub(super) fn read_value<M: Message>(value: Option<&[u8]>) -> Result<Option<M>, DecodeError> {
+    value.map(|value| Ok(decode_prefixed(Bytes::copy_from_slice(value))?.1)).transpose()
+}
+
+/// A value in memory of its own, as a load would find it: its texts would keep the request's frame alive.
+pub(super) fn detached<M: Message>(message: &M) -> Result<M, Refusal> {
+    let unfit = |error: String| {
+        Refusal::new(ErrorCode::INVALID_REQUEST, format!("Cannot store the group metadata: {error}."))
+    };
+    let bytes = encode_prefixed(message, 0).map_err(|error| unfit(error.to_string()))?;
+    Ok(decode_prefixed(bytes).map_err(|error| unfit(error.to_string()))?.1)
+}

@@ -1,0 +1,261 @@
+//! One share group, as its records make it, and what administrators do to it.
+//!
+//! Invariants: the group's epoch grows with every change of its members, their subscriptions or the partitions that can be assigned; states are
+//! set and deleted only while it has no members; it never expires, since its states say which records are still to be worked on.
+use super::assignor::Assignment;
+use super::records::{Current, Profile, ShareRecord};
+use super::topics::{self, Chores, Topics};
+use crate::effects::Effects;
+use crate::groups::api::ListedGroup;
+use crate::groups::entry::Entry;
+use crate::groups::kind::Kind;
+use crate::groups::records::GroupRecord;
+use crate::machine::{Context, Machine, Now};
+use crate::share::PartitionId;
+use kafka_wire::ErrorCode;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// What lasts of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Lasting {
+    pub(super) epoch: i32,
+    /// Of the partitions that there were to be assigned in this epoch.
+    pub(super) hash: i64,
+    /// For which epoch the targets were computed, and when, in milliseconds since 1970.
+    pub(super) target_epoch: i32,
+    pub(super) target_ms: i64,
+    /// By member.
+    pub(super) profiles: BTreeMap<Arc<str>, Profile>,
+    pub(super) targets: BTreeMap<Arc<str>, Assignment>,
+    pub(super) currents: BTreeMap<Arc<str>, Current>,
+    pub(super) topics: Topics,
+}
+
+/// A share group.
+#[derive(Debug)]
+pub(crate) struct ShareGroup {
+    pub(super) id: Arc<str>,
+    pub(super) lasting: Lasting,
+    /// When each member's session runs out.
+    pub(super) sessions: BTreeMap<Arc<str>, u64>,
+    /// When chores that were begun and are not done may be begun again.
+    pub(super) retry_ms: u64,
+}
+
+/// A group as ShareGroupDescribe shows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DescribedShareGroup {
+    /// `Empty` or `Stable`.
+    pub state: &'static str,
+    /// The group's epoch.
+    pub epoch: i32,
+    /// The epoch for which partitions were last assigned.
+    pub assignment_epoch: i32,
+    /// Its members.
+    pub members: Vec<ShareMember>,
+}
+
+/// A member as ShareGroupDescribe shows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareMember {
+    /// Its id.
+    pub id: Arc<str>,
+    /// Its epoch.
+    pub epoch: i32,
+    /// What it says of itself.
+    pub profile: Profile,
+    /// What it reads.
+    pub assignment: Assignment,
+}
+
+/// Takes a share group's record into its entry. A tombstone may be all that compaction has left of a former group of this id.
+pub(crate) fn apply(entry: &mut Entry, record: ShareRecord, now: Now) {
+    match (&mut entry.kind, record) {
+        (Kind::Share(_), ShareRecord::Epoch(None)) => {
+            (entry.kind, entry.is_founded) = (Kind::new(entry.id.clone(), now), false);
+        }
+        (Kind::Share(group), record) => {
+            entry.is_founded |= !record.removes();
+            if let ShareRecord::Profile(member, None) = &record {
+                group.sessions.remove(member);
+            }
+            group.lasting.apply(record);
+        }
+        (_, record) if record.removes() => {}
+        (_, record) => {
+            entry.kind = Kind::Share(Box::new(ShareGroup::new(entry.id.clone())));
+            apply(entry, record, now);
+        }
+    }
+}
+
+impl Lasting {
+    fn apply(&mut self, record: ShareRecord) {
+        fn set<T>(by_member: &mut BTreeMap<Arc<str>, T>, member: Arc<str>, value: Option<T>) {
+            match value {
+                Some(value) => by_member.insert(member, value),
+                None => by_member.remove(&member),
+            };
+        }
+        match record {
+            ShareRecord::Profile(member, profile) => set(&mut self.profiles, member, profile),
+            ShareRecord::Target(member, target) => set(&mut self.targets, member, target),
+            ShareRecord::Current(member, current) => set(&mut self.currents, member, current),
+            ShareRecord::Epoch(epoch) => (self.epoch, self.hash) = epoch.unwrap_or_default(),
+            ShareRecord::TargetEpoch(epoch) => {
+                (self.target_epoch, self.target_ms) = epoch.unwrap_or_default()
+            }
+            ShareRecord::Topics(topics) => self.topics = topics.unwrap_or_default(),
+        }
+    }
+}
+
+impl ShareGroup {
+    fn new(id: Arc<str>) -> ShareGroup {
+        ShareGroup { id, lasting: Lasting::default(), sessions: BTreeMap::new(), retry_ms: 0 }
+    }
+
+    /// The share group of an entry; a new one if there is no group and one `may_begin`.
+    ///
+    /// # Errors
+    /// 69 if there is no group, or one of another kind.
+    pub(super) fn of(entry: &mut Entry, may_begin: bool) -> Result<&mut ShareGroup, ErrorCode> {
+        if may_begin && entry.is_vacant() {
+            entry.kind = Kind::Share(Box::new(ShareGroup::new(entry.id.clone())));
+        }
+        match &mut entry.kind {
+            Kind::Share(group) => Ok(group),
+            _ => Err(ErrorCode::GROUP_ID_NOT_FOUND),
+        }
+    }
+
+    pub(super) fn record(&self, record: ShareRecord, effects: &mut Effects<Entry>) {
+        effects.records.push(GroupRecord::Share(self.id.clone(), record));
+    }
+
+    pub(super) fn record_topics(&self, topics: Topics, effects: &mut Effects<Entry>) {
+        if topics != self.lasting.topics {
+            self.record(ShareRecord::Topics(Some(topics)), effects);
+        }
+    }
+
+    /// Asks for the next epoch, and says which that is.
+    pub(super) fn record_epoch(&self, hash: i64, effects: &mut Effects<Entry>) -> i32 {
+        let epoch = self.lasting.epoch.saturating_add(1);
+        self.record(ShareRecord::Epoch(Some((epoch, hash))), effects);
+        epoch
+    }
+
+    /// Notes that chores are begun, so that nobody begins them again for a while.
+    pub(super) fn begin_chores(&mut self, context: &Context<'_>) {
+        self.retry_ms = context.now.plus(context.view.broker_config.share.initialize_retry_ms);
+    }
+
+    /// Takes note of the chores that are done.
+    pub(super) fn finish_chores(&mut self, done: &Chores, effects: &mut Effects<Entry>) {
+        let mut topics = self.lasting.topics.clone();
+        done.initialize.keys().for_each(|partition| topics.finish(*partition));
+        topics.deleting.retain(|topic, _| !done.delete.contains_key(topic));
+        self.record_topics(topics, effects);
+    }
+
+    fn check_empty(&self) -> Result<(), ErrorCode> {
+        if self.lasting.profiles.is_empty() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
+    }
+
+    /// AlterShareGroupOffsets, of those partitions that exist and whose former states are not being deleted.
+    ///
+    /// # Errors
+    /// 68 while it has members.
+    pub(super) fn begin_altering(
+        &mut self,
+        starts: &BTreeMap<PartitionId, i64>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> Result<Chores, ErrorCode> {
+        self.check_empty()?;
+        let (mut topics, mut chores) = (self.lasting.topics.clone(), Chores::default());
+        for (&(topic, index), &start) in starts {
+            let known = context.view.topic_by_id(topic).filter(|topic| topic.partition(index).is_some());
+            if let Some(known) = known.filter(|_| !topics.deleting.contains_key(&topic)) {
+                topics.begin(known, index);
+                chores.initialize.insert((topic, index), start);
+            }
+        }
+        if !chores.is_empty() {
+            // A new state epoch fences the leaders that still go by the former start.
+            chores.state_epoch = self.record_epoch(self.lasting.hash, effects);
+            self.record_topics(topics, effects);
+            self.begin_chores(context);
+        }
+        Ok(chores)
+    }
+
+    /// Begins to delete the states in the topics that are meant, and goes on with what is left of earlier deletions.
+    ///
+    /// # Errors
+    /// 68 while it has members.
+    pub(super) fn begin_deleting(
+        &mut self,
+        is_meant: impl Fn(Uuid) -> bool,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> Result<Chores, ErrorCode> {
+        self.check_empty()?;
+        let mut topics = self.lasting.topics.clone();
+        self.lasting.topics.ids().filter(|topic| is_meant(*topic)).for_each(|topic| topics.condemn(topic));
+        let chores = Chores { delete: topics.condemned(context.view), ..Chores::default() };
+        self.record_topics(topics, effects);
+        if !chores.is_empty() {
+            self.begin_chores(context);
+        }
+        Ok(chores)
+    }
+
+    /// Whether DeleteGroups may pass: its states go first, and a member may have come meanwhile.
+    pub(crate) fn validate_delete(&self) -> Result<(), ErrorCode> {
+        self.check_empty()?;
+        if self.lasting.topics.ids().next().is_none() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
+    }
+
+    /// The tombstones of a group without members.
+    pub(crate) fn tombstones(&self) -> Vec<GroupRecord> {
+        let records = [ShareRecord::TargetEpoch(None), ShareRecord::Topics(None), ShareRecord::Epoch(None)];
+        records.map(|record| GroupRecord::Share(self.id.clone(), record)).into()
+    }
+
+    /// The partitions in which it has a state.
+    pub(crate) fn partitions(&self) -> Vec<PartitionId> {
+        topics::partitions(&self.lasting.topics.initialized).collect()
+    }
+
+    fn state(&self) -> &'static str {
+        if self.lasting.profiles.is_empty() { "Empty" } else { "Stable" }
+    }
+
+    pub(super) fn describe(&self) -> DescribedShareGroup {
+        let Lasting { epoch, target_epoch, profiles, currents, .. } = &self.lasting;
+        let members = profiles.iter().map(|(id, profile)| {
+            let Current { epoch, partitions, .. } = currents.get(id).cloned().unwrap_or_default();
+            ShareMember { id: id.clone(), epoch, profile: profile.clone(), assignment: partitions }
+        });
+        DescribedShareGroup {
+            state: self.state(),
+            epoch: *epoch,
+            assignment_epoch: *target_epoch,
+            members: members.collect(),
+        }
+    }
+
+    /// The group as ListGroups shows it.
+    pub(crate) fn list(&self) -> ListedGroup {
+        ListedGroup {
+            group_id: self.id.clone(),
+            protocol_type: "share".into(),
+            state: self.state(),
+            group_type: "share",
+        }
+    }
+}

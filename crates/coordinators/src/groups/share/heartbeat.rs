@@ -1,0 +1,287 @@
+//! How members of a share group come, stay and go.
+//!
+//! A heartbeat records what has changed of the member, raises the group's epoch if there is something else to be assigned, computes the targets
+//! if they are behind, and gives the member its target: nothing has to be revoked first, since partitions are shared. All of it is one batch.
+use super::assignor::{self, Assignment, Subscriber};
+use super::group::ShareGroup;
+use super::records::{Current, Profile, ShareRecord};
+use super::topics::{self, Chores};
+use crate::effects::Effects;
+use crate::groups::entry::Entry;
+use crate::machine::{Context, Event};
+use crate::share::NO_START;
+use controller::view::TopicView;
+use kafka_wire::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+/// The epoch of a member that joins, and of one that leaves.
+const JOINING: i32 = 0;
+const LEAVING: i32 = -1;
+
+/// How soon a member is to come again while its assignment is about to change, in milliseconds.
+const IMPATIENT_MS: i32 = 250;
+
+/// How soon the removal of a silent member is tried again if it could not be written, in milliseconds.
+const REMOVAL_RETRY_MS: i32 = 1_000;
+
+/// ShareGroupHeartbeat.
+#[derive(Clone, Debug)]
+pub struct ShareHeartbeat {
+    /// The group.
+    pub group_id: Arc<str>,
+    /// The member, by the id that it has chosen.
+    pub member_id: Arc<str>,
+    /// 0 to join, -1 to leave, else what it was last told.
+    pub epoch: i32,
+    /// Where it is, if that has changed.
+    pub rack: Option<Arc<str>>,
+    /// What it subscribes to, if that has changed.
+    pub topics: Option<BTreeSet<Arc<str>>>,
+    /// Its `client.id`.
+    pub client_id: Arc<str>,
+    /// Where its connection comes from.
+    pub client_host: Arc<str>,
+}
+
+/// What a member is told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShareHeartbeatReply {
+    /// Its epoch.
+    pub epoch: i32,
+    /// When it is to come again.
+    pub interval_ms: i32,
+    /// What it reads, unless it knows that.
+    pub assignment: Option<Assignment>,
+}
+
+/// Answers a heartbeat.
+///
+/// # Errors
+/// 69 if there is no share group to be joined, 25 for an unknown member, 110 for one with a wrong epoch, 81 if the group is full.
+pub(super) fn heartbeat(
+    entry: &mut Entry,
+    request: ShareHeartbeat,
+    context: &Context<'_>,
+    effects: &mut Effects<Entry>,
+) -> Result<ShareHeartbeatReply, ErrorCode> {
+    let group = ShareGroup::of(entry, request.epoch == JOINING)?;
+    group.admit(&request, context)?;
+    if request.epoch == LEAVING {
+        group.remove(&[request.member_id], effects);
+        return Ok(ShareHeartbeatReply { epoch: LEAVING, interval_ms: 0, assignment: None });
+    }
+    Ok(group.keep(request, context, effects))
+}
+
+impl ShareGroup {
+    fn admit(&self, request: &ShareHeartbeat, context: &Context<'_>) -> Result<(), ErrorCode> {
+        let (profiles, most) = (&self.lasting.profiles, context.view.broker_config.share.max_size);
+        let current = self.lasting.currents.get(&request.member_id);
+        match (profiles.contains_key(&request.member_id), request.epoch) {
+            (false, JOINING) if profiles.len() >= most.unsigned_abs() as usize => {
+                Err(ErrorCode::GROUP_MAX_SIZE_REACHED)
+            }
+            (_, JOINING) | (true, LEAVING) => Ok(()),
+            (false, _) => Err(ErrorCode::UNKNOWN_MEMBER_ID),
+            // With the previous epoch it has missed an answer.
+            (true, epoch) if current.is_some_and(|it| [it.epoch, it.previous_epoch].contains(&epoch)) => {
+                Ok(())
+            }
+            (true, _) => Err(ErrorCode::FENCED_MEMBER_EPOCH),
+        }
+    }
+
+    /// The heartbeat of a member that joins or stays.
+    fn keep(
+        &mut self,
+        request: ShareHeartbeat,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> ShareHeartbeatReply {
+        let ShareHeartbeat { member_id, epoch: its_epoch, rack, topics, client_id, client_host, .. } =
+            request;
+        let config = context.view.group_config(&self.id);
+        self.sessions.insert(member_id.clone(), context.now.plus(config.share_session_timeout_ms));
+        let (known, is_full) = (self.lasting.profiles.get(&member_id), topics.is_some());
+        let profile = Profile {
+            rack: rack.or_else(|| known?.rack.clone()),
+            topics: topics.or_else(|| Some(known?.topics.clone())).unwrap_or_default(),
+            client_id,
+            client_host,
+        };
+        let subscribes_anew = known.is_none_or(|known| known.topics != profile.topics);
+        if known != Some(&profile) {
+            self.record(ShareRecord::Profile(member_id.clone(), Some(profile.clone())), effects);
+        }
+        let mut members: BTreeMap<&Arc<str>, &Profile> = self.lasting.profiles.iter().collect();
+        members.insert(&member_id, &profile);
+        let names: BTreeSet<&Arc<str>> = members.values().flat_map(|member| &member.topics).collect();
+        let wanted = names.into_iter().filter_map(|name| context.view.topic(name)).map(|topic| &**topic);
+        let wanted: Vec<&TopicView> = wanted.filter(|topic| !topic.id.is_nil()).collect();
+
+        let hash = self.hash(&wanted);
+        let is_new_epoch = subscribes_anew || hash != self.lasting.hash;
+        let epoch = if is_new_epoch { self.record_epoch(hash, effects) } else { self.lasting.epoch };
+        let mut target = (self.lasting.target_epoch, self.lasting.targets.get(&member_id).cloned());
+        if target.0 < epoch && self.may_assign(config.share_assignment_interval_ms, context) {
+            target = (epoch, self.assign(epoch, &members, &wanted, context, effects).remove(&member_id));
+        }
+        let awaits_states = self.tend_states(epoch, &wanted, context, effects);
+
+        let (target_epoch, partitions) = (target.0, target.1.unwrap_or_default());
+        let before = self.lasting.currents.get(&member_id);
+        let is_changed = before.is_none_or(|before| before.partitions != partitions);
+        if before.is_none_or(|before| before.epoch != target_epoch) {
+            let previous_epoch = before.map_or(JOINING, |before| before.epoch);
+            let current = Current { epoch: target_epoch, previous_epoch, partitions: partitions.clone() };
+            self.record(ShareRecord::Current(member_id, Some(current)), effects);
+        }
+        let has_missed = before.is_some_and(|before| before.epoch != its_epoch);
+        let interval_ms = config.share_heartbeat_interval_ms;
+        ShareHeartbeatReply {
+            epoch: target_epoch,
+            interval_ms: if awaits_states || target_epoch < epoch {
+                interval_ms.min(IMPATIENT_MS)
+            } else {
+                interval_ms
+            },
+            assignment: (is_changed || is_full || has_missed).then_some(partitions),
+        }
+    }
+
+    /// Changes with the partitions that can be assigned, which only grow while the group has members.
+    fn hash(&self, wanted: &[&TopicView]) -> i64 {
+        let mut hasher = DefaultHasher::new();
+        for topic in wanted {
+            let ready = self.lasting.topics.initialized.get(&topic.id);
+            (topic.id, ready.map_or(0, |ready| ready.partitions.len())).hash(&mut hasher);
+        }
+        hasher.finish() as i64
+    }
+
+    /// Whether the last assignment is long enough ago, or gave nobody anything.
+    fn may_assign(&self, interval_ms: i32, context: &Context<'_>) -> bool {
+        let elapsed_ms = context.now.wall.saturating_sub(self.lasting.target_ms);
+        !(0..i64::from(interval_ms)).contains(&elapsed_ms)
+            || self.lasting.targets.values().all(Assignment::is_empty)
+    }
+
+    /// Computes the targets for an epoch, and asks for the records of those that change.
+    fn assign(
+        &self,
+        epoch: i32,
+        members: &BTreeMap<&Arc<str>, &Profile>,
+        wanted: &[&TopicView],
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> BTreeMap<Arc<str>, Assignment> {
+        let nothing = Assignment::new();
+        let subscriber = |(id, profile): (&&Arc<str>, &&Profile)| Subscriber {
+            topics: profile
+                .topics
+                .iter()
+                .filter_map(|name| context.view.topic(name))
+                .map(|topic| topic.id)
+                .collect(),
+            had: self.lasting.targets.get(*id).unwrap_or(&nothing),
+        };
+        let subscribers: Vec<_> = members.iter().map(subscriber).collect();
+        let assigned = assignor::assign(&subscribers, &self.lasting.topics.assignable(wanted));
+        let targets: BTreeMap<_, _> = members.keys().map(|id| Arc::clone(id)).zip(assigned).collect();
+        for (id, target) in
+            targets.iter().filter(|(id, target)| self.lasting.targets.get(*id) != Some(target))
+        {
+            self.record(ShareRecord::Target(id.clone(), Some(target.clone())), effects);
+        }
+        self.record(ShareRecord::TargetEpoch(Some((epoch, context.now.wall))), effects);
+        targets
+    }
+
+    /// Has states made in the wanted partitions that lack one, forgets deleted topics, and begins again what has taken too long. Whether any
+    /// state is awaited.
+    fn tend_states(
+        &mut self,
+        epoch: i32,
+        wanted: &[&TopicView],
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) -> bool {
+        let (view, known) = (context.view, &self.lasting.topics);
+        let lacking: Vec<_> = wanted
+            .iter()
+            .flat_map(|topic| known.lacking(topic).into_iter().map(|index| (*topic, index)))
+            .collect();
+        // Nobody knows the id of a topic whose znode makes no sense.
+        let gone: Vec<_> =
+            known.ids().filter(|id| view.topic_by_id(*id).is_none() && view.unreadable.is_empty()).collect();
+        if lacking.is_empty() && gone.is_empty() && known.initializing.is_empty() && known.deleting.is_empty()
+        {
+            return false;
+        }
+        let (mut topics, mut chores) = (known.clone(), Chores { state_epoch: epoch, ..Chores::default() });
+        gone.into_iter().for_each(|topic| topics.forget(topic));
+        for (topic, index) in lacking {
+            topics.begin(topic, index);
+            chores.initialize.insert((topic.id, index), NO_START);
+        }
+        if context.now.monotonic >= self.retry_ms {
+            chores
+                .initialize
+                .extend(topics::partitions(&topics.initializing).map(|partition| (partition, NO_START)));
+            chores.delete = topics.condemned(view);
+        }
+        let awaits = !topics.initializing.is_empty();
+        self.record_topics(topics, effects);
+        if !chores.is_empty() {
+            self.begin_chores(context);
+            effects.errands.push(chores);
+        }
+        awaits
+    }
+
+    fn remove(&self, members: &[Arc<str>], effects: &mut Effects<Entry>) {
+        for member in members {
+            self.record(ShareRecord::Current(member.clone(), None), effects);
+            self.record(ShareRecord::Target(member.clone(), None), effects);
+            self.record(ShareRecord::Profile(member.clone(), None), effects);
+        }
+        self.record_epoch(self.lasting.hash, effects);
+    }
+
+    /// Begins the sessions after a load, and removes members whose sessions have run out.
+    pub(crate) fn handle<Then>(
+        &mut self,
+        event: &Event<Then>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) {
+        match event {
+            Event::Loaded => {
+                let until = context.now.plus(context.view.group_config(&self.id).share_session_timeout_ms);
+                self.sessions = self.lasting.profiles.keys().map(|member| (member.clone(), until)).collect();
+            }
+            Event::Due => {
+                self.sessions.retain(|member, _| self.lasting.profiles.contains_key(member));
+                let mut silent = Vec::new();
+                for (member, until) in
+                    self.sessions.iter_mut().filter(|(_, until)| **until <= context.now.monotonic)
+                {
+                    *until = context.now.plus(REMOVAL_RETRY_MS);
+                    silent.push(member.clone());
+                }
+                if !silent.is_empty() {
+                    tracing::info!(group = &*self.id, members = ?silent, "removed share group members after their session timeout");
+                    self.remove(&silent, effects);
+                }
+            }
+            Event::Written(..) | Event::Unloaded => {}
+        }
+    }
+
+    /// When a session next runs out.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        self.sessions.values().min().copied()
+    }
+}

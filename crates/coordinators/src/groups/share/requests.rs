@@ -1,0 +1,176 @@
+//! The requests about share groups, carried to their entries; and the chores that follow, carried to the coordinators of their states.
+//!
+//! Invariant: a chore is begun once the group's record of it is committed, and the group hears of it when it is done. What is begun and never
+//! reported is begun again by the next heartbeat after `group.share.initialize.retry.interval.ms`, or by the next request of an administrator.
+use super::group::{DescribedShareGroup, ShareGroup};
+use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
+use super::topics::Chores;
+use crate::effects::Effects;
+use crate::groups::Groups;
+use crate::groups::entry::Entry;
+use crate::machine::Context;
+use crate::shard::Shard;
+use crate::share::{Order, PartitionId, ShareOffset, Store};
+use kafka_wire::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// What went wrong with chores, by partition.
+type Failures = BTreeMap<PartitionId, ErrorCode>;
+
+/// Carries out chores and tells the group of those that are done.
+async fn carry_out(
+    shard: &Arc<Shard<Entry>>,
+    store: &Arc<Store>,
+    group_id: &Arc<str>,
+    mut chores: Chores,
+) -> Result<Failures, ErrorCode> {
+    let state_epoch = chores.state_epoch;
+    let initialize =
+        chores.initialize.iter().map(|(id, start)| (*id, Order::Initialize { state_epoch, start: *start }));
+    let delete = chores
+        .delete
+        .iter()
+        .flat_map(|(topic, count)| (0..*count).map(|index| ((*topic, index), Order::Delete)));
+    let mut failures = Failures::new();
+    for orders in [initialize.collect::<Vec<_>>(), delete.collect()] {
+        let outcomes = store.carry(group_id, orders).await;
+        failures.extend(outcomes.into_iter().filter_map(|(id, outcome)| Some((id, outcome.err()?))));
+    }
+    for id in failures.keys() {
+        chores.initialize.remove(id);
+        chores.delete.remove(&id.0);
+    }
+    let report = shard.step(group_id, |entry, _, effects| {
+        ShareGroup::of(entry, false).map(|group| group.finish_chores(&chores, effects))
+    });
+    // A group that is gone needs no report.
+    let _reported = report?.committed().await?;
+    Ok(failures)
+}
+
+/// Carries out the chores that a heartbeat has found.
+pub(crate) async fn tend(shard: Arc<Shard<Entry>>, store: Arc<Store>, group_id: Arc<str>, chores: Chores) {
+    let failures = carry_out(&shard, &store, &group_id, chores).await.unwrap_or_default();
+    if let Some(error) = failures.values().next() {
+        tracing::warn!(group = &*group_id, partitions = failures.len(), %error, "cannot initialize share group state; retrying after group.share.initialize.retry.interval.ms");
+    }
+}
+
+impl Groups {
+    /// ShareGroupHeartbeat.
+    ///
+    /// # Errors
+    /// 69, 25, 110 and 81 of the group, and the coordinator's own.
+    pub async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareHeartbeatReply, ErrorCode> {
+        let group_id = request.group_id.clone();
+        self.shards
+            .ask(&group_id, |entry, context, effects| heartbeat(entry, request, context, effects))
+            .await
+    }
+
+    /// One group of ShareGroupDescribe.
+    ///
+    /// # Errors
+    /// 69 if there is no such share group, and the coordinator's own.
+    pub fn describe_share_group(&self, group_id: &Arc<str>) -> Result<DescribedShareGroup, ErrorCode> {
+        self.shards
+            .step(group_id, |entry, _, _| ShareGroup::of(entry, false).map(|group| group.describe()))?
+            .at_once()
+    }
+
+    /// One group of DescribeShareGroupOffsets: where it stands in these partitions, or in all that it has a state in.
+    ///
+    /// # Errors
+    /// Without partitions 69 if there is no such share group; the coordinator's own.
+    pub async fn share_offsets(
+        &self,
+        group_id: &Arc<str>,
+        partitions: Option<Vec<PartitionId>>,
+    ) -> Result<BTreeMap<PartitionId, Result<ShareOffset, ErrorCode>>, ErrorCode> {
+        let own = self
+            .shards
+            .ask(group_id, |entry, _, _| Ok(ShareGroup::of(entry, false).map(|group| group.partitions())));
+        let partitions = partitions.map_or(own.await?, Ok)?;
+        Ok(self.share_store.offsets(group_id, partitions).await)
+    }
+
+    /// AlterShareGroupOffsets: lets a group, which is made if there is none, start anew in partitions; an outcome for each.
+    ///
+    /// # Errors
+    /// 68 while it has members, 69 for a group of another kind, and the coordinator's own.
+    pub async fn alter_share_offsets(
+        &self,
+        group_id: &Arc<str>,
+        starts: &BTreeMap<PartitionId, i64>,
+    ) -> Result<BTreeMap<PartitionId, ErrorCode>, ErrorCode> {
+        // What is left of an earlier deletion would take the new states along.
+        self.with_chores(group_id, true, |group, context, effects| {
+            group.begin_deleting(|_| false, context, effects)
+        })
+        .await?;
+        let altering = self.with_chores(group_id, true, |group, context, effects| {
+            group.begin_altering(starts, context, effects)
+        });
+        let (chores, failures) = altering.await?;
+        let outcome = |id: &PartitionId| match chores.initialize.contains_key(id) {
+            true => failures.get(id).copied().unwrap_or(ErrorCode::NONE),
+            false => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        };
+        Ok(starts.keys().map(|id| (*id, outcome(id))).collect())
+    }
+
+    /// DeleteShareGroupOffsets: an outcome for each of the topics in which the group has states.
+    ///
+    /// # Errors
+    /// 68 while it has members, 69 if there is no such share group, and the coordinator's own.
+    pub async fn delete_share_offsets(
+        &self,
+        group_id: &Arc<str>,
+        topics: &BTreeSet<Uuid>,
+    ) -> Result<BTreeMap<Uuid, ErrorCode>, ErrorCode> {
+        let is_meant = |topic| topics.contains(&topic);
+        let deleting = self.with_chores(group_id, false, |group, context, effects| {
+            group.begin_deleting(is_meant, context, effects)
+        });
+        let (chores, failures) = deleting.await?;
+        let mut outcomes: BTreeMap<_, _> =
+            chores.delete.keys().map(|topic| (*topic, ErrorCode::NONE)).collect();
+        outcomes.extend(failures.into_iter().map(|((topic, _), error)| (topic, error)));
+        Ok(outcomes)
+    }
+
+    /// Deletes all states of a group that is about to be deleted, if it is a share group.
+    ///
+    /// # Errors
+    /// 68 while it has members, and why a state is still there.
+    pub(crate) async fn delete_share_states(&self, group_id: &Arc<str>) -> Result<(), ErrorCode> {
+        match self
+            .with_chores(group_id, false, |group, context, effects| {
+                group.begin_deleting(|_| true, context, effects)
+            })
+            .await
+        {
+            Ok((_, failures)) => failures.into_values().next().map_or(Ok(()), Err),
+            Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Has a share group decide on chores, and carries them out.
+    async fn with_chores(
+        &self,
+        group_id: &Arc<str>,
+        may_begin: bool,
+        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Effects<Entry>) -> Result<Chores, ErrorCode>,
+    ) -> Result<(Chores, Failures), ErrorCode> {
+        let shard = self.shards.shard(self.shards.partition_of(group_id))?;
+        let decided = shard.step(group_id, |entry, context, effects| {
+            decide(ShareGroup::of(entry, may_begin)?, context, effects)
+        });
+        let chores = decided?.committed().await??;
+        let failures = carry_out(&shard, &self.share_store, group_id, chores.clone()).await?;
+        Ok((chores, failures))
+    }
+}

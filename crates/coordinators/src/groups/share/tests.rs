@@ -1,0 +1,233 @@
+//! Tests of a share group's members, without a shard: single rules, and that its compacted log says all of it.
+use super::group::{Lasting, ShareGroup};
+use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
+use super::topics::Chores;
+use crate::effects::Effects;
+use crate::groups::entry::Entry;
+use crate::groups::records::GroupRecord;
+use crate::machine::{Context, Encoded, Event, Machine, Now, Origin, Record};
+use crate::share::view_of;
+use controller::ClusterView;
+use controller::config::BrokerConfig;
+use kafka_wire::ErrorCode;
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+use uuid::Uuid;
+
+static CONFIG: LazyLock<Arc<BrokerConfig>> =
+    LazyLock::new(|| Arc::new(BrokerConfig::from_file([("group.share.max.size", "3")]).unwrap().0));
+
+const T: Uuid = Uuid::from_u128(1);
+
+/// A group with its log, and the chores that it has asked for.
+struct Bench {
+    entry: Entry,
+    log: Vec<Encoded>,
+    chores: Vec<Chores>,
+    view: ClusterView,
+    now: Now,
+}
+
+impl Bench {
+    fn new() -> Bench {
+        let (view, now) =
+            (view_of(&CONFIG, &[("t", 1, 2), ("u", 2, 1)]), Now { monotonic: 0, wall: 1 << 40 });
+        Bench { entry: Entry::new("g".into(), now), log: Vec::new(), chores: Vec::new(), view, now }
+    }
+
+    fn step<T>(&mut self, decide: impl FnOnce(&mut Entry, &Context<'_>, &mut Effects<Entry>) -> T) -> T {
+        let mut effects = Effects::default();
+        let decided = decide(&mut self.entry, &Context { now: self.now, view: &self.view }, &mut effects);
+        for record in effects.records {
+            self.log.push(record.encode().unwrap());
+            self.entry.apply(record, Origin { offset: 0, producer_id: None, now: self.now });
+        }
+        self.chores.extend(effects.errands);
+        if self.entry.is_vacant() {
+            self.entry = Entry::new("g".into(), self.now);
+        }
+        decided
+    }
+
+    fn beat(&mut self, member: &str, epoch: i32, topics: &[&str]) -> Result<ShareHeartbeatReply, ErrorCode> {
+        let request = ShareHeartbeat {
+            group_id: "g".into(),
+            member_id: member.into(),
+            epoch,
+            rack: (member == "1").then(|| "r".into()),
+            topics: (!topics.is_empty()).then(|| topics.iter().map(|name| Arc::from(*name)).collect()),
+            client_id: "c".into(),
+            client_host: "/h".into(),
+        };
+        self.step(|entry, context, effects| heartbeat(entry, request, context, effects))
+    }
+
+    /// The epoch and the partitions of `t` that a member has after a heartbeat.
+    fn reads(&mut self, member: &str, epoch: i32) -> (i32, Vec<i32>) {
+        let reply = self.beat(member, epoch, &["t"]).unwrap();
+        (reply.epoch, reply.assignment.unwrap().remove(&T).into_iter().flatten().collect())
+    }
+
+    fn finish_chores(&mut self) {
+        for chores in std::mem::take(&mut self.chores) {
+            let _gone = self.step(|entry, _, effects| {
+                ShareGroup::of(entry, false).map(|it| it.finish_chores(&chores, effects))
+            });
+        }
+    }
+
+    fn administer(
+        &mut self,
+        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Effects<Entry>) -> Result<Chores, ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        let chores =
+            self.step(|entry, context, effects| decide(ShareGroup::of(entry, true)?, context, effects))?;
+        self.chores.push(chores);
+        Ok(())
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.now = Now { monotonic: self.now.monotonic + ms, wall: self.now.wall + ms as i64 };
+        if self.entry.deadline().is_some_and(|due| due <= self.now.monotonic) {
+            self.step(|entry, context, effects| entry.handle(Event::Due, context, effects));
+        }
+    }
+
+    fn lasting(&mut self) -> Option<Lasting> {
+        ShareGroup::of(&mut self.entry, false).ok().map(|group| group.lasting.clone())
+    }
+
+    /// What another coordinator makes of the log, of which the first `cleaned` records are compacted.
+    fn loaded(&self, cleaned: usize, keeps_tombstones: bool) -> Bench {
+        let last: BTreeMap<_, _> =
+            self.log[..cleaned].iter().enumerate().map(|(at, one)| (&one.key, at)).collect();
+        let mut loaded = Bench { now: self.now, ..Bench::new() };
+        for (at, Encoded { key, value }) in self.log.iter().enumerate() {
+            if at >= cleaned || (last[key] == at && (value.is_some() || keeps_tombstones)) {
+                let record = GroupRecord::decode(key, value.as_deref()).unwrap().unwrap();
+                loaded.entry.apply(record, Origin { offset: 0, producer_id: None, now: self.now });
+            }
+        }
+        loaded.step(|entry, context, effects| entry.handle(Event::Loaded, context, effects));
+        loaded
+    }
+}
+
+#[test]
+fn a_partition_is_assigned_once_the_group_has_a_state_in_it() {
+    let mut bench = Bench::new();
+    let joined = bench.beat("a", 0, &["t", "missing"]).unwrap();
+    assert_eq!((joined.assignment, joined.interval_ms), (Some(BTreeMap::new()), 250));
+    assert_eq!(bench.chores[0].initialize, BTreeMap::from([((T, 0), -1), ((T, 1), -1)]));
+    bench.finish_chores();
+    let assigned = bench.beat("a", joined.epoch, &[]).unwrap();
+    assert_eq!((assigned.assignment.unwrap()[&T].len(), assigned.interval_ms), (2, 5000));
+    let written = bench.log.len();
+    assert_eq!(bench.beat("a", assigned.epoch, &[]).unwrap().assignment, None);
+    assert!(bench.beat("a", joined.epoch, &[]).unwrap().assignment.is_some(), "it has missed an answer");
+    assert_eq!(bench.log.len(), written, "a heartbeat that changes nothing writes nothing");
+    bench.view = view_of(&CONFIG, &[("t", 1, 3)]);
+    bench.wait(1000);
+    assert_eq!(bench.reads("a", assigned.epoch).1, [0, 1]);
+    bench.finish_chores();
+    bench.wait(1000);
+    assert_eq!(bench.reads("a", 0).1, [0, 1, 2]);
+}
+
+#[test]
+fn chores_that_nobody_reports_are_begun_again_also_by_the_next_coordinator() {
+    let mut bench = Bench::new();
+    let (epoch, _) = bench.reads("a", 0);
+    bench.wait(29_999);
+    bench.reads("a", epoch);
+    assert_eq!(bench.chores.len(), 1);
+    let mut next = bench.loaded(0, true);
+    next.reads("a", epoch);
+    bench.wait(1);
+    bench.reads("a", epoch);
+    assert_eq!((&bench.chores[1], &next.chores[0]), (&bench.chores[0], &bench.chores[0]));
+}
+
+#[test]
+fn members_are_refused_as_by_kafka() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.beat("a", 1, &[]), Err(ErrorCode::GROUP_ID_NOT_FOUND));
+    let (epoch, _) = bench.reads("a", 0);
+    assert_eq!(bench.beat("a", epoch + 1, &[]), Err(ErrorCode::FENCED_MEMBER_EPOCH));
+    assert_eq!(bench.beat("b", epoch, &[]), Err(ErrorCode::UNKNOWN_MEMBER_ID));
+    bench.reads("b", 0);
+    bench.reads("c", 0);
+    assert_eq!(bench.beat("d", 0, &["t"]), Err(ErrorCode::GROUP_MAX_SIZE_REACHED));
+    let deleting =
+        bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects));
+    assert_eq!(deleting, Err(ErrorCode::NON_EMPTY_GROUP));
+    bench.beat("c", -1, &[]).unwrap();
+    bench.reads("d", 0);
+}
+
+#[test]
+fn the_partitions_of_a_silent_member_go_to_the_others() {
+    let mut bench = Bench::new();
+    bench.reads("a", 0);
+    bench.reads("b", 0);
+    bench.finish_chores();
+    bench.wait(44_999);
+    let (epoch, partitions) = bench.reads("a", 0);
+    assert_eq!(partitions.len(), 1);
+    bench.wait(1000);
+    assert_eq!(bench.reads("a", epoch).1, [0, 1]);
+    assert_eq!(bench.beat("b", epoch, &[]), Err(ErrorCode::UNKNOWN_MEMBER_ID));
+    let mut next = bench.loaded(0, true);
+    next.wait(45_000);
+    assert!(next.lasting().unwrap().profiles.is_empty(), "sessions begin with a load");
+}
+
+#[test]
+fn a_topic_is_not_begun_again_before_its_states_are_deleted() {
+    let mut bench = Bench::new();
+    bench.reads("a", 0);
+    bench.finish_chores();
+    bench.beat("a", -1, &[]).unwrap();
+    assert!(bench.step(|entry, _, effects| entry.delete(effects)).is_err(), "its states would be forgotten");
+    bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects)).unwrap();
+    assert!(bench.reads("a", 0).1.is_empty());
+    assert_eq!(bench.chores, [Chores { delete: BTreeMap::from([(T, 2)]), ..Chores::default() }]);
+    bench.finish_chores();
+    bench.reads("a", 0);
+    assert_eq!(bench.chores[0].initialize.len(), 2);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_group_that_is_loaded_from_its_compacted_log_equals_the_live_one(
+        steps in prop::collection::vec((0..12u8, 0..3usize, any::<prop::sample::Index>(), any::<bool>()), 0..50),
+    ) {
+        let mut bench = Bench::new();
+        for (what, which, cleaned, keeps_tombstones) in steps {
+            let member = which.to_string();
+            match what {
+                0..=2 => drop(bench.beat(&member, 0, [&["t"][..], &["u"], &["t", "u"]][usize::from(what)])),
+                3 | 4 => drop(bench.beat(&member, -1, &[])),
+                5 => bench.finish_chores(),
+                6 | 7 => bench.wait([1000, 20_000, 45_000][which]),
+                8 => bench.view = view_of(&CONFIG, &[("t", 1, 2), ("u", 2 + which as u128, 1 + which)]),
+                9 => {
+                    let starts = BTreeMap::from([((T, which as i32), 5)]);
+                    let _refused = bench.administer(|group, context, effects| group.begin_altering(&starts, context, effects));
+                }
+                _ => {
+                    let _refused = bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects));
+                    if what == 11 {
+                        bench.finish_chores();
+                        let _refused = bench.step(|entry, _, effects| entry.delete(effects));
+                    }
+                }
+            }
+            let mut loaded = bench.loaded(cleaned.index(bench.log.len() + 1), keeps_tombstones);
+            prop_assert_eq!(loaded.lasting(), bench.lasting());
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The partitions in which a share group has a state, is getting one, or is losing it.
+//!
+//! Invariants: a partition is recorded here before its state is made, and stays until that is deleted, so no state is forgotten. Nothing of a
+//! topic is initialized while its former states are being deleted.
+use super::assignor::Assignment;
+use crate::share::PartitionId;
+use controller::view::{ClusterView, TopicView};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Partitions of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Named {
+    pub(super) name: Arc<str>,
+    pub(super) partitions: BTreeSet<i32>,
+}
+
+/// The three lists of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Topics {
+    pub(super) initializing: BTreeMap<Uuid, Named>,
+    pub(super) initialized: BTreeMap<Uuid, Named>,
+    pub(super) deleting: BTreeMap<Uuid, Arc<str>>,
+}
+
+/// What is to be done with the states of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Chores {
+    pub(super) state_epoch: i32,
+    /// Partitions with where the group is to start in them.
+    pub(super) initialize: BTreeMap<PartitionId, i64>,
+    /// Topics with how many partitions they have.
+    pub(super) delete: BTreeMap<Uuid, i32>,
+}
+
+impl Chores {
+    pub(super) fn is_empty(&self) -> bool {
+        self.initialize.is_empty() && self.delete.is_empty()
+    }
+}
+
+/// Every partition of a list.
+pub(super) fn partitions(list: &BTreeMap<Uuid, Named>) -> impl Iterator<Item = PartitionId> {
+    list.iter().flat_map(|(id, topic)| topic.partitions.iter().map(|index| (*id, *index)))
+}
+
+fn has(list: &BTreeMap<Uuid, Named>, (topic, index): PartitionId) -> bool {
+    list.get(&topic).is_some_and(|topic| topic.partitions.contains(&index))
+}
+
+fn add(list: &mut BTreeMap<Uuid, Named>, (topic, index): PartitionId, name: &Arc<str>) {
+    let new = || Named { name: name.clone(), partitions: BTreeSet::new() };
+    list.entry(topic).or_insert_with(new).partitions.insert(index);
+}
+
+/// Takes a partition out of a list; its topic's name if it was there.
+fn take(list: &mut BTreeMap<Uuid, Named>, (topic, index): PartitionId) -> Option<Arc<str>> {
+    let named = list.get_mut(&topic)?;
+    let name = named.partitions.remove(&index).then(|| named.name.clone());
+    if named.partitions.is_empty() {
+        list.remove(&topic);
+    }
+    name
+}
+
+impl Topics {
+    /// Every topic in any of the lists.
+    pub(super) fn ids(&self) -> impl Iterator<Item = Uuid> {
+        self.initializing.keys().chain(self.initialized.keys()).chain(self.deleting.keys()).copied()
+    }
+
+    /// The partitions of these topics that can be assigned.
+    pub(super) fn assignable(&self, topics: &[&TopicView]) -> Assignment {
+        let ready =
+            |topic: &&TopicView| Some((topic.id, self.initialized.get(&topic.id)?.partitions.clone()));
+        topics.iter().filter_map(ready).collect()
+    }
+
+    /// The partitions of a topic for which nothing is under way.
+    pub(super) fn lacking(&self, topic: &TopicView) -> Vec<i32> {
+        let is_whole =
+            self.initialized.get(&topic.id).is_some_and(|it| it.partitions.len() >= topic.partitions.len());
+        if is_whole || self.deleting.contains_key(&topic.id) {
+            return Vec::new();
+        }
+        let is_lacking = |id| !has(&self.initialized, id) && !has(&self.initializing, id);
+        (0..).take(topic.partitions.len()).filter(|index| is_lacking((topic.id, *index))).collect()
+    }
+
+    /// Notes that the state of a partition is being made, or made anew.
+    pub(super) fn begin(&mut self, topic: &TopicView, index: i32) {
+        take(&mut self.initialized, (topic.id, index));
+        add(&mut self.initializing, (topic.id, index), &topic.name);
+    }
+
+    /// Notes that the state of a partition is made, unless it is to be deleted by now.
+    pub(super) fn finish(&mut self, partition: PartitionId) {
+        if let Some(name) = take(&mut self.initializing, partition) {
+            add(&mut self.initialized, partition, &name);
+        }
+    }
+
+    /// Notes that the states in a topic are being deleted, if there are any.
+    pub(super) fn condemn(&mut self, topic: Uuid) {
+        let had = self.initializing.remove(&topic).into_iter().chain(self.initialized.remove(&topic));
+        self.deleting.extend(had.map(|named| (topic, named.name)));
+    }
+
+    /// Forgets a topic that is deleted. Its states go by themselves.
+    pub(super) fn forget(&mut self, topic: Uuid) {
+        self.condemn(topic);
+        self.deleting.remove(&topic);
+    }
+
+    /// The topics whose states are being deleted, with how many partitions they have.
+    pub(super) fn condemned(&self, view: &ClusterView) -> BTreeMap<Uuid, i32> {
+        let count = |id| view.topic_by_id(id).map_or(0, |topic| topic.partitions.len() as i32);
+        self.deleting.keys().map(|id| (*id, count(*id))).collect()
+    }
+}

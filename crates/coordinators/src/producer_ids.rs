@@ -1,0 +1,101 @@
+//! Producer ids: handed out from blocks that the cluster gives to this broker, each id once.
+use kafka_wire::ErrorCode;
+use std::future::Future;
+use std::ops::RangeInclusive;
+use std::pin::Pin;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+
+/// A block of ids, or why there is none.
+pub type ProducerIdBlock<'a> = Pin<Box<dyn Future<Output = Result<RangeInclusive<i64>, String>> + Send + 'a>>;
+
+/// Who hands out blocks of producer ids: the controller.
+pub trait ProducerIdBlocks: Send + Sync + 'static {
+    /// A block that no other broker has or ever had. It is not empty.
+    ///
+    /// # Errors
+    /// Why there is none now.
+    fn next_block(&self) -> ProducerIdBlock<'_>;
+}
+
+impl ProducerIdBlocks for controller::Controller {
+    fn next_block(&self) -> ProducerIdBlock<'_> {
+        Box::pin(async {
+            let block = self.producer_id_block().await.map_err(|error| error.to_string())?;
+            Ok(block.start..=block.end - 1)
+        })
+    }
+}
+
+/// InitProducerId.
+#[derive(Clone, Debug, Default)]
+pub struct InitProducerId {
+    /// The producer's transactional id; none for a merely idempotent one.
+    pub transactional_id: Option<Arc<str>>,
+    /// How long its transactions may stay open, in milliseconds.
+    pub transaction_timeout_ms: i32,
+    /// The id that the producer has, or -1.
+    pub producer_id: i64,
+    /// The epoch that the producer has, or -1.
+    pub producer_epoch: i16,
+}
+
+/// The ids that this broker has left.
+pub(crate) struct ProducerIds {
+    blocks: Arc<dyn ProducerIdBlocks>,
+    left: Mutex<Option<RangeInclusive<i64>>>,
+}
+
+impl ProducerIds {
+    pub(crate) fn new(blocks: Arc<dyn ProducerIdBlocks>) -> ProducerIds {
+        ProducerIds { blocks, left: Mutex::new(None) }
+    }
+
+    /// An id that nobody has had.
+    ///
+    /// # Errors
+    /// 14, which clients try again, if no block can be had.
+    pub(crate) async fn next(&self) -> Result<i64, ErrorCode> {
+        let mut left = self.left.lock().await;
+        loop {
+            if let Some(id) = left.as_mut().and_then(Iterator::next) {
+                return Ok(id);
+            }
+            let block = self.blocks.next_block().await.map_err(|reason| {
+                tracing::warn!(reason, "cannot allocate a block of producer IDs");
+                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+            })?;
+            *left = Some(block);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicI64, Ordering};
+
+    /// Blocks of two ids; fails once it has none left.
+    struct Blocks(AtomicI64);
+
+    impl ProducerIdBlocks for Blocks {
+        fn next_block(&self) -> ProducerIdBlock<'_> {
+            let first = self.0.fetch_add(2, Ordering::Relaxed);
+            Box::pin(async move {
+                match first {
+                    0..4 => Ok(first..=first + 1),
+                    _ => Err("no more".to_owned()),
+                }
+            })
+        }
+    }
+
+    #[tokio::test]
+    async fn every_id_is_given_once_across_blocks() {
+        let ids = ProducerIds::new(Arc::new(Blocks(AtomicI64::new(0))));
+        for expected in 0..4 {
+            assert_eq!(ids.next().await, Ok(expected));
+        }
+        assert_eq!(ids.next().await, Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS));
+    }
+}

@@ -1,0 +1,477 @@
+//! One partition of a coordinator's topic that this node leads: it loads the entities, carries out their decisions and runs their timers.
+//!
+//! Invariants: an entity decides, its records are appended and they are applied under one lock, so memory follows the order of the log. An
+//! [`Answer`] is given once everything that the entity has written until then is committed; so a request may build on records that are still on
+//! their way. Nothing is appended once another node has led in between. A shard that is closed stays closed: the next one loads anew.
+use super::effects::{Effects, Within};
+use super::entities::Entities;
+use super::machine::{Context, Event, Machine, Now, Origin, Record, StateTopic};
+use super::scan::{Scanned, scan};
+use base::{Mutex, World};
+use broker::Waiter;
+use broker::{Appended, Marker, Partition};
+use kafka_wire::ErrorCode;
+use log::{BatchBuilder, ProducerEntry};
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+
+/// The most records of one batch of a sweep, which keeps it below `max.message.bytes`.
+const SWEEP_BATCH_RECORDS: usize = 1_000;
+
+/// How long the shard's task sleeps if nothing is due.
+const IDLE: Duration = Duration::from_secs(3_600);
+
+/// An errand under way.
+pub(crate) type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Who carries out the errand of an entity. What comes of it goes back through [`Shard::step`].
+pub(crate) type Errands<M> =
+    Arc<dyn Fn(Arc<Shard<M>>, Arc<str>, <M as Machine>::Errand) -> Running + Send + Sync>;
+
+/// A decision that every entity makes, such as what of it has expired.
+pub(crate) type Sweep<M> = Arc<dyn Fn(&mut M, &Context<'_>, &mut Effects<M>) + Send + Sync>;
+
+/// One led partition.
+pub(crate) struct Shard<M: Machine> {
+    partition: Arc<Partition>,
+    /// The leader epoch in which this node began to lead the partition.
+    epoch: i32,
+    world: World,
+    topic: StateTopic,
+    errands: Errands<M>,
+    runtime: Handle,
+    state: Mutex<State<M>>,
+    /// Changes under the lock of `state`.
+    phase: watch::Sender<Phase>,
+    /// Tells the shard's task to look at timers and pending writes again.
+    kick: Notify,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Loading,
+    Active,
+    Closed,
+}
+
+/// What the shard's lock guards.
+struct State<M: Machine> {
+    entities: Entities<M>,
+    pending: VecDeque<Pending<M>>,
+    /// Sweeps that came during the load. They run before any request.
+    deferred: Vec<Sweep<M>>,
+}
+
+/// An appended batch of whose commit an entity wants to hear.
+struct Pending<M: Machine> {
+    last_offset: i64,
+    deadline: u64,
+    key: Arc<str>,
+    thens: Vec<M::Then>,
+}
+
+/// What an entity has decided, while the records that it rests on may be on their way.
+#[must_use]
+pub(crate) struct Answer<T> {
+    value: T,
+    partition: Arc<Partition>,
+    epoch: i32,
+    last_write: i64,
+    timeout: Duration,
+}
+
+impl<T> Answer<T> {
+    /// The decision, once it can't be lost any more.
+    ///
+    /// # Errors
+    /// 16 if this node stops leading, 15 if the replicas take too long.
+    pub(crate) async fn committed(self) -> Result<T, ErrorCode> {
+        let outcome = match self.partition.commit_outcome(self.last_write, self.epoch) {
+            Some(outcome) => outcome,
+            None => self.partition.wait_for_commit(self.last_write, self.epoch, self.timeout).await,
+        };
+        for_coordinator(outcome).map(|()| self.value)
+    }
+
+    /// The decision without a wait, for what promises nothing: a heartbeat, a description, a reply that is parked anyway.
+    pub(crate) fn at_once(self) -> T {
+        self.value
+    }
+}
+
+impl<M: Machine> Shard<M> {
+    /// A shard that is still to be loaded by [`Shard::run`].
+    pub(super) fn new(partition: Arc<Partition>, world: World, errands: Errands<M>) -> Arc<Shard<M>> {
+        let state = State { entities: Entities::default(), pending: VecDeque::new(), deferred: Vec::new() };
+        Arc::new(Shard {
+            epoch: partition.leading_since(),
+            topic: M::topic(&partition.view().broker_config),
+            partition,
+            world,
+            errands,
+            runtime: Handle::current(),
+            state: Mutex::new(state),
+            phase: watch::channel(Phase::Loading).0,
+            kick: Notify::new(),
+        })
+    }
+
+    pub(crate) fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
+
+    /// The coordinator epoch: every later coordinator of this partition has a higher one.
+    pub(crate) fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    /// Has an entity decide, and carries that out. An unknown entity is a new one, which is forgotten again if it stays vacant.
+    ///
+    /// # Errors
+    /// 14 while the shard is loading, 16 when it is closed; why the records could not be appended.
+    pub(crate) fn step<T>(
+        self: &Arc<Self>,
+        key: &Arc<str>,
+        decide: impl FnOnce(&mut M, &Context<'_>, &mut Effects<M>) -> T,
+    ) -> Result<Answer<T>, ErrorCode> {
+        let mut state = self.state.lock();
+        self.check_active()?;
+        let (value, effects) = self.decide(&mut state, key, decide);
+        let last_write = self.carry_out(&mut state, key, effects)?;
+        Ok(self.answer(value, last_write))
+    }
+
+    /// Ends a producer's transaction in this partition and tells the entities that it has written to.
+    ///
+    /// # Errors
+    /// 14 while the shard is loading, 16 when it is closed; those of [`Partition::append_marker`].
+    pub(crate) fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
+        let mut state = self.state.lock();
+        self.check_active()?;
+        self.check_epoch()?;
+        let appended = self.partition.append_marker(marker)?;
+        state.entities.decide(marker.producer_id, marker.commits, appended.last_offset);
+        Ok(appended)
+    }
+
+    /// The same for [`Partition::append_marker_if`].
+    pub(crate) fn append_marker_if(
+        &self,
+        marker: Marker,
+        expected: &ProducerEntry,
+    ) -> Result<Option<Appended>, ErrorCode> {
+        let mut state = self.state.lock();
+        self.check_active()?;
+        self.check_epoch()?;
+        let appended = self.partition.append_marker_if(marker, expected)?;
+        Ok(appended.inspect(|it| state.entities.decide(marker.producer_id, marker.commits, it.last_offset)))
+    }
+
+    /// Has every entity decide; after the load if that is under way. The records of an entity may become several batches.
+    pub(crate) fn sweep(self: &Arc<Self>, sweep: &Sweep<M>) {
+        let mut state = self.state.lock();
+        let phase = *self.phase.borrow();
+        match phase {
+            Phase::Loading => state.deferred.push(sweep.clone()),
+            Phase::Active => self.sweep_now(&mut state, sweep),
+            Phase::Closed => {}
+        }
+    }
+
+    /// Shows every entity to `visit`.
+    ///
+    /// # Errors
+    /// 14 while the shard is loading, 16 when it is closed.
+    pub(super) fn visit(&self, visit: impl FnMut(&M)) -> Result<(), ErrorCode> {
+        let state = self.state.lock();
+        self.check_active()?;
+        state.entities.iter().for_each(visit);
+        Ok(())
+    }
+
+    /// Waits until the shard is loaded, or closed.
+    pub(super) async fn loaded(&self) {
+        self.reached(|phase| phase != Phase::Loading).await;
+    }
+
+    /// Gives the entities away: everybody who waits is sent to the new coordinator.
+    pub(super) fn close(&self) {
+        let mut state = self.state.lock();
+        self.phase.send_replace(Phase::Closed);
+        for key in state.entities.keys() {
+            self.decide(&mut state, &key, |machine, context, effects| {
+                machine.handle(Event::Unloaded, context, effects);
+            });
+        }
+        *state = State { entities: Entities::default(), pending: VecDeque::new(), deferred: Vec::new() };
+        self.kick.notify_one();
+    }
+
+    /// Reads the partition's records and opens the shard, then runs its timers until it is closed.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let shard = self.clone();
+        let loaded = self.world.workers.blocking(move || shard.load()).await;
+        if let Err(error) = loaded.unwrap_or_else(|error| Err(error.to_string())) {
+            tracing::error!(partition = %self.partition, error, "the coordinator's state cannot be loaded");
+            return self.close();
+        }
+        let waiter = Waiter::new();
+        while let Some(wait) = self.advance(&waiter) {
+            tokio::select! {
+                biased;
+                () = self.kick.notified() => {}
+                _ = waiter.woken() => {}
+                () = tokio::time::sleep(wait) => {}
+            }
+        }
+        self.partition.waiters().deregister(&waiter);
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic: self.world.clock.monotonic_ms(), wall: self.world.clock.wall_ms() }
+    }
+
+    fn check_active(&self) -> Result<(), ErrorCode> {
+        match *self.phase.borrow() {
+            Phase::Loading => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+            Phase::Active => Ok(()),
+            Phase::Closed => Err(ErrorCode::NOT_COORDINATOR),
+        }
+    }
+
+    /// Refuses to write if another node has led since the load: memory lacks what that one wrote.
+    fn check_epoch(&self) -> Result<(), ErrorCode> {
+        if self.partition.leading_since() == self.epoch { Ok(()) } else { Err(ErrorCode::NOT_COORDINATOR) }
+    }
+
+    async fn reached(&self, is_reached: impl Fn(Phase) -> bool) {
+        // The sender lives as long as the shard does.
+        drop(self.phase.subscribe().wait_for(|phase| is_reached(*phase)).await);
+    }
+
+    fn answer<T>(&self, value: T, last_write: i64) -> Answer<T> {
+        let (partition, timeout) = (self.partition.clone(), self.topic.commit_timeout);
+        Answer { value, partition, epoch: self.epoch, last_write, timeout }
+    }
+
+    fn load(self: &Arc<Self>) -> Result<(), String> {
+        let begun = self.now();
+        let mut entities = Entities::default();
+        scan(self.partition.log(), self.topic.load_bytes, |offset, scanned| match scanned {
+            Scanned::Marker { producer_id, commits } => entities.decide(producer_id, commits, offset),
+            Scanned::Record { key: None, .. } => {}
+            Scanned::Record { producer_id, key: Some(key), value } => match M::Record::decode(key, value) {
+                Ok(Some(record)) => entities.apply(record, Origin { offset, producer_id, now: begun }),
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::warn!(partition = %self.partition, offset, %error, "skipping an unreadable coordinator record");
+                }
+            },
+        })?;
+        let mut state = self.state.lock();
+        if *self.phase.borrow() != Phase::Loading {
+            return Ok(());
+        }
+        state.entities = entities;
+        self.phase.send_replace(Phase::Active);
+        let keys = state.entities.keys();
+        for key in &keys {
+            self.tell(&mut state, key, Event::Loaded);
+        }
+        for sweep in std::mem::take(&mut state.deferred) {
+            self.sweep_now(&mut state, &sweep);
+        }
+        let took_ms = self.now().monotonic.saturating_sub(begun.monotonic);
+        tracing::debug!(partition = %self.partition, entities = keys.len(), took_ms, "loaded coordinator state");
+        Ok(())
+    }
+
+    /// Does what is due, and says how long it is until something is due next; none when the shard is closed.
+    fn advance(self: &Arc<Self>, waiter: &Arc<Waiter>) -> Option<Duration> {
+        let mark = self.partition.waiters().mark();
+        let mut state = self.state.lock();
+        self.check_active().ok()?;
+        let now = self.now();
+        self.finish_pending(&mut state, now);
+        for key in state.entities.take_due(now) {
+            self.tell(&mut state, &key, Event::Due);
+        }
+        let pending = state.pending.front().map(|pending| pending.deadline);
+        if pending.is_some() {
+            self.partition.waiters().register(waiter, 0, mark);
+        }
+        let next = state.entities.next_timer().into_iter().chain(pending).min();
+        Some(next.map_or(IDLE, |at| Duration::from_millis(at.saturating_sub(now.monotonic).max(1)).min(IDLE)))
+    }
+
+    fn decide<T>(
+        &self,
+        state: &mut State<M>,
+        key: &Arc<str>,
+        decide: impl FnOnce(&mut M, &Context<'_>, &mut Effects<M>) -> T,
+    ) -> (T, Effects<M>) {
+        let view = self.partition.view();
+        let context = Context { now: self.now(), view: &view };
+        let mut effects = Effects::default();
+        let value = decide(&mut state.entities.slot(key, context.now).machine, &context, &mut effects);
+        (value, effects)
+    }
+
+    fn tell(self: &Arc<Self>, state: &mut State<M>, key: &Arc<str>, event: Event<M::Then>) {
+        let ((), effects) =
+            self.decide(state, key, |machine, context, effects| machine.handle(event, context, effects));
+        // Nobody waits for an answer, and a failure is in the diagnostics.
+        let _last_write = self.carry_out(state, key, effects);
+    }
+
+    fn sweep_now(self: &Arc<Self>, state: &mut State<M>, sweep: &Sweep<M>) {
+        for key in state.entities.keys() {
+            let ((), mut effects) = self.decide(state, &key, &**sweep);
+            while effects.records.len() > SWEEP_BATCH_RECORDS {
+                let records = effects.records.drain(..SWEEP_BATCH_RECORDS).collect();
+                if self.carry_out(state, &key, Effects { records, ..Effects::default() }).is_err() {
+                    return;
+                }
+            }
+            // The next sweep comes to the same decision.
+            let _last_write = self.carry_out(state, &key, effects);
+        }
+    }
+
+    /// Appends and applies what an entity has decided; the offset that has to be committed before anybody is told.
+    fn carry_out(
+        self: &Arc<Self>,
+        state: &mut State<M>,
+        key: &Arc<str>,
+        mut effects: Effects<M>,
+    ) -> Result<i64, ErrorCode> {
+        let now = self.now();
+        let written = match effects.writes() {
+            true => self.write(state, key, &mut effects, now),
+            false => Ok(state.entities.slot(key, now).last_write),
+        };
+        if state.entities.settle(key) {
+            self.kick.notify_one();
+        }
+        match written {
+            Ok(last_offset) => {
+                for errand in effects.errands {
+                    self.send_out(key.clone(), errand, last_offset);
+                }
+                if !effects.thens.is_empty() {
+                    let deadline = now.monotonic + self.topic.commit_timeout.as_millis() as u64;
+                    let (key, thens) = (key.clone(), effects.thens);
+                    state.pending.push_back(Pending { last_offset, deadline, key, thens });
+                    self.finish_pending(state, now);
+                    if !state.pending.is_empty() {
+                        self.kick.notify_one();
+                    }
+                }
+            }
+            Err(error) => {
+                tracing::warn!(partition = %self.partition, key = &**key, %error, "a coordinator's record cannot be written");
+                for then in effects.thens {
+                    self.tell(state, key, Event::Written(then, Err(error)));
+                }
+            }
+        }
+        written
+    }
+
+    /// Appends records and notes as one batch and applies the records; the batch's last offset.
+    fn write(
+        &self,
+        state: &mut State<M>,
+        key: &Arc<str>,
+        effects: &mut Effects<M>,
+        now: Now,
+    ) -> Result<i64, ErrorCode> {
+        self.check_epoch()?;
+        let mut batch = BatchBuilder::new(0).compression(self.topic.compression);
+        for record in effects.records.iter().chain(&effects.notes) {
+            // Only a string or a blob that no request can carry would not fit.
+            let encoded = record.encode().map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
+            let appended = batch.append(now.wall, Some(&encoded.key), encoded.value.as_deref(), &[]);
+            appended.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
+        }
+        let count = i64::from(batch.count());
+        let appended = match effects.within {
+            None => self.partition.append_own(batch),
+            Some(Within { producer_id, producer_epoch, guard }) => {
+                self.partition.append_own_transactional(batch, producer_id, producer_epoch, guard)
+            }
+        };
+        let last_offset = appended.map_err(coordinators_error)?;
+        let producer_id = effects.within.map(|within| within.producer_id);
+        for (offset, record) in (last_offset + 1 - count..).zip(effects.records.drain(..)) {
+            state.entities.apply(record, Origin { offset, producer_id, now });
+        }
+        state.entities.slot(key, now).last_write = last_offset;
+        Ok(last_offset)
+    }
+
+    /// Tells entities of their batches that are committed, and of those that took too long.
+    fn finish_pending(self: &Arc<Self>, state: &mut State<M>, now: Now) {
+        while let Some(first) = state.pending.front() {
+            let outcome = match self.partition.commit_outcome(first.last_offset, self.epoch) {
+                Some(outcome) => for_coordinator(outcome),
+                None if first.deadline <= now.monotonic => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                None => return,
+            };
+            let Some(Pending { key, thens, .. }) = state.pending.pop_front() else { return };
+            for then in thens {
+                self.tell(state, &key, Event::Written(then, outcome));
+            }
+        }
+    }
+
+    /// Starts an errand behind the commit of `last_write`.
+    fn send_out(self: &Arc<Self>, key: Arc<str>, errand: M::Errand, last_write: i64) {
+        let shard = self.clone();
+        self.runtime.spawn(async move {
+            let work = async {
+                loop {
+                    match shard.answer((), last_write).committed().await {
+                        Ok(()) => return (shard.errands)(shard.clone(), key, errand).await,
+                        Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) => {}
+                        // The next coordinator finds the same work when it loads.
+                        Err(_) => return,
+                    }
+                }
+            };
+            tokio::select! {
+                biased;
+                () = shard.reached(|phase| phase == Phase::Closed) => {}
+                () = work => {}
+            }
+        });
+    }
+}
+
+/// How the wait for a commit ended, as clients of a coordinator know it.
+fn for_coordinator(outcome: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
+    match outcome {
+        // The records are committed, if by fewer replicas than wished for.
+        Ok(()) | Err(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND) => Ok(()),
+        Err(error) => Err(coordinators_error(error)),
+    }
+}
+
+/// The error of a partition as clients of a coordinator know it.
+fn coordinators_error(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | ErrorCode::NOT_ENOUGH_REPLICAS
+        | ErrorCode::REQUEST_TIMED_OUT => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::NOT_COORDINATOR,
+        ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE | ErrorCode::INVALID_FETCH_SIZE => {
+            ErrorCode::UNKNOWN_SERVER_ERROR
+        }
+        other => other,
+    }
+}

@@ -1,0 +1,184 @@
+//! The shards of one coordinator that this node leads, and the way from a key to the node that coordinates it.
+//!
+//! Invariant: a key belongs to the partition that Kafka would choose, so that Kafka's folders open here and ours there.
+use super::effects::Effects;
+use super::machine::{Context, Machine};
+use super::shard::{Answer, Errands, Shard, Sweep};
+use crate::internal_topics::InternalTopics;
+use base::{RwLock, World};
+use broker::Partition;
+use broker::Partitions;
+use kafka_wire::ErrorCode;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long FindCoordinator waits until a topic that it created is there.
+const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long FindCoordinator waits for a shard of this node to be loaded.
+const LOAD_WAIT: Duration = Duration::from_secs(1);
+
+/// One coordinator's part on this node.
+pub(crate) struct Shards<M: Machine> {
+    world: World,
+    partitions: Arc<Partitions>,
+    topics: Arc<dyn InternalTopics>,
+    errands: Errands<M>,
+    led: RwLock<BTreeMap<i32, Arc<Shard<M>>>>,
+    /// Only one request at a time creates the topic.
+    creating: tokio::sync::Mutex<()>,
+}
+
+impl<M: Machine> Shards<M> {
+    pub(crate) fn new(
+        world: World,
+        partitions: Arc<Partitions>,
+        topics: Arc<dyn InternalTopics>,
+        errands: Errands<M>,
+    ) -> Shards<M> {
+        let (led, creating) = (RwLock::new(BTreeMap::new()), tokio::sync::Mutex::new(()));
+        Shards { world, partitions, topics, errands, led, creating }
+    }
+
+    /// This node leads a partition of the topic: a new shard takes the place of the former one, and is loaded by its [`Shard::run`].
+    pub(crate) fn install(&self, partition: Arc<Partition>) -> Arc<Shard<M>> {
+        let index = partition.index();
+        let shard = Shard::new(partition, self.world.clone(), self.errands.clone());
+        let former = self.led.write().insert(index, shard.clone());
+        if let Some(former) = former {
+            former.close();
+        }
+        shard
+    }
+
+    /// This node does not lead the partition any more.
+    pub(crate) fn resign(&self, index: i32) {
+        let former = self.led.write().remove(&index);
+        if let Some(former) = former {
+            former.close();
+        }
+    }
+
+    /// Ends the coordinator: everybody who waits is told to look for another one.
+    pub(crate) fn close(&self) {
+        let all = std::mem::take(&mut *self.led.write());
+        all.values().for_each(|shard| shard.close());
+    }
+
+    /// The partition of the topic that a key belongs to.
+    pub(crate) fn partition_of(&self, key: &str) -> i32 {
+        let view = self.partitions.view();
+        let count = match view.topic(M::TOPIC) {
+            Some(topic) => topic.partitions.len() as i32,
+            None => M::topic(&view.broker_config).new.partitions,
+        };
+        kafka_wire::abs_java_hash(key) % count.max(1)
+    }
+
+    /// The shard of a partition.
+    ///
+    /// # Errors
+    /// NOT_COORDINATOR if this node does not lead it or has no lease.
+    pub(crate) fn shard(&self, index: i32) -> Result<Arc<Shard<M>>, ErrorCode> {
+        let shard = self.led.read().get(&index).cloned();
+        shard.filter(|_| self.partitions.lease().holds()).ok_or(ErrorCode::NOT_COORDINATOR)
+    }
+
+    /// Has an entity decide; see [`Shard::step`].
+    pub(crate) fn step<T>(
+        &self,
+        key: &Arc<str>,
+        decide: impl FnOnce(&mut M, &Context<'_>, &mut Effects<M>) -> T,
+    ) -> Result<Answer<T>, ErrorCode> {
+        self.shard(self.partition_of(key))?.step(key, decide)
+    }
+
+    /// Has an entity decide, and answers once that is committed. A refusal waits, too, and its effects are carried out.
+    pub(crate) async fn ask<T>(
+        &self,
+        key: &Arc<str>,
+        decide: impl FnOnce(&mut M, &Context<'_>, &mut Effects<M>) -> Result<T, ErrorCode>,
+    ) -> Result<T, ErrorCode> {
+        self.step(key, decide)?.committed().await?
+    }
+
+    /// Has every entity decide; see [`Shard::sweep`]. It takes as long as there are entities, so it is for a worker.
+    pub(crate) fn sweep(
+        &self,
+        sweep: impl Fn(&mut M, &Context<'_>, &mut Effects<M>) + Send + Sync + 'static,
+    ) {
+        let sweep: Sweep<M> = Arc::new(sweep);
+        self.all().iter().for_each(|shard| shard.sweep(&sweep));
+    }
+
+    /// Shows every entity that this node coordinates to `visit`.
+    ///
+    /// # Errors
+    /// COORDINATOR_LOAD_IN_PROGRESS while any shard is still being loaded, COORDINATOR_NOT_AVAILABLE without a lease.
+    pub(crate) fn visit(&self, mut visit: impl FnMut(&M)) -> Result<(), ErrorCode> {
+        self.check_lease()?;
+        self.all().iter().try_for_each(|shard| match shard.visit(&mut visit) {
+            Err(ErrorCode::NOT_COORDINATOR) => Ok(()),
+            visited => visited,
+        })
+    }
+
+    fn check_lease(&self) -> Result<(), ErrorCode> {
+        if self.partitions.lease().holds() { Ok(()) } else { Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) }
+    }
+
+    fn all(&self) -> Vec<Arc<Shard<M>>> {
+        self.led.read().values().cloned().collect()
+    }
+
+    /// The broker that coordinates a key (FindCoordinator); the first call creates the topic.
+    ///
+    /// # Errors
+    /// 15 while there is none.
+    pub(crate) async fn find(&self, key: &str) -> Result<i32, ErrorCode> {
+        self.check_lease()?;
+        if self.partitions.view().topic(M::TOPIC).is_none() {
+            self.create_topic().await?;
+        }
+        let index = self.partition_of(key);
+        let leader = self.leader_of(index)?;
+        if let Ok(shard) = self.shard(index) {
+            // Sparing the client a round of COORDINATOR_LOAD_IN_PROGRESS; a long load is its own to wait for.
+            let _loading = tokio::time::timeout(LOAD_WAIT, shard.loaded()).await;
+        }
+        Ok(leader)
+    }
+
+    /// The broker that leads a partition of the topic.
+    ///
+    /// # Errors
+    /// 15 while there is none.
+    pub(crate) fn leader_of(&self, index: i32) -> Result<i32, ErrorCode> {
+        let view = self.partitions.view();
+        let leader = view.partition(M::TOPIC, index).map(|partition| partition.leader);
+        leader.filter(|leader| *leader >= 0).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    }
+
+    /// Creates the topic and waits until all its partitions have leaders that this node knows of.
+    async fn create_topic(&self) -> Result<(), ErrorCode> {
+        let _one_at_a_time = self.creating.lock().await;
+        let view = self.partitions.view();
+        if view.topic(M::TOPIC).is_some() {
+            return Ok(());
+        }
+        if let Err(error) = self.topics.create(M::topic(&view.broker_config).new).await {
+            tracing::warn!(topic = M::TOPIC, error, "a coordinator's topic cannot be created");
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
+        let mut applied = self.partitions.applied();
+        let led = applied.wait_for(|view| {
+            let topic = view.topic(M::TOPIC);
+            topic.is_some_and(|topic| topic.partitions.iter().all(|partition| partition.leader >= 0))
+        });
+        match tokio::time::timeout(TOPIC_CREATION_TIMEOUT, led).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+        }
+    }
+}

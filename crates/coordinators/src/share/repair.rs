@@ -1,0 +1,103 @@
+//! Repairs of share state that disagrees with another log after a power loss.
+//!
+//! A partition may have lost records that a group had already received, so that new records get offsets which the state lists as done. The
+//! partition's next leader then moves the state back. And the state itself may be gone while the group lists it as initialized.
+//!
+//! Invariant: a repair can cause records to be delivered again, and never marks a record as done.
+use super::PartitionId;
+use super::progress::NO_START;
+use super::records::ShareKey;
+use super::state::{ANY_EPOCH, Found, Order};
+use super::store::Store;
+use broker::Partition;
+use kafka_wire::ErrorCode;
+use std::sync::Arc;
+
+impl Store {
+    /// Before a leader since `epoch` first reads a state: moves it back if a former leader had delivered offsets that this log doesn't have
+    /// from that time.
+    pub(crate) async fn rewind_if_ahead(
+        self: &Arc<Self>,
+        key: &ShareKey,
+        partition: &Partition,
+        epoch: i32,
+    ) -> Result<(), ErrorCode> {
+        // Where the log ended when this leader took over; -1 for the first leader.
+        let (_, inherited_end) = partition.log().end_offset_for_epoch(epoch - 1);
+        if inherited_end < 0 {
+            return Ok(());
+        }
+        let Found { state_epoch, progress, .. } =
+            self.carry_one(key, Order::Read { leader_epoch: ANY_EPOCH }).await?;
+        let is_delivered_beyond =
+            progress.deliveries.iter().next_back().is_some_and(|span| span.last >= inherited_end);
+        if progress.start <= inherited_end && !is_delivered_beyond {
+            return Ok(());
+        }
+        // Asked second, so that the progress above is known to be a former leader's.
+        if !(0..epoch).contains(&self.carry_one(key, Order::Summarize).await?.leader_epoch) {
+            return Ok(());
+        }
+        let (group, start) = (&*key.group, progress.start);
+        if !is_delivered_beyond && start <= partition.log().log_end_offset() {
+            // An administrator's reset looks the same and must not be undone.
+            tracing::warn!(
+                group, %partition, start, log_end = inherited_end,
+                "a share group's start offset is beyond the log end offset at the last leader change, \
+                 so the group may skip records; unless this is intended, reset it to log_end with \
+                 kafka-share-groups.sh --reset-offsets"
+            );
+            self.inconsistent.add(1);
+            return Ok(());
+        }
+        let new_start = start.min(inherited_end);
+        self.carry_one(key, Order::Initialize { state_epoch, start: new_start }).await?;
+        self.inconsistent.add(1);
+        tracing::warn!(
+            group, %partition, start, new_start,
+            "the partition lost records that a share group had received; rewinding the group so that it does not skip new records"
+        );
+        Ok(())
+    }
+
+    /// Those of the partitions in which a group has no state.
+    pub(crate) async fn missing(
+        self: &Arc<Self>,
+        group: &Arc<str>,
+        mut partitions: Vec<PartitionId>,
+    ) -> Result<Vec<PartitionId>, ErrorCode> {
+        let view = self.partitions.view();
+        partitions.retain(|(topic, _)| view.topic_by_id(*topic).is_some());
+        let orders = partitions.into_iter().map(|partition| (partition, Order::Summarize)).collect();
+        let mut missing = Vec::new();
+        for (partition, found) in self.carry(group, orders).await {
+            // A state that exists has a start, or the leader epoch of one that was never read, or the epoch of its group.
+            if found? == Found::default() {
+                missing.push(partition);
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Creates the lost states of a group again. A state that exists by now stays as it is.
+    pub(crate) async fn initialize_missing(
+        self: &Arc<Self>,
+        group: &Arc<str>,
+        partitions: Vec<PartitionId>,
+    ) -> Result<(), ErrorCode> {
+        let order = Order::Initialize { state_epoch: ANY_EPOCH, start: NO_START };
+        let orders = partitions.into_iter().map(|partition| (partition, order.clone())).collect();
+        for ((topic, partition), outcome) in self.carry(group, orders).await {
+            outcome?;
+            self.inconsistent.add(1);
+            let topic = self.partitions.view().topic_by_id(topic).map(|topic| topic.name.clone());
+            tracing::warn!(
+                group = &**group,
+                topic = topic.as_deref(),
+                partition,
+                "share group state was lost; resetting the group according to share.auto.offset.reset"
+            );
+        }
+        Ok(())
+    }
+}

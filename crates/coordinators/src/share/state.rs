@@ -1,0 +1,256 @@
+//! The machine that keeps the progress of one group in one partition (Kafka's share coordinator).
+//!
+//! Invariants: only the newest leader of the partition that has read the progress writes it, and only under the state epoch that it has read.
+//! The last snapshot with the updates behind it is the whole state, so the log may begin at the oldest of the last snapshots.
+use super::progress::{NO_START, Progress};
+use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
+use crate::effects::Effects;
+use crate::internal_topics::NewTopic;
+use crate::machine::{Context, Event, Machine, Now, Origin, StateTopic};
+use controller::config::BrokerConfig;
+use kafka_wire::ErrorCode;
+use log::{Codec, Compression};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use controller::view::SHARE_STATE_TOPIC as STATE_TOPIC;
+
+/// How many bytes a load reads at a time.
+const LOAD_BYTES: usize = 4 << 20;
+
+/// An epoch that fences nobody and is fenced by nothing.
+pub(crate) const ANY_EPOCH: i32 = -1;
+
+/// The leader epoch of a state that no leader has read yet.
+const UNREAD: i32 = -1;
+
+/// What is asked of the state.
+#[derive(Clone, Debug)]
+pub(crate) enum Order {
+    /// Makes it begin at `start`. Without a start it only makes sure that there is a state.
+    Initialize {
+        state_epoch: i32,
+        start: i64,
+    },
+    /// Reads it for a leader, and fences those before.
+    Read {
+        leader_epoch: i32,
+    },
+    Write {
+        state_epoch: i32,
+        leader_epoch: i32,
+        change: Progress,
+    },
+    Delete,
+    /// Reads it without the single records.
+    Summarize,
+}
+
+/// What an order has found; orders that don't read find nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Found {
+    pub(crate) state_epoch: i32,
+    pub(crate) leader_epoch: i32,
+    pub(crate) progress: Progress,
+    /// See [`Progress::done_count`].
+    pub(crate) done_count: i32,
+}
+
+impl Default for Found {
+    fn default() -> Found {
+        Found { state_epoch: 0, leader_epoch: 0, progress: Progress::at(NO_START), done_count: -1 }
+    }
+}
+
+/// The state, once it is initialized.
+#[derive(Debug, Default)]
+pub(crate) struct ShareState(Option<Kept>);
+
+#[derive(Debug)]
+struct Kept {
+    key: ShareKey,
+    /// With the updates in it.
+    now: Snapshot,
+    updates: i32,
+    /// Where the last snapshot stands in the log, and when it was applied.
+    snapshot_offset: i64,
+    snapshot_ms: u64,
+}
+
+impl Machine for ShareState {
+    const TOPIC: &'static str = STATE_TOPIC;
+
+    type Record = StateRecord;
+    type Then = Infallible;
+    type Errand = Infallible;
+
+    fn topic(config: &BrokerConfig) -> StateTopic {
+        let settings = &config.share;
+        let codec = i16::try_from(settings.topic_compression_codec).ok().and_then(Codec::from_number);
+        StateTopic {
+            new: NewTopic {
+                name: STATE_TOPIC,
+                partitions: settings.topic_partitions,
+                replication_factor: settings.topic_replication_factor,
+                // All updates of a share partition have one key, so compaction would lose them.
+                configs: vec![
+                    ("cleanup.policy", "delete".to_owned()),
+                    ("compression.type", "producer".to_owned()),
+                    ("min.insync.replicas", settings.topic_min_insync_replicas.to_string()),
+                    ("retention.bytes", "-1".to_owned()),
+                    ("retention.ms", "-1".to_owned()),
+                    ("segment.bytes", settings.topic_segment_bytes.to_string()),
+                ],
+            },
+            compression: codec.map_or(Compression::NONE, Compression::new),
+            commit_timeout: Duration::from_millis(settings.write_timeout_ms.unsigned_abs().into()),
+            load_bytes: LOAD_BYTES,
+        }
+    }
+
+    fn new(_: Arc<str>, _: Now) -> ShareState {
+        ShareState(None)
+    }
+
+    fn handle(&mut self, _: Event<Infallible>, _: &Context<'_>, _: &mut Effects<ShareState>) {}
+
+    fn apply(&mut self, StateRecord { key, change }: StateRecord, origin: Origin) {
+        match change {
+            StateChange::Snapshot(now, _) => {
+                let (snapshot_offset, snapshot_ms) = (origin.offset, origin.now.monotonic);
+                self.0 = Some(Kept { key, now, updates: 0, snapshot_offset, snapshot_ms });
+            }
+            StateChange::Update { leader_epoch, change, .. } => {
+                // The log may begin between a snapshot and its updates; then a later snapshot follows, or the removal.
+                let Some(kept) = &mut self.0 else { return };
+                kept.now.leader_epoch = kept.now.leader_epoch.max(leader_epoch);
+                kept.now.progress.merge(&change);
+                kept.updates = kept.updates.saturating_add(1);
+            }
+            StateChange::Removal => self.0 = None,
+        }
+    }
+
+    fn deadline(&self) -> Option<u64> {
+        None
+    }
+
+    fn is_vacant(&self) -> bool {
+        self.0.is_none()
+    }
+}
+
+impl ShareState {
+    /// Carries out an order.
+    ///
+    /// # Errors
+    /// 3 for a partition that there isn't, 42 before the state is initialized, 74 and 124 for old epochs.
+    pub(crate) fn obey(
+        &self,
+        key: &ShareKey,
+        order: &Order,
+        context: &Context<'_>,
+        effects: &mut Effects<ShareState>,
+    ) -> Result<Found, ErrorCode> {
+        let (topic, index) = key.partition;
+        let exists = context.view.topic_by_id(topic).is_some_and(|topic| topic.partition(index).is_some());
+        let mut record = |change| effects.records.push(StateRecord { key: key.clone(), change });
+        match (order, &self.0) {
+            (Order::Delete, None) => {}
+            (Order::Delete, Some(_)) => record(StateChange::Removal),
+            _ if !exists => return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            // The group may ask twice; the second time must not undo what members have done since.
+            (Order::Initialize { start: NO_START, .. }, Some(_)) | (Order::Summarize, None) => {}
+            (&Order::Initialize { state_epoch, start }, kept) => {
+                let before = kept.as_ref().map(|kept| &kept.now);
+                if state_epoch != ANY_EPOCH && before.is_some_and(|before| before.state_epoch > state_epoch) {
+                    return Err(ErrorCode::FENCED_STATE_EPOCH);
+                }
+                let snapshot = Snapshot {
+                    snapshot_epoch: before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1)),
+                    state_epoch: before.map_or(0, |before| before.state_epoch).max(state_epoch),
+                    leader_epoch: before.map_or(UNREAD, |before| before.leader_epoch),
+                    progress: Progress::of(start, []).ok_or(ErrorCode::INVALID_REQUEST)?,
+                };
+                record(StateChange::Snapshot(snapshot, context.now.wall));
+            }
+            (Order::Read { .. } | Order::Write { .. }, None) => return Err(ErrorCode::INVALID_REQUEST),
+            (Order::Summarize, Some(kept)) => return Ok(kept.found(Progress::at(kept.now.progress.start))),
+            (&Order::Read { leader_epoch }, Some(kept)) => {
+                kept.check_leader(leader_epoch)?;
+                if leader_epoch > kept.now.leader_epoch {
+                    record(kept.change(leader_epoch, &Progress::at(kept.now.progress.start), context));
+                }
+                return Ok(kept.found(kept.now.progress.clone()));
+            }
+            (Order::Write { state_epoch, leader_epoch, change }, Some(kept)) => {
+                kept.check_leader(*leader_epoch)?;
+                // Epochs begin again with a group that is made anew, so they can't tell a leader that still has the deleted one's state.
+                let is_unread = kept.now.leader_epoch == UNREAD && *leader_epoch != ANY_EPOCH;
+                if is_unread || ![ANY_EPOCH, kept.now.state_epoch].contains(state_epoch) {
+                    return Err(ErrorCode::FENCED_STATE_EPOCH);
+                }
+                record(kept.change(*leader_epoch, change, context));
+            }
+        }
+        Ok(Found::default())
+    }
+
+    /// Where the log must go back to for this state's sake.
+    pub(crate) fn snapshot_offset(&self) -> Option<i64> {
+        self.0.as_ref().map(|kept| kept.snapshot_offset)
+    }
+
+    /// Looks at a state whose snapshot is old: that of a deleted topic is removed; another gets a new snapshot if the log `is_long`.
+    pub(crate) fn tidy(&self, is_long: bool, context: &Context<'_>, effects: &mut Effects<ShareState>) {
+        let cold_ms = context.view.broker_config.share.cold_snapshot_interval_ms.unsigned_abs();
+        let is_cold = |kept: &&Kept| context.now.monotonic >= kept.snapshot_ms + u64::from(cold_ms);
+        let Some(kept) = self.0.as_ref().filter(is_cold) else { return };
+        // Nobody knows the id of a topic whose znode makes no sense.
+        let is_gone =
+            context.view.topic_by_id(kept.key.partition.0).is_none() && context.view.unreadable.is_empty();
+        let change = match (is_gone, is_long) {
+            (true, _) => StateChange::Removal,
+            (false, true) => snapshot(kept.now.clone(), context),
+            (false, false) => return,
+        };
+        effects.records.push(StateRecord { key: kept.key.clone(), change });
+    }
+}
+
+impl Kept {
+    fn check_leader(&self, leader_epoch: i32) -> Result<(), ErrorCode> {
+        let is_old = leader_epoch != ANY_EPOCH && leader_epoch < self.now.leader_epoch;
+        if is_old { Err(ErrorCode::FENCED_LEADER_EPOCH) } else { Ok(()) }
+    }
+
+    fn found(&self, progress: Progress) -> Found {
+        let Snapshot { state_epoch, leader_epoch, .. } = self.now;
+        Found { state_epoch, leader_epoch, progress, done_count: self.now.progress.done_count() }
+    }
+
+    /// The record of a change: an update, or a snapshot if there are enough of those.
+    fn change(&self, leader_epoch: i32, change: &Progress, context: &Context<'_>) -> StateChange {
+        let mut next = Snapshot { leader_epoch: leader_epoch.max(self.now.leader_epoch), ..self.now.clone() };
+        next.progress.merge(change);
+        if self.updates >= context.view.broker_config.share.updates_per_snapshot {
+            return snapshot(next, context);
+        }
+        // Kafka takes the start of an update as it is, also one that is older.
+        let mut update = Progress::at(next.progress.start);
+        update.merge(change);
+        let Snapshot { snapshot_epoch, leader_epoch, progress, .. } = next;
+        StateChange::Update {
+            snapshot_epoch,
+            leader_epoch,
+            change: update,
+            done_count: progress.done_count(),
+        }
+    }
+}
+
+fn snapshot(state: Snapshot, context: &Context<'_>) -> StateChange {
+    let snapshot_epoch = state.snapshot_epoch.wrapping_add(1);
+    StateChange::Snapshot(Snapshot { snapshot_epoch, ..state }, context.now.wall)
+}

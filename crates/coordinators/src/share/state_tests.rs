@@ -1,0 +1,185 @@
+//! Tests of the machine that keeps a share partition's progress: its fences, and that its log says all of it.
+use super::progress::{NO_START, Progress};
+use super::records::{ShareKey, StateRecord};
+use super::spans::Span;
+use super::state::{ANY_EPOCH, Found, Order, ShareState};
+use crate::effects::Effects;
+use crate::machine::{Context, Encoded, Machine, Now, Origin, Record};
+use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
+use controller::view::{ClusterView, PartitionView, TopicView};
+use kafka_wire::ErrorCode;
+use proptest::prelude::*;
+use std::sync::{Arc, LazyLock};
+use uuid::Uuid;
+
+/// A cluster with these topics: name, id, and how many partitions.
+pub(crate) fn view_of(config: &Arc<BrokerConfig>, topics: &[(&str, u128, usize)]) -> ClusterView {
+    static EMPTY: LazyLock<ClusterView> = LazyLock::new(ClusterView::default);
+    static TOPIC: LazyLock<Arc<TopicConfig>> =
+        LazyLock::new(|| Arc::new(TopicConfig::defaults(&EMPTY.broker_config)));
+    let mut view = ClusterView { broker_config: config.clone(), ..EMPTY.clone() };
+    for &(name, id, partitions) in topics {
+        let (id, partitions) = (Uuid::from_u128(id), vec![PartitionView::unelected(vec![0]); partitions]);
+        let overrides = Arc::new(ConfigMap::new());
+        let topic = TopicView { name: name.into(), id, partitions, overrides, config: TOPIC.clone() };
+        view.topic_names.insert(id, name.into());
+        view.topics.insert(name.into(), Arc::new(topic));
+    }
+    view
+}
+
+static CONFIG: LazyLock<Arc<BrokerConfig>> = LazyLock::new(|| {
+    let (config, _) =
+        BrokerConfig::from_file([("share.coordinator.snapshot.update.records.per.snapshot", "4")]).unwrap();
+    Arc::new(config)
+});
+
+/// A state with its log.
+struct Bench {
+    state: ShareState,
+    log: Vec<Encoded>,
+    view: ClusterView,
+    now: Now,
+}
+
+impl Bench {
+    fn new() -> Bench {
+        let (view, now) = (view_of(&CONFIG, &[("t", 7, 1)]), Now { monotonic: 0, wall: 0 });
+        Bench { state: ShareState::default(), log: Vec::new(), view, now }
+    }
+
+    fn step<T>(
+        &mut self,
+        decide: impl FnOnce(&ShareState, &Context<'_>, &mut Effects<ShareState>) -> T,
+    ) -> T {
+        let mut effects = Effects::default();
+        let decided = decide(&self.state, &Context { now: self.now, view: &self.view }, &mut effects);
+        for record in effects.records {
+            self.log.push(record.encode().unwrap());
+            self.state.apply(
+                record,
+                Origin { offset: self.log.len() as i64 - 1, producer_id: None, now: self.now },
+            );
+        }
+        decided
+    }
+
+    fn obey(&mut self, order: &Order) -> Result<Found, ErrorCode> {
+        let key = ShareKey { group: "a:b".into(), partition: (Uuid::from_u128(7), 0) };
+        self.step(|state, context, effects| state.obey(&key, order, context, effects))
+    }
+
+    fn read(&mut self) -> Result<Found, ErrorCode> {
+        self.obey(&Order::Read { leader_epoch: ANY_EPOCH })
+    }
+
+    fn tidy(&mut self, is_long: bool) {
+        self.step(|state, context, effects| state.tidy(is_long, context, effects));
+    }
+
+    /// What another coordinator makes of the log from `start` on.
+    fn loaded_from(&self, start: usize) -> Bench {
+        let mut loaded = Bench::new();
+        for (offset, Encoded { key, value }) in (0..).zip(&self.log).skip(start) {
+            let record = StateRecord::decode(key, value.as_deref()).unwrap().unwrap();
+            loaded.state.apply(record, Origin { offset, producer_id: None, now: self.now });
+        }
+        loaded
+    }
+}
+
+fn write(state_epoch: i32, leader_epoch: i32, start: i64) -> Order {
+    Order::Write { state_epoch, leader_epoch, change: Progress::at(start) }
+}
+
+#[test]
+fn only_the_newest_leader_writes_and_only_what_it_has_read() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.obey(&write(0, 0, 1)), Err(ErrorCode::INVALID_REQUEST));
+    bench.obey(&Order::Initialize { state_epoch: 3, start: NO_START }).unwrap();
+    bench.obey(&Order::Read { leader_epoch: 5 }).unwrap();
+    assert_eq!(bench.obey(&write(3, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    assert_eq!(bench.obey(&Order::Read { leader_epoch: 4 }), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    bench.obey(&write(3, 5, 7)).unwrap();
+    bench.obey(&Order::Initialize { state_epoch: 4, start: NO_START }).unwrap();
+    assert_eq!(bench.read().unwrap().progress.start, 7, "being asked to begin twice undoes nothing");
+    assert_eq!(
+        bench.obey(&Order::Initialize { state_epoch: 2, start: 0 }),
+        Err(ErrorCode::FENCED_STATE_EPOCH)
+    );
+    bench.obey(&Order::Initialize { state_epoch: 4, start: 2 }).unwrap();
+    assert_eq!(bench.obey(&write(3, 5, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    assert_eq!(bench.obey(&write(4, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    assert_eq!(bench.read().unwrap().progress.start, 2);
+}
+
+#[test]
+fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
+    let mut bench = Bench::new();
+    let begin = Order::Initialize { state_epoch: 1, start: NO_START };
+    for order in [&begin, &Order::Read { leader_epoch: 0 }, &write(1, 0, 7), &Order::Delete, &begin] {
+        bench.obey(order).unwrap();
+    }
+    assert_eq!(bench.obey(&write(1, 0, 8)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    assert_eq!(bench.read().unwrap().progress.start, NO_START);
+}
+
+#[test]
+fn a_cold_state_is_written_anew_if_that_helps_and_removed_with_its_topic() {
+    let mut bench = Bench::new();
+    bench.obey(&Order::Initialize { state_epoch: 1, start: 0 }).unwrap();
+    bench.tidy(true);
+    bench.now.monotonic += 300_000;
+    bench.tidy(false);
+    assert_eq!(bench.state.snapshot_offset(), Some(0));
+    bench.tidy(true);
+    assert_eq!(bench.state.snapshot_offset(), Some(1));
+    bench.view = view_of(&CONFIG, &[]);
+    bench.now.monotonic += 300_000;
+    bench.tidy(false);
+    assert!(bench.state.is_vacant() && bench.loaded_from(0).state.is_vacant());
+}
+
+fn change() -> impl Strategy<Value = Progress> {
+    let batch = (0..40i64, 0..8i64, 0..5i8, 1..5i16);
+    let batch =
+        batch.prop_map(|(first, more, state, count)| Span::from_wire(first, first + more, state, count));
+    (-1..12i64, prop::collection::vec(batch, 0..4))
+        .prop_map(|(start, batches)| Progress::of(start, batches).unwrap())
+}
+
+fn order() -> impl Strategy<Value = Order> {
+    prop_oneof![
+        2 => (0..4, -1..9i64).prop_map(|(state_epoch, start)| Order::Initialize { state_epoch, start }),
+        2 => (0..6).prop_map(|leader_epoch| Order::Read { leader_epoch }),
+        20 => change().prop_map(|change| Order::Write { state_epoch: ANY_EPOCH, leader_epoch: ANY_EPOCH, change }),
+        1 => Just(Order::Delete),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_state_that_is_loaded_from_a_shortened_log_equals_the_live_one(
+        orders in prop::collection::vec((order(), any::<prop::sample::Index>()), 0..60),
+    ) {
+        let mut bench = Bench::new();
+        for (order, start) in orders {
+            let _refused = bench.obey(&order);
+            let needed = bench.state.snapshot_offset().map_or(bench.log.len(), |offset| offset as usize);
+            prop_assert!(bench.log.len() - needed <= 5, "updates are not bounded");
+            let mut loaded = bench.loaded_from(start.index(needed + 1));
+            prop_assert_eq!(loaded.read(), bench.read());
+            prop_assert_eq!(loaded.state.snapshot_offset(), bench.state.snapshot_offset());
+        }
+    }
+
+    #[test]
+    fn writes_come_to_the_same_in_any_order(changes in prop::collection::vec(change(), 0..8)) {
+        let (mut forwards, mut backwards) = (Progress::at(0), Progress::at(0));
+        changes.iter().for_each(|change| forwards.merge(change));
+        changes.iter().rev().chain(&changes).for_each(|change| backwards.merge(change));
+        prop_assert_eq!(forwards, backwards);
+    }
+}

@@ -1,0 +1,171 @@
+//! The partitions' side of a transaction: before its first batch is appended, the coordinator has to know of the partition (KIP-890).
+//!
+//! Invariant: the guard is taken before the coordinator is asked, and a marker that arrives meanwhile spoils it. So no batch opens a transaction
+//! in a partition that the coordinator has ended, which nobody would ever end again.
+use super::api::{InTransaction, Joining, PartitionName, Producer};
+use super::coordinator::Transactions;
+use broker::ProducePartition;
+use broker::Source;
+use broker::{Guard, Partition};
+use controller::view::is_coordinator_topic;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::AddPartitionsToTxnRequest;
+use kafka_wire::messages::add_partitions_to_txn::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use kafka_wire::{Response, Str};
+use log::BatchHeader;
+use net::Lane;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// A batch that wants to be part of a transaction.
+pub(super) struct Candidate {
+    pub(super) partition: Arc<Partition>,
+    pub(super) producer: Producer,
+    pub(super) first_sequence: i32,
+}
+
+/// What a batch brings to its append: a guard, or nothing if it needs none; or why it is refused.
+type Admission = Result<Option<Guard>, ErrorCode>;
+
+impl Transactions {
+    /// The admission of each batch of a produce request, in order. Whatever is no transactional batch for an open partition is left to the append.
+    pub async fn admit_batches(
+        &self,
+        within: &InTransaction,
+        batches: &[ProducePartition],
+    ) -> Vec<Admission> {
+        let found =
+            batches.iter().enumerate().filter_map(|(index, batch)| Some((index, self.candidate(batch)?)));
+        let (places, candidates): (Vec<usize>, Vec<Candidate>) = found.unzip();
+        let mut admissions = vec![Ok(None); batches.len()];
+        for (place, admission) in places.into_iter().zip(self.admit(within, &candidates).await) {
+            admissions[place] = match admission {
+                // Only clients of version 2 know that this is worth another try.
+                Err(ErrorCode::CONCURRENT_TRANSACTIONS) if !within.is_v2 => {
+                    Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+                }
+                admission => admission,
+            };
+        }
+        admissions
+    }
+
+    /// Whether [`Transactions::admit_batches`] would let all of them pass as they are: they go on with one producer's open transaction.
+    pub fn are_within_open(&self, batches: &[ProducePartition]) -> bool {
+        let mut first = None;
+        batches.iter().filter_map(|batch| self.candidate(batch)).all(
+            |Candidate { partition, producer, .. }| {
+                *first.get_or_insert(producer) == producer
+                    && self.are_enabled()
+                    && partition.log().is_in_transaction(producer.id, producer.epoch)
+            },
+        )
+    }
+
+    fn candidate(&self, batch: &ProducePartition) -> Option<Candidate> {
+        let header = BatchHeader::parse(&batch.records).ok().filter(BatchHeader::is_transactional)?;
+        match self.partitions.source(&batch.topic, batch.partition).ok()? {
+            Source::Partition(partition) if !is_coordinator_topic(partition.topic()) => Some(Candidate {
+                partition,
+                producer: Producer { id: header.producer_id, epoch: header.producer_epoch },
+                first_sequence: header.base_sequence,
+            }),
+            _ => None,
+        }
+    }
+
+    /// The admission of each candidate, in order. One whose transaction is open in its partition passes without a question.
+    /// The refusals are 47, 49 and 120, those of the partition, and 15 or 51 for what is worth another try.
+    pub(super) async fn admit(&self, within: &InTransaction, candidates: &[Candidate]) -> Vec<Admission> {
+        let Some(producer) = candidates.first().map(|first| first.producer) else { return Vec::new() };
+        if !self.are_enabled() {
+            return vec![Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); candidates.len()];
+        }
+        let guard = |one: &Candidate| match one.producer == producer {
+            true => one.partition.verification(producer.id, producer.epoch, one.first_sequence, within.is_v2),
+            false => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
+        };
+        let mut guards: Vec<_> = candidates.iter().map(guard).collect();
+        let joining = if within.is_v2 { Joining::Add } else { Joining::Verify };
+        let asks =
+            within.is_v2 || self.partitions.view().broker_config.transactions.partition_verification_enable;
+        let (names, guarded): (Vec<PartitionName>, Vec<_>) = (candidates.iter().zip(&mut guards))
+            .filter(|(_, guard)| matches!(guard, Ok(Some(_))))
+            .map(|(one, guard)| ((one.partition.topic().clone(), one.partition.index()), guard))
+            .unzip();
+        if asks && !names.is_empty() {
+            let answers = self.ask_coordinator(&within.id, producer, &names, joining).await;
+            for (guard, error) in guarded.into_iter().zip(answers).filter(|(_, error)| error.is_error()) {
+                *guard = Err(for_partition(error));
+            }
+        }
+        for (one, guard) in candidates.iter().zip(&mut guards) {
+            if matches!(guard, Ok(Some(_))) && self.has_hanging_predecessor(&one.partition, producer) {
+                *guard = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+            }
+        }
+        guards
+    }
+
+    /// A result for each partition, in order.
+    async fn ask_coordinator(
+        &self,
+        id: &Arc<str>,
+        producer: Producer,
+        names: &[PartitionName],
+        joining: Joining,
+    ) -> Vec<ErrorCode> {
+        let line = self.shards.partition_of(id);
+        let coordinator = match self.shards.leader_of(line) {
+            Ok(broker) if self.markers.brokers.is_own(broker) => {
+                return self.join(id, producer, names, joining).await;
+            }
+            Ok(broker) => broker,
+            Err(error) => return vec![error; names.len()],
+        };
+        let topics = names.chunk_by(|left, right| left.0 == right.0).map(|names| AddPartitionsToTxnTopic {
+            name: Str::from(&*names[0].0),
+            partitions: names.iter().map(|(_, index)| *index).collect(),
+        });
+        let transaction = AddPartitionsToTxnTransaction {
+            transactional_id: Str::from(&**id),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            verify_only: joining == Joining::Verify,
+            topics: topics.collect(),
+        };
+        let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() };
+        let answer = self.markers.brokers.call(coordinator, Lane::Coordinator, line, request.into()).await;
+        let Ok(Response::AddPartitionsToTxn(response)) = answer else {
+            return vec![ErrorCode::NETWORK_EXCEPTION; names.len()];
+        };
+        if response.error_code.is_error() {
+            let error = response.error_code;
+            tracing::warn!(coordinator, %error, "the transaction coordinator denied this node's request; add the node principal to super.users");
+            return vec![ErrorCode::INVALID_TXN_STATE; names.len()];
+        }
+        let mut told = HashMap::new();
+        for topic in response.results_by_transaction.iter().flat_map(|result| &result.topic_results) {
+            let results = topic.results_by_partition.iter();
+            told.extend(
+                results.map(|one| ((topic.name.as_str(), one.partition_index), one.partition_error_code)),
+            );
+        }
+        let told = |(topic, index): &PartitionName| told.get(&(&**topic, *index)).copied();
+        names.iter().map(|name| told(name).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)).collect()
+    }
+}
+
+/// A coordinator's refusal as the clients of a partition know it.
+fn for_partition(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,
+        ErrorCode::NETWORK_EXCEPTION
+        | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+        | ErrorCode::NOT_COORDINATOR
+        // The coordinator has not yet heard of a new topic.
+        | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | ErrorCode::OPERATION_NOT_ATTEMPTED => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        other => other,
+    }
+}

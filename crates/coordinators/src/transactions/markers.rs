@@ -1,0 +1,180 @@
+//! Markers, which end a transaction in each of its partitions: how a coordinator gets them there, and how a leader writes them.
+//!
+//! Invariant: a transaction is complete only when every partition that still exists has committed its marker. Until then the coordinator goes on
+//! trying, wherever the leaders move; if it loses its own lead, the next one begins again. A partition takes the same marker twice.
+use super::api::PartitionName;
+use super::transaction::{COMMIT_TIMEOUT, Decision, Transaction};
+use crate::brokers::Brokers;
+use crate::groups::{Groups, OFFSETS_TOPIC};
+use crate::shard::Shard;
+use broker::Partitions;
+use broker::Source;
+use broker::TopicKey;
+use broker::{Appended, Marker, Partition};
+use futures_util::future::join_all;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::WriteTxnMarkersRequest;
+use kafka_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_wire::{Response, Str};
+use net::Lane;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The pause before markers are sent again; it doubles up to [`PAUSE_MAX`].
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// How often the operator hears of a transaction that cannot end: it holds up readers of committed records.
+const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Carries markers to partitions, of this node and of others.
+pub(super) struct Markers {
+    pub(super) partitions: Arc<Partitions>,
+    pub(super) groups: Arc<Groups>,
+    pub(super) brokers: Brokers,
+}
+
+impl Markers {
+    /// The errand of a decision: tells every partition, and then the transaction that it is complete.
+    pub(super) async fn deliver(
+        self: Arc<Self>,
+        shard: Arc<Shard<Transaction>>,
+        id: Arc<str>,
+        decision: Decision,
+    ) {
+        let Decision { producer, commits, is_v2, topics } = decision;
+        let coordinator_epoch = shard.epoch();
+        let marker = Marker {
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
+            coordinator_epoch,
+            commits,
+            is_v2,
+        };
+        let named = topics.iter().flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index)));
+        let mut left: Vec<PartitionName> = named.collect();
+        let (mut pause, mut complain_at) = (PAUSE_MIN, Instant::now() + COMPLAINT_INTERVAL);
+        loop {
+            let mut failed = self.send(marker, left, shard.partition().index()).await;
+            // A partition that knows a later epoch of the producer has seen the end of this transaction.
+            failed.retain(|(_, error)| *error != ErrorCode::INVALID_PRODUCER_EPOCH);
+            if failed.iter().any(|(_, error)| *error == ErrorCode::TRANSACTION_COORDINATOR_FENCED) {
+                return tracing::info!(
+                    transactional_id = &*id,
+                    "a newer coordinator will complete this transaction"
+                );
+            }
+            if failed.is_empty()
+                && shard.step(&id, |it, context, effects| it.complete(context, effects)).is_ok()
+            {
+                return;
+            }
+            if let Some(((topic, partition), error)) =
+                failed.first().filter(|_| Instant::now() >= complain_at)
+            {
+                tracing::warn!(
+                    transactional_id = &*id, topic = &**topic, partition, %error,
+                    "cannot write a transaction marker, so the transaction stays open; check the partition's leader and ISR"
+                );
+                complain_at = Instant::now() + COMPLAINT_INTERVAL;
+            }
+            left = failed.into_iter().map(|(name, _)| name).collect();
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// One attempt at all leaders at once; the partitions that failed. Those of deleted topics need no marker.
+    async fn send(
+        &self,
+        marker: Marker,
+        names: Vec<PartitionName>,
+        line: i32,
+    ) -> Vec<(PartitionName, ErrorCode)> {
+        let view = self.partitions.view();
+        let mut by_leader: BTreeMap<i32, Vec<PartitionName>> = BTreeMap::new();
+        for name in names {
+            match view.partition(&name.0, name.1) {
+                Some(partition) => by_leader.entry(partition.leader).or_default().push(name),
+                None if view.unreadable.contains(&name.0) => by_leader.entry(-1).or_default().push(name),
+                None => {}
+            }
+        }
+        let attempts = by_leader.into_iter().map(|(leader, names)| async move {
+            let errors = match leader {
+                ..0 => vec![ErrorCode::LEADER_NOT_AVAILABLE; names.len()],
+                _ if self.brokers.is_own(leader) => self.write(marker, &names).await,
+                _ => self.ask(leader, marker, &names, line).await,
+            };
+            names.into_iter().zip(errors).filter(|(_, error)| error.is_error())
+        });
+        join_all(attempts).await.into_iter().flatten().collect()
+    }
+
+    /// Has another broker write a marker; a result for each partition, in order.
+    async fn ask(&self, leader: i32, marker: Marker, names: &[PartitionName], line: i32) -> Vec<ErrorCode> {
+        let topics = names.chunk_by(|left, right| left.0 == right.0).map(|names| WritableTxnMarkerTopic {
+            name: Str::from(&*names[0].0),
+            partition_indexes: names.iter().map(|(_, index)| *index).collect(),
+        });
+        let marker = WritableTxnMarker {
+            producer_id: marker.producer_id,
+            producer_epoch: marker.producer_epoch,
+            transaction_result: marker.commits,
+            topics: topics.collect(),
+            coordinator_epoch: marker.coordinator_epoch,
+            transaction_version: if marker.is_v2 { 2 } else { 0 },
+        };
+        let request = WriteTxnMarkersRequest { markers: vec![marker] };
+        let Ok(Response::WriteTxnMarkers(response)) =
+            self.brokers.call(leader, Lane::Markers, line, request.into()).await
+        else {
+            return vec![ErrorCode::NETWORK_EXCEPTION; names.len()];
+        };
+        let mut told = HashMap::new();
+        for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
+            told.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|one| ((topic.name.as_str(), one.partition_index), one.error_code)),
+            );
+        }
+        let told = |(topic, index): &PartitionName| told.get(&(&**topic, *index)).copied();
+        names.iter().map(|name| told(name).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)).collect()
+    }
+
+    /// Writes a marker into partitions that this node leads and waits for their replicas; a result for each, in order.
+    pub(super) async fn write(&self, marker: Marker, names: &[PartitionName]) -> Vec<ErrorCode> {
+        let appended: Vec<_> = names.iter().map(|name| self.append(marker, name)).collect();
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        let mut errors = Vec::with_capacity(names.len());
+        for appended in appended {
+            let committed = async {
+                let (partition, Appended { last_offset, leader_epoch, .. }) = appended?;
+                let patience = deadline.saturating_duration_since(Instant::now());
+                partition.wait_for_commit(last_offset, leader_epoch, patience).await
+            };
+            errors.push(committed.await.err().unwrap_or(ErrorCode::NONE));
+        }
+        errors
+    }
+
+    fn append(
+        &self,
+        marker: Marker,
+        (topic, index): &PartitionName,
+    ) -> Result<(Arc<Partition>, Appended), ErrorCode> {
+        let Source::Partition(partition) = self.partitions.source(&TopicKey::Name(topic.clone()), *index)?
+        else {
+            return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
+        };
+        let appended = match &**topic {
+            OFFSETS_TOPIC => self.groups.append_marker(*index, marker)?,
+            _ => partition.append_marker(marker)?,
+        };
+        Ok((partition, appended))
+    }
+}
