@@ -38,7 +38,7 @@ def realm(tmp_path_factory):
 def binary(realm):
     if named := os.environ.get("ZOOLOG_GSSAPI_BIN"):
         return Path(named).resolve()
-    subprocess.run(["cargo", "build", "--release", "--locked", "--features", "gssapi"], cwd=ROOT, check=True)
+    subprocess.run(["cargo", "build", "--release", "--locked", "-pzoolog", "--features", "gssapi"], cwd=ROOT, check=True)
     return shutil.copy(Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release/zoolog", realm.folder)
 
 

@@ -87,8 +87,9 @@ impl Suite {
         let mut command = self.command(root, extent)?;
         command.args(&own).env("ZOOLOG_AGAIN", &notes);
         process::run(&mut command)?;
-        let named = if listed.is_empty() { own } else { listed };
-        Ok(named.into_iter().map(|name| name.trim_start_matches(OF_A_LEDGER).to_owned()).collect())
+        // A test that only runs an upstream suite is represented by the upstream tests that failed.
+        let own = own.into_iter().filter(|test| listed.is_empty() || !is_upstream(test));
+        Ok(own.chain(listed.iter().copied()).map(str::to_owned).collect())
     }
 
     /// Pytest, told what the suite faces.
@@ -106,6 +107,11 @@ impl Suite {
 
 /// What stands in the notes before a test of somebody else's suite, which ran below one of ours.
 const OF_A_LEDGER: &str = "ledger ";
+
+/// Whether a test belongs to another project's suite.
+pub(crate) fn is_upstream(test: &str) -> bool {
+    test.starts_with(OF_A_LEDGER) || test.contains("_upstream.py")
+}
 
 /// Where a suite notes which tests failed.
 fn notes(log: &Path) -> PathBuf {

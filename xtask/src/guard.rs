@@ -53,12 +53,7 @@ enum Verdict {
 
 /// Counts, and compares or accepts; an error if a path takes too many instructions more than it did.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
-    if !process::succeeds(Command::new("valgrind").arg("--version")) {
-        bail!(
-            "valgrind is needed to count instructions and is not there; install the package `valgrind`, for instance with \
-             `apt-get install valgrind`"
-        );
-    }
+    crate::programs::require(&[crate::programs::VALGRIND])?;
     release::build(root)?;
     let program = target(root).join("release").join("guard");
     let names = process::output(&mut Command::new(&program))?;

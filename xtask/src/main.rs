@@ -1,7 +1,7 @@
 //! The project's own commands, run as `cargo xtask COMMAND`.
 //!
-//! `test` is the one command that decides whether a commit is good; CI calls exactly it. Everything that it needs beyond
-//! Rust, Python, a JDK and Maven it installs under `target/compat`, through those tools' ordinary clients.
+//! `test` is the one command that decides whether a commit is good; CI calls exactly it. It installs missing system programs
+//! with `apt-get`, and all other dependencies under `target/compat`.
 
 mod bench;
 mod chaos;

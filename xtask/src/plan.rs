@@ -19,6 +19,9 @@ use crate::{debug, guard, pool, process, programs, release, scripts, sim, tidy, 
 /// How many suites run at a time.
 const SUITES_AT_A_TIME: usize = 5;
 
+/// If this variable is set, a test of our own that passes only when it is rerun fails its step: a race in the server looks the same.
+pub(crate) const STRICT_VARIABLE: &str = "ZOOLOG_FLAKY_FAILS";
+
 /// A step before the suites.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
@@ -43,7 +46,7 @@ struct Plan {
 enum Outcome {
     Passed,
     /// These tests failed beside others and passed alone.
-    Unsteady(Vec<String>),
+    Flaky(Vec<String>),
     Failed(String),
 }
 
@@ -121,6 +124,25 @@ impl Plan {
         Ok(Plan { checks: Check::ALL.to_vec(), suites: Suite::all(root)? })
     }
 
+    /// Installs the system programs before anything is built, so that a missing one is reported at once.
+    fn install_tools(&self, root: &Path) -> Result<()> {
+        use programs::{CXX, JDK, MAVEN, NPM, OPENSSL, PYTHON, VALGRIND};
+        let mut tools = Vec::new();
+        for check in &self.checks {
+            match check {
+                Check::Scripts | Check::Deny => tools.push(PYTHON),
+                Check::Unit => tools.extend([JDK, OPENSSL]),
+                Check::Guard => tools.push(VALGRIND),
+                _ => {}
+            }
+        }
+        if !self.suites.is_empty() {
+            tools.extend([CXX, JDK, MAVEN, NPM, OPENSSL, PYTHON]);
+        }
+        programs::require(&tools)?;
+        self.suites.iter().try_for_each(|suite| programs::for_suite(root, &suite.folder))
+    }
+
     fn names(&self) -> Vec<String> {
         let checks = self.checks.iter().map(|check| check.name().to_owned());
         checks.chain(self.suites.iter().map(Suite::name)).collect()
@@ -143,9 +165,16 @@ impl Plan {
 impl Outcome {
     /// Of the tests that passed only alone, or of an error.
     fn of(result: Result<Vec<String>>) -> Self {
+        Outcome::classify(result, std::env::var_os(STRICT_VARIABLE).is_some())
+    }
+
+    fn classify(result: Result<Vec<String>>, is_strict: bool) -> Self {
         match result {
-            Ok(unsteady) if unsteady.is_empty() => Outcome::Passed,
-            Ok(unsteady) => Outcome::Unsteady(unsteady),
+            Ok(flaky) if is_strict && flaky.iter().any(|test| !compat::is_upstream(test)) => {
+                Outcome::Failed(format!("flaky: {}", flaky.join(", ")))
+            }
+            Ok(flaky) if flaky.is_empty() => Outcome::Passed,
+            Ok(flaky) => Outcome::Flaky(flaky),
             Err(error) => Outcome::Failed(format!("{error:#}")),
         }
     }
@@ -156,8 +185,8 @@ impl Entry {
         let (name, seconds) = (&self.name, self.took.as_secs_f64());
         match &self.outcome {
             Outcome::Passed => format!("{name}: ok, {seconds:.1} s"),
-            Outcome::Unsteady(tests) => {
-                format!("{name}: ok, {seconds:.1} s, but UNSTEADY: {}", tests.join(", "))
+            Outcome::Flaky(tests) => {
+                format!("{name}: ok, {seconds:.1} s, but FLAKY: {}", tests.join(", "))
             }
             Outcome::Failed(reason) => format!("{name}: FAILED after {seconds:.1} s, {reason}"),
         }
@@ -167,12 +196,13 @@ impl Entry {
 /// Runs the plan; an error if any step failed.
 pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
     let plan = Plan::whole(root)?.only(only)?;
+    plan.install_tools(root)?;
     let lanes: [Vec<Check>; 2] =
         plan.checks.iter().copied().partition(|check| check.is_in_first_lane()).into();
     let mut account: Vec<Entry> = std::thread::scope(|scope| {
-        // Downloads wait for the network. What fails here is tried again, and told, before the suites begin.
+        // Downloads wait for the network. A failure is reported at once and retried before the suites begin.
         if !plan.suites.is_empty() {
-            scope.spawn(|| install(root, &plan.suites));
+            scope.spawn(|| toolbox::jars(root).inspect_err(|error| println!("{error:#}")));
         }
         let run = |lane: &Vec<Check>| lane.iter().map(|check| check.run(root)).collect::<Vec<_>>();
         pool::map(&lanes, lanes.len(), run).into_iter().flatten().collect()
@@ -186,25 +216,16 @@ pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
 
 /// Runs the whole of every suite.
 pub(crate) fn run_suites(root: &Path) -> Result<()> {
-    conclude(&side_by_side(root, &Suite::all(root)?, Extent::Whole)?)
-}
-
-/// Installs the jars and programs that these suites need.
-fn install(root: &Path, suites: &[Suite]) -> Result<()> {
-    for suite in suites {
-        // The suite fails and says what it lacks; the others run all the same.
-        if let Err(error) = programs::for_suite(root, &suite.folder) {
-            println!("{error:#}");
-        }
-    }
-    toolbox::jars(root)
+    let plan = Plan { checks: Vec::new(), suites: Suite::all(root)? };
+    plan.install_tools(root)?;
+    conclude(&side_by_side(root, &plan.suites, Extent::Whole)?)
 }
 
 /// Runs suites side by side and then, alone, what failed there.
 fn side_by_side(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Entry>> {
     compat::build_faced(root)?;
     toolbox::python(root)?;
-    install(root, suites)?;
+    toolbox::jars(root)?;
     let logs = toolbox::target(root).join("suites");
     fs::create_dir_all(&logs).context("cannot create the directory for suite output")?;
     let log = |suite: &Suite| logs.join(format!("{}.txt", suite.name()));
@@ -236,7 +257,12 @@ fn conclude(account: &[Entry]) -> Result<()> {
         println!("  {}", entry.line());
     }
     let failed = account.iter().filter(|entry| matches!(entry.outcome, Outcome::Failed(_))).count();
-    println!("\n{} passed, {failed} failed", account.len() - failed);
+    let flaky = account.iter().map(|entry| match &entry.outcome {
+        Outcome::Flaky(tests) => tests.len(),
+        _ => 0,
+    });
+    println!("\nflaky tests (passed only when rerun alone): {}", flaky.sum::<usize>());
+    println!("{} passed, {failed} failed", account.len() - failed);
     if failed > 0 {
         bail!("{failed} of {} steps failed", account.len());
     }
@@ -319,9 +345,19 @@ mod tests {
     }
 
     #[test]
+    fn in_the_soak_only_upstream_tests_may_be_flaky() {
+        let fails = |test: &str, is_strict| {
+            matches!(Outcome::classify(Ok(vec![test.to_owned()]), is_strict), Outcome::Failed(_))
+        };
+        assert!(fails("tests::ours", true));
+        assert!(!fails("tests::ours", false) && !fails("ledger test_lock.py::test_theirs", true));
+        assert!(!fails("groups/test_librdkafka_upstream.py::test_theirs", true));
+    }
+
+    #[test]
     fn the_account_names_tests_that_passed_only_alone() {
-        let outcome = Outcome::Unsteady(vec!["kazoo/test_a.py::test_b".to_owned()]);
+        let outcome = Outcome::Flaky(vec!["kazoo/test_a.py::test_b".to_owned()]);
         let entry = Entry { name: "compat-kazoo".to_owned(), outcome, took: Duration::from_secs(2) };
-        assert_eq!(entry.line(), "compat-kazoo: ok, 2.0 s, but UNSTEADY: kazoo/test_a.py::test_b");
+        assert_eq!(entry.line(), "compat-kazoo: ok, 2.0 s, but FLAKY: kazoo/test_a.py::test_b");
     }
 }

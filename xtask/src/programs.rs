@@ -1,19 +1,71 @@
-//! Programs of Debian's that suites drive: Chromium for the console, and Prometheus for the metrics.
+//! System programs that the tests need, installed from Debian packages if they are missing.
 //!
 //! Invariant: a program that is on the PATH is taken as it is, and nothing is installed that would start a service.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::{process, toolbox};
+
+/// A program that is installed for the whole host.
+pub(crate) struct Tool {
+    /// A shell command that succeeds if the program is usable.
+    probe: &'static str,
+    packages: &'static [&'static str],
+}
+
+pub(crate) const PYTHON: Tool =
+    Tool { probe: "python3 -c 'import ensurepip, tomllib, venv'", packages: &["python3", "python3-venv"] };
+pub(crate) const JDK: Tool =
+    Tool { probe: "command -v javac && command -v keytool", packages: &["default-jdk-headless"] };
+pub(crate) const MAVEN: Tool = Tool { probe: "command -v mvn", packages: &["maven"] };
+pub(crate) const OPENSSL: Tool = Tool { probe: "command -v openssl", packages: &["openssl"] };
+pub(crate) const VALGRIND: Tool = Tool { probe: "command -v valgrind", packages: &["valgrind"] };
+/// For building librdkafka's own tests.
+pub(crate) const NPM: Tool = Tool { probe: "command -v npm", packages: &["npm"] };
+pub(crate) const CXX: Tool = Tool { probe: "command -v g++", packages: &["g++"] };
+const CHROMIUM: Tool = Tool {
+    probe: "chromium --version || chromium-browser --version || google-chrome --version",
+    packages: &["chromium", "fonts-dejavu-core"],
+};
+
+/// The packages of the tools that are not usable.
+fn missing(tools: &[Tool]) -> Vec<&'static str> {
+    let missing = tools.iter().filter(|tool| !process::succeeds(Command::new("sh").args(["-c", tool.probe])));
+    let packages: BTreeSet<_> = missing.flat_map(|tool| tool.packages).copied().collect();
+    packages.into_iter().collect()
+}
+
+/// Installs the missing tools. The error lists all of them.
+pub(crate) fn require(tools: &[Tool]) -> Result<()> {
+    let packages = missing(tools);
+    if packages.is_empty() {
+        return Ok(());
+    }
+    let names = packages.join(" ");
+    println!("installing {names}");
+    process::run(apt().arg("update"))
+        .and_then(|()| {
+            process::run(apt().args(["install", "--yes", "--no-install-recommends"]).args(&packages))
+        })
+        .with_context(|| {
+            format!(
+                "required tools are missing; install them, for example with `sudo apt-get install {names}`"
+            )
+        })?;
+    let unusable = missing(tools);
+    ensure!(unusable.is_empty(), "installed, but too old or not on the PATH: {}", unusable.join(" "));
+    Ok(())
+}
 
 /// Installs what the suite of a folder needs and the machine lacks.
 pub(crate) fn for_suite(root: &Path, folder: &str) -> Result<()> {
     match folder {
-        "console" => chromium(),
+        "console" => require(&[CHROMIUM]),
         "service" => prometheus(root),
         _ => Ok(()),
     }
@@ -21,18 +73,6 @@ pub(crate) fn for_suite(root: &Path, folder: &str) -> Result<()> {
 
 fn runs(program: impl AsRef<Path>) -> bool {
     process::succeeds(Command::new(program.as_ref()).arg("--version"))
-}
-
-/// It needs many libraries, so that it is installed for the whole machine.
-fn chromium() -> Result<()> {
-    if ["chromium", "chromium-browser", "google-chrome"].into_iter().any(runs) {
-        return Ok(());
-    }
-    println!("installing Chromium");
-    let install = ["install", "--yes", "--no-install-recommends", "chromium", "fonts-dejavu-core"];
-    process::run(apt().arg("update"))
-        .and_then(|()| process::run(apt().args(install)))
-        .context("the suite `console` needs Chromium; install it, as by `sudo apt-get install chromium`")
 }
 
 /// Its package is only unpacked: installing it would start a server.
@@ -60,4 +100,18 @@ fn apt() -> Command {
     let mut command = Command::new("apt-get");
     command.env("DEBIAN_FRONTEND", "noninteractive").arg("-qq");
     command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_package_of_an_unusable_tool_is_listed_once() {
+        let tool = |probe, packages| Tool { probe, packages };
+        assert_eq!(
+            missing(&[tool("true", &["a"]), tool("false", &["c", "b"]), tool("false", &["b"])]),
+            ["b", "c"]
+        );
+    }
 }

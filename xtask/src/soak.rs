@@ -41,6 +41,8 @@ enum Part {
     Sql,
     /// The complete compatibility suites
     Suites,
+    /// The fuzz targets and the API documentation must build
+    Builds,
     /// Planted bugs, each of which must be found
     Mutants,
     /// Exhaustive model checking, including the large configurations
@@ -49,7 +51,8 @@ enum Part {
 
 impl Part {
     /// In the order of a round: what finds most in a minute comes first.
-    const ALL: [Part; 9] = [
+    const ALL: [Part; 10] = [
+        Part::Builds,
         Part::Storms,
         Part::Nodes,
         Part::Properties,
@@ -89,6 +92,10 @@ impl Part {
             ]
             .map(|arguments| format!("cargo xtask {arguments}"))
             .to_vec(),
+            Part::Builds => vec![
+                "cargo build --manifest-path fuzz/Cargo.toml".to_owned(),
+                "env RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked".to_owned(),
+            ],
             Part::Model => one("cargo xtask model --large".to_owned()),
         }
     }
@@ -134,7 +141,7 @@ fn conclude(ran: usize, failed: &[String]) -> Result<()> {
 fn typed(root: &Path, line: &str) -> Result<()> {
     let mut words = line.split(' ');
     let program = words.next().unwrap_or_default();
-    process::run(Command::new(program).current_dir(root).args(words))
+    process::run(Command::new(program).current_dir(root).args(words).env(plan::STRICT_VARIABLE, "1"))
 }
 
 /// A seed that nobody chose; short enough to be typed.

@@ -16,7 +16,7 @@ use crate::subject::Proof;
 pub const NAME: &str = "GSSAPI";
 /// What to tell somebody who asks a build without the library for Kerberos.
 pub const NOT_BUILT: &str =
-    "this build does not support Kerberos; build with `cargo build --release --features gssapi`";
+    "this build does not support Kerberos; build with `cargo build --release -p zoolog --features gssapi`";
 /// The longest message. Tickets of Active Directory have up to 64 KiB.
 const MESSAGE_BYTES_MAX: usize = 128 << 10;
 /// The bit for "no security layer", and the size of its buffers.
