@@ -109,7 +109,7 @@ def test_what_does_not_fit_is_null_and_is_told(sql):
     topic = sql.topic([Record({"n": "many", "m": 0}), Record(b"{oops"), *[Record({"n": 1, "m": 1})] * 1000])
     answer = sql.ask(f"SELECT n, m FROM {topic} WHERE _offset < 3")
     assert answer.rows == [{"n": None, "m": 0}, {"n": None, "m": None}, {"n": 1, "m": 1}]
-    assert answer.end["bad"] == 2 and f"{topic}-0@0: its field n is no BIGINT" in answer.end["text"]
+    assert answer.end["bad"] == 2 and f"{topic}-0@0: its field n is not of type BIGINT" in answer.end["text"]
 
 
 def test_a_declaration_counts_before_a_guess(sql):

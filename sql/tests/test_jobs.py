@@ -140,7 +140,7 @@ def test_a_bad_record_stops_a_job_right_before_it_until_somebody_decides(jobs):
     jobs(f"CREATE STREAM {topic} (n BIGINT)")
     jobs(f"CREATE STREAM {name} AS SELECT 12 / n AS m FROM {topic}")
     jobs.write(topic, numbers(3, "x", 4, 0, 6))
-    jobs.until(name, state="failed", lag=4, waits_for=f"{topic}-0@3: its field n is no BIGINT")
+    jobs.until(name, state="failed", lag=4, waits_for=f"{topic}-0@3: its field n is not of type BIGINT")
     assert [it["m"] for it in values(jobs, name)] == [12, 6, 4]
     jobs(f"CREATE OR REPLACE STREAM {name} WITH (on_error = 'topic') AS SELECT 12 / n AS m FROM {topic}")
     assert jobs.caught_up(name)["bad"] == 2
@@ -245,13 +245,13 @@ def test_a_job_that_takes_too_much_memory_harms_no_other(jobs, node):
     [
         ("STREAM j AS SELECT id FROM {0} ORDER BY id", "cannot have ORDER BY"),
         ("STREAM j AS SELECT DISTINCT id FROM {0}", "cannot have DISTINCT"),
-        ("STREAM j AS SELECT id FROM {0} WHERE _timestamp > now()", "now() changes"),
+        ("STREAM j AS SELECT id FROM {0} WHERE _timestamp > now()", "now() is not deterministic"),
         ("STREAM j AS SELECT id FROM {0} WHERE id IN (SELECT amount FROM {0})", "subquer"),
         ("STREAM j AS SELECT a.id FROM {0} a JOIN {0} b ON a.id = b.id", "joins tables only"),
         ("STREAM j AS SELECT status, count(*) FROM {0} GROUP BY status", "use CREATE TABLE"),
         ("STREAM j AS SELECT status, count(*) FROM {0} GROUP BY status EMIT FINAL", "needs FROM TUMBLE"),
         ("TABLE j AS SELECT count(DISTINCT id) FROM {0}", "DISTINCT"),
-        ("TABLE j AS SELECT median(id) FROM {0}", "has no median"),
+        ("TABLE j AS SELECT median(id) FROM {0}", "does not support median"),
         ("TABLE j AS SELECT id FROM {0}", "needs aggregates"),
         ("STREAM j AS SELECT id, _offset FROM {0}", "rename"),
         ("STREAM j WITH (topic = '{0}') AS SELECT id FROM {0}", "would read what it writes"),

@@ -413,8 +413,8 @@ mod tests {
             (&[OAUTH, (URL, "ftp://keys")], "must be https://"),
             (&[OAUTH, (URL, "file:/no/such/keys")], "the keys in /no/such/keys can't be used"),
             (&[OAUTH, (URL, "file:/k"), (HANDLER_KEY, oauth::HANDLERS[2])], "remove one of the two"),
-            (&[OAUTH, ("sasl.oauthbearer.jwt.validator.class", "our.Validator")], "take our.Validator out"),
-            (&[("sasl.enabled.mechanisms", "PLAIN"), (HANDLER_KEY, "our.Ldap")], "take our.Ldap out"),
+            (&[OAUTH, ("sasl.oauthbearer.jwt.validator.class", "our.Validator")], "remove our.Validator"),
+            (&[("sasl.enabled.mechanisms", "PLAIN"), (HANDLER_KEY, "our.Ldap")], "remove our.Ldap"),
             (&[("sasl.enabled.mechanisms", "PLAIN,NTLM")], "NTLM"),
             (&[("sasl.enabled.mechanisms", "")], "sasl.enabled.mechanisms is empty"),
             (
@@ -468,7 +468,7 @@ mod tests {
             ("listener.name.sasl_plaintext.plain.sasl.jaas.config", other.as_str()),
         ];
         let error = login(&[&[plain, jaas], &controllers[..]].concat()).expect_err("two accounts");
-        assert!(error.contains("as node at one") && error.contains("as other on another"), "{error}");
+        assert!(error.contains("as node on one") && error.contains("as other on another"), "{error}");
     }
 
     #[test]

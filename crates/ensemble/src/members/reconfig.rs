@@ -129,14 +129,14 @@ mod tests {
     fn what_makes_no_sense_is_told() {
         for (joining, leaving, part) in [
             ("some thing", "", "server.N"),
-            ("server.x=a:1:2;3", "", "no number"),
-            ("server.-1=a:1:2;3", "", "no number"),
+            ("server.x=a:1:2;3", "", "invalid server ID"),
+            ("server.-1=a:1:2;3", "", "invalid server ID"),
             ("server.4=d:1", "", "host:port:electionPort"),
             ("server.4=d:1:2", "", "no client port"),
             ("server.4=d:1:1;3", "", "must not be the same"),
             ("server.4=b:1:7;3", "", "servers 2 and 4 have the same address, b:1"),
             ("server.4=d:1:2;d:3,server.5=d:3:4;5", "", "the same address, d:3"),
-            ("", "one", "no number"),
+            ("", "one", "invalid server ID"),
         ] {
             let refused = changed(joining, leaving).expect_err(joining);
             assert!(refused.contains(part), "{refused}");

@@ -219,7 +219,7 @@ async fn without_a_whole_snapshot_a_log_that_begins_later_is_refused() {
     for _ in 0..2 {
         let refused = RunningEnsemble::start(World::system(), config.clone(), None).err();
         let text = refused.expect("it does not start").to_string();
-        assert!(text.contains("__znodes starts at offset") && text.contains("is missing"), "{text}");
+        assert!(text.contains("__znodes starts at offset") && text.contains("are missing"), "{text}");
     }
 }
 

@@ -250,8 +250,8 @@ async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
         ("ancient.pem", Some("secret-1"), "openssl pkcs8 -topk8"),
         ("ca.pem", None, "no private key"),
         ("strange.pem", None, "no certificate for its private key"),
-        ("cut.p12", Some("secret-1"), "damaged"),
-        ("cut.jks", Some("secret-1"), "damaged"),
+        ("cut.p12", Some("secret-1"), "corrupt"),
+        ("cut.jks", Some("secret-1"), "corrupt"),
         ("text", None, "no certificate or key"),
     ] {
         let reason = refused(&folder.store(name, password, None));

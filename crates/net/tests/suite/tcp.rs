@@ -197,7 +197,7 @@ async fn what_is_no_answer_ends_the_connection() {
     let too_large = |_| i32::try_from(RESPONSE_BYTES_MAX + 1).expect("an int").to_be_bytes().to_vec();
     let negative = |_| (-1i32).to_be_bytes().to_vec();
     let cases: [(&str, Answer<'_>); 5] = [
-        ("where", &wrong_id),
+        ("correlation ID", &wrong_id),
         ("cannot be read", &garbage),
         ("cannot be read", &long),
         ("invalid frame size", &too_large),

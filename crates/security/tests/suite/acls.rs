@@ -177,8 +177,8 @@ fn znodes_hold_what_kafka_3_9_writes() {
     for (from, to, reason) in [
         ("\"version\":1", "\"version\":2", "found version 2"),
         ("Read", "Reed", "unknown operation \"Reed\""),
-        ("Allow", "Permit", "\"Permit\" is no permission type"),
-        ("User:ann", "ann", "no principal"),
+        ("Allow", "Permit", "unknown permission type \"Permit\""),
+        ("User:ann", "ann", "invalid principal"),
         ("\"host\":\"*\",", "", "host"),
         (",\"version\":1}", "", "EOF"),
     ] {

@@ -75,7 +75,7 @@ fn what_is_no_rule_is_refused_and_named() {
     ] {
         let error = text.parse::<MappingRules>().expect_err(text).to_string();
         assert!(
-            error.starts_with("ssl.principal.mapping.rules: `") && error.contains(part),
+            error.starts_with("ssl.principal.mapping.rules: invalid rule `") && error.contains(part),
             "{text}: {error}"
         );
     }

@@ -81,7 +81,7 @@ fn errors_name_the_place_and_no_secret() {
         ("m.X", "is missing"),
         ("m.X user_a=\"secret\";", "m.X must be followed by required"),
         ("m.X required user_a=\"secret\"", "the ; after the options of m.X is missing"),
-        ("m.X required user_a;", "a = is missing behind user_a"),
+        ("m.X required user_a;", "a = is missing after user_a"),
         ("m.X required user_a=;", "user_a has no value"),
         ("m.X required user_a=\"secret\nsecret\";", "unterminated quote"),
         ("m.X required user_a=\"secret\"; m.Y required;", "only one login module"),
@@ -94,7 +94,7 @@ fn errors_name_the_place_and_no_secret() {
         );
     }
     for (text, part) in [
-        ("Server { m.X required; }", "a ; is missing behind the }"),
+        ("Server { m.X required; }", "a ; is missing after the }"),
         ("Server { m.X required\n};", "line 2: the ; after the options"),
         ("Server {\n m.X required;", "line 2: a } is missing"),
         ("m.X required;", "a { is missing"),

@@ -232,12 +232,12 @@ fn credentials_are_read_and_refused_without_showing_them() {
     let key = good.split("stored_key=").nth(1).and_then(|rest| rest.split(',').next()).expect("a key");
     for (from, to, reason) in [
         ("iterations=4096", "iterations=4095", "4096"),
-        ("iterations=4096", "iterations=-1", "no number"),
+        ("iterations=4096", "iterations=-1", "not a number"),
         (",iterations=4096", "", "missing"),
         ("salt=c2FsdA==", "salt=", "empty salt"),
-        ("salt=c2FsdA==", "salt=c2FsdA", "no base64"),
-        ("server_key", "stored_key", "twice"),
-        ("salt=", "pepper=", "another part"),
+        ("salt=c2FsdA==", "salt=c2FsdA", "not base64"),
+        ("server_key", "stored_key", "duplicated"),
+        ("salt=", "pepper=", "unknown field"),
         ("salt=c2FsdA==", "salt", "no ="),
     ] {
         let error = ScramCredential::parse(mechanism, &good.replace(from, to)).expect_err(from).to_string();

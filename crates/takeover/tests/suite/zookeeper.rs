@@ -162,7 +162,7 @@ fn what_is_unknown_is_refused_by_name() {
     for name in ["snapshot.9.zst", "log.1.fixed", "log.old"] {
         let mut files = server.files();
         files.insert(name.to_owned(), Vec::new());
-        assert!(refusal(&files).contains(&format!("{name}: it is no file of Apache ZooKeeper")));
+        assert!(refusal(&files).contains(&format!("{name}: it is not a recognized Apache ZooKeeper file")));
     }
     let mut files = server.files();
     let log = files.get_mut("log.1").expect("the log");

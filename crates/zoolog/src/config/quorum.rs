@@ -305,6 +305,6 @@ mod tests {
         let login = kafka::node_login(&config.broker, None).expect("good").expect("they log in");
         assert_eq!((login.name.as_str(), login.password.expose()), ("zk", r#"a"\b"#));
         assert!(with("user_zk=other").expect_err("it is refused").contains("section QuorumLearner needs"));
-        assert!(with(r#"user_zk="a\"\\b" user_two=x"#).expect_err("it is refused").contains("take two out"));
+        assert!(with(r#"user_zk="a\"\\b" user_two=x"#).expect_err("it is refused").contains("remove two"));
     }
 }

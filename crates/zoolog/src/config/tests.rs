@@ -189,7 +189,7 @@ fn the_numbers_of_the_node_must_agree() {
     assert!(both[0].contains("conflicting node IDs"), "{both:?}");
     files.write("data/myid", "three\n");
     let broken = errors(&[], &[("dataDir", &data)]);
-    assert!(broken[0].contains("holds \"three\""), "{broken:?}");
+    assert!(broken[0].contains("contains \"three\""), "{broken:?}");
     // Debian's package prepares the file like this.
     files.write("data/myid", "replace this text with the cluster-unique zookeeper's instance id (1-255)\n");
     assert_eq!(loaded(&[], &[("dataDir", &data)]).node_id, 0);

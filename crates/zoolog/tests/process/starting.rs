@@ -80,13 +80,13 @@ fn a_restart_remembers_everything() {
 fn a_server_that_expects_data_begins_without_any_only_once_and_if_told_to() {
     let home = Home::new();
     let expects = ["db.autocreate=false"];
-    run(home.serve(&expects)).assert_refused(1, &["contains no metadata", "db.autocreate", "initialize"]);
+    run(home.serve(&expects)).assert_refused(1, &["contains no znodes", "db.autocreate", "initialize"]);
     let permission = home.write("data/initialize", "");
     home.start(&expects).stop();
     assert!(!permission.exists(), "it counts once");
     home.start(&expects).stop();
     std::fs::remove_dir_all(home.path("data/__znodes-0")).expect("the data is lost");
-    run(home.serve(&expects)).assert_refused(1, &["contains no metadata"]);
+    run(home.serve(&expects)).assert_refused(1, &["contains no znodes"]);
 }
 
 /// As people try a backup out: the folder of one node, on another machine.

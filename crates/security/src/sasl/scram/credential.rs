@@ -65,7 +65,7 @@ impl ScramCredential {
         let bad = |reason| BadCredential { mechanism: mechanism.name(), reason };
         let (mut salt, mut stored_key, mut server_key, mut iterations) = (None, None, None, None);
         for part in text.split(',') {
-            let (key, value) = part.split_once('=').ok_or_else(|| bad("a directive has no ="))?;
+            let (key, value) = part.split_once('=').ok_or_else(|| bad("a field has no ="))?;
             let place = match key {
                 "salt" => &mut salt,
                 "stored_key" => &mut stored_key,
@@ -74,7 +74,7 @@ impl ScramCredential {
                 _ => return Err(bad("it has an unknown field")),
             };
             if place.replace(value).is_some() {
-                return Err(bad("a directive is duplicated"));
+                return Err(bad("a field is duplicated"));
             }
         }
         let bytes = |value: Option<&str>, reason| {

@@ -254,9 +254,9 @@ fn a_node_must_know_which_one_it_is() {
     let voters = refused(&[VOTERS]);
     assert!(voters.contains("1@a:9093") && voters.contains("node.id"), "{voters}");
     let stranger = refused(&[&THREE[..], &[("node.id", "5")]].concat());
-    assert!(stranger.contains("number 5") && stranger.contains("peerType=observer"), "{stranger}");
+    assert!(stranger.contains("ID 5") && stranger.contains("peerType=observer"), "{stranger}");
     let only = refused(&[THREE[0], ("node.id", "5")]);
-    assert!(only.contains("number 5"), "{only}");
+    assert!(only.contains("ID 5"), "{only}");
     let role = refused(&[VOTERS, ("node.id", "9"), ("process.roles", "controller,broker")]);
     assert!(role.contains("not among controller.quorum.voters"), "{role}");
     let role = refused(&[VOTERS, ("node.id", "1"), ("process.roles", "broker")]);
