@@ -37,6 +37,8 @@ enum Part {
     Chaos,
     /// Rolling upgrades from each release, under load
     Upgrade,
+    /// The Flink examples
+    Flink,
     /// SQL, which has a workspace of its own
     Sql,
     /// The complete compatibility suites
@@ -51,13 +53,14 @@ enum Part {
 
 impl Part {
     /// In the order of a round: what finds most in a minute comes first.
-    const ALL: [Part; 10] = [
+    const ALL: [Part; 11] = [
         Part::Builds,
         Part::Storms,
         Part::Nodes,
         Part::Properties,
         Part::Chaos,
         Part::Upgrade,
+        Part::Flink,
         Part::Sql,
         Part::Suites,
         Part::Mutants,
@@ -78,6 +81,7 @@ impl Part {
             Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Upgrade => one("cargo xtask upgrade".to_owned()),
+            Part::Flink => one("cargo xtask compat examples -k flink".to_owned()),
             Part::Sql => one(format!("cargo xtask sql --seed {seed}")),
             Part::Suites => one("cargo xtask compat".to_owned()),
             Part::Mutants => [

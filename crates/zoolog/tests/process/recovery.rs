@@ -33,7 +33,8 @@ fn one_server_goes_on_alone_and_the_others_join_it() {
     let asked = three.recover(last + 1, &[]);
     asked.assert_failed_with(&["nothing was changed", "--yes"]);
     let told = asked.stdout.join("\n");
-    for part in [&format!("data of node {}", last + 1), "cluster ", "(this node)", "of epoch", "will be lost"] {
+    for part in [&format!("data of node {}", last + 1), "cluster ", "(this node)", "of epoch", "will be lost"]
+    {
         assert!(told.contains(part), "{part} is missing in {told}");
     }
     let done = three.recover(last + 1, &["--yes"]);
