@@ -8,7 +8,7 @@ global:
 rule_files: [alerts.yml]
 
 scrape_configs:
-  # Both jobs scrape the same nodes, under the job names that ZooKeeper and Kafka dashboards expect.
+  # All jobs scrape the same nodes, under the job names that ZooKeeper and Kafka dashboards expect.
   - job_name: kafka-broker
     static_configs: &nodes
       - targets: ["localhost:8080"]
