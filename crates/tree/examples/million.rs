@@ -10,9 +10,6 @@ use tree::{
     Txn, Zxid, prepare,
 };
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 const PARENTS: usize = 1_000;
 const CHILDREN: usize = 1_000;
 const DATA_BYTES: usize = 100;

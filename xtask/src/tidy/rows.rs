@@ -39,7 +39,7 @@ const WHOLE_NODE: &str = "node";
 const PURE: [&str; 6] = ["jute", "kafka-wire", "quorum", "security", "settings", "tree"];
 
 /// Packages that act, which a pure crate must not use outside its tests.
-const ACTING: [&str; 7] = ["base", "getrandom", "libc", "mimalloc", "rand", "tokio", "tracing-subscriber"];
+const ACTING: [&str; 6] = ["base", "getrandom", "libc", "rand", "tokio", "tracing-subscriber"];
 
 /// Names of the standard library that act. Of `std::net` only sockets do; addresses are values.
 const ACTING_PATHS: [&str; 10] = [
