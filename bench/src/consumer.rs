@@ -30,12 +30,6 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// Fetches once; the records that came.
-    pub(crate) fn fetch(&mut self) -> Result<Bytes> {
-        self.send()?;
-        self.receive()
-    }
-
     /// Asks for what follows, waiting for it if there is nothing yet.
     pub(crate) fn send(&mut self) -> Result<()> {
         let partition = FetchPartition {

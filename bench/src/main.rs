@@ -5,7 +5,6 @@
 //! release binaries; nothing here fails because a figure is bad, it only says what was measured beside what is asked for.
 mod connection;
 mod consumer;
-mod cost;
 mod machine;
 mod peers;
 
@@ -24,9 +23,7 @@ struct Arguments {
 /// One subcommand each.
 #[derive(Subcommand)]
 enum Command {
-    /// Measure a node's startup time, memory, writes per fsync and a tree of a million znodes
-    Cost(cost::Arguments),
-    /// Compare the server with Apache ZooKeeper, Apache Kafka, etcd and Nisshi
+    /// The server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi
     Peers(peers::Arguments),
     /// Write the pages and plots again from the figures of earlier runs
     Report(peers::ReportArguments),
@@ -34,7 +31,6 @@ enum Command {
 
 fn main() -> Result<()> {
     match Arguments::parse().command {
-        Command::Cost(arguments) => cost::run(arguments),
         Command::Peers(arguments) => peers::run(&arguments),
         Command::Report(arguments) => peers::report_again(&arguments),
     }

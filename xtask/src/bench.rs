@@ -1,4 +1,4 @@
-//! `cargo xtask bench` and `cargo xtask cost`: build the server as users run it and let bench/ measure it.
+//! `cargo xtask bench`: builds the server as users run it and lets bench/ measure it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -70,14 +70,6 @@ fn build_with_symbols(root: &Path) -> Result<()> {
 /// Writes the same pages and plots again from the figures of earlier runs.
 pub(crate) fn report(root: &Path) -> Result<()> {
     process::run(report_paths(root, &mut bench(root, "report")))
-}
-
-/// Measures what one node costs and writes bench/results/node.md, unless `arguments` say otherwise.
-pub(crate) fn cost(root: &Path, arguments: &[String]) -> Result<()> {
-    compat::build_server(root)?;
-    let mut command = bench(root, "cost");
-    command.arg("--binary").arg(compat::server(root));
-    process::run(command.arg("--out").arg(root.join("bench/results/node.md")).args(arguments))
 }
 
 fn bench(root: &Path, subcommand: &str) -> Command {

@@ -1,4 +1,4 @@
-//! `cargo xtask chaos`, `reach` and `scale`: programs of compat/ that start clusters of the built server.
+//! `cargo xtask chaos` and `scale`: programs of compat/ that start clusters of the built server.
 
 use std::path::Path;
 
@@ -9,11 +9,6 @@ use crate::{compat, process, toolbox};
 /// Plays rounds of faults; an error if anything acknowledged is lost or any other promise is broken.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
     program(root, "chaos", arguments)
-}
-
-/// Measures a cluster and writes bench/results/cluster.md, unless `arguments` say otherwise.
-pub(crate) fn reach(root: &Path, arguments: &[String]) -> Result<()> {
-    program(root, "reach", arguments)
 }
 
 /// Measures how costs grow, and writes bench/results/scale.md.

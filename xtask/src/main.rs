@@ -66,12 +66,6 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Measure what a node costs and write bench/results/node.md
-    Cost {
-        /// Arguments for the measuring program, such as --znodes 100000
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
-    },
     /// Model-check the consensus core on small clusters, visiting every state within the bounds
     Model {
         /// Arguments for the checker, such as --large, --mutants or --only WORDS; --help lists them
@@ -93,12 +87,6 @@ enum Command {
         /// Arguments for pytest, such as -k eda726c
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         pytest: Vec<String>,
-    },
-    /// Measure what a cluster of three nodes costs and how long its outages are, and write them to bench/results/cluster.md
-    Reach {
-        /// Arguments for the measuring program, such as --only failover; --help lists them
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        arguments: Vec<String>,
     },
     /// Measure how time and memory grow with sessions, znodes, groups and partitions, and write bench/results/scale.md
     Scale {
@@ -132,13 +120,11 @@ fn main() -> ExitCode {
         Command::Tidy => tidy::run(&root),
         Command::Bench { report: true, .. } => bench::report(&root),
         Command::Bench { arguments, .. } => bench::peers(&root, &arguments),
-        Command::Cost { arguments } => bench::cost(&root, &arguments),
         Command::Model { arguments } => model::run(&root, &arguments),
         Command::Sim(arguments) => sim::run(&root, &arguments),
         Command::Guard(arguments) => guard::run(&root, &arguments),
         Command::Chaos { arguments } => chaos::run(&root, &arguments),
         Command::Upgrade { pytest } => upgrade::run(&root, &pytest),
-        Command::Reach { arguments } => chaos::reach(&root, &arguments),
         Command::Scale { arguments } => chaos::scale(&root, &arguments),
         Command::Compat { suite: Some(suite), pytest } => compat::run(&root, &suite, &pytest),
         Command::Compat { suite: None, .. } => plan::run_suites(&root),
