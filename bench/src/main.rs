@@ -1,12 +1,35 @@
-//! Measures the server from outside, as its users meet it.
+//! Benchmarks Zoolog against Apache ZooKeeper, Apache Kafka, etcd and Nisshi, side by side on one host.
 //!
-//! `cost` is what one node costs (bench/results/node.md); `peers` puts it beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi in one run on one
-//! machine (bench/results/peers.md); `report` writes that page again from the figures of earlier runs. Invariants: every figure is of
-//! release binaries; nothing here fails because a figure is bad, it only says what was measured beside what is asked for.
+//! `server` starts clusters, `workload` defines a measurement, and `runner` alternates between the two clusters. `store` holds the
+//! results, which `report`, `plots` and `summary` publish. `limits` measures the host, and `regression` compares two Zoolog builds.
+//! `zk`, `kafka`, `etcd` and `nisshi` contain the workloads and their load generators.
+//!
+//! Invariant: a wrong response fails a workload, but a missed goal is only reported.
+mod command;
 mod connection;
 mod consumer;
+mod etcd;
+mod figures;
+mod flame_graph;
+mod integration;
+mod kafka;
+mod launch;
+mod limits;
 mod machine;
-mod peers;
+mod nisshi;
+mod plots;
+mod process;
+mod ratios;
+mod ready;
+mod regression;
+mod report;
+mod runner;
+mod server;
+mod store;
+mod summary;
+mod tls;
+mod workload;
+mod zk;
 
 use anyhow::Result;
 use base::{Clock, SystemClock};
@@ -24,15 +47,15 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// The server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi
-    Peers(peers::Arguments),
+    Run(command::Arguments),
     /// Write the pages and plots again from the figures of earlier runs
-    Report(peers::ReportArguments),
+    Report(command::ReportArguments),
 }
 
 fn main() -> Result<()> {
     match Arguments::parse().command {
-        Command::Peers(arguments) => peers::run(&arguments),
-        Command::Report(arguments) => peers::report_again(&arguments),
+        Command::Run(arguments) => command::run(&arguments),
+        Command::Report(arguments) => command::report_again(&arguments),
     }
 }
 

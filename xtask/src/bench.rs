@@ -20,7 +20,7 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     } else {
         compat::build_server(root)?;
     }
-    let mut command = bench(root, "peers");
+    let mut command = bench(root, "run");
     command.arg("--binary").arg(compat::server(root)).arg("--jars").arg(jars);
     if let Some(etcd) = build_etcd(root)? {
         command.arg("--etcd").arg(etcd);

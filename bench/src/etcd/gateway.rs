@@ -1,0 +1,46 @@
+//! Single questions to etcd, through the JSON gateway that it serves beside gRPC.
+use anyhow::{Context as _, Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::{Value, json};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+/// For what may have to walk all keys.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// etcd drops a write that reaches a dead leader, and lets its client wait for seconds. A client that tries again soon sees its best.
+const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Writes one key.
+pub(crate) fn put(address: SocketAddr) -> Result<()> {
+    let (key, value) = (BASE64_STANDARD.encode("/written"), BASE64_STANDARD.encode("x"));
+    ask(address, "kv/put", &json!({ "key": key, "value": value }), WRITE_TIMEOUT).map(drop)
+}
+
+/// How many keys a node has below a root.
+pub(super) fn count(address: SocketAddr, root: &str) -> Result<usize> {
+    // A zero follows the slash.
+    let [key, end] = ['/', '0'].map(|behind| BASE64_STANDARD.encode(format!("{root}{behind}")));
+    let request = json!({ "key": key, "range_end": end, "count_only": true });
+    Ok(ask(address, "kv/range", &request, TIMEOUT)?["count"].as_str().unwrap_or("0").parse()?)
+}
+
+/// Whether a node says that it leads.
+pub(super) fn leads(address: SocketAddr) -> Result<bool> {
+    let status = ask(address, "maintenance/status", &json!({}), TIMEOUT)?;
+    Ok(status["leader"] == status["header"]["member_id"])
+}
+
+fn ask(address: SocketAddr, call: &str, request: &Value, timeout: Duration) -> Result<Value> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
+    let body = request.to_string();
+    stream.write_all(
+        format!("POST /v3/{call} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes(),
+    )?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let (head, body) = answer.split_once("\r\n\r\n").context("an answer of HTTP")?;
+    ensure!(head.split(' ').nth(1) == Some("200"), "{call} is refused: {body}");
+    Ok(serde_json::from_str(body)?)
+}

@@ -1,0 +1,42 @@
+//! The coordinator of a group or of a transactional id, and requests that are repeated while it isn't ready.
+use super::client::Client;
+use super::topic::{first, node_at};
+use crate::server::Cluster;
+use anyhow::{Context, Result, bail, ensure};
+use kafka_wire::messages::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use kafka_wire::{ApiKey, ErrorCode, Str};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Kinds of coordinators.
+pub(super) const OF_GROUP: i8 = 0;
+pub(super) const OF_TRANSACTION: i8 = 1;
+
+/// Shorter than any client's, so that a server's refusals cost it as little as they can.
+const PAUSE: Duration = Duration::from_millis(1);
+const TRIES: usize = 60_000;
+
+/// The node that coordinates a key. The coordinator's topic is created by the first request for it.
+pub(super) fn find(cluster: &Cluster, key_type: i8, key: &Str) -> Result<SocketAddr> {
+    let mut client = Client::open(first(cluster)?)?;
+    let request =
+        FindCoordinatorRequest { key_type, coordinator_keys: vec![key.clone()], ..Default::default() };
+    let port = patiently("finding a coordinator", || {
+        let response: FindCoordinatorResponse = client.ask(ApiKey::FindCoordinator, &request)?;
+        let found = response.coordinators.first().context("an answer for the key")?;
+        Ok((found.error_code, found.port))
+    })?;
+    Ok(cluster.kafka()[node_at(cluster, port).context("a coordinator is a node")?])
+}
+
+/// Repeats a request while its error is one that clients try again after.
+pub(super) fn patiently<T>(what: &str, mut ask: impl FnMut() -> Result<(ErrorCode, T)>) -> Result<T> {
+    for _ in 0..TRIES {
+        match ask()? {
+            (ErrorCode::NONE, answer) => return Ok(answer),
+            (error, _) => ensure!(error.is_retriable(), "{what}: {error:?}"),
+        }
+        std::thread::sleep(PAUSE);
+    }
+    bail!("{what}: refused {TRIES} times")
+}

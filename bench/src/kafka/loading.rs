@@ -1,0 +1,61 @@
+//! How long a node that was killed needs until it coordinates many groups and transactional ids again, its start included.
+use super::client::Client;
+use super::coordinator::{self, OF_GROUP, OF_TRANSACTION, patiently};
+use super::topic::{Topic, first};
+use super::transactions;
+use crate::figures::{Figure, TOOK_MS};
+use crate::server::Cluster;
+use crate::workload::Plan;
+use anyhow::{Context, Result};
+use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::messages::{
+    ListGroupsRequest, ListGroupsResponse, ListTransactionsRequest, ListTransactionsResponse,
+    OffsetCommitRequest, OffsetCommitResponse,
+};
+use kafka_wire::{ApiKey, ErrorCode, Str};
+
+/// Of groups, and of transactional ids.
+const COUNT: usize = 10_000;
+
+/// One turn on a single node of its own.
+pub(super) fn run(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
+    let topic = Topic::create(cluster, "loading", 1)?;
+    coordinator::find(cluster, OF_GROUP, &Str::from("any"))?;
+    let mut client = Client::open(coordinator::find(cluster, OF_TRANSACTION, &Str::from("any"))?)?;
+    for number in 0..COUNT {
+        let name: Str = format!("loading-{number}").into();
+        transactions::init(&mut client, &name)?;
+        commit(&mut client, name, &topic)?;
+    }
+    cluster.kill(0)?;
+    let begun = crate::now_us(cluster.clock());
+    cluster.restart(0)?;
+    cluster.wait()?;
+    let mut client = Client::open(first(cluster)?)?;
+    patiently("listing groups", || {
+        let listed: ListGroupsResponse = client.ask(ApiKey::ListGroups, &ListGroupsRequest::default())?;
+        Ok((whole(listed.groups.len()), ()))
+    })?;
+    patiently("listing transactions", || {
+        let listed: ListTransactionsResponse =
+            client.ask(ApiKey::ListTransactions, &ListTransactionsRequest::default())?;
+        Ok((whole(listed.transaction_states.len()), ()))
+    })?;
+    Ok(vec![Figure::lower(TOOK_MS, (crate::now_us(cluster.clock()) - begun) as f64 / 1e3)])
+}
+
+/// A list is short without an error, too, as long as a node doesn't lead all its partitions again.
+fn whole(listed: usize) -> ErrorCode {
+    if listed == COUNT { ErrorCode::NONE } else { ErrorCode::COORDINATOR_LOAD_IN_PROGRESS }
+}
+
+fn commit(client: &mut Client, group_id: Str, topic: &Topic) -> Result<()> {
+    let partitions = vec![OffsetCommitRequestPartition::default()];
+    let topics = vec![OffsetCommitRequestTopic { name: topic.name.clone(), topic_id: topic.id, partitions }];
+    let request = OffsetCommitRequest { group_id, topics, ..Default::default() };
+    patiently("committing an offset", || {
+        let response: OffsetCommitResponse = client.ask(ApiKey::OffsetCommit, &request)?;
+        let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+        Ok((partition.context("an answer for the partition")?.error_code, ()))
+    })
+}

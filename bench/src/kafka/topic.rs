@@ -1,0 +1,223 @@
+//! A topic of one turn, made for it and deleted behind it, or of all turns of a workload; spread over the nodes.
+use super::client::Client;
+use crate::server::Cluster;
+use anyhow::{Context, Result, ensure};
+use kafka_wire::messages::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use kafka_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
+use kafka_wire::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use kafka_wire::messages::metadata::{
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
+};
+use kafka_wire::{ApiKey, ErrorCode, Str, Uuid};
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Between two questions whether something has happened; longer for what takes longer, so that the questions cost little.
+const PAUSE_US: u64 = 5_000;
+const PAUSES: u64 = 20;
+const TIMEOUT_US: u64 = 120_000_000;
+const TIMEOUT_MS: i32 = 60_000;
+/// Of ListOffsets: the end of the log.
+const LATEST: i64 = -1;
+
+/// A topic that takes writes.
+#[derive(Debug)]
+pub(super) struct Topic {
+    pub(super) name: Str,
+    pub(super) id: Uuid,
+    /// The node that leads each partition, counted from 0.
+    pub(super) leaders: Vec<usize>,
+}
+
+impl Topic {
+    /// Makes a topic with a replica of each partition on every node and waits until all partitions take writes.
+    pub(super) fn create(cluster: &Cluster, name: &str, partitions: usize) -> Result<Topic> {
+        let mut client = Client::open(first(cluster)?)?;
+        request_creation(&mut client, cluster.kafka().len(), name, partitions)?;
+        Topic::wait(cluster, name, partitions)
+    }
+
+    /// The topic of this name, made if the cluster has none, and whether it was: what takes long to make or to fill serves all turns.
+    pub(super) fn get_or_create(cluster: &Cluster, name: &str, partitions: usize) -> Result<(Topic, bool)> {
+        let mut client = Client::open(first(cluster)?)?;
+        let is_new = describe(&mut client, name)?.topic.error_code != ErrorCode::NONE;
+        if is_new {
+            request_creation(&mut client, cluster.kafka().len(), name, partitions)?;
+        }
+        Ok((Topic::wait(cluster, name, partitions)?, is_new))
+    }
+
+    /// Waits until every partition has all its replicas in sync and its leader answers for it.
+    fn wait(cluster: &Cluster, name: &str, partitions: usize) -> Result<Topic> {
+        let mut client = Client::open(first(cluster)?)?;
+        let begun = crate::now_us(cluster.clock());
+        let topic = loop {
+            let description = describe(&mut client, name)?;
+            if let Some(topic) = Topic::complete(cluster, description, partitions) {
+                break topic;
+            }
+            let waited = crate::now_us(cluster.clock()) - begun;
+            ensure!(waited < TIMEOUT_US, "the topic {name} is not complete");
+            std::thread::sleep(pause(waited));
+        };
+        for (node, address) in cluster.kafka().iter().enumerate() {
+            let mut leader = Client::open(*address)?;
+            while topic.records(&mut leader, node)?.is_none() {
+                let waited = crate::now_us(cluster.clock()) - begun;
+                ensure!(waited < TIMEOUT_US, "the topic {name} does not take writes");
+                std::thread::sleep(pause(waited));
+            }
+        }
+        Ok(topic)
+    }
+
+    /// The topic, if all its replicas are in sync.
+    fn complete(cluster: &Cluster, description: Description, partitions: usize) -> Option<Topic> {
+        let metadata = &description.topic;
+        if metadata.error_code != ErrorCode::NONE || metadata.partitions.len() != partitions {
+            return None;
+        }
+        let mut leaders = vec![None; partitions];
+        for partition in &metadata.partitions {
+            if partition.error_code != ErrorCode::NONE || partition.isr_nodes.len() != cluster.kafka().len() {
+                return None;
+            }
+            let index = usize::try_from(partition.partition_index).ok()?;
+            *leaders.get_mut(index)? = description.node(cluster, partition.leader_id);
+        }
+        let leaders = leaders.into_iter().collect::<Option<_>>()?;
+        Some(Topic { name: metadata.name.as_ref()?.detached(), id: metadata.topic_id, leaders })
+    }
+
+    /// How many records the partitions that a node leads have had; none if it doesn't answer for all of them yet.
+    pub(super) fn records(&self, client: &mut Client, node: usize) -> Result<Option<u64>> {
+        let partitions: Vec<ListOffsetsPartition> = self
+            .led_by(node)
+            .map(|index| ListOffsetsPartition {
+                partition_index: index,
+                timestamp: LATEST,
+                ..ListOffsetsPartition::default()
+            })
+            .collect();
+        if partitions.is_empty() {
+            return Ok(Some(0));
+        }
+        let topic = ListOffsetsTopic { name: self.name.clone(), partitions };
+        let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+        let response: ListOffsetsResponse = client.ask(ApiKey::ListOffsets, &request)?;
+        let answered = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let ends =
+            answered.map(|partition| (partition.error_code == ErrorCode::NONE).then_some(partition.offset));
+        ends.map(|end| end.map(u64::try_from).transpose()).sum::<Result<Option<u64>, _>>().map_err(Into::into)
+    }
+
+    /// The partitions that a node leads.
+    pub(super) fn led_by(&self, node: usize) -> impl Iterator<Item = i32> {
+        self.leaders.iter().zip(0..).filter(move |(leader, _)| **leader == node).map(|(_, index)| index)
+    }
+
+    /// Deletes the topic and waits until no node knows it and its files have left the disk: a disk that is told what is freed answers
+    /// others slowly meanwhile, and the server that removes them uses its processor.
+    pub(super) fn delete(self, cluster: &Cluster) -> Result<()> {
+        let mut client = Client::open(first(cluster)?)?;
+        let state = DeleteTopicState { name: Some(self.name.clone()), ..DeleteTopicState::default() };
+        let request =
+            DeleteTopicsRequest { topics: vec![state], topic_names: Vec::new(), timeout_ms: TIMEOUT_MS };
+        let response: DeleteTopicsResponse = client.ask(ApiKey::DeleteTopics, &request)?;
+        let error = response.responses.first().context("an answer for the topic")?.error_code;
+        ensure!(error == ErrorCode::NONE, "deleting {}: {error:?}", self.name.as_str());
+        let begun = crate::now_us(cluster.clock());
+        while describe(&mut client, self.name.as_str())?.topic.error_code == ErrorCode::NONE
+            || has_files(cluster, self.name.as_str())?
+        {
+            let waited = crate::now_us(cluster.clock()) - begun;
+            ensure!(waited < TIMEOUT_US, "the topic {} does not go", self.name.as_str());
+            std::thread::sleep(pause(waited));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a node has a folder of a partition of this topic, be it one that waits for its removal.
+fn has_files(cluster: &Cluster, name: &str) -> Result<bool> {
+    let prefix = format!("{name}-");
+    for data in cluster.data() {
+        for entry in std::fs::read_dir(&data).with_context(|| format!("listing {}", data.display()))? {
+            if entry?.file_name().to_string_lossy().starts_with(&prefix) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// How long to wait for what has not happened in `waited` microseconds.
+fn pause(waited: u64) -> Duration {
+    Duration::from_micros((waited / PAUSES).max(PAUSE_US))
+}
+
+/// The address of the first node.
+pub(super) fn first(cluster: &Cluster) -> Result<SocketAddr> {
+    cluster.kafka().first().copied().context("a cluster has nodes")
+}
+
+/// Asks for a topic; it may not take writes yet when this returns.
+pub(super) fn request_creation(
+    client: &mut Client,
+    replicas: usize,
+    name: &str,
+    partitions: usize,
+) -> Result<()> {
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: i32::try_from(partitions)?,
+        replication_factor: i16::try_from(replicas)?,
+        ..CreatableTopic::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
+    let response: CreateTopicsResponse = client.ask(ApiKey::CreateTopics, &request)?;
+    let topic = response.topics.first().context("an answer for the topic")?;
+    ensure!(
+        topic.error_code == ErrorCode::NONE,
+        "creating {name}: {:?} {:?}",
+        topic.error_code,
+        topic.error_message
+    );
+    Ok(())
+}
+
+/// What a node knows of a topic.
+pub(super) struct Description {
+    pub(super) topic: MetadataResponseTopic,
+    /// The port of each broker, by its id.
+    ports: HashMap<i32, i32>,
+}
+
+impl Description {
+    /// The node that a broker id stands for, counted from 0.
+    pub(super) fn node(&self, cluster: &Cluster, broker: i32) -> Option<usize> {
+        node_at(cluster, *self.ports.get(&broker)?)
+    }
+}
+
+/// The node with a port.
+pub(super) fn node_at(cluster: &Cluster, port: i32) -> Option<usize> {
+    cluster.kafka().iter().position(|address| i32::from(address.port()) == port)
+}
+
+/// Asks a node for what it knows of a topic.
+pub(super) fn describe(client: &mut Client, name: &str) -> Result<Description> {
+    let topic = MetadataRequestTopic { name: Some(name.into()), ..MetadataRequestTopic::default() };
+    let request = MetadataRequest {
+        topics: Some(vec![topic]),
+        allow_auto_topic_creation: false,
+        ..MetadataRequest::default()
+    };
+    let response: MetadataResponse = client.ask(ApiKey::Metadata, &request)?;
+    let ports = response.brokers.iter().map(|broker| (broker.node_id, broker.port)).collect();
+    let topic = response.topics.into_iter().next().context("an answer for the topic")?;
+    Ok(Description { topic, ports })
+}

@@ -1,0 +1,138 @@
+//! The shortest program that keeps the promise of a write: it takes what has arrived, writes and flushes it, and answers. It understands no
+//! request and remembers nothing, so that the latency of an open loop at it is the machine's part of every server's.
+use super::link::{Link, Readiness};
+use super::load::{End, Load, Outcome, Pace};
+use super::script::Script;
+use super::session::{TIMEOUT_MS, read_frame};
+use crate::runner::SETTLE;
+use anyhow::{Context as _, Result};
+use base::SystemClock;
+use bytes::{Bytes, BytesMut};
+use jute::{ConnectRequest, ConnectResponse, Wire, put_frame};
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use std::fs::File;
+use std::io::Write;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+/// Written round and round. It is full from the beginning, because to flush a file that grows takes longer.
+const FILE_BYTES: u64 = 64 << 20;
+const PIECE_BYTES: usize = 1 << 20;
+const XID_BYTES: usize = 4;
+/// A load that doesn't come, or falls silent, for so long is over.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Puts a load on such a program, with its file in `folder`. All requests of the script must have answers of one length.
+pub(super) fn run(
+    clock: &SystemClock,
+    folder: &Path,
+    script: &Script,
+    connections: usize,
+    pace: Pace,
+    end: &End,
+) -> Result<Outcome> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    set_socket_timeout(&listener, Timeout::Recv, Some(TIMEOUT))?;
+    let address = listener.local_addr()?;
+    let file = full_file(folder)?;
+    let answer = script.put(0, 0, 0, &mut Vec::new());
+    thread::scope(|scope| {
+        let server = scope.spawn(|| serve(&listener, &file, connections, answer));
+        // The server ends with the load's connections.
+        let outcome =
+            Load::open(clock, &[address], connections).and_then(|mut load| load.run(script, pace, end));
+        server.join().ok().context("the shortest program")??;
+        outcome
+    })
+}
+
+fn full_file(folder: &Path) -> Result<File> {
+    let file = tempfile::tempfile_in(folder).context("a file to flush")?;
+    let piece = vec![0; PIECE_BYTES];
+    for position in (0..FILE_BYTES).step_by(PIECE_BYTES) {
+        file.write_all_at(&piece, position)?;
+    }
+    file.sync_all()?;
+    // The disk is busy with that for a while yet, as it is with what a server's turn has left.
+    thread::sleep(SETTLE);
+    file.sync_data()?;
+    Ok(file)
+}
+
+/// Serves until a connection ends.
+fn serve(listener: &TcpListener, file: &File, connections: usize, answer: usize) -> Result<()> {
+    let mut readiness = Readiness::new()?;
+    let mut links = Vec::with_capacity(connections);
+    for number in 0..connections {
+        let link = Link::new(greet(listener.accept()?.0)?)?;
+        readiness.add(number, &link)?;
+        links.push(link);
+    }
+    let (mut position, mut arrived, mut answers) = (0, Vec::new(), Vec::new());
+    loop {
+        let ready: Vec<usize> = readiness.wait(TIMEOUT.as_micros() as u64)?.collect();
+        arrived.clear();
+        for number in &ready {
+            let taken = links[*number].receive(|frame| {
+                arrived.extend_from_slice(frame);
+                answers.extend_from_slice(&(answer as i32).to_be_bytes());
+                answers.extend_from_slice(frame.get(..XID_BYTES).context("an xid")?);
+                // No error, and nothing that anybody looks at.
+                answers.resize(answers.len() + answer - XID_BYTES, 0);
+                Ok(())
+            });
+            if taken.is_err() {
+                return Ok(());
+            }
+            links[*number].output().append(&mut answers);
+        }
+        if !arrived.is_empty() {
+            if position + arrived.len() as u64 > FILE_BYTES {
+                position = 0;
+            }
+            file.write_all_at(&arrived, position)?;
+            file.sync_data()?;
+            position += arrived.len() as u64;
+        }
+        for number in ready {
+            links[number].flush(number, &readiness)?;
+        }
+    }
+}
+
+/// Gives a client its session.
+fn greet(mut stream: TcpStream) -> Result<TcpStream> {
+    ConnectRequest::decode(&mut read_frame(&mut stream)?)?;
+    let session = ConnectResponse {
+        timeout_ms: TIMEOUT_MS,
+        session_id: 1,
+        password: Some(Bytes::from_static(&[0; 16])),
+        ..ConnectResponse::default()
+    };
+    let mut out = BytesMut::new();
+    put_frame(&mut out, |out| session.encode(out));
+    stream.write_all(&out)?;
+    Ok(stream)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortest_program_answers_every_write() {
+        const CONNECTIONS: usize = 3;
+        let folder = tempfile::tempdir().expect("a folder");
+        let clock = SystemClock::new();
+        for script in
+            [Script::create("/t", CONNECTIONS, 100, 0), Script::set("/t", 1_024), Script::multi("/t", 10)]
+        {
+            let end = End::Counts(vec![50; CONNECTIONS]);
+            let outcome = run(&clock, folder.path(), &script, CONNECTIONS, Pace::Window(4), &end);
+            assert_eq!(outcome.expect("answers").counts, [50; CONNECTIONS]);
+        }
+    }
+}

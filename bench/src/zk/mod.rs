@@ -1,0 +1,31 @@
+//! Workloads of ZooKeeper clients, and the load generators behind them.
+mod footprint;
+mod link;
+pub(crate) mod load;
+mod minimal_server;
+mod recovery;
+mod script;
+pub(crate) mod session;
+mod sessions;
+mod throughput;
+mod watches;
+
+pub(crate) use footprint::{REST, RESTART_MS, ZNODES, memory};
+pub(crate) use script::MULTI_OPS;
+pub(crate) use watches::WATCHERS;
+
+use super::workload::{State, Workload};
+
+/// All of them, or those of the short run.
+pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
+    let mut workloads = throughput::workloads(quick);
+    if !quick {
+        workloads.extend(sessions::workloads());
+        workloads.extend(watches::workloads());
+    }
+    workloads.extend(footprint::workloads(quick));
+    workloads.extend(recovery::workloads(quick));
+    // Workloads that want the same clusters follow each other.
+    workloads.sort_by_key(|workload| (workload.state != State::Warm, workload.nodes));
+    workloads
+}
