@@ -1,14 +1,18 @@
 //! The two subcommands: `run` selects and measures workloads, `report` regenerates the pages.
 use crate::runner::Runner;
 use crate::server::Context;
-use crate::store::Store;
+use crate::store::{Record, Setup, Store};
 use crate::workload::Workload;
 use crate::{etcd, flame_graph, integration, kafka, limits, nisshi, plots, regression, report, summary, zk};
 use anyhow::{Context as _, Result, bail, ensure};
-use base::SystemClock;
-use std::path::PathBuf;
+use base::{Clock, SystemClock};
+use serde_json::{Value, json};
+use std::fs;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use time::OffsetDateTime;
 
 /// What to measure, and with what.
 #[derive(clap::Args)]
@@ -16,49 +20,46 @@ pub(crate) struct Arguments {
     /// The server's binary
     #[arg(long)]
     binary: PathBuf,
-    /// The directory with the jars of Apache's servers, one subdirectory each
+    /// The folder with the jars of Apache's servers, a folder for each
     #[arg(long)]
     jars: PathBuf,
-    /// The binary built from bench/etcd; required for comparisons with etcd
+    /// The program of bench/etcd; the workloads beside etcd fail without it
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// The Nisshi binary; required for comparisons with Nisshi
+    /// Nisshi's program; the workloads beside it fail without it
     #[arg(long)]
     nisshi: Option<PathBuf>,
-    /// The parent of the servers' data directories; it selects the disk to measure
+    /// The folder in which the servers' data folders are made; it decides which disk is measured
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
-    /// Fewer workloads and shorter runs: less than ten minutes
+    /// Fewer workloads and shorter turns: less than ten minutes
     #[arg(long)]
     quick: bool,
     /// Only workloads whose name contains this; may be given several times
     #[arg(long, value_name = "SUBSTRING")]
     only: Vec<String>,
-    /// Runs per server and workload; detecting a 10 % difference takes about twelve
+    /// So many turns for each side of each workload; a difference of a tenth takes a dozen to show
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     turns: Option<u16>,
-    /// Resume an interrupted benchmark, skipping workloads already measured with this version
+    /// Go on with a run that was stopped: leave out what this version was measured with already
     #[arg(long)]
     resume: bool,
     /// Print the names of the workloads and stop
     #[arg(long)]
     list: bool,
-    /// Profile one run of each workload with `perf` and write flame graphs to bench/results/flames
+    /// Measure nothing, but sample our server's stacks with `perf` in one turn of each workload and draw them in target/bench/flames
     #[arg(long)]
     flames: bool,
-    /// Compare with an earlier Zoolog binary and print the differences without writing results
+    /// An earlier build of ours, to take the peer's place: prints what has changed since, and writes nothing
     #[arg(long, value_name = "BINARY", conflicts_with_all = ["flames", "resume"])]
     before: Option<PathBuf>,
     #[command(flatten)]
     out: ReportArguments,
 }
 
-/// Where figures are kept and the report goes.
+/// Where the results go.
 #[derive(clap::Args)]
 pub(crate) struct ReportArguments {
-    /// The raw figures; those of a run are added to what is there
-    #[arg(long)]
-    figures: PathBuf,
     /// The root of the checkout, whose bench/results and docs/internals/performance.md are renewed
     #[arg(long)]
     root: PathBuf,
@@ -83,14 +84,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         folder: std::path::absolute(&arguments.folder)?,
         clock: Arc::new(SystemClock::new()),
     };
-    let mut store = Store::read(&arguments.out.figures)?;
-    store.machine = crate::machine::describe(&arguments.folder);
-    store.versions = versions(arguments)?;
+    let root = &arguments.out.root;
+    let mut store = report::read(root)?;
+    let setup = setup(arguments, context.clock.wall_ms())?;
     let mut chosen = choose(&workloads, &arguments.only, &store);
     ensure!(!chosen.is_empty(), "no workload has one of {:?} in its name", arguments.only);
-    chosen.retain(|workload| !arguments.resume || !store.is_current(&workload.name, arguments.quick));
+    chosen.retain(|workload| !arguments.resume || !store.is_current(&workload.name, &setup));
     if arguments.flames {
-        return flame_graph::run(&context, &chosen, &store, &arguments.out.root);
+        return flame_graph::run(&context, &chosen, &store, root);
     }
     if let Some(earlier) = &arguments.before {
         return regression::run(&context, earlier, &chosen, &store);
@@ -103,7 +104,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         eprintln!("{}/{} {}", number + 1, chosen.len(), workload.name);
         let begun = crate::now_us(&context.clock);
         match runner.measure(workload, &store) {
-            Ok(record) => store.put(record),
+            Ok(turns) => {
+                append_raw(root, &json!({ "workload": workload.name, "setup": setup, "turns": turns }))?;
+                store.put(Record::new(workload, setup.clone(), &turns));
+            }
             Err(error) => {
                 eprintln!("  failed: {error:#}");
                 store.remove(&workload.name);
@@ -111,7 +115,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             }
         }
         eprintln!("  {:.1} s", (crate::now_us(&context.clock) - begun) as f64 / 1e6);
-        store.write(&arguments.out.figures)?;
+        report::write(&store, &workloads, root)?;
     }
     report_again(&arguments.out)?;
     if !failed.is_empty() {
@@ -122,16 +126,24 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
 /// Writes the pages and the plots from the figures that are there; without any, the earlier ones stay.
 pub(crate) fn report_again(arguments: &ReportArguments) -> Result<()> {
-    let store = Store::read(&arguments.figures)?.with_goals_of(&workloads(false));
-    ensure!(!store.records.is_empty(), "{} has no figures: measure first", arguments.figures.display());
-    plots::draw(&store, &arguments.root)?;
-    let page = arguments.root.join(report::PAGE);
-    std::fs::write(&page, report::text(&store)).with_context(|| format!("writing {}", page.display()))?;
+    let (store, workloads) = (report::read(&arguments.root)?, workloads(false));
+    ensure!(!store.records.is_empty(), "{} has no results; run the benchmark first", report::PAGE);
+    plots::draw(&store, &workloads, &arguments.root)?;
+    report::write(&store, &workloads, &arguments.root)?;
     summary::write(&store, &arguments.root)
 }
 
-/// The versions of what is measured, and of what it runs on.
-fn versions(arguments: &Arguments) -> Result<Vec<String>> {
+/// Appends the figures of every turn to an untracked file.
+fn append_raw(root: &Path, line: &Value) -> Result<()> {
+    let directory = root.join("target").join("bench");
+    let path = directory.join("figures.jsonl");
+    fs::create_dir_all(directory)
+        .and_then(|()| writeln!(fs::File::options().create(true).append(true).open(&path)?, "{line}"))
+        .with_context(|| format!("writing {}", path.display()))
+}
+
+/// The setup of a benchmark that starts now.
+fn setup(arguments: &Arguments, now_ms: i64) -> Result<Setup> {
     let zoolog = first_line(Command::new(&arguments.binary).arg("--version"))?;
     // Not every copy of the sources is a checkout.
     let commit = first_line(Command::new("git").current_dir(&arguments.out.root).args([
@@ -140,7 +152,13 @@ fn versions(arguments: &Arguments) -> Result<Vec<String>> {
         "HEAD",
     ]));
     let java = first_line(Command::new("java").arg("-version"))?;
-    Ok(vec![commit.map_or(zoolog.clone(), |commit| format!("{zoolog}, commit {commit}")), java])
+    Ok(Setup {
+        version: commit.map_or(zoolog.clone(), |commit| format!("{zoolog}, commit {commit}")),
+        java,
+        machine: crate::machine::describe(&arguments.folder),
+        date: OffsetDateTime::from_unix_timestamp(now_ms / 1_000)?.date().to_string(),
+        quick: arguments.quick,
+    })
 }
 
 /// The first line that a command prints.
@@ -184,7 +202,7 @@ mod tests {
         let page = root.join(report::PAGE);
         std::fs::create_dir_all(root.join(plots::FOLDER)).expect("a folder");
         std::fs::write(&page, "measured").expect("a page");
-        let arguments = ReportArguments { figures: root.join("figures.jsonl"), root };
+        let arguments = ReportArguments { root };
         assert!(report_again(&arguments).is_err());
         assert_eq!(std::fs::read_to_string(&page).expect("the page"), "measured");
     }
@@ -193,10 +211,9 @@ mod tests {
     #[test]
     fn the_pages_in_the_repository_are_those_of_their_figures() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the checkout");
-        let store = Store::read(&root.join(plots::FOLDER).join("figures.jsonl")).expect("the figures");
-        let store = store.with_goals_of(&workloads(false));
+        let store = report::read(root).expect("the results");
         let read = |page: &str| std::fs::read_to_string(root.join(page)).expect("the page");
-        assert!(read(report::PAGE) == report::text(&store), "{} is stale", report::PAGE);
+        assert!(read(report::PAGE) == report::text(&store, &workloads(false)), "{} is stale", report::PAGE);
         let summary = read(summary::PAGE);
         assert_eq!(summary::renewed(&summary, &store), Some(summary), "{} is stale", summary::PAGE);
     }

@@ -1,6 +1,5 @@
 //! What a run of a workload yields: named numbers, and which direction is better.
-use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
+use serde::Serialize;
 
 /// Operations (requests, records, sessions) completed per second.
 pub(crate) const PER_SECOND: &str = "per second";
@@ -11,7 +10,7 @@ pub(crate) const P50_US: &str = "p50 us";
 pub(crate) const P99_US: &str = "p99 us";
 pub(crate) const P999_US: &str = "p99.9 us";
 /// The same of the shortest program that flushes before it answers, under the same load: the machine's part of [`P99_US`].
-pub(crate) const MINIMAL_P99_US: &str = "p99 us of the shortest program";
+pub(crate) const MINIMAL_P99_US: &str = "p99 us of the minimal server";
 /// Resident memory of all nodes.
 pub(crate) const RSS_MIB: &str = "RSS MiB";
 /// The most that was resident so far.
@@ -20,7 +19,7 @@ pub(crate) const RSS_PEAK_MIB: &str = "RSS peak MiB";
 pub(crate) const TOOK_MS: &str = "ms";
 
 /// Which of two values of a figure wins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum Better {
     /// The larger one.
     Higher,
@@ -28,11 +27,18 @@ pub(crate) enum Better {
     Lower,
 }
 
+impl Better {
+    /// How many times better Zoolog is, given the ratio of its value to the peer's.
+    pub(crate) fn advantage(self, ratio: f64) -> f64 {
+        if self == Better::Higher { ratio } else { 1.0 / ratio.max(f64::MIN_POSITIVE) }
+    }
+}
+
 /// One number of one run.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct Figure {
     /// What it is, with its unit; the same name has the same unit in every workload.
-    pub(crate) name: Cow<'static, str>,
+    pub(crate) name: &'static str,
     pub(crate) value: f64,
     pub(crate) better: Better,
 }
@@ -40,11 +46,11 @@ pub(crate) struct Figure {
 impl Figure {
     /// A figure of which more is better.
     pub(crate) fn higher(name: &'static str, value: f64) -> Figure {
-        Figure { name: Cow::Borrowed(name), value, better: Better::Higher }
+        Figure { name, value, better: Better::Higher }
     }
 
     /// A figure of which less is better.
     pub(crate) fn lower(name: &'static str, value: f64) -> Figure {
-        Figure { name: Cow::Borrowed(name), value, better: Better::Lower }
+        Figure { name, value, better: Better::Lower }
     }
 }

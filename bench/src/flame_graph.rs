@@ -17,7 +17,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Where the drawings go, below the root of the checkout.
-const FOLDER: &str = "bench/results/flames";
+const FOLDER: &str = "target/bench/flames";
 const SAMPLES_PER_SECOND: &str = "199";
 /// The release build keeps no frame pointers, so that a part of each stack is copied and unwound afterwards.
 const STACKS: &str = "dwarf,16384";

@@ -2,10 +2,10 @@
 //!
 //! Invariant: nothing here runs any code of a server; each measurement is the shortest program that does the one thing.
 use super::zk::load::histogram;
+use crate::ratios::Spread;
 use anyhow::{Context as _, Result};
 use base::SystemClock;
 use rustix::time::{ClockId, clock_gettime};
-use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::Read;
 use std::net::{TcpListener, TcpStream};
@@ -27,25 +27,14 @@ const FILE_BYTES: u64 = 256 << 20;
 const PAUSE_US_MIN: u64 = 20;
 const MIB: f64 = (1 << 20) as f64;
 
-/// One limit: what it is, with its unit, and its value in each round.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Limit {
-    pub(crate) what: String,
-    pub(crate) values: Vec<f64>,
-}
-
 /// Measures every limit on the disk that `folder` is on, in about fifteen seconds, or five if it is to be `quick`.
-pub(crate) fn measure(folder: &Path, clock: &SystemClock, quick: bool) -> Result<Vec<Limit>> {
-    let mut limits: Vec<Limit> = Vec::new();
-    for _ in 0..if quick { ROUNDS_QUICK } else { ROUNDS } {
-        for (what, value) in round(folder, clock)? {
-            match limits.iter_mut().find(|limit| limit.what == what) {
-                Some(limit) => limit.values.push(value),
-                None => limits.push(Limit { what: what.to_owned(), values: vec![value] }),
-            }
-        }
-    }
-    Ok(limits)
+pub(crate) fn measure(folder: &Path, clock: &SystemClock, quick: bool) -> Result<Vec<(String, Spread)>> {
+    let count = if quick { ROUNDS_QUICK } else { ROUNDS };
+    let rounds = (0..count).map(|_| round(folder, clock)).collect::<Result<Vec<_>>>()?;
+    let limits = rounds[0].iter().enumerate().filter_map(|(index, (what, _))| {
+        Some(((*what).to_owned(), Spread::of(rounds.iter().map(|round| round[index].1).collect())?))
+    });
+    Ok(limits.collect())
 }
 
 /// How many bytes `sendfile` brings from the page cache to a reader on this machine, for each second of the sender's processor time.
@@ -69,13 +58,13 @@ fn round(folder: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64)>>
     });
     let (beside, pauses) = (beside?, pauses.ok().context("the thread that watches the clock")?);
     Ok(vec![
-        ("a flush of 4 KiB, p50 us", alone.0),
-        ("a flush of 4 KiB, p99 us", alone.1),
-        ("the same while one processor is busy, p99 us", beside.1),
-        ("a busy processor stands still meanwhile, % of the time", pauses.share * 100.0),
+        ("fsync of 4 KiB, p50 us", alone.0),
+        ("fsync of 4 KiB, p99 us", alone.1),
+        ("fsync of 4 KiB with one busy CPU, p99 us", beside.1),
+        ("pauses of that CPU, % of the time", pauses.share * 100.0),
         ("longest of these pauses, ms", pauses.longest_us as f64 / 1e3),
         ("written to the page cache, MiB per CPU-second", written),
-        ("sent from there over loopback by sendfile, MiB per CPU-second", sent_per_cpu_second(&file, clock)?),
+        ("sendfile over loopback, MiB per CPU-second", sent_per_cpu_second(&file, clock)?),
     ])
 }
 
@@ -172,8 +161,7 @@ mod tests {
         let limits = measure(folder.path(), &SystemClock::new(), true).expect("measured");
         assert_eq!(limits.len(), 7);
         for limit in limits {
-            assert_eq!(limit.values.len(), ROUNDS_QUICK, "{}", limit.what);
-            assert!(limit.values.iter().all(|value| value.is_finite() && *value >= 0.0), "{limit:?}");
+            assert!(limit.1.min >= 0.0, "{limit:?}");
         }
     }
 }

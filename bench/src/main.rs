@@ -27,6 +27,7 @@ mod runner;
 mod server;
 mod store;
 mod summary;
+mod tables;
 mod tls;
 mod workload;
 mod zk;
@@ -46,9 +47,9 @@ struct Arguments {
 /// One subcommand each.
 #[derive(Subcommand)]
 enum Command {
-    /// The server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi
+    /// Compare Zoolog with Apache ZooKeeper, Apache Kafka, etcd and Nisshi
     Run(command::Arguments),
-    /// Write the pages and plots again from the figures of earlier runs
+    /// Regenerate the goals, plots and summary from the results page
     Report(command::ReportArguments),
 }
 

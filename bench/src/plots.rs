@@ -1,8 +1,9 @@
 //! The plots: horizontal bars on a logarithmic scale, ours and the peer's, as SVG.
 use super::figures::{P50_US, P99_US, P999_US, PER_CPU_SECOND, RSS_MIB, TOOK_MS};
-use super::ratios::{comparisons, judged};
-use super::report::number;
+use super::ratios::goal_results;
 use super::store::{Record, Store};
+use super::tables::number;
+use super::workload::Workload;
 use anyhow::{Context as _, Result, anyhow};
 use plotters::backend::SVGBackend;
 use plotters::coord::Shift;
@@ -60,12 +61,12 @@ enum Form {
 }
 
 /// Draws all plots.
-pub(crate) fn draw(store: &Store, root: &Path) -> Result<()> {
+pub(crate) fn draw(store: &Store, workloads: &[Workload], root: &Path) -> Result<()> {
     let folder = root.join(FOLDER);
     std::fs::create_dir_all(&folder).with_context(|| format!("making {FOLDER}"))?;
     let title =
         "How many times better than the peer, by the weakest workload of each goal; the mark is the goal";
-    bars(&folder.join(HEADLINE), title, &headline(store), Form::Advantages)?;
+    bars(&folder.join(HEADLINE), title, &headline(store, workloads), Form::Advantages)?;
     let [cpu, latency, memory, recovery] = OTHERS;
     let is_open = |record: &Record| {
         record.name.contains("/open/")
@@ -86,13 +87,13 @@ pub(crate) fn draw(store: &Store, root: &Path) -> Result<()> {
 }
 
 /// The weakest workload of every row of the goals table that is measured against a peer.
-fn headline(store: &Store) -> Vec<Row> {
-    let judged = judged(&store.records);
+fn headline(store: &Store, workloads: &[Workload]) -> Vec<Row> {
+    let results = goal_results(store, workloads);
     let mut weakest: Vec<&super::ratios::GoalResult<'_>> = Vec::new();
-    for one in judged.iter().filter(|one| one.goal.baseline.is_none()) {
+    for one in results.iter().filter(|one| one.goal.baseline.is_none()) {
         match weakest
             .iter_mut()
-            .find(|other| other.goal.row == one.goal.row && other.record.peer == one.record.peer)
+            .find(|other| other.goal.row == one.goal.row && other.against() == one.against())
         {
             Some(other) if one.share() < other.share() => *other = one,
             Some(_) => {}
@@ -100,8 +101,8 @@ fn headline(store: &Store) -> Vec<Row> {
         }
     }
     let row = |one: &&super::ratios::GoalResult<'_>| Row {
-        label: format!("{} ({:?})", one.goal.row, one.record.peer),
-        ours: one.ratio.advantage(one.better),
+        label: format!("{} ({})", one.goal.row, one.against()),
+        ours: one.better.advantage(one.ratio.median),
         theirs: None,
         goal: Some(one.wanted()),
     };
@@ -112,9 +113,8 @@ fn headline(store: &Store) -> Vec<Row> {
 fn rows(store: &Store, figures: &[&str], wanted: impl Fn(&Record) -> bool) -> Vec<Row> {
     let mut rows = Vec::new();
     for record in store.records.iter().filter(|record| wanted(record)) {
-        let comparisons = comparisons(record);
         for figure in figures {
-            let Some(found) = comparisons.iter().find(|comparison| comparison.figure == *figure) else {
+            let Some(found) = record.comparison(figure) else {
                 continue;
             };
             let label =

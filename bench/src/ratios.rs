@@ -1,78 +1,80 @@
-//! Ours against the peer's: ratios turn by turn, and whether they reach a goal.
-use super::figures::Better;
-use super::store::{Record, median, values};
-use super::workload::Goal;
+//! Medians and ratios of Zoolog's figures to the peer's, and whether they reach their goals.
+use crate::figures::{Better, Figure};
+use crate::store::{Store, Turns};
+use crate::workload::{Goal, Workload};
 
 /// One figure of one workload over all turns.
-#[derive(Clone, Debug)]
-pub(crate) struct Comparison<'a> {
-    pub(crate) figure: &'a str,
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Comparison {
+    pub(crate) figure: String,
     pub(crate) better: Better,
-    /// Medians of the two sides.
+    /// The medians of the two sides.
     pub(crate) ours: f64,
     pub(crate) theirs: Option<f64>,
-    /// Of ours to the peer's in the same turn; none without a peer, or if the peer's figure is zero.
-    pub(crate) ratio: Option<Ratio>,
+    /// The ratios of paired turns; none without a peer, or if one of the peer's values is zero.
+    pub(crate) ratio: Option<Spread>,
 }
 
-impl Comparison<'_> {
-    /// The ratio for a row that also shows both medians: their quotient, with the range of the paired ratios.
-    ///
-    /// The median of the paired ratios can favour one side while the two medians favour the other.
-    pub(crate) fn ratio_of_medians(&self) -> Option<Ratio> {
-        Some(Ratio { median: self.ours / self.theirs?, ..self.ratio? })
+impl Comparison {
+    fn new(figure: String, better: Better, ours: Vec<f64>, theirs: Vec<f64>) -> Option<Comparison> {
+        let ratio = Spread::of(ours.iter().zip(&theirs).map(|(ours, theirs)| ours / theirs).collect());
+        let median = |values| Spread::of(values).map(|spread| spread.median);
+        Some(Comparison { figure, better, ours: median(ours)?, theirs: median(theirs), ratio })
+    }
+
+    /// The quotient of the two medians. The median of the paired ratios can favour the other side.
+    pub(crate) fn quotient(&self) -> Option<f64> {
+        Some(self.ours / self.theirs?).filter(|quotient| quotient.is_finite())
     }
 }
 
-/// Ratios of all turns.
+/// The median and range of some values.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Ratio {
+pub(crate) struct Spread {
     pub(crate) median: f64,
-    pub(crate) least: f64,
-    pub(crate) most: f64,
+    pub(crate) min: f64,
+    pub(crate) max: f64,
 }
 
-impl Ratio {
-    fn of(ours: &[f64], theirs: &[f64]) -> Option<Ratio> {
-        let ratios: Vec<f64> = ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect();
-        if ratios.iter().any(|ratio| !ratio.is_finite()) {
-            return None;
-        }
-        let least = ratios.iter().copied().fold(f64::INFINITY, f64::min);
-        let most = ratios.iter().copied().fold(0.0, f64::max);
-        Some(Ratio { median: median(ratios)?, least, most })
-    }
-
-    /// How many times better ours is: the median, or its inverse where less is better.
-    pub(crate) fn advantage(&self, better: Better) -> f64 {
-        if better == Better::Higher { self.median } else { 1.0 / self.median.max(f64::MIN_POSITIVE) }
-    }
-}
-
-/// All figures of a workload, in the order in which it gives them.
-pub(crate) fn comparisons(record: &Record) -> Vec<Comparison<'_>> {
-    let Some(first) = record.ours.first() else { return Vec::new() };
-    first
-        .iter()
-        .filter_map(|figure| {
-            let (ours, theirs) = (values(&record.ours, &figure.name), values(&record.theirs, &figure.name));
-            Some(Comparison {
-                figure: &figure.name,
-                better: figure.better,
-                ratio: Ratio::of(&ours, &theirs),
-                ours: median(ours)?,
-                theirs: median(theirs),
-            })
+impl Spread {
+    /// None if there is no value, or one is not finite.
+    pub(crate) fn of(mut values: Vec<f64>) -> Option<Spread> {
+        values.sort_by(f64::total_cmp);
+        let last = values.len().checked_sub(1)?;
+        let median = (values[last / 2] + values[values.len() / 2]) / 2.0;
+        values.iter().all(|value| value.is_finite()).then_some(Spread {
+            median,
+            min: values[0],
+            max: values[last],
         })
-        .collect()
+    }
 }
 
-/// A goal of a workload with what was measured for it.
+/// Compares every figure with the peer's, and with the baseline if a goal names one.
+pub(crate) fn compare(turns: &Turns, goals: &[Goal]) -> Vec<Comparison> {
+    let mut comparisons = Vec::new();
+    for Figure { name, better, .. } in turns.ours.first().into_iter().flatten() {
+        let against = |label, other| Comparison::new(label, *better, values(&turns.ours, name), other);
+        comparisons.extend(against((*name).to_owned(), values(&turns.theirs, name)));
+        let goals = goals.iter().filter(|goal| goal.figure == *name);
+        let baselines =
+            goals.filter_map(|goal| against(goal.label(), values(&turns.ours, goal.baseline?.figure)));
+        comparisons.extend(baselines.filter(|comparison| comparison.theirs.is_some()));
+    }
+    comparisons
+}
+
+/// A figure in every turn that has it.
+fn values(turns: &[Vec<Figure>], name: &str) -> Vec<f64> {
+    turns.iter().flatten().filter(|figure| figure.name == name).map(|figure| figure.value).collect()
+}
+
+/// A goal with its measured ratio.
 pub(crate) struct GoalResult<'a> {
-    pub(crate) record: &'a Record,
+    pub(crate) workload: &'a Workload,
     pub(crate) goal: &'a Goal,
     pub(crate) better: Better,
-    pub(crate) ratio: Ratio,
+    pub(crate) ratio: Spread,
 }
 
 impl GoalResult<'_> {
@@ -82,95 +84,74 @@ impl GoalResult<'_> {
 
     /// How much of the goal is reached: 1 is all.
     pub(crate) fn share(&self) -> f64 {
-        self.ratio.advantage(self.better) / self.wanted()
+        self.better.advantage(self.ratio.median) / self.wanted()
     }
 
-    /// Whom or what ours is compared with.
+    /// The name of the peer or baseline.
     pub(crate) fn against(&self) -> &'static str {
-        self.goal.baseline.map_or(self.record.peer.name(), |baseline| baseline.name)
+        self.goal.baseline.map_or(self.workload.peer.name(), |baseline| baseline.name)
     }
 
-    /// How many times better ours should be.
+    /// How many times better Zoolog should be.
     pub(crate) fn wanted(&self) -> f64 {
-        if self.better == Better::Higher { self.goal.ratio } else { 1.0 / self.goal.ratio }
+        self.better.advantage(self.goal.ratio)
     }
 }
 
-/// Every goal that something was measured for.
-pub(crate) fn judged(records: &[Record]) -> Vec<GoalResult<'_>> {
-    let goals = records.iter().flat_map(|record| record.goals.iter().map(move |goal| (record, goal)));
-    goals.filter_map(|(record, goal)| judge(record, goal)).collect()
-}
-
-fn judge<'a>(record: &'a Record, goal: &'a Goal) -> Option<GoalResult<'a>> {
-    let better = record.ours.first()?.iter().find(|figure| figure.name == goal.figure)?.better;
-    let other = match goal.baseline {
-        Some(baseline) => values(&record.ours, baseline.figure),
-        None => values(&record.theirs, goal.figure),
-    };
-    Some(GoalResult { record, goal, better, ratio: Ratio::of(&values(&record.ours, goal.figure), &other)? })
+/// Every goal that has a result. A changed goal also applies to earlier results.
+pub(crate) fn goal_results<'a>(store: &Store, workloads: &'a [Workload]) -> Vec<GoalResult<'a>> {
+    let goals = workloads.iter().flat_map(|workload| workload.goals.iter().map(move |goal| (workload, goal)));
+    let results = goals.filter_map(|(workload, goal)| {
+        let found = store.get(&workload.name)?.comparison(&goal.label())?;
+        Some(GoalResult { workload, goal, better: found.better, ratio: found.ratio? })
+    });
+    results.collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::figures::Figure;
     use crate::server::Kind;
-    use crate::workload::{Baseline, Workload};
+    use crate::store::{Record, Setup};
+    use crate::workload::Baseline;
 
-    fn record() -> Record {
-        let workload = Workload::new("zk/a", Kind::ZooKeeper, 1, |_, _| Ok(Vec::new()))
-            .goal("fast", "speed", 2.0)
-            .goal("small", "size", 1.0 / 3.0);
-        let mut record = Record::new(&workload, true, 0);
-        let turn = |speed, size| vec![Figure::higher("speed", speed), Figure::lower("size", size)];
-        record.ours = vec![turn(30.0, 1.0), turn(50.0, 1.0), turn(10.0, 2.0)];
-        record.theirs = vec![turn(10.0, 2.0), turn(20.0, 2.0), turn(10.0, 2.0)];
-        record
+    fn turns() -> Turns {
+        let turns = |values: [f64; 3]| values.map(|value| vec![Figure::lower("latency", value)]).to_vec();
+        Turns { ours: turns([1.0, 6.0, 8.0]), theirs: turns([2.0, 3.0, 16.0]) }
     }
 
     #[test]
-    fn ratios_are_of_the_same_turn() {
-        let record = record();
-        let comparisons = comparisons(&record);
-        assert_eq!(comparisons[0].ratio, Some(Ratio { median: 2.5, least: 1.0, most: 3.0 }));
-        assert_eq!((comparisons[0].ours, comparisons[0].theirs), (30.0, Some(10.0)));
+    fn medians_of_odd_even_and_no_values() {
+        assert_eq!(Spread::of(vec![3.0, 1.0, 2.0]), Some(Spread { median: 2.0, min: 1.0, max: 3.0 }));
+        assert_eq!(Spread::of(vec![4.0, 1.0, 2.0, 3.0]), Some(Spread { median: 2.5, min: 1.0, max: 4.0 }));
+        assert_eq!(Spread::of(Vec::new()), None);
     }
 
     #[test]
-    fn the_ratio_next_to_two_medians_agrees_with_them() {
-        let mut record = record();
-        let runs = |values: [f64; 3]| values.map(|value| vec![Figure::lower("latency", value)]).to_vec();
-        record.ours = runs([1.0, 6.0, 8.0]);
-        record.theirs = runs([2.0, 3.0, 16.0]);
-        let comparisons = comparisons(&record);
-        assert_eq!(comparisons[0].ratio, Some(Ratio { median: 0.5, least: 0.5, most: 2.0 }));
-        assert_eq!(comparisons[0].ratio_of_medians(), Some(Ratio { median: 2.0, least: 0.5, most: 2.0 }));
+    fn ratios_are_of_paired_turns_and_the_quotient_is_of_the_medians() {
+        let found = &compare(&turns(), &[])[0];
+        assert_eq!(found.ratio, Some(Spread { median: 0.5, min: 0.5, max: 2.0 }));
+        assert_eq!((found.ours, found.theirs, found.quotient()), (6.0, Some(3.0), Some(2.0)));
     }
 
     #[test]
-    fn goals_ask_for_more_or_for_less() {
-        let records = [record()];
-        let judged = judged(&records);
-        assert!(judged[0].reached(), "2.5 of 2");
-        assert!(!judged[1].reached(), "half instead of a third");
-        assert!((judged[1].wanted() - 3.0).abs() < 1e-9);
+    fn a_baseline_comes_from_our_own_turns_and_counts_only_where_it_was_measured() {
+        let workload = Workload::new("zk/a", Kind::ZooKeeper, 1, |_, _| Ok(Vec::new()));
+        let workloads =
+            [workload.goal_by(Baseline { name: "the minimum", figure: "min" }, "row", "latency", 2.0)];
+        let (mut store, mut turns) = (Store::default(), turns());
+        store.put(Record::new(&workloads[0], Setup::default(), &turns));
+        assert!(goal_results(&store, &workloads).is_empty());
+        turns.ours.iter_mut().for_each(|turn| turn.push(Figure::lower("min", 4.0)));
+        store.put(Record::new(&workloads[0], Setup::default(), &turns));
+        let found = &goal_results(&store, &workloads)[0];
+        assert_eq!((found.against(), found.ratio.median, found.reached()), ("the minimum", 1.5, true));
     }
 
     #[test]
-    fn a_baseline_is_of_our_own_turn_and_judges_only_where_it_was_measured() {
-        let mut records = [record()];
-        records[0].goals[1].baseline = Some(Baseline { name: "the least", figure: "least" });
-        assert_eq!(judged(&records).len(), 1);
-        records[0].ours.iter_mut().for_each(|turn| turn.push(Figure::lower("least", 4.0)));
-        let found = &judged(&records)[1];
-        assert_eq!((found.against(), found.ratio.median, found.reached()), ("the least", 0.25, true));
-    }
-
-    #[test]
-    fn a_peer_that_needs_nothing_gives_no_ratio() {
-        let mut record = record();
-        record.theirs[1][0].value = 0.0;
-        assert_eq!(comparisons(&record)[0].ratio, None);
+    fn a_zero_of_the_peer_gives_no_ratio() {
+        let mut turns = turns();
+        turns.theirs[1][0].value = 0.0;
+        assert_eq!(compare(&turns, &[])[0].ratio, None);
     }
 }

@@ -5,10 +5,9 @@
 //! the clusters that it may have spoiled are not used again.
 use super::figures::{Figure, PER_CPU_SECOND, PER_SECOND};
 use super::server::{Cluster, Context, Kind, Variant};
-use super::store::{Record, Store};
+use super::store::{Store, Turns};
 use super::workload::{Plan, State, Workload};
 use anyhow::{Context as _, Result};
-use base::Clock;
 use std::time::Duration;
 
 /// Background work of the last turn (a snapshot, a collection of garbage) shouldn't count for the next.
@@ -147,20 +146,20 @@ impl<'a> Runner<'a> {
     }
 
     /// Measures one workload. The store has those that it depends on.
-    pub(crate) fn measure(&mut self, workload: &Workload, store: &Store) -> Result<Record> {
+    pub(crate) fn measure(&mut self, workload: &Workload, store: &Store) -> Result<Turns> {
         let rate = rate(workload, store)?;
         if let Some(schedule) = &mut self.schedule {
             schedule.begun += 1;
         }
-        let mut record = Record::new(workload, self.schedule.is_some(), self.context.clock.wall_ms());
+        let mut turns = Turns::default();
         match workload.state {
-            State::Warm => self.warm(workload, rate, &mut record)?,
-            State::Fresh | State::Prepared => self.fresh(workload, rate, &mut record)?,
+            State::Warm => self.warm(workload, rate, &mut turns)?,
+            State::Fresh | State::Prepared => self.fresh(workload, rate, &mut turns)?,
         }
-        Ok(record)
+        Ok(turns)
     }
 
-    fn warm(&mut self, workload: &Workload, rate: Option<f64>, record: &mut Record) -> Result<()> {
+    fn warm(&mut self, workload: &Workload, rate: Option<f64>, turns: &mut Turns) -> Result<()> {
         let lengths = self.lengths();
         // The pair comes back only after a success.
         let pair = self.pair.take().filter(|pair| pair.key == key(workload));
@@ -173,18 +172,18 @@ impl<'a> Runner<'a> {
             self.turn(workload, theirs, lengths.ours, rate).context("warming up the peer")?;
         } else if let Some(theirs) = &mut pair.theirs {
             // The nodes share the processors, and each has to compile its code. One turn as long as all would outlast sessions that are silent.
-            let (length, turns) =
+            let (length, count) =
                 if pair.warmed { (lengths.peer_later, 1) } else { (lengths.peer_first, workload.nodes) };
-            for _ in 1..turns {
+            for _ in 1..count {
                 self.turn(workload, theirs, length, rate).context("warming up the peer")?;
             }
             self.warm_peer(workload, theirs, length, rate).context("warming up the peer")?;
         }
         pair.warmed = true;
-        while self.goes_on(workload, record.ours.len()) {
-            record.ours.push(self.shown_turn(workload, &mut pair.ours, rate)?);
+        while self.goes_on(workload, turns.ours.len()) {
+            turns.ours.push(self.shown_turn(workload, &mut pair.ours, rate)?);
             if let Some(theirs) = &mut pair.theirs {
-                record.theirs.push(self.shown_turn(workload, theirs, rate)?);
+                turns.theirs.push(self.shown_turn(workload, theirs, rate)?);
             }
         }
         self.pair = Some(pair);
@@ -217,13 +216,13 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    fn fresh(&mut self, workload: &Workload, rate: Option<f64>, record: &mut Record) -> Result<()> {
+    fn fresh(&mut self, workload: &Workload, rate: Option<f64>, turns: &mut Turns) -> Result<()> {
         // Other clusters would share memory and processors with those that are looked at.
         self.pair = None;
-        while self.goes_on(workload, record.ours.len()) {
-            record.ours.push(self.fresh_turn(workload, (self.context, Kind::Zoolog), rate)?);
+        while self.goes_on(workload, turns.ours.len()) {
+            turns.ours.push(self.fresh_turn(workload, (self.context, Kind::Zoolog), rate)?);
             if let Some(peer) = self.peer(workload) {
-                record.theirs.push(self.fresh_turn(workload, peer, rate)?);
+                turns.theirs.push(self.fresh_turn(workload, peer, rate)?);
             }
         }
         Ok(())

@@ -7,7 +7,6 @@ use super::ready;
 use super::tls::Certificate;
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
-use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 const TIMEOUT_US: u64 = 120_000_000;
 
 /// Which server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     /// Ours.
     Zoolog,
@@ -58,12 +57,11 @@ impl Kind {
 }
 
 /// Settings that a comparison may vary.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Variant {
     /// Partitions flush every batch (`flush.messages=1`).
     pub(crate) flush_each: bool,
     /// Records are produced and consumed over TLS 1.3.
-    #[serde(default)]
     pub(crate) tls: bool,
 }
 

@@ -1,9 +1,8 @@
 //! The few figures that stand for all: a section of docs/internals/performance.md, between two marks. The text around it is written by hand.
 use super::figures::{P50_US, P99_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, TOOK_MS};
 use super::plots;
-use super::ratios::comparisons;
-use super::report::number;
 use super::store::{Record, Store};
+use super::tables::number;
 use super::zk::RESTART_MS;
 use anyhow::{Context as _, Result};
 use std::path::Path;
@@ -80,14 +79,16 @@ fn section(store: &Store) -> String {
         plots::FOLDER,
         plots::HEADLINE
     );
-    let mut runs = Vec::new();
+    let (mut runs, workloads) = (Vec::new(), crate::command::workloads(false));
     for (what, workload, figure) in ROWS {
         let Some(record) = store.get(workload) else { continue };
-        if !runs.contains(&record.run()) {
-            runs.push(record.run());
+        let Some(workload) = workloads.iter().find(|it| it.name == workload) else { continue };
+        let setup = (&record.setup.version, &record.setup.machine);
+        if !runs.contains(&setup) {
+            runs.push(setup);
         }
-        let run = runs.iter().take_while(|run| **run != record.run()).count() + 1;
-        text.extend(row(what, record, figure).map(|row| format!("{row} {run} |\n")));
+        let run = runs.iter().take_while(|run| **run != setup).count() + 1;
+        text.extend(row(workload.peer.name(), what, record, figure).map(|row| format!("{row} {run} |\n")));
     }
     text += "\n| Setup | Zoolog version | Host |\n|---|---|---|\n";
     text.extend(
@@ -96,13 +97,12 @@ fn section(store: &Store) -> String {
     text
 }
 
-fn row(what: &str, record: &Record, figure: &str) -> Option<String> {
-    let comparisons = comparisons(record);
-    let found = comparisons.iter().find(|comparison| comparison.figure == figure)?;
-    let ratio = found.ratio_of_medians();
-    let better = ratio.map_or("-".to_owned(), |ratio| format!("{:.1}", ratio.advantage(found.better)));
+fn row(peer: &str, what: &str, record: &Record, figure: &str) -> Option<String> {
+    let found = record.comparison(figure)?;
+    let ratio = found.quotient();
+    let better = ratio.map_or("-".to_owned(), |ratio| format!("{:.1}", found.better.advantage(ratio)));
     let theirs = found.theirs.map_or("-".to_owned(), |value| with_unit(figure, value));
-    let (peer, ours) = (record.peer.name(), with_unit(figure, found.ours));
+    let ours = with_unit(figure, found.ours);
     Some(format!("| {peer}: {what} | {ours} | {theirs} | {better} |"))
 }
 
@@ -122,15 +122,16 @@ mod tests {
     use super::*;
     use crate::figures::Figure;
     use crate::server::Kind;
+    use crate::store::{Setup, Turns};
     use crate::workload::Workload;
 
     #[test]
     fn the_section_is_renewed_and_the_rest_of_the_page_stays() {
         let workload = Workload::new("zk/recovery/3nodes", Kind::ZooKeeper, 3, |_, _| Ok(Vec::new()));
-        let mut record = Record::new(&workload, false, 0);
-        record.ours = vec![vec![Figure::lower(TOOK_MS, 50.0)]];
-        record.theirs = vec![vec![Figure::lower(TOOK_MS, 500.0)]];
-        (record.version, record.machine) = ("0.1".to_owned(), "a small one".to_owned());
+        let [ours, theirs] = [50.0, 500.0].map(|ms| vec![vec![Figure::lower(TOOK_MS, ms)]]);
+        let setup =
+            Setup { version: "0.1".to_owned(), machine: "a small one".to_owned(), ..Setup::default() };
+        let record = Record::new(&workload, setup, &Turns { ours, theirs });
         let store = Store { records: vec![record], ..Store::default() };
         let page = format!("# Speed\n\n{BEGIN}old\n{END}\nThe method.\n");
         let page = renewed(&page, &store).expect("the marks are there");

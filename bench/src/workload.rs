@@ -45,6 +45,14 @@ pub(crate) struct Goal {
     pub(crate) baseline: Option<Baseline>,
 }
 
+impl Goal {
+    /// The name of the comparison that decides the goal.
+    pub(crate) fn label(&self) -> String {
+        self.baseline
+            .map_or(self.figure.to_owned(), |baseline| format!("{}, against {}", self.figure, baseline.name))
+    }
+}
+
 /// What no server is expected to beat. Our turns bring it along as one more figure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Baseline {

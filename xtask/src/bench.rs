@@ -28,7 +28,7 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     if let Some(nisshi) = build_nisshi(root, arguments)? {
         command.arg("--nisshi").arg(nisshi);
     }
-    process::run(report_paths(root, &mut command).args(arguments))
+    process::run(command.args(arguments))
 }
 
 /// Builds bench/etcd and returns the program; none on a machine without Go.
@@ -69,18 +69,14 @@ fn build_with_symbols(root: &Path) -> Result<()> {
 
 /// Writes the same pages and plots again from the figures of earlier runs.
 pub(crate) fn report(root: &Path) -> Result<()> {
-    process::run(report_paths(root, &mut bench(root, "report")))
+    process::run(&mut bench(root, "report"))
 }
 
 fn bench(root: &Path, subcommand: &str) -> Command {
     let mut command = Command::new("cargo");
     command.current_dir(root).args(["run", "--release", "--locked", "--package", "bench", "--", subcommand]);
+    command.arg("--root").arg(root);
     command
-}
-
-/// The raw figures lie beside the tables, to be committed with it: a run of a few workloads then renews those and keeps the others.
-fn report_paths<'a>(root: &Path, command: &'a mut Command) -> &'a mut Command {
-    command.arg("--figures").arg(root.join("bench/results/figures.jsonl")).arg("--root").arg(root)
 }
 
 #[cfg(test)]
