@@ -29,6 +29,9 @@ pub(crate) struct Arguments {
     /// Nisshi's program; the workloads beside it fail without it
     #[arg(long)]
     nisshi: Option<PathBuf>,
+    /// A Python with the packages of compat/requirements.txt, for the `clients/` workloads
+    #[arg(long, default_value = "python3")]
+    python: PathBuf,
     /// The folder in which the servers' data folders are made; it decides which disk is measured
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
@@ -81,6 +84,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         jars: std::path::absolute(&arguments.jars)?,
         etcd: arguments.etcd.as_ref().map(std::path::absolute).transpose()?,
         nisshi: arguments.nisshi.as_ref().map(std::path::absolute).transpose()?,
+        python: arguments.python.clone(),
         folder: std::path::absolute(&arguments.folder)?,
         clock: Arc::new(SystemClock::new()),
     };

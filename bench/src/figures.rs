@@ -11,6 +11,11 @@ pub(crate) const P99_US: &str = "p99 us";
 pub(crate) const P999_US: &str = "p99.9 us";
 /// The same of the shortest program that flushes before it answers, under the same load: the machine's part of [`P99_US`].
 pub(crate) const MINIMAL_P99_US: &str = "p99 us of the minimal server";
+/// Latency percentiles of znode requests in the isolation workloads.
+pub(crate) const GET_P50_US: &str = "get p50 us";
+pub(crate) const GET_P99_US: &str = "get p99 us";
+pub(crate) const SET_P50_US: &str = "set p50 us";
+pub(crate) const SET_P99_US: &str = "set p99 us";
 /// Resident memory of all nodes.
 pub(crate) const RSS_MIB: &str = "RSS MiB";
 /// The most that was resident so far.

@@ -68,7 +68,7 @@ fn sample(context: &Context, workload: &Workload, store: &Store) -> Result<Frame
     let data = folder.path().join("perf.data");
     let sampling = start_sampling(&cluster, &data)?;
     (workload.run)(&mut cluster, &plan)?;
-    sampling.interrupt()?;
+    sampling.stop(rustix::process::Signal::INT)?;
     let script = Command::new("perf")
         .args(["script", "--no-inline", "--fields", "comm,ip,sym", "--input"])
         .arg(&data)

@@ -83,7 +83,7 @@ impl Launch {
         let settings = match self.kind {
             Kind::Zoolog => self.zoolog(node),
             Kind::ZooKeeper => self.zookeeper(node),
-            Kind::Kafka => self.kafka(node),
+            Kind::Kafka | Kind::ZooKeeperAndKafka => self.kafka(node),
             // They are told everything by flags.
             Kind::Etcd | Kind::Nisshi => return Ok(()),
         };
@@ -96,7 +96,7 @@ impl Launch {
         match self.kind {
             Kind::Zoolog | Kind::Etcd | Kind::Nisshi => Ok(()),
             Kind::ZooKeeper => Ok(fs::write(data.join("myid"), (node + 1).to_string())?),
-            Kind::Kafka => self.format(node),
+            Kind::Kafka | Kind::ZooKeeperAndKafka => self.format(node),
         }
     }
 
@@ -111,7 +111,7 @@ impl Launch {
             Kind::ZooKeeper => {
                 self.java(ZOOKEEPER, ZOOKEEPER_JVM, "org.apache.zookeeper.server.quorum.QuorumPeerMain")
             }
-            Kind::Kafka => self.java(KAFKA, KAFKA_JVM, "kafka.Kafka"),
+            Kind::Kafka | Kind::ZooKeeperAndKafka => self.java(KAFKA, KAFKA_JVM, "kafka.Kafka"),
             Kind::Etcd => return self.etcd(node),
             Kind::Nisshi => return self.nisshi(node),
         };
@@ -174,6 +174,8 @@ impl Launch {
             ("listeners", self.for_clients(node)),
             ("log.dirs", path(&self.data(node))),
             ("maxClientCnxns", "0".to_owned()),
+            ("admin.enableServer", "false".to_owned()),
+            ("4lw.commands.whitelist", "srvr,mntr".to_owned()),
         ];
         if self.nodes() > 1 {
             settings.push(("node.id", (node + 1).to_string()));
@@ -194,6 +196,7 @@ impl Launch {
             ("clientPortAddress", self.layout.zookeeper[node].ip().to_string()),
             ("maxClientCnxns", "0".to_owned()),
             ("admin.enableServer", "false".to_owned()),
+            ("4lw.commands.whitelist", "srvr,mntr".to_owned()),
         ];
         if self.nodes() > 1 {
             let ports = self.layout.quorum.iter().zip(&self.layout.election);

@@ -76,16 +76,9 @@ impl Process {
         fs::read_to_string(&path).with_context(|| format!("reading {path}"))
     }
 
-    /// Ends it as Ctrl-C does, and waits until it has finished.
-    pub(crate) fn interrupt(mut self) -> Result<()> {
-        kill_process(Pid::from_child(&self.child), Signal::INT)?;
-        self.child.wait()?;
-        Ok(())
-    }
-
-    /// Ends it at once (`kill -9`).
-    pub(crate) fn kill(mut self) -> Result<()> {
-        self.child.kill()?;
+    /// Ends it with a signal, and waits until it has finished.
+    pub(crate) fn stop(mut self, signal: Signal) -> Result<()> {
+        kill_process(Pid::from_child(&self.child), signal)?;
         self.child.wait()?;
         Ok(())
     }
@@ -102,6 +95,14 @@ impl Drop for Process {
 /// Processor time of this process, the load generator.
 pub(crate) fn own_cpu() -> Result<Duration> {
     cpu(&fs::read_to_string("/proc/self/stat").context("reading /proc/self/stat")?)
+}
+
+/// The bytes that a process has read from block devices.
+pub(crate) fn disk_read_bytes(process: u32) -> Result<u64> {
+    let path = format!("/proc/{process}/io");
+    let text = fs::read_to_string(&path).with_context(|| format!("reading {path}"))?;
+    let bytes = text.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok());
+    bytes.with_context(|| format!("{path} has no read_bytes"))
 }
 
 /// User and system time in a file `stat`.

@@ -21,7 +21,9 @@ pub(crate) fn wait(cluster: &mut Cluster, node: usize, running: usize) -> Result
     loop {
         cluster.check()?;
         let serves = match cluster.kind() {
-            Kind::Zoolog => zookeeper_serves(zookeeper).and_then(|()| kafka_serves(kafka, running)),
+            Kind::Zoolog | Kind::ZooKeeperAndKafka => {
+                zookeeper_serves(zookeeper).and_then(|()| kafka_serves(kafka, running))
+            }
             Kind::ZooKeeper => zookeeper_serves(zookeeper),
             Kind::Kafka | Kind::Nisshi => kafka_serves(kafka, running),
             Kind::Etcd => gateway::put(zookeeper),

@@ -7,6 +7,7 @@ use super::ready;
 use super::tls::Certificate;
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
+use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,6 +33,8 @@ pub(crate) enum Kind {
     ZooKeeper,
     /// Apache Kafka, each node broker and controller.
     Kafka,
+    /// A Kafka cluster and an independent ZooKeeper ensemble of the same size.
+    ZooKeeperAndKafka,
     /// etcd, whose clients connect where ZooKeeper's would.
     Etcd,
     /// Nisshi, a broker for Kafka's clients.
@@ -45,6 +48,7 @@ impl Kind {
             Kind::Zoolog => "Zoolog",
             Kind::ZooKeeper => "ZooKeeper",
             Kind::Kafka => "Kafka",
+            Kind::ZooKeeperAndKafka => "ZooKeeper and Kafka",
             Kind::Etcd => "etcd",
             Kind::Nisshi => "Nisshi",
         }
@@ -52,7 +56,7 @@ impl Kind {
 
     /// Whether its code is compiled while it runs, so that it needs a long warm-up.
     pub(crate) const fn uses_jit(self) -> bool {
-        matches!(self, Kind::ZooKeeper | Kind::Kafka)
+        matches!(self, Kind::ZooKeeper | Kind::Kafka | Kind::ZooKeeperAndKafka)
     }
 }
 
@@ -76,6 +80,8 @@ pub(crate) struct Context {
     pub(crate) etcd: Option<PathBuf>,
     /// Nisshi's program, if it was built.
     pub(crate) nisshi: Option<PathBuf>,
+    /// A Python with the client libraries of compat/requirements.txt.
+    pub(crate) python: PathBuf,
     /// The folder in which clusters make theirs; it decides which disk is measured.
     pub(crate) folder: PathBuf,
     pub(crate) clock: Arc<SystemClock>,
@@ -91,6 +97,8 @@ impl Context {
 /// One cluster.
 pub(crate) struct Cluster {
     nodes: Vec<Option<Process>>,
+    /// The ZooKeeper ensemble of [`Kind::ZooKeeperAndKafka`], whose `nodes` are the Kafka brokers.
+    ensemble: Option<Box<Cluster>>,
     launch: Launch,
     /// What the nodes that were killed had used.
     ended: Duration,
@@ -133,8 +141,11 @@ impl Cluster {
         for node in 0..nodes {
             launch.prepare(node)?;
         }
+        let ensemble = (kind == Kind::ZooKeeperAndKafka)
+            .then(|| Cluster::start(context, Kind::ZooKeeper, nodes, variant).map(Box::new))
+            .transpose()?;
         let nodes = (0..nodes).map(|_| None).collect();
-        Ok(Cluster { nodes, launch, ended: Duration::ZERO, spawned_us: 0, _folder: folder })
+        Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, spawned_us: 0, _folder: folder })
     }
 
     /// Starts the processes of a prepared cluster, without waiting for anything.
@@ -181,7 +192,7 @@ impl Cluster {
 
     /// Where ZooKeeper clients connect, by node; nobody listens there in a Kafka cluster.
     pub(crate) fn zookeeper(&self) -> &[SocketAddr] {
-        &self.launch.layout.zookeeper
+        &self.ensemble.as_deref().unwrap_or(self).launch.layout.zookeeper
     }
 
     /// Where Kafka clients connect, by node (the number of node `i` is `i + 1`); nobody listens there in a ZooKeeper ensemble.
@@ -201,6 +212,7 @@ impl Cluster {
 
     /// Fails if a node that should run has ended.
     pub(crate) fn check(&mut self) -> Result<()> {
+        self.ensemble.iter_mut().try_for_each(|ensemble| ensemble.check())?;
         self.nodes.iter_mut().flatten().try_for_each(Process::check)
     }
 
@@ -238,9 +250,24 @@ impl Cluster {
 
     /// Kills a node at once; the system closes its connections.
     pub(crate) fn kill(&mut self, node: usize) -> Result<()> {
+        self.stop(node, Signal::KILL)
+    }
+
+    /// Shuts a node down cleanly.
+    pub(crate) fn terminate(&mut self, node: usize) -> Result<()> {
+        self.stop(node, Signal::TERM)
+    }
+
+    /// Gives a stopped node an empty data directory.
+    pub(crate) fn replace_disk(&self, node: usize) -> Result<()> {
+        std::fs::remove_dir_all(self.launch.data(node))?;
+        self.launch.prepare(node)
+    }
+
+    fn stop(&mut self, node: usize, signal: Signal) -> Result<()> {
         if let Some(process) = self.nodes[node].take() {
             self.ended += process.usage()?.cpu;
-            process.kill()?;
+            process.stop(signal)?;
         }
         Ok(())
     }

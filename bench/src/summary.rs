@@ -1,5 +1,5 @@
 //! The few figures that stand for all: a section of docs/internals/performance.md, between two marks. The text around it is written by hand.
-use super::figures::{P50_US, P99_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, TOOK_MS};
+use super::figures::{GET_P99_US, P50_US, P99_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, SET_P99_US, TOOK_MS};
 use super::plots;
 use super::store::{Record, Store};
 use super::tables::number;
@@ -13,7 +13,7 @@ const BEGIN: &str = "<!-- figures: written by `cargo xtask bench --report` -->\n
 const END: &str = "<!-- figures: end -->\n";
 
 /// What a row says, and the workload and figure that it shows.
-const ROWS: [(&str, &str, &str); 21] = [
+const ROWS: [(&str, &str, &str); 25] = [
     ("create throughput (znodes/s), 1 node", "zk/create/100B/32x32/1node", PER_SECOND),
     ("create throughput (znodes/s), 3 nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
     ("read throughput (znodes/s), 3 nodes", "zk/get/100B/32x32/3nodes", PER_SECOND),
@@ -46,6 +46,10 @@ const ROWS: [(&str, &str, &str); 21] = [
     ("time to create 2,000 partitions", "kafka/partitions/2000/1node", "ms to create"),
     ("memory under load", "kafka/memory/under-load/1node", RSS_MIB),
     ("outage after kill -9 of a partition leader", "kafka/recovery/partition-leader/3nodes", TOOK_MS),
+    ("get latency beside saturated producers, p99", "isolation/producers/1node", GET_P99_US),
+    ("set latency beside saturated producers, p99", "isolation/producers/1node", SET_P99_US),
+    ("get latency beside cold consumers, p99", "isolation/cold-consumers/1node", GET_P99_US),
+    ("set latency beside cold consumers, p99", "isolation/cold-consumers/1node", SET_P99_US),
     ("create throughput (keys per CPU-second), 3 nodes", "etcd/create/100B/32x32/3nodes", PER_CPU_SECOND),
     ("single-client write latency, median, 3 nodes", "etcd/create/100B/1x1/3nodes", P50_US),
     ("restart time with 1 million keys, after kill -9", "etcd/znodes-1000000/100B/1node", RESTART_MS),
@@ -109,8 +113,8 @@ fn row(peer: &str, what: &str, record: &Record, figure: &str) -> Option<String> 
 /// A value as people say it.
 fn with_unit(figure: &str, value: f64) -> String {
     match figure {
-        P50_US | P99_US if value < 1_000.0 => format!("{} µs", number(value)),
-        P50_US | P99_US => format!("{} ms", number(value / 1_000.0)),
+        _ if figure.ends_with(" us") && value < 1_000.0 => format!("{} µs", number(value)),
+        _ if figure.ends_with(" us") => format!("{} ms", number(value / 1_000.0)),
         RSS_MIB => format!("{} MiB", number(value)),
         PER_SECOND | PER_CPU_SECOND => number(value),
         _ => format!("{} ms", number(value)),

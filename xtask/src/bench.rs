@@ -22,6 +22,7 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     }
     let mut command = bench(root, "run");
     command.arg("--binary").arg(compat::server(root)).arg("--jars").arg(jars);
+    command.arg("--python").arg(toolbox::python(root)?.join("bin").join("python"));
     if let Some(etcd) = build_etcd(root)? {
         command.arg("--etcd").arg(etcd);
     }

@@ -41,7 +41,7 @@ impl Consume {
         let (topic, is_new) = Topic::get_or_create(cluster, &name, partitions)?;
         let template = Template::with_bytes(cluster.clock(), payload, batch_bytes)?;
         if is_new {
-            self.fill(cluster, &topic, &template)?;
+            self.fill(cluster, &topic, &template, FILLED / cluster.kafka().len() as u64)?;
         }
         let mut consumers = Vec::new();
         for (node, consumer) in self.consumers(cluster, &topic, &template)? {
@@ -65,11 +65,16 @@ impl Consume {
     }
 
     /// Writes what is there to catch up with.
-    fn fill(&self, cluster: &Cluster, topic: &Topic, template: &Template) -> Result<()> {
+    pub(super) fn fill(
+        &self,
+        cluster: &Cluster,
+        topic: &Topic,
+        template: &Template,
+        bytes: u64,
+    ) -> Result<()> {
         // With acks=1 the followers would still copy while the readers are measured.
         let filling = Produce { acks: ALL, ..self.produce };
         let mut filling = Traffic::new(filling.producers(cluster, topic, template)?, Vec::new());
-        let bytes = FILLED / cluster.kafka().len() as u64;
         pump(cluster, &mut filling, &mut NoObserver, |traffic| traffic.bytes() < bytes)
     }
 

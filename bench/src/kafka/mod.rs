@@ -10,10 +10,12 @@ mod coordinator;
 mod cursor;
 mod footprint;
 mod group;
+mod isolation;
 mod latency;
 mod link;
 mod loading;
 mod meter;
+mod outage;
 mod payload;
 mod produce;
 mod producer;
@@ -97,7 +99,9 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     }
     workloads.extend((!quick).then(flushed).into_iter().flatten());
     workloads.extend((!quick).then(over_tls).into_iter().flatten());
+    workloads.extend(isolation::workloads(quick));
     workloads.extend(alone(quick));
+    workloads.extend((!quick).then(outage::workloads).into_iter().flatten());
     workloads
 }
 

@@ -21,7 +21,7 @@ use hdrhistogram::Histogram;
 use std::time::Duration;
 
 /// What all nodes together may write in one turn: the page cache takes it, so that no turn pays for the disk of the one before.
-const WRITTEN_MAX: u64 = 2 << 30;
+pub(super) const WRITTEN_MAX: u64 = 2 << 30;
 /// The time until every partition has its first batch.
 const BEGIN_MS: &str = "ms to the first batches";
 /// Without any answer for so long, the run has failed.

@@ -64,7 +64,7 @@ pub(super) fn run(victim: KilledNode, cluster: &mut Cluster, _plan: &Plan) -> Re
 }
 
 /// A topic of one partition with the leader that is wanted: the placement of new topics goes round.
-fn led_by(victim: KilledNode, cluster: &Cluster) -> Result<Topic> {
+pub(super) fn led_by(victim: KilledNode, cluster: &Cluster) -> Result<Topic> {
     const TRIES: usize = 20;
     let quorum = quorum_leader(cluster)?;
     for number in 0..TRIES {

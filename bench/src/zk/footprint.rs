@@ -1,5 +1,5 @@
 //! Memory: of an idle server, with many idle sessions, and with a million znodes; and how long the latter takes to start again.
-use super::load::{End, Load, Pace};
+use super::load::{End, Load, Outcome, Pace};
 use super::script::{MULTI_OPS, Script, own_folder};
 use super::session::Session;
 use super::throughput::nodes_name;
@@ -8,6 +8,7 @@ use crate::server::{Cluster, Kind};
 use crate::workload::{Plan, ROUNDS, State, Workload};
 use anyhow::{Result, ensure};
 use jute::{PathRequest, Request, Response};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 const SESSIONS: usize = 10_000;
@@ -82,19 +83,29 @@ pub(crate) fn memory(cluster: &Cluster) -> Result<Vec<Figure>> {
     ])
 }
 
-/// A large tree, and the start of a node after a kill with it.
-fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
-    let address = cluster.zookeeper()[0];
-    let mut session = Session::open(address)?;
+/// Creates [`ZNODES`] znodes through these nodes.
+pub(super) fn fill(cluster: &Cluster, nodes: &[SocketAddr]) -> Result<Outcome> {
+    let mut session = Session::open(nodes[0])?;
     session.create(ROOT, b"")?;
     for connection in 0..CONNECTIONS {
         session.create(&own_folder(ROOT, connection), b"")?;
     }
     let script = Script::create_many(ROOT, CONNECTIONS, ZNODE_BYTES);
     let end = End::Counts(vec![(ZNODES / CONNECTIONS / MULTI_OPS) as u64; CONNECTIONS]);
-    let mut load = Load::open(cluster.clock(), cluster.zookeeper(), CONNECTIONS)?;
-    let outcome = load.run(&script, Pace::Window(WINDOW), &end)?;
-    drop(load);
+    Load::open(cluster.clock(), nodes, CONNECTIONS)?.run(&script, Pace::Window(WINDOW), &end)
+}
+
+/// Succeeds if a node serves all znodes of [`fill`].
+pub(super) fn require_filled(address: SocketAddr) -> Result<()> {
+    let found = below(&mut Session::try_open(address)?, ROOT)?;
+    ensure!(found == ZNODES + CONNECTIONS, "the node has only {found} znodes");
+    Ok(())
+}
+
+/// A large tree, and the restart of a killed node with it.
+fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
+    let address = cluster.zookeeper()[0];
+    let outcome = fill(cluster, cluster.zookeeper())?;
     std::thread::sleep(REST);
     let mut figures = memory(cluster)?;
     let created = outcome.operations as f64 * MULTI_OPS as f64;

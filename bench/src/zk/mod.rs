@@ -4,6 +4,7 @@ mod link;
 pub(crate) mod load;
 mod minimal_server;
 mod recovery;
+mod rejoin;
 mod script;
 pub(crate) mod session;
 mod sessions;
@@ -11,7 +12,9 @@ mod throughput;
 mod watches;
 
 pub(crate) use footprint::{REST, RESTART_MS, ZNODES, memory};
+pub(crate) use recovery::leader;
 pub(crate) use script::MULTI_OPS;
+pub(crate) use throughput::warm_up;
 pub(crate) use watches::WATCHERS;
 
 use super::workload::{State, Workload};
@@ -21,6 +24,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let mut workloads = throughput::workloads(quick);
     if !quick {
         workloads.extend(sessions::workloads());
+        workloads.extend(rejoin::workloads());
         workloads.extend(watches::workloads());
     }
     workloads.extend(footprint::workloads(quick));

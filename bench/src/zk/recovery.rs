@@ -1,13 +1,12 @@
 //! A server's life: how long from its start to the first acknowledged write, and how long clients wait when the leader is killed.
-use super::session::Session;
+use super::session::{Session, command};
 use super::throughput::nodes_name;
 use crate::figures::{Figure, TOOK_MS};
 use crate::server::{Cluster, Kind};
 use crate::workload::{Plan, State, Workload};
 use anyhow::{Context as _, Result, bail};
 use base::SystemClock;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -106,13 +105,9 @@ fn write_until_recovered(clock: &SystemClock, address: SocketAddr, gone_us: &Ato
 }
 
 /// The node that says that it leads.
-fn leader(cluster: &Cluster) -> Result<usize> {
+pub(crate) fn leader(cluster: &Cluster) -> Result<usize> {
     for (node, address) in cluster.zookeeper().iter().enumerate() {
-        let mut stream = TcpStream::connect(address)?;
-        stream.write_all(b"srvr")?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text)?;
-        if text.contains("Mode: leader") {
+        if command(*address, "srvr")?.contains("Mode: leader") {
             return Ok(node);
         }
     }

@@ -2,8 +2,8 @@
 use anyhow::{Context as _, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use jute::{
-    Acl, ConnectRequest, ConnectResponse, CreateRequest, Id, OpCode, PathVersionRequest, ReplyHeader,
-    Request, RequestHeader, Response, SetDataRequest, Wire, put_frame,
+    Acl, ConnectRequest, ConnectResponse, CreateRequest, Id, OpCode, PathVersionRequest, PathWatchRequest,
+    ReplyHeader, Request, RequestHeader, Response, SetDataRequest, Wire, put_frame,
 };
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -174,6 +174,19 @@ pub(super) fn creation(path: &str, data: &[u8], flags: i32) -> CreateRequest {
         }],
         flags,
     }
+}
+
+/// A get without a watch.
+pub(crate) fn get(path: &str) -> Request {
+    Request::GetData(PathWatchRequest { path: path.into(), watch: false })
+}
+
+/// The output of a four-letter command.
+pub(super) fn command(address: SocketAddr, name: &str) -> Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(name.as_bytes())?;
+    Ok(std::io::read_to_string(stream)?)
 }
 
 /// A set of whatever version.

@@ -2,7 +2,7 @@
 use super::load::{End, Load, Outcome, Pace};
 use super::minimal_server;
 use super::script::{KEYS, Script, own_folder};
-use super::session::Session;
+use super::session::{Session, command};
 use crate::figures::{Figure, MINIMAL_P99_US, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::process::own_cpu;
 use crate::server::{Cluster, Kind};
@@ -23,6 +23,7 @@ const SETUP_WINDOW: usize = 64;
 const EPHEMERAL: i32 = 1;
 /// What the load generator spends; it shows that the server is the bottleneck.
 const GENERATOR_US: &str = "generator CPU us per operation";
+const WRITES_PER_FSYNC: &str = "writes per fsync";
 const SMALL_WRITES_ROW: &str = "ZooKeeper writes of 100 B with fsync, per server CPU-second";
 const LARGE_WRITES_ROW: &str = "ZooKeeper writes of 1 KiB with fsync, per server CPU-second";
 const WRITES_ROW: &str = "ZooKeeper writes with fsync, per second";
@@ -58,6 +59,25 @@ fn full_cases(nodes: usize, workloads: &mut Vec<Workload>) {
         workloads.extend(ALL.map(|op| Case::new(op, bytes, MANY, nodes).open()));
         workloads.extend(ALL.map(|op| Case::new(op, bytes, ONE, nodes).closed()));
     }
+    if nodes == 1 {
+        // These show how group commit grows with the number of requests in flight.
+        workloads
+            .extend([10, 100, 1_000].map(|window| Case::new(Op::Create, SMALL, (1, window), nodes).closed()));
+    }
+}
+
+/// Runs gets and sets at full speed for one turn.
+pub(crate) fn warm_up(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
+    Case::new(Op::Mixed, SMALL, MANY, cluster.zookeeper().len())
+        .measure(cluster, plan, Pace::Window(MANY.1))
+        .map(drop)
+}
+
+/// How often the first node has fsynced its transaction log.
+fn fsyncs(cluster: &Cluster) -> Result<f64> {
+    let text = command(cluster.zookeeper()[0], "mntr")?;
+    let count = text.lines().find_map(|line| line.strip_prefix("zk_cnt_fsynctime\t")?.parse().ok());
+    count.context("mntr has no zk_cnt_fsynctime")
 }
 
 /// What clients do.
@@ -172,10 +192,13 @@ impl Case {
         setup.everywhere(cluster)?;
         let script = self.op.script(&root, self.connections, self.bytes);
         let mut load = Load::open(cluster.clock(), cluster.zookeeper(), self.connections)?;
+        let count_fsyncs = || self.writes_alone().then(|| fsyncs(cluster)).transpose();
+        let fsyncs_before = count_fsyncs()?;
         let before = (cluster.usage()?.cpu, own_cpu()?);
         let end = End::After(plan.seconds);
         let outcome = load.run(&script, pace, &end)?;
         let (server, own) = (cluster.usage()?.cpu - before.0, own_cpu()? - before.1);
+        let fsyncs = count_fsyncs()?.zip(fsyncs_before).map(|(after, before)| (after - before).max(1.0));
         if self.op.creates() {
             load.run(
                 &Script::delete(&root, self.connections),
@@ -185,6 +208,9 @@ impl Case {
         }
         setup.remove(cluster, self.op.creates().then_some(self.connections))?;
         let mut figures = figures(&outcome, server, own);
+        figures.extend(
+            fsyncs.map(|fsyncs| Figure::higher(WRITES_PER_FSYNC, outcome.operations as f64 / fsyncs)),
+        );
         if let Pace::Rate(_) = pace
             && self.writes_alone()
             && cluster.kind() == Kind::Zoolog
