@@ -20,19 +20,19 @@ pub(crate) struct Arguments {
     /// The server's binary
     #[arg(long)]
     binary: PathBuf,
-    /// The folder with the jars of Apache's servers, a folder for each
+    /// The directory with the jars of Apache's servers, in one subdirectory each
     #[arg(long)]
     jars: PathBuf,
-    /// The program of bench/etcd; the workloads beside etcd fail without it
+    /// The binary of bench/etcd, for the `etcd/` workloads
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// Nisshi's program; the workloads beside it fail without it
+    /// Nisshi's binary, for the `nisshi/` workloads
     #[arg(long)]
     nisshi: Option<PathBuf>,
     /// A Python with the packages of compat/requirements.txt, for the `clients/` workloads
     #[arg(long, default_value = "python3")]
     python: PathBuf,
-    /// The folder in which the servers' data folders are made; it decides which disk is measured
+    /// Where the servers' data directories are created; it decides which disk is measured
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     folder: PathBuf,
     /// Fewer workloads and shorter turns: less than ten minutes
@@ -41,19 +41,19 @@ pub(crate) struct Arguments {
     /// Only workloads whose name contains this; may be given several times
     #[arg(long, value_name = "SUBSTRING")]
     only: Vec<String>,
-    /// So many turns for each side of each workload; a difference of a tenth takes a dozen to show
+    /// The number of turns per side and workload; a difference of 10% needs about 12
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     turns: Option<u16>,
-    /// Go on with a run that was stopped: leave out what this version was measured with already
+    /// Skip the workloads that already have results for this version
     #[arg(long)]
     resume: bool,
     /// Print the names of the workloads and stop
     #[arg(long)]
     list: bool,
-    /// Measure nothing, but sample our server's stacks with `perf` in one turn of each workload and draw them in target/bench/flames
+    /// Profile one turn of each workload with `perf` and write flame graphs to target/bench/flames
     #[arg(long)]
     flames: bool,
-    /// An earlier build of ours, to take the peer's place: prints what has changed since, and writes nothing
+    /// Compare with this Zoolog binary instead of the peer; prints the ratios and writes nothing
     #[arg(long, value_name = "BINARY", conflicts_with_all = ["flames", "resume"])]
     before: Option<PathBuf>,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(crate) struct Arguments {
 /// Where the results go.
 #[derive(clap::Args)]
 pub(crate) struct ReportArguments {
-    /// The root of the checkout, whose bench/results and docs/internals/performance.md are renewed
+    /// The checkout in which bench/results and docs/internals/performance.md are updated
     #[arg(long)]
     root: PathBuf,
 }

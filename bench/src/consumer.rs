@@ -66,8 +66,8 @@ impl Consumer {
     /// The records of an answer and the high watermark.
     fn answer(&mut self) -> Result<(Bytes, i64)> {
         let mut response: FetchResponse = self.connection.receive(ApiKey::Fetch, FETCH_VERSION)?;
-        let topic = response.responses.first_mut().context("an answer for the topic")?;
-        let partition = topic.partitions.first_mut().context("an answer for the partition")?;
+        let topic = response.responses.first_mut().context("the response lacks the topic")?;
+        let partition = topic.partitions.first_mut().context("the response lacks the partition")?;
         ensure!(partition.error_code == ErrorCode::NONE, "fetching: {:?}", partition.error_code);
         let records = partition.records.take().map(|records| records.to_bytes()).unwrap_or_default();
         Ok((records, partition.high_watermark))

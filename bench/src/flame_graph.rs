@@ -46,7 +46,7 @@ const KERNEL: RGBColor = RGBColor(217, 119, 6);
 /// Samples one turn of each workload and draws it.
 pub(crate) fn run(context: &Context, workloads: &[&Workload], store: &Store, root: &Path) -> Result<()> {
     let folder = root.join(FOLDER);
-    std::fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+    std::fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
     for workload in workloads {
         ensure!(workload.state != State::Prepared, "{} starts its servers itself", workload.name);
         let stacks = sample(context, workload, store).with_context(|| workload.name.clone())?;

@@ -79,7 +79,7 @@ impl Launch {
     /// Writes a node's files and formats its data folder, if its kind wants that.
     pub(crate) fn prepare(&self, node: usize) -> Result<()> {
         let data = self.data(node);
-        fs::create_dir_all(&data).with_context(|| format!("making {}", data.display()))?;
+        fs::create_dir_all(&data).with_context(|| format!("creating {}", data.display()))?;
         let settings = match self.kind {
             Kind::Zoolog => self.zoolog(node),
             Kind::ZooKeeper => self.zookeeper(node),

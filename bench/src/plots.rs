@@ -63,7 +63,7 @@ enum Form {
 /// Draws all plots.
 pub(crate) fn draw(store: &Store, workloads: &[Workload], root: &Path) -> Result<()> {
     let folder = root.join(FOLDER);
-    std::fs::create_dir_all(&folder).with_context(|| format!("making {FOLDER}"))?;
+    std::fs::create_dir_all(&folder).with_context(|| format!("creating {FOLDER}"))?;
     let title =
         "How many times better than the peer, by the weakest workload of each goal; the mark is the goal";
     bars(&folder.join(HEADLINE), title, &headline(store, workloads), Form::Advantages)?;

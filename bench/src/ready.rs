@@ -44,6 +44,10 @@ fn kafka_serves(address: SocketAddr, brokers: usize) -> Result<()> {
     let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
     let mut connection = Connection::open(address)?;
     let response: MetadataResponse = connection.ask(ApiKey::Metadata, METADATA_VERSION, &request)?;
-    ensure!(response.brokers.len() == brokers, "{} of {brokers} brokers are there", response.brokers.len());
+    ensure!(
+        response.brokers.len() == brokers,
+        "{} of {brokers} brokers are registered",
+        response.brokers.len()
+    );
     Ok(())
 }

@@ -167,7 +167,7 @@ impl<'a> Runner<'a> {
             Some(pair) => pair,
             None => Pair::start(self.context, self.peer(workload), workload)?,
         };
-        self.turn(workload, &mut pair.ours, lengths.ours, rate).context("warming up ours")?;
+        self.turn(workload, &mut pair.ours, lengths.ours, rate).context("warming up Zoolog")?;
         if let Some(theirs) = pair.theirs.as_mut().filter(|theirs| !theirs.kind().uses_jit()) {
             self.turn(workload, theirs, lengths.ours, rate).context("warming up the peer")?;
         } else if let Some(theirs) = &mut pair.theirs {

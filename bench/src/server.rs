@@ -118,7 +118,8 @@ impl Cluster {
     /// Makes everything that a cluster needs to start.
     pub(crate) fn prepare(context: &Context, kind: Kind, nodes: usize, variant: Variant) -> Result<Cluster> {
         let folder = tempfile::Builder::new().prefix("zoolog-bench-").tempdir_in(&context.folder);
-        let folder = folder.with_context(|| format!("making a folder in {}", context.folder.display()))?;
+        let folder =
+            folder.with_context(|| format!("creating a directory in {}", context.folder.display()))?;
         let mut layout = Layout::default();
         for ports in [
             &mut layout.zookeeper,

@@ -40,7 +40,7 @@ fn ask(address: SocketAddr, call: &str, request: &Value, timeout: Duration) -> R
     )?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("an answer of HTTP")?;
-    ensure!(head.split(' ').nth(1) == Some("200"), "{call} is refused: {body}");
+    let (head, body) = answer.split_once("\r\n\r\n").context("invalid HTTP response")?;
+    ensure!(head.split(' ').nth(1) == Some("200"), "{call} failed: {body}");
     Ok(serde_json::from_str(body)?)
 }

@@ -27,7 +27,7 @@ pub(super) fn million(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>
     let (begun, address) = (crate::now_us(cluster.clock()), cluster.zookeeper()[0]);
     cluster.restart(0)?;
     let (found, took) = cluster.until(begun, |_| gateway::count(address, ROOT))?;
-    ensure!(found == ZNODES, "{found} keys are there after the restart");
+    ensure!(found == ZNODES, "{found} keys exist after the restart");
     figures.push(Figure::lower(RESTART_MS, took));
     Ok(figures)
 }

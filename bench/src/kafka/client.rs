@@ -88,16 +88,18 @@ impl Client {
 
     fn receive_as<A: Message>(&mut self, api: ApiKey, version: i16) -> Result<A> {
         let mut length = [0; 4];
-        self.reader.read_exact(&mut length).with_context(|| format!("waiting for the answer to {api:?}"))?;
-        let length = usize::try_from(i32::from_be_bytes(length)).context("the size of an answer")?;
-        ensure!(length <= ANSWER_BYTES_MAX, "an answer of {length} bytes");
+        self.reader
+            .read_exact(&mut length)
+            .with_context(|| format!("waiting for the response to {api:?}"))?;
+        let length = usize::try_from(i32::from_be_bytes(length)).context("invalid response size")?;
+        ensure!(length <= ANSWER_BYTES_MAX, "a response of {length} bytes");
         let mut answer = vec![0; length];
         self.reader.read_exact(&mut answer)?;
         let mut answer = Bytes::from(answer);
         let mut header = answer.split_to(4 + usize::from(api.response_header_version(version) >= 1));
         let answered = header.split_to(4);
-        ensure!(answered[..] == self.asked.to_be_bytes(), "the answer to another request");
-        ensure!(header.iter().all(|tags| *tags == 0), "the header of an answer has tagged fields");
+        ensure!(answered[..] == self.asked.to_be_bytes(), "the response to another request");
+        ensure!(header.iter().all(|tags| *tags == 0), "the header of a response has tagged fields");
         let mut decoder = Decoder::new(answer);
         let response = A::decode(&mut decoder, version)?;
         decoder.finish()?;

@@ -130,7 +130,7 @@ impl Consume {
             if traffic.consumed() > moved.0 {
                 moved = (traffic.consumed(), now);
             }
-            ensure!(now - moved.1 < TIMEOUT.as_micros() as u64, "nothing arrives any more");
+            ensure!(now - moved.1 < TIMEOUT.as_micros() as u64, "timed out waiting for records");
         }
     }
 

@@ -142,7 +142,7 @@ impl Consumer {
         self.link.fill()?;
         let Some(at) = self.link.next_answer()? else { return Ok(false) };
         let mut cursor = Cursor::new(self.link.answer(at));
-        ensure!(cursor.i32()? == self.asked, "the answer to another fetch");
+        ensure!(cursor.i32()? == self.asked, "the response to another fetch");
         cursor.tags()?;
         let _throttle = cursor.i32()?;
         let error = cursor.i16()?;
@@ -158,7 +158,7 @@ impl Consumer {
             for _ in 0..cursor.length()? {
                 let (index, records) = partition(&mut cursor)?;
                 let position = self.positions.get_mut(index).filter(|position| position.wanted);
-                let position = position.context("an answer for a partition that was not asked for")?;
+                let position = position.context("a response for a partition that was not asked for")?;
                 let from = position.offset;
                 position.offset = advance(records, from, expected, |offset| seen(index, offset))?;
                 position.moved |= position.offset != from;
@@ -191,7 +191,7 @@ fn partition<'a>(cursor: &mut Cursor<'a>) -> Result<(usize, &'a [u8])> {
     let _high_watermark = cursor.i64()?;
     let _last_stable_offset = cursor.i64()?;
     let _log_start_offset = cursor.i64()?;
-    ensure!(cursor.length()? == 0, "an answer names aborted transactions");
+    ensure!(cursor.length()? == 0, "a response names aborted transactions");
     let _preferred_replica = cursor.i32()?;
     let records = cursor.bytes()?;
     cursor.tags()?;

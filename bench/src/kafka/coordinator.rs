@@ -23,7 +23,7 @@ pub(super) fn find(cluster: &Cluster, key_type: i8, key: &Str) -> Result<SocketA
         FindCoordinatorRequest { key_type, coordinator_keys: vec![key.clone()], ..Default::default() };
     let port = patiently("finding a coordinator", || {
         let response: FindCoordinatorResponse = client.ask(ApiKey::FindCoordinator, &request)?;
-        let found = response.coordinators.first().context("an answer for the key")?;
+        let found = response.coordinators.first().context("the response lacks the key")?;
         Ok((found.error_code, found.port))
     })?;
     Ok(cluster.kafka()[node_at(cluster, port).context("a coordinator is a node")?])

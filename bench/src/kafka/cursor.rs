@@ -16,13 +16,13 @@ impl<'a> Cursor<'a> {
 
     /// The next `count` bytes.
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(count).context("an answer ends in a field")?;
+        let (taken, rest) = self.rest.split_at_checked(count).context("a response ends in a field")?;
         self.rest = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (taken, rest) = self.rest.split_first_chunk::<N>().context("an answer ends in a number")?;
+        let (taken, rest) = self.rest.split_first_chunk::<N>().context("a response ends in a number")?;
         self.rest = rest;
         Ok(*taken)
     }
@@ -77,7 +77,7 @@ impl<'a> Cursor<'a> {
 
     /// Fails if something is left.
     pub(super) fn finish(self) -> Result<()> {
-        ensure!(self.rest.is_empty(), "{} bytes are left behind an answer", self.rest.len());
+        ensure!(self.rest.is_empty(), "{} bytes follow the end of a response", self.rest.len());
         Ok(())
     }
 }

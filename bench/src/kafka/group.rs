@@ -181,7 +181,7 @@ impl Group {
                 member.client.receive::<SyncGroupRequest, _>(ApiKey::SyncGroup)?;
             let error = response.error_code;
             ensure!(error == ErrorCode::NONE, "asking for an assignment: {error:?}");
-            ensure!(response.assignment == ASSIGNMENT, "an assignment of nobody");
+            ensure!(response.assignment == ASSIGNMENT, "an assignment for an unknown member");
         }
         Ok(())
     }

@@ -93,8 +93,8 @@ impl Link {
         let Some(prefix) = self.inbox[self.filled.clone()].first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
-        let size = usize::try_from(i32::from_be_bytes(*prefix)).context("the size of an answer")?;
-        ensure!(size <= ANSWER_BYTES_MAX, "an answer of {size} bytes");
+        let size = usize::try_from(i32::from_be_bytes(*prefix)).context("invalid response size")?;
+        ensure!(size <= ANSWER_BYTES_MAX, "a response of {size} bytes");
         Ok(Some(PREFIX_BYTES + size))
     }
 

@@ -56,6 +56,6 @@ fn commit(client: &mut Client, group_id: Str, topic: &Topic) -> Result<()> {
     patiently("committing an offset", || {
         let response: OffsetCommitResponse = client.ask(ApiKey::OffsetCommit, &request)?;
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-        Ok((partition.context("an answer for the partition")?.error_code, ()))
+        Ok((partition.context("the response lacks the partition")?.error_code, ()))
     })
 }

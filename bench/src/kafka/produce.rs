@@ -131,7 +131,7 @@ pub(super) fn pump(
         if traffic.acknowledged() > acknowledged.0 {
             acknowledged = (traffic.acknowledged(), now);
         }
-        ensure!(now - acknowledged.1 < TIMEOUT.as_micros() as u64, "no write is acknowledged any more");
+        ensure!(now - acknowledged.1 < TIMEOUT.as_micros() as u64, "timed out waiting for acknowledgements");
     }
 }
 

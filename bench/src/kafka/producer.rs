@@ -183,7 +183,7 @@ impl Producer {
     pub(super) fn receive(&mut self, mut answered: impl FnMut(u64)) -> Result<()> {
         self.link.fill()?;
         while let Some(at) = self.link.next_answer()? {
-            let (number, sent) = self.unanswered.pop_front().context("an answer that nobody asked for")?;
+            let (number, sent) = self.unanswered.pop_front().context("unexpected response")?;
             let request = &self.requests[number];
             let records = self.records_per_batch as u64;
             let (partitions, alone) = (&mut self.partitions, self.options.alone);
@@ -191,7 +191,7 @@ impl Producer {
             walk(self.link.answer(at), self.version, number, |partition, error, base_offset| {
                 ensure!(error == 0, "producing: {:?}", ErrorCode(error));
                 let progress = usize::try_from(partition).ok().and_then(|index| partitions.get_mut(index));
-                let progress = progress.context("an answer for a partition that does not exist")?;
+                let progress = progress.context("a response for a partition that does not exist")?;
                 ensure!(
                     if alone { base_offset == progress.offset } else { base_offset >= progress.offset },
                     "a batch got offset {base_offset} instead of {}",
@@ -202,7 +202,7 @@ impl Producer {
                 count += 1;
                 Ok(())
             })?;
-            ensure!(count == request.batches.len(), "an answer for {count} batches");
+            ensure!(count == request.batches.len(), "a response for {count} batches");
             self.acknowledged += request.batches.len() as u64 * records;
             self.bytes += request.batches.iter().map(|batch| batch.size as u64).sum::<u64>();
             answered(sent);
@@ -303,7 +303,10 @@ fn walk(
     const UUID_BYTES: usize = 16;
     let mut cursor = Cursor::new(answer);
     let answered = cursor.i32()?;
-    ensure!(usize::try_from(answered) == Ok(number), "the answer to request {answered} instead of {number}");
+    ensure!(
+        usize::try_from(answered) == Ok(number),
+        "the response to request {answered} instead of {number}"
+    );
     cursor.tags()?;
     for _ in 0..cursor.length()? {
         let _topic = if version >= PRODUCE_WITH_IDS { cursor.take(UUID_BYTES)? } else { cursor.bytes()? };
@@ -311,7 +314,7 @@ fn walk(
             let (partition, error, base_offset) = (cursor.i32()?, cursor.i16()?, cursor.i64()?);
             let _append_time = cursor.i64()?;
             let _log_start = cursor.i64()?;
-            ensure!(cursor.length()? == 0, "an answer has errors of single records");
+            ensure!(cursor.length()? == 0, "a response has errors of single records");
             let message = cursor.bytes()?;
             ensure!(message.is_empty(), "producing: {}", String::from_utf8_lossy(message));
             cursor.tags()?;
@@ -368,7 +371,7 @@ mod tests {
                 Ok(())
             };
             walk(answer, version, 6, &mut note).expect("a whole answer");
-            assert!(walk(answer, version, 7, &mut note).is_err(), "the answer to another request");
+            assert!(walk(answer, version, 7, &mut note).is_err(), "the response to another request");
             assert_eq!(seen, [(4, 0, 70), (2, 0, 9)]);
         }
     }

@@ -58,7 +58,7 @@ pub(super) fn run(victim: KilledNode, cluster: &mut Cluster, _plan: &Plan) -> Re
     };
     let took = crate::now_us(cluster.clock()) - begun;
     // Attempts without an answer may have been written too, acknowledged writes may not be gone.
-    ensure!(offset > last, "the write behind offset {last} got offset {offset}");
+    ensure!(offset > last, "the write after offset {last} got offset {offset}");
     cluster.check()?;
     Ok(vec![Figure::lower(TOOK_MS, took as f64 / 1e3)])
 }
@@ -95,7 +95,7 @@ fn quorum_leader(cluster: &Cluster) -> Result<usize> {
             None => refused = response.error_code,
         }
     }
-    anyhow::bail!("who leads the quorum: {refused:?}")
+    anyhow::bail!("cannot find the quorum leader: {refused:?}")
 }
 
 const METADATA_OF_KAFKA: &str = "__cluster_metadata";

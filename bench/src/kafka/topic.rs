@@ -127,7 +127,7 @@ impl Topic {
         let request =
             DeleteTopicsRequest { topics: vec![state], topic_names: Vec::new(), timeout_ms: TIMEOUT_MS };
         let response: DeleteTopicsResponse = client.ask(ApiKey::DeleteTopics, &request)?;
-        let error = response.responses.first().context("an answer for the topic")?.error_code;
+        let error = response.responses.first().context("the response lacks the topic")?.error_code;
         ensure!(error == ErrorCode::NONE, "deleting {}: {error:?}", self.name.as_str());
         let begun = crate::now_us(cluster.clock());
         while describe(&mut client, self.name.as_str())?.topic.error_code == ErrorCode::NONE
@@ -179,7 +179,7 @@ pub(super) fn request_creation(
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
     let response: CreateTopicsResponse = client.ask(ApiKey::CreateTopics, &request)?;
-    let topic = response.topics.first().context("an answer for the topic")?;
+    let topic = response.topics.first().context("the response lacks the topic")?;
     ensure!(
         topic.error_code == ErrorCode::NONE,
         "creating {name}: {:?} {:?}",
@@ -218,6 +218,6 @@ pub(super) fn describe(client: &mut Client, name: &str) -> Result<Description> {
     };
     let response: MetadataResponse = client.ask(ApiKey::Metadata, &request)?;
     let ports = response.brokers.iter().map(|broker| (broker.node_id, broker.port)).collect();
-    let topic = response.topics.into_iter().next().context("an answer for the topic")?;
+    let topic = response.topics.into_iter().next().context("the response lacks the topic")?;
     Ok(Description { topic, ports })
 }

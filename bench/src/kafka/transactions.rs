@@ -93,7 +93,7 @@ impl Producer {
         patiently("writing", || {
             let response: ProduceResponse = self.leader.ask(ApiKey::Produce, &request)?;
             let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
-            Ok((partition.context("an answer for the partition")?.error_code, ()))
+            Ok((partition.context("the response lacks the partition")?.error_code, ()))
         })?;
         let (producer_id, producer_epoch) = self.identity;
         let request = EndTxnRequest {

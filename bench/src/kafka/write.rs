@@ -67,8 +67,8 @@ impl Write {
             ..ProduceRequest::default()
         };
         let response: ProduceResponse = leader.client.ask(ApiKey::Produce, &request)?;
-        let topic = response.responses.first().context("an answer for the topic")?;
-        let partition = topic.partition_responses.first().context("an answer for the partition")?;
+        let topic = response.responses.first().context("the response lacks the topic")?;
+        let partition = topic.partition_responses.first().context("the response lacks the partition")?;
         ensure!(partition.error_code == ErrorCode::NONE, "writing: {:?}", partition.error_code);
         Ok(partition.base_offset)
     }

@@ -114,7 +114,7 @@ fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let begun = crate::now_us(cluster.clock());
     cluster.restart(0)?;
     let (found, took) = cluster.until(begun, |_| below(&mut Session::try_open(address)?, ROOT))?;
-    ensure!(found == ZNODES + CONNECTIONS, "{found} znodes are there after the restart");
+    ensure!(found == ZNODES + CONNECTIONS, "{found} znodes exist after the restart");
     figures.push(Figure::lower(RESTART_MS, took));
     Ok(figures)
 }
@@ -122,6 +122,6 @@ fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
 /// How many znodes are below one.
 fn below(session: &mut Session, path: &str) -> Result<usize> {
     let answer = session.ask(&Request::GetAllChildrenNumber(PathRequest { path: path.into() }))?;
-    let Response::GetAllChildrenNumber(answer) = answer else { anyhow::bail!("an answer of another kind") };
+    let Response::GetAllChildrenNumber(answer) = answer else { anyhow::bail!("unexpected response type") };
     Ok(usize::try_from(answer.total_number)?)
 }

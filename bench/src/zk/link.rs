@@ -120,7 +120,7 @@ impl Link {
         let mut at = 0;
         while let Some(length) = self.input[at..self.filled].first_chunk::<LENGTH_BYTES>() {
             let length = usize::try_from(i32::from_be_bytes(*length)).context("a length")?;
-            ensure!(LENGTH_BYTES + length <= self.input.len(), "an answer of {length} bytes");
+            ensure!(LENGTH_BYTES + length <= self.input.len(), "a response of {length} bytes");
             let begin = at + LENGTH_BYTES;
             let Some(frame) = self.input[..self.filled].get(begin..begin + length) else { break };
             each(frame)?;

@@ -74,7 +74,7 @@ impl Pipeline {
         let before = self.xids_answered;
         let (answered, waiting) = (&mut self.xids_answered, &mut self.waiting);
         self.link.receive(|frame| {
-            let (time_us, length) = waiting.pop_front().context("an answer that nobody asked for")?;
+            let (time_us, length) = waiting.pop_front().context("unexpected response")?;
             *answered += 1;
             check(frame, xid(*answered), length)?;
             latency_us.saturating_record(now_us.saturating_sub(time_us).max(1));
@@ -91,9 +91,9 @@ fn xid(number: u64) -> i32 {
 /// An answer must be to that request, without an error, and of that length.
 fn check(frame: &[u8], expected: i32, length: usize) -> Result<()> {
     let (xid, error) = header(frame)?;
-    ensure!(xid == expected, "an answer to {xid} instead of {expected}");
-    ensure!(error == 0, "a request is refused with {error}");
-    ensure!(frame.len() == length, "an answer has {} bytes instead of {length}", frame.len());
+    ensure!(xid == expected, "a response to {xid} instead of {expected}");
+    ensure!(error == 0, "a request failed with {error}");
+    ensure!(frame.len() == length, "a response has {} bytes instead of {length}", frame.len());
     Ok(())
 }
 
@@ -152,7 +152,7 @@ impl<'a> Load<'a> {
         }
         while self.pipelines.iter().any(|pipeline| !pipeline.waiting.is_empty()) {
             let ready: Vec<usize> = self.readiness.wait(TIMEOUT_US)?.collect();
-            ensure!(!ready.is_empty(), "no answers any more");
+            ensure!(!ready.is_empty(), "timed out waiting for responses");
             for number in ready {
                 now = crate::now_us(self.clock);
                 if self.pipelines[number].receive(now, &mut self.latency_us)? > 0 {
@@ -207,7 +207,7 @@ impl<'a> Load<'a> {
                 pipeline.link.flush(number, &self.readiness)?;
             }
             now = crate::now_us(self.clock);
-            ensure!(now - last < TIMEOUT_US, "no answers any more");
+            ensure!(now - last < TIMEOUT_US, "timed out waiting for responses");
             let wake = if group < groups { begun + group * GROUP_US } else { now + TIMEOUT_US };
             let ready: Vec<usize> = self.readiness.wait(wake.saturating_sub(now))?.collect();
             for number in ready {

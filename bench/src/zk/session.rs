@@ -66,9 +66,9 @@ impl Session {
 
     /// Reads the answer to the request for a session.
     fn greet(mut stream: TcpStream) -> Result<Session> {
-        let mut answer = read_frame(&mut stream).context("the answer to a new session")?;
+        let mut answer = read_frame(&mut stream).context("the response to a new session")?;
         let answer = ConnectResponse::decode(&mut answer)?;
-        ensure!(answer.session_id != 0, "the session is refused");
+        ensure!(answer.session_id != 0, "the session failed");
         let password = answer.password.context("a session has a password")?;
         Ok(Session { stream, id: answer.session_id, password, xid: 0 })
     }
@@ -92,10 +92,10 @@ impl Session {
 
     /// Reads the answer to the last request.
     pub(crate) fn receive(&mut self, op: OpCode) -> Result<Response> {
-        let mut answer = read_frame(&mut self.stream).with_context(|| format!("the answer to {op:?}"))?;
+        let mut answer = read_frame(&mut self.stream).with_context(|| format!("the response to {op:?}"))?;
         let header = ReplyHeader::decode(&mut answer)?;
-        ensure!(header.xid == self.xid, "answer {} to request {}", header.xid, self.xid);
-        ensure!(header.err == 0, "{op:?} is refused with {}", header.err);
+        ensure!(header.xid == self.xid, "response {} to request {}", header.xid, self.xid);
+        ensure!(header.err == 0, "{op:?} failed with {}", header.err);
         Ok(Response::decode(op as i32, &mut answer)?)
     }
 

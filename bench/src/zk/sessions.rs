@@ -52,8 +52,8 @@ impl Client {
                 ensure!(header(answer)? == (CLOSE_XID, 0), "a session can't be closed");
                 over = true;
             } else {
-                let id = answer.get(SESSION_ID).context("an answer to a new session")?;
-                ensure!(id.iter().any(|byte| *byte != 0), "a session is refused");
+                let id = answer.get(SESSION_ID).context("a response to a new session")?;
+                ensure!(id.iter().any(|byte| *byte != 0), "a session failed");
                 *opened = true;
             }
             Ok(())
@@ -82,7 +82,7 @@ fn open_and_close(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     while clients.iter().any(Option::is_some) {
         let ready: Vec<usize> = readiness.wait(TIMEOUT_US)?.collect();
         if ready.is_empty() {
-            bail!("no answers any more");
+            bail!("timed out waiting for responses");
         }
         for number in ready {
             let Some(client) = &mut clients[number] else { continue };

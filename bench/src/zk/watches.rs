@@ -41,7 +41,7 @@ impl SessionPool<'_> {
             link.flush(number, &self.readiness)?;
         }
         self.collect(WATCHERS, |frame, _| {
-            ensure!(header(frame)? == (XID, 0), "a watch is refused");
+            ensure!(header(frame)? == (XID, 0), "a watch failed");
             Ok(())
         })
     }
@@ -56,7 +56,7 @@ impl SessionPool<'_> {
             match header(frame)? {
                 (xid::WATCH_EVENT, 0) => latency_us.saturating_record((now - begun).max(1)),
                 (XID, 0) => {}
-                (xid, error) => bail!("an answer to {xid} with {error}"),
+                (xid, error) => bail!("a response to {xid} with {error}"),
             }
             Ok(())
         })
