@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from harness.node import from_environment
-from members.ensemble import Ensemble
+from members.ensemble import Ensemble, Server
 from members.work import Work
 
 
@@ -38,3 +38,14 @@ def ensemble(work: Work, request: pytest.FixtureRequest) -> Iterator[Ensemble]:
     yield one
     if request.session.testsfailed:
         print(one.said())
+
+
+@pytest.fixture
+def servers(tmp_path: Path) -> Iterator[list[Server]]:
+    """Three servers that are neither configured nor running."""
+    if from_environment():
+        pytest.skip("the suite starts its own servers")
+    one = Ensemble(tmp_path)
+    yield [one[one.add()] for _ in range(3)]
+    print(one.said())
+    one.close()

@@ -74,6 +74,8 @@ pub struct ClusterConfig {
     pub follows_files: bool,
     /// Whether only requests change the voters, whatever files say: ZooKeeper's reconfig, or Kafka's tools. A voter that lost its disk comes back as one.
     pub by_request: bool,
+    /// `bootstrapWithMajority`, or the file `initialize`: a majority of `voters` may bootstrap a new cluster.
+    pub allows_majority_bootstrap: bool,
     /// The id of the cluster that this node belonged to before, if any: nodes of another one are refused.
     pub cluster_id: Option<String>,
     /// `controller.quorum.election.timeout.ms`.
@@ -103,6 +105,7 @@ impl ClusterConfig {
             auto_join: false,
             follows_files: false,
             by_request: false,
+            allows_majority_bootstrap: false,
             cluster_id: None,
             election_timeout_ms: 1_000,
             election_backoff_max_ms: 1_000,

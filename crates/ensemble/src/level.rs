@@ -55,6 +55,15 @@ impl Ensemble {
         *self.core.state.cluster_level.lock()
     }
 
+    /// Sets the nodes that are known to support only [`ClusterLevel::BASE`]. Such a leader makes a follower a voter only on its request.
+    pub fn set_legacy_nodes(&self, ids: Vec<i32>) {
+        if !self.core.stopped()
+            && let Err(error) = self.core.step(quorum::Event::LegacyNodes(ids))
+        {
+            self.core.fail(error);
+        }
+    }
+
     /// Sets the level that the ensemble may use.
     pub fn set_cluster_level(&self, level: ClusterLevel) {
         *self.core.state.cluster_level.lock() = level;

@@ -57,7 +57,7 @@ pub use coordinator::{Answer, Coordinator, CoordinatorError, Write, Written};
 pub use ensemble::{ConnectError, ConnectParams, Connected, Ensemble, Mode, Session, Status};
 pub use level::ClusterLevel;
 pub use measures::Measures;
-pub use members::{Member, Members, Membership, ReconfigError, Role};
+pub use members::{Member, MemberList, Members, Membership, MembershipWatch, ReconfigError, Role};
 pub use outlook::Outlook;
 pub use replica::{OtherVoter, Presence};
 pub use start::{RunningEnsemble, StartError};

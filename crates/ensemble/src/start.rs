@@ -279,6 +279,7 @@ fn quorum_config(config: &EnsembleConfig, jitter: u64) -> Config {
         auto_join: cluster.auto_join,
         follows_files: cluster.follows_files,
         by_request: cluster.by_request,
+        allows_majority_bootstrap: cluster.allows_majority_bootstrap,
         jitter,
         ..defaults
     }

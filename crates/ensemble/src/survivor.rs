@@ -13,7 +13,7 @@ use std::io;
 
 /// How far the new quorum's epochs are ahead. If a server that was taken for lost comes back, it may have seen later epochs than this one; whoever has
 /// the latest is followed, and that must be the new quorum.
-const EPOCHS_AHEAD: i32 = 1_000_000;
+pub(crate) const EPOCHS_AHEAD: i32 = 1_000_000;
 
 /// The data of a stopped node.
 pub struct Survivor {
@@ -66,6 +66,11 @@ impl Survivor {
             written_ms: self.log.last_written_ms().map_err(|source| failed(&self.config, source))?,
             is_alone: self.voters.len() == 1 && self.voters.contains(self.local()),
         })
+    }
+
+    /// The newest voter set in the log.
+    pub fn into_voters(self) -> VoterSet {
+        self.voters
     }
 
     /// Makes this node the only voter.

@@ -40,13 +40,29 @@ impl LevelTasks {
 
 async fn pass_level_on(controller: Controller, ensemble: Ensemble) {
     let mut views = controller.subscribe();
+    let mut known_legacy = Vec::new();
     loop {
-        let level = views.borrow_and_update().level;
-        ensemble.set_cluster_level(level);
+        let view = views.borrow_and_update().clone();
+        ensemble.set_cluster_level(view.level);
+        let legacy = legacy_nodes(&view);
+        drop(view);
+        if legacy != known_legacy {
+            known_legacy.clone_from(&legacy);
+            ensemble.set_legacy_nodes(legacy);
+        }
         if views.changed().await.is_err() {
             return;
         }
     }
+}
+
+/// The members that a probe has shown to run the first release.
+fn legacy_nodes(view: &ClusterView) -> Vec<i32> {
+    if view.level > ClusterLevel::BASE {
+        return Vec::new();
+    }
+    let probed = view.member_levels().into_iter().filter(|(_, member)| member.probed_epoch.is_some());
+    probed.filter(|(_, member)| member.level == ClusterLevel::BASE).map(|(id, _)| id).collect()
 }
 
 /// `places` are the addresses that the configuration gives the other nodes.

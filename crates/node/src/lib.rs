@@ -4,6 +4,7 @@
 //! them run the same node. Whoever needs it before it serves takes the two steps of the start apart: [`Node::open`] and [`Node::serve`].
 //!
 //! Invariant: this crate reads no configuration file and no command line, and knows nothing of signals or exit codes.
+mod bind_retry;
 mod broker_runtime;
 mod calling;
 mod folders;

@@ -1,12 +1,12 @@
 //! Moving in and out: a start on the folders of Apache's servers, and a stopped node's data written for them. The crate `takeover` does the work.
 //!
 //! Invariant: nothing is taken over while the old server holds this node's ports: what it wrote afterwards would be missing.
+use crate::bind_retry::open_ports;
 use crate::folders::DataFolders;
 use crate::node::StartError;
-use crate::ports::Ports;
 use crate::settings::{Network, Settings};
 use base::World;
-use ensemble::Chroot;
+use ensemble::{Chroot, MemberList, Survivor};
 use std::path::Path;
 use takeover::{Folders, Report};
 use tree::Tree;
@@ -29,7 +29,7 @@ pub(crate) async fn move_in(world: &World, network: &Network, settings: &Setting
         return Ok(folders.require_one_history(&*world.disk)?);
     }
     let _held = match network {
-        Network::Sockets => Some(Ports::open(settings).await?),
+        Network::Sockets => Some(open_ports(world, settings).await?),
         Network::Opened(_) | Network::Carried(_) => None,
     };
     let Report { taken, left } = folders.take_over(world)?;
@@ -49,6 +49,7 @@ pub struct Export {
     node_id: i32,
     folders: DataFolders,
     tree: Tree,
+    members: Option<MemberList>,
     /// Where the tree has Kafka's metadata, if it has any.
     place: Option<Chroot>,
 }
@@ -61,12 +62,20 @@ impl Export {
     pub fn open(world: World, settings: &Settings) -> Result<Export, StartError> {
         DataFolders::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
         let folders = DataFolders::open(&world, settings)?;
+        let voters = Survivor::open(world.clone(), settings.ensemble.clone())?.into_voters();
         let tree = ensemble::stored_tree(world.clone(), &settings.ensemble)?;
         if tree.node_count() == 0 {
             return Err(crate::FolderError::NoZnodes { path: settings.ensemble.dir.clone() }.into());
         }
         let place = takeover::kafka_place(&tree).map_err(StartError::Failed)?;
-        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, place })
+        let membership = settings.ensemble.membership.as_ref().filter(|_| !voters.is_empty());
+        let members = membership.map(|membership| MemberList::stored(membership, &tree, &voters));
+        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, members, place })
+    }
+
+    /// The members according to the log; `None` if the node has never had a leader.
+    pub fn members(&self) -> Option<&MemberList> {
+        self.members.as_ref()
     }
 
     /// Writes a `dataDir` for Apache ZooKeeper.
@@ -88,7 +97,7 @@ impl Export {
     /// # Errors
     /// A folder that isn't empty, metadata that makes no sense, or a disk that fails.
     pub fn to_kafka(&self, target: &Path) -> Result<Option<Report>, StartError> {
-        let Export { world, node_id, folders, tree, place } = self;
+        let Export { world, node_id, folders, tree, place, .. } = self;
         let export = |place| takeover::export_kafka(world, tree, place, &folders.logs, *node_id, target);
         Ok(place.as_ref().map(export).transpose()?)
     }

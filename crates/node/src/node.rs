@@ -7,6 +7,7 @@
 //! last the other nodes are not answered any more.
 //!
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
+use crate::bind_retry::open_ports;
 use crate::broker_runtime::{BrokerRuntime, within};
 use crate::calling::Ways;
 use crate::folders::{DataFolders, FolderError};
@@ -182,7 +183,7 @@ impl Node {
         let by_sockets = || Ways::by_sockets(&settings, login.as_ref(), broker_runtime.handle()).map(Some);
         let is_carried = matches!(network, Network::Carried(_));
         let (ports, ways) = match network {
-            Network::Sockets => (Ports::open(&settings).await?, by_sockets()?),
+            Network::Sockets => (open_ports(&world, &settings).await?, by_sockets()?),
             Network::Opened(ports) => (ports, by_sockets()?),
             Network::Carried(peers) => (Ports::default(), peers.map(Ways::carried)),
         };
@@ -277,6 +278,7 @@ impl Node {
             // Clients who take the port of the other nodes for a broker's needn't wait.
             false => self.kafka.dismiss_clients(),
         }
+        self.ensemble().until_membership_applied().await;
         if let Some(door) = &self.zookeeper {
             door.serve();
         }

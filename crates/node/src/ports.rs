@@ -76,7 +76,7 @@ async fn bind_zookeeper(
     }
 }
 
-async fn bind_kafka(settings: &Settings) -> Result<Vec<BoundListener>, kafka::BindError> {
+pub(crate) async fn bind_kafka(settings: &Settings) -> Result<Vec<BoundListener>, kafka::BindError> {
     let bound = kafka::bind(&settings.broker).await;
     let Some(first) = settings.broker.listeners.first().filter(|_| settings.kafka_port_is_default) else {
         return bound;
@@ -104,7 +104,7 @@ async fn bind_kafka(settings: &Settings) -> Result<Vec<BoundListener>, kafka::Bi
 }
 
 /// Tells the port that this node has for its own line from those that `listeners` asks for.
-fn of_port(settings: &Settings, error: kafka::BindError) -> StartError {
+pub(crate) fn of_port(settings: &Settings, error: kafka::BindError) -> StartError {
     let for_peers = |name: &&String| error.listener.starts_with(&format!("{name}://"));
     match settings.broker.controller_listener_names.iter().find(for_peers).and(settings.own_line.clone()) {
         Some(own) => StartError::PeerPort { own, error: error.error },

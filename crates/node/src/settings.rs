@@ -43,6 +43,8 @@ pub struct Settings {
     pub for_peers: Option<Listener>,
     /// The address of this node's own line (`server.N`, `controller.quorum.voters`), if it has one.
     pub own_line: Option<Address>,
+    /// `electionPortBindRetry`: how often an address that is not available yet is tried; 0 is unlimited.
+    pub bind_attempts: u32,
     /// `portUnification`: whether the port of that line takes connections with and without TLS.
     pub unifies_own_line: bool,
     /// What the JAAS file says (`java.security.auth.login.config`), if there is one.
@@ -75,6 +77,7 @@ impl Settings {
             for_clients: broker.advertised_listeners.clone(),
             for_peers: None,
             own_line: None,
+            bind_attempts: 1,
             unifies_own_line: false,
             jaas: None,
             kerberos: None,

@@ -37,6 +37,8 @@ pub struct Config {
     /// Only requests change the voters, whatever anybody's files say. This replica takes the place that its number has with a disk that is lost, and no
     /// other one.
     pub by_request: bool,
+    /// A majority of `voters` may bootstrap the cluster, if every voter that responds allows this and has an empty log.
+    pub allows_majority_bootstrap: bool,
     /// Spreads the timeouts of replicas that start together; anything that differs between them.
     pub jitter: u64,
 }
@@ -60,6 +62,7 @@ impl Config {
             auto_join: false,
             follows_files: false,
             by_request: false,
+            allows_majority_bootstrap: false,
             jitter: 0,
         }
     }

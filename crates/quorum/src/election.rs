@@ -22,7 +22,9 @@ impl Quorum {
             Err(error) => (error, false),
         };
         let leader = self.current_leader();
-        step.reply(correlation, Response::Vote(VoteResponse { error, leader, vote_granted }));
+        let allows_majority_bootstrap = self.allows_majority_bootstrap(step.log);
+        let response = VoteResponse { error, leader, vote_granted, allows_majority_bootstrap };
+        step.reply(correlation, Response::Vote(response));
     }
 
     fn judge_vote(&mut self, request: &VoteRequest, step: &mut Step<'_>) -> Result<bool, ErrorCode> {
@@ -52,7 +54,8 @@ impl Quorum {
         {
             return Err(ErrorCode::DuplicateVoter);
         }
-        if self.damaged {
+        // A new server that lists this one is about to join it, and must not bootstrap a cluster with its vote.
+        if self.damaged || (request.last.offset == 0 && self.is_unconfirmed_only_voter()) {
             return Ok(false);
         }
         if !request.last.covers(step.log.end()) {
@@ -101,6 +104,7 @@ impl Quorum {
         let Peer::Node(id) = from else { return };
         self.silent = self.silent.filter(|silent| *silent != id);
         let (Role::Prospective(election) | Role::Candidate(election)) = &mut self.role else { return };
+        election.allows_majority_bootstrap &= response.allows_majority_bootstrap;
         let is_newcomer = response.error == ErrorCode::InvalidVoterKey;
         if response.leader.epoch != self.vote.epoch && (response.vote_granted || !is_newcomer) {
             self.requests.back_off(from, Kind::Vote, step.now.plus(self.config.retry_backoff_ms));
@@ -130,7 +134,8 @@ impl Quorum {
     pub(crate) fn poll_unattached(&mut self, step: &mut Step<'_>) {
         let Role::Unattached(unattached) = &self.role else { return };
         if self.may_campaign() {
-            if unattached.deadline <= step.now || self.is_only_voter() {
+            if unattached.deadline <= step.now || (self.is_only_voter() && !self.is_unconfirmed_only_voter())
+            {
                 self.become_prospective(step);
             }
         } else if !self.stopping && self.installing.is_none() {
@@ -167,6 +172,7 @@ impl Quorum {
             newcomers: BTreeSet::new(),
             rejected: BTreeSet::new(),
             needs_all: self.voters.is_configured(),
+            allows_majority_bootstrap: self.allows_majority_bootstrap(step.log),
         }
     }
 
@@ -180,7 +186,7 @@ impl Quorum {
             let role = self.unattached(step.now, self.config.election_timeout_ms);
             return self.detach(role, step);
         }
-        if election.won(self.voters()) {
+        if election.won(self.voters(), step.now) {
             if pre_vote {
                 return self.become_candidate(step);
             }

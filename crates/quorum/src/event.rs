@@ -58,6 +58,8 @@ pub enum Event {
         /// The offset.
         committed: i64,
     },
+    /// These nodes run a release whose leader ignores what configuration files say, so its followers must request their own votes.
+    LegacyNodes(Vec<i32>),
     /// A request came in. Every one is answered, now or later, by [`crate::Action::Reply`] with its correlation.
     Request {
         /// The shell's own number for the request.

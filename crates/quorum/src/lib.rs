@@ -79,6 +79,7 @@
 //! leader; a high watermark that goes back, that passes the log's end, or that an entry of an earlier epoch moved.
 
 mod action;
+mod bootstrap;
 #[cfg(feature = "model")]
 mod canonical;
 mod config;

@@ -268,8 +268,8 @@ impl Quorum {
 
     /// What a follower wants changed about its own place: a voter its endpoints or its unknown directory, an observer
     /// that joins by itself (`controller.quorum.auto.join.enable`) a vote, after the one of its lost disk is gone. Where
-    /// files decide who votes, it tells what they say, and the leader sees to the rest. Where only requests do, it wants
-    /// the vote of its lost disk, but no new one.
+    /// files decide who votes, it tells what they say, and the leader sees to the rest, unless it is a legacy node. Where only
+    /// requests do, it wants the vote of its lost disk, but no new one.
     pub(crate) fn ask_for_membership(&mut self, leader: Peer, step: &mut Step<'_>) {
         let Role::Follower(follower) = &self.role else { return };
         let caught_up = follower.leader_high_watermark.is_some_and(|offset| step.log.flushed() >= offset);
@@ -281,6 +281,7 @@ impl Quorum {
         let voter = self.voters().get(own.replica.id);
         let is_known = voter.is_some_and(|voter| voter.replica.names(own.replica));
         let joins = self.config.auto_join;
+        let is_legacy_leader = || matches!(leader, Peer::Node(id) if self.legacy_nodes.contains(&id));
         let request = match voter {
             Some(voter) if *voter == own && !tells => return,
             _ if is_known || tells => Request::UpdateVoter(UpdateVoterRequest {
@@ -290,7 +291,7 @@ impl Quorum {
                 named: self.said.as_ref().map(Said::named).unwrap_or_default(),
                 uptime_ms: self.said.as_ref().map_or(0, |said| said.uptime_ms(step.now)),
             }),
-            _ if self.said.is_some() => return,
+            _ if self.said.is_some() && !is_legacy_leader() => return,
             Some(voter) if joins || self.config.by_request => {
                 Request::RemoveVoter(RemoveVoterRequest { voter: voter.replica })
             }
@@ -301,6 +302,8 @@ impl Quorum {
             }),
             _ => return,
         };
+        // The removal can succeed although its response is lost.
+        self.succeeds |= matches!(request, Request::RemoveVoter(_));
         let deadline = step.now.plus(self.config.request_timeout_ms.saturating_mul(2));
         let correlation = self.requests.open(leader, Kind::Membership, deadline);
         step.push(Action::Send { to: leader, correlation, request });

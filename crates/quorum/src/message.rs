@@ -111,6 +111,8 @@ pub struct VoteResponse {
     pub leader: CurrentLeader,
     /// Whether the voter agrees.
     pub vote_granted: bool,
+    /// Whether the voter has no data and agrees that a majority bootstraps the cluster.
+    pub allows_majority_bootstrap: bool,
 }
 
 /// BeginQuorumEpoch (53): a new leader makes itself known.

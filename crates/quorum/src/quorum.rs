@@ -35,8 +35,12 @@ pub struct Quorum {
     pub(crate) voters: VoterHistory,
     /// What this replica's files say.
     pub(crate) said: Option<Said>,
-    /// The vote of the disk that this replica has lost is gone, so that it can have it.
+    /// This replica has requested the removal of its lost disk's vote, so it may request a vote of its own.
     pub(crate) succeeds: bool,
+    /// The log was empty at startup.
+    pub(crate) started_empty: bool,
+    /// See [`Event::LegacyNodes`].
+    pub(crate) legacy_nodes: Vec<i32>,
     pub(crate) high_watermark: i64,
     pub(crate) damaged: bool,
     /// A snapshot that the shell is putting in the place of the log.
@@ -119,6 +123,8 @@ impl Quorum {
             voters: VoterHistory::new(config.voters.clone(), start.voters, start.transplanted),
             said: Said::at_start(&config, now),
             succeeds: false,
+            started_empty: log.end().offset == 0,
+            legacy_nodes: Vec::new(),
             vote,
             durable,
             role: Role::Unattached(Unattached { deadline: Millis::NEVER, probe: 0 }),
@@ -141,6 +147,9 @@ impl Quorum {
         let mut step = Step::new(log, now);
         quorum.role = match vote.leader {
             Some(_) => Role::Follower(Follower::new(now.plus(quorum.config.fetch_timeout_ms))),
+            None if quorum.is_unconfirmed_only_voter() => {
+                Role::Unattached(Unattached { deadline: now.plus(quorum.discovery_timeout_ms()), probe: 0 })
+            }
             // Who starts with others needn't give a leader time to be heard of: pre-vote keeps one that they know.
             None => quorum.unattached(now, quorum.config.election_timeout_ms / START_SHARE),
         };
@@ -237,7 +246,11 @@ impl Quorum {
 
     /// Whether this replica may ask for votes.
     pub(crate) fn may_campaign(&self) -> bool {
-        (self.is_voter() || self.is_leaving()) && !self.damaged && !self.stopping && self.installing.is_none()
+        (self.is_voter() || self.is_leaving())
+            && !self.damaged
+            && !self.stopping
+            && self.installing.is_none()
+            && !self.knows_existing_cluster()
     }
 
     /// Whether this replica was voted out by a set that may not be committed. Perhaps no voter has a log as long as
@@ -263,6 +276,7 @@ impl Quorum {
             Event::SnapshotInstalled { voters } => self.on_snapshot_installed(voters, step),
             Event::SnapshotRejected => self.installing = None,
             Event::Recalled { committed } => self.recall(committed, step),
+            Event::LegacyNodes(ids) => self.legacy_nodes = ids,
             Event::Request { correlation, request } => self.on_request(correlation, request, step),
             Event::Response { from, correlation, response } => {
                 if let Some(kind) = self.requests.close(from, correlation) {
@@ -323,11 +337,12 @@ impl Quorum {
             (Kind::Fetch, Response::FetchSnapshot(response)) => {
                 self.on_fetch_snapshot_response(from, response, step);
             }
-            (Kind::Membership, Response::RemoveVoter(response)) => {
-                self.succeeds |= response.error == ErrorCode::None;
-                self.on_membership_response(from, response, step);
-            }
-            (Kind::Membership, Response::AddVoter(response) | Response::UpdateVoter(response)) => {
+            (
+                Kind::Membership,
+                Response::AddVoter(response)
+                | Response::RemoveVoter(response)
+                | Response::UpdateVoter(response),
+            ) => {
                 self.on_membership_response(from, response, step);
             }
             (kind, _) => self.on_failure(from, kind, Failure::Lost, step),

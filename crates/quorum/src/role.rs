@@ -57,13 +57,19 @@ pub(crate) struct Election {
     pub(crate) rejected: BTreeSet<i32>,
     /// Whether everybody must agree, because only the configuration names the voters: one of them may have data that the others lack.
     pub(crate) needs_all: bool,
+    /// Whether the candidate and every voter that has responded waive `needs_all`.
+    pub(crate) allows_majority_bootstrap: bool,
 }
 
 impl Election {
-    pub(crate) fn won(&self, voters: &VoterSet) -> bool {
+    pub(crate) fn won(&self, voters: &VoterSet, now: Millis) -> bool {
         let agrees = |id: &i32| self.granted.contains(id) || self.newcomers.contains(id);
         let is_unanimous = || !voters.is_empty() && voters.iter().all(|voter| agrees(&voter.replica.id));
-        (!self.needs_all && voters.has_majority(&self.granted)) || is_unanimous()
+        // A slow voter may have data, so each one gets until the deadline to object.
+        let is_counted = |id: &i32| agrees(id) || self.rejected.contains(id);
+        let is_complete = || self.deadline <= now || voters.iter().all(|voter| is_counted(&voter.replica.id));
+        let majority_suffices = !self.needs_all || (self.allows_majority_bootstrap && is_complete());
+        (majority_suffices && voters.has_majority(&self.granted)) || is_unanimous()
     }
 
     /// Whether those that haven't refused are too few. A leader that fell silent isn't waited for.
@@ -72,7 +78,8 @@ impl Election {
             |id: &i32| self.rejected.contains(id) || (silent == Some(*id) && !self.granted.contains(id));
         let left: Vec<i32> = voters.iter().map(|voter| voter.replica.id).filter(|id| !hopeless(id)).collect();
         let known = left.iter().filter(|id| !self.newcomers.contains(id)).count();
-        left.len() < voters.len() && (self.needs_all || known < voters.majority())
+        let needs_all = self.needs_all && !self.allows_majority_bootstrap;
+        left.len() < voters.len() && (needs_all || known < voters.majority())
     }
 }
 

@@ -92,8 +92,6 @@ pub struct QuorumView {
     pub election_port: u16,
     /// The first port of the own `server.N`.
     pub quorum_port: u16,
-    /// Whether it has no vote.
-    pub is_observer: bool,
     /// The members by the configuration, until `/zookeeper/config` says who they are.
     pub membership: String,
 }

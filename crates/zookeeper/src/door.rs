@@ -3,6 +3,7 @@
 //! Invariants: a connection is in the register exactly while its socket is served; a connection beyond a limit is closed before a
 //! byte of it is read; once the door is told to stop it accepts nobody, tells every connection and waits for them.
 use crate::audit;
+use crate::client_port::{ClientPort, Rebind};
 use crate::commands::Commands;
 use crate::config::ZooKeeperConfig;
 use crate::connection::Connection;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tree::AuthId;
 
@@ -78,7 +79,7 @@ pub(crate) struct Door {
     pub(crate) ensemble: Ensemble,
     pub(crate) stats: ServerStats,
     pub(crate) resting: RestRoom,
-    addresses: Addresses,
+    addresses: Mutex<Addresses>,
     started_ms: u64,
     register: Mutex<Register>,
     /// Whether clients are let in.
@@ -136,6 +137,7 @@ pub struct RunningDoor {
     door: Arc<Door>,
     /// None without ports.
     accepting: Option<JoinHandle<()>>,
+    client_port: Option<ClientPort>,
     /// They end with the door.
     tasks: Vec<JoinHandle<()>>,
 }
@@ -149,7 +151,9 @@ pub async fn open(porch: Porch, config: ZooKeeperConfig, ensemble: Ensemble) -> 
     let addresses = porch.addresses();
     let listener = porch.leave().await?;
     let mut running = start(config, ensemble, addresses, resting);
-    running.accepting = Some(tokio::spawn(accept(running.door.clone(), listener)));
+    let (client_port, rebinds) = ClientPort::channel();
+    running.client_port = addresses.client.map(|_| client_port);
+    running.accepting = Some(tokio::spawn(accept(running.door.clone(), listener, rebinds)));
     running.tasks.push(tokio::spawn(resting::watch(running.door.clone(), poll)));
     Ok(running)
 }
@@ -168,7 +172,7 @@ fn start(
     let world = ensemble.world().clone();
     let outstanding_max = AtomicUsize::new(config.global_outstanding_limit as usize);
     let door = Arc::new(Door {
-        addresses,
+        addresses: Mutex::new(addresses),
         started_ms: world.clock.monotonic_ms(),
         throttle: Throttle::new(
             config.connection_throttle.clone(),
@@ -197,7 +201,7 @@ fn start(
     if door.config.read_only_mode {
         tasks.push(tokio::spawn(readonly::attend(door.clone())));
     }
-    RunningDoor { door, accepting: None, tasks }
+    RunningDoor { door, accepting: None, client_port: None, tasks }
 }
 
 /// A way through the door without a socket: the same bytes, and the same code behind them.
@@ -243,12 +247,17 @@ impl RunningDoor {
 
     /// Where clients connect without TLS (`clientPort`).
     pub fn local_addr(&self) -> Option<SocketAddr> {
-        self.door.addresses.client
+        self.door.addresses().client
+    }
+
+    /// The handle that moves `clientPort`, if the server has that port.
+    pub fn client_port(&self) -> Option<ClientPort> {
+        self.client_port.clone()
     }
 
     /// Where clients connect with TLS alone (`secureClientPort`).
     pub fn secure_addr(&self) -> Option<SocketAddr> {
-        self.door.addresses.secure
+        self.door.addresses().secure
     }
 
     /// How many connections there are.
@@ -285,11 +294,18 @@ impl RunningDoor {
     }
 }
 
-async fn accept(door: Arc<Door>, listener: Listeners) {
+async fn accept(door: Arc<Door>, mut listener: Listeners, mut rebinds: mpsc::Receiver<Rebind>) {
     loop {
         let accepted = tokio::select! {
             () = door.stop.notified() => return,
             accepted = listener.accept() => accepted,
+            Some(Rebind { host, port, done }) = rebinds.recv() => {
+                let result = listener.rebind(host.as_deref(), port).await;
+                door.addresses.lock().client = listener.addresses().ok().and_then(|bound| bound.client);
+                // The caller is gone if the node is stopping.
+                let _ = done.send(result);
+                continue;
+            }
         };
         match accepted {
             Ok((stream, remote, greeting)) => door.clone().admit(stream, remote, greeting),
@@ -415,7 +431,7 @@ impl Door {
 
     /// Where clients connect.
     pub(crate) fn addresses(&self) -> Addresses {
-        self.addresses
+        *self.addresses.lock()
     }
 
     /// How long the door has served.
@@ -451,6 +467,11 @@ impl Door {
                 census => Role::Leader(census.unwrap_or_default()),
             },
         }
+    }
+
+    /// Whether the server has no vote at the moment.
+    pub(crate) fn is_observer(&self) -> bool {
+        self.ensemble.standing().0 == Mode::Observer
     }
 
     /// Notes that requests have arrived, of so many bytes together.

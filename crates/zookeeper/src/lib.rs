@@ -11,6 +11,7 @@
 //! A comment that says `(reference 3.6)` means that number in docs/compatibility/zookeeper.md.
 mod audit;
 mod auth;
+mod client_port;
 mod commands;
 mod config;
 mod connection;
@@ -34,6 +35,7 @@ mod throttle;
 mod words;
 mod writes;
 
+pub use client_port::ClientPort;
 pub use commands::Commands;
 pub use config::{DEFAULT_CLIENT_PORT, QuorumView, SecurePort, ZooKeeperConfig};
 pub use door::{InProcess, RunningDoor, VERSION, open, open_without_ports};

@@ -57,6 +57,11 @@ impl Porch {
         self.addresses
     }
 
+    /// Closes the ports, and returns once they can be bound again.
+    pub async fn close(mut self) {
+        self.receiving.shutdown().await;
+    }
+
     /// Makes room for the server. Those who are being looked after are answered on.
     pub(crate) async fn leave(mut self) -> io::Result<Listeners> {
         self.leave.notify_one();

@@ -71,6 +71,9 @@ fn open_socket(address: SocketAddr) -> io::Result<TcpSocket> {
 pub(crate) struct Listeners {
     client: Option<(Sockets<TcpListener>, Greeting)>,
     secure: Option<(Sockets<TcpListener>, Greeting)>,
+    /// What `clientPort` is opened with again when it moves.
+    client_greeting: Greeting,
+    backlog: u32,
 }
 
 /// Where clients connect.
@@ -93,17 +96,26 @@ impl BoundPort {
             Some(tls) if config.unifies_ports => Greeting::Either(tls.clone()),
             _ => Greeting::Plain,
         };
-        let client = self.client.map(listen).transpose()?.map(|sockets| (sockets, greeting));
+        let client = self.client.map(listen).transpose()?.map(|sockets| (sockets, greeting.clone()));
         let secure = match (self.secure, tls) {
             (None, _) => None,
             (Some(sockets), Some(tls)) => Some((listen(sockets)?, Greeting::Tls(tls))),
             (Some(_), None) => return Err(io::Error::other("secureClientPort needs ssl.keyStore.location")),
         };
-        Ok(Listeners { client, secure })
+        Ok(Listeners { client, secure, client_greeting: greeting, backlog })
     }
 }
 
 impl Listeners {
+    /// Closes `clientPort` and opens it at another address. It closes first, because the two addresses may overlap.
+    pub(crate) async fn rebind(&mut self, host: Option<&str>, port: u16) -> io::Result<()> {
+        self.client = None;
+        let sockets = Sockets::open(host, port, open_socket, TcpSocket::local_addr).await?;
+        let sockets = sockets.try_map(|socket| socket.listen(self.backlog))?;
+        self.client = Some((sockets, self.client_greeting.clone()));
+        Ok(())
+    }
+
     /// Where they are.
     pub(crate) fn addresses(&self) -> io::Result<Addresses> {
         let address = |port: &Option<(Sockets<TcpListener>, Greeting)>| {

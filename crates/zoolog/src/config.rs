@@ -4,6 +4,7 @@
 //! nobody knows is warned about once. Which world a file belongs to follows from its keys, never from its name or place.
 mod cluster;
 mod doors;
+mod dynamic;
 mod given;
 mod http;
 mod logins;
@@ -14,6 +15,7 @@ mod tls;
 mod zoo;
 
 pub(crate) use doors::{Door, Doors};
+pub(crate) use dynamic::{MemberFiles, with_suffix};
 pub(crate) use given::{Given, LONE_PEER_PORT, Variable};
 pub(crate) use logins::KERBEROS;
 pub(crate) use net::{is_loopback, is_unspecified, parse_address};
@@ -66,6 +68,8 @@ pub(crate) struct NodeConfig {
     pub(crate) jaas: Option<JaasFile>,
     /// The other nodes.
     pub(crate) cluster: Cluster,
+    /// The files that list the members.
+    pub(crate) member_files: MemberFiles,
     /// The id that the cluster gets if it is new.
     pub(crate) new_cluster_id: Option<String>,
     /// Which of the two doors are open for clients.
@@ -141,6 +145,7 @@ impl NodeConfig {
             auto_join: self.cluster.auto_join,
             follows_files: self.cluster.follows_files,
             by_request: self.zoo.by_reconfig,
+            allows_majority_bootstrap: self.zoo.bootstraps_with_majority || !self.permissions.is_empty(),
             cluster_id: known,
             election_timeout_ms: ms(quorum.election_timeout_ms),
             election_backoff_max_ms: ms(quorum.election_backoff_max_ms),
@@ -260,6 +265,7 @@ struct Loading {
     has_files: bool,
     is_no_broker: bool,
     join: Vec<Address>,
+    member_files: MemberFiles,
     warnings: Vec<Remark>,
     errors: Vec<Remark>,
 }
@@ -304,25 +310,6 @@ impl Loading {
         }
     }
 
-    /// Reads the members of an ensemble that was reconfigured. ZooKeeper moves their lines into a file of their own, which zoo.cfg names.
-    fn read_dynamic_file(&mut self, disk: &dyn Disk) {
-        let named = self.entries.iter().find(|entry| entry.key == "dynamicConfigFile");
-        let Some(path) = named.map(|entry| entry.value.trim().to_owned()).filter(|path| !path.is_empty())
-        else {
-            return;
-        };
-        let Some((name, properties)) = self.read_properties(disk, Path::new(&path)) else { return };
-        // Its version counts reconfigurations, of which there are none here.
-        let lines = properties.effective().filter(|property| property.key != "version");
-        self.entries.extend(lines.map(|property| Entry {
-            key: property.key.clone(),
-            value: property.value.clone(),
-            origin: Origin::File { path: name.clone(), lines: vec![property.line] },
-            in_zoo_cfg: true,
-        }));
-        self.keep_last_of_each();
-    }
-
     fn refuse(&mut self, text: String) {
         self.errors.push(Remark { origin: None, text });
     }
@@ -337,7 +324,8 @@ impl Loading {
         self.read_dynamic_file(disk);
         self.resolve_variables(disk);
         let mut doors = Doors::take(&mut self.entries);
-        let zoo = self.zookeeper();
+        let mut zoo = self.zookeeper();
+        self.read_pending_reconfig(disk, &mut zoo);
         let mut pairs = self.kafka_pairs();
         if self.is_no_broker {
             doors.keep_kafka_for_nodes(zoo.members.len() <= 1 && zoo.may_be_standalone, &mut pairs);
@@ -400,6 +388,7 @@ impl Loading {
             chroot,
             jaas,
             cluster,
+            member_files: self.member_files,
             new_cluster_id: None,
             doors,
             has_files: self.has_files,
@@ -543,6 +532,7 @@ impl Loading {
             client_port,
             secured: secured.as_ref(),
             is_no_broker: self.is_no_broker,
+            is_reconfigured: self.member_files.is_maintained(zoo),
         };
         let resolved = match said.resolve() {
             Ok(resolved) => resolved,
@@ -576,7 +566,14 @@ impl Loading {
         let (servers, path) = connect.split_at(connect.find('/').unwrap_or(connect.len()));
         let is_inside =
             |server: &str| names_own_door(server, client_port) || names_member(server, zoo, client_port);
-        if !servers.is_empty() && !servers.split(',').map(str::trim).all(is_inside) {
+        let is_outside = !servers.is_empty() && !servers.split(',').map(str::trim).all(is_inside);
+        if is_outside && self.member_files.is_maintained(zoo) {
+            // A reconfig may have removed or moved these servers.
+            let text = format!(
+                "zookeeper.connect={connect} lists servers that are not members; only its path is used"
+            );
+            self.warnings.push(Remark { origin: self.origin_of("zookeeper.connect"), text });
+        } else if is_outside {
             self.refuse(format!(
                 "zookeeper.connect is {connect}, but an external ZooKeeper is not supported; remove the \
                  key, or keep only its chroot path, to store the metadata in this cluster"
@@ -690,7 +687,6 @@ fn quorum_view(zoo: &ZooSettings, cluster: &Cluster, id: Option<i32>) -> Option<
         sync_limit: zoo.sync_limit.unwrap_or(0),
         election_port: member.map_or(quorum_port, |member| member.election_port),
         quorum_port,
-        is_observer: !cluster.voters.iter().any(|voter| Some(voter.id) == id),
         membership: format!("{}version=0", cluster.members),
     })
 }

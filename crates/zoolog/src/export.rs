@@ -2,10 +2,13 @@
 //!
 //! Invariant: the node can be started again afterwards, with all that it had.
 use crate::cli::parse_override;
+use crate::config::NodeConfig;
 use crate::import::print;
+use crate::membership::LocalMembership;
 use crate::{configured, fail, wiring};
 use base::World;
 use clap::{ArgGroup, Args};
+use ensemble::{MemberList, Members};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -44,14 +47,16 @@ pub(crate) struct Export {
 pub(crate) fn run(export: &Export) -> ExitCode {
     let world = crate::machine::world();
     match configured(&world, &export.files, &export.overrides, &[]) {
-        Ok(config) => write(world, &wiring::settings(config), export)
-            .map_or_else(|reason| fail(&reason), |()| ExitCode::SUCCESS),
+        Ok(config) => {
+            write(world, config, export).map_or_else(|reason| fail(&reason), |()| ExitCode::SUCCESS)
+        }
         Err(code) => code,
     }
 }
 
-fn write(world: World, settings: &node::Settings, export: &Export) -> Result<(), String> {
-    let data = node::Export::open(world, settings).map_err(|error| error.to_string())?;
+fn write(world: World, config: NodeConfig, export: &Export) -> Result<(), String> {
+    let (membership, configured) = (LocalMembership::of(&config), config.cluster.members.clone());
+    let data = node::Export::open(world, &wiring::settings(config)).map_err(|error| error.to_string())?;
     if let Some(target) = &export.to_zookeeper {
         print(&data.to_zookeeper(target).map_err(|error| error.to_string())?, "wrote", "skipped");
     }
@@ -63,5 +68,32 @@ fn write(world: World, settings: &node::Settings, export: &Export) -> Result<(),
             "skipped",
         );
     }
+    if let Some(list) = data.members() {
+        export_members(list, &configured, membership, export);
+    }
     Ok(())
+}
+
+/// Apache's servers read the members from configuration files. Updates those, or prints what they must say.
+fn export_members(list: &MemberList, configured: &Members, local: Option<LocalMembership>, export: &Export) {
+    let voters = list.members.voters();
+    let is_standalone = configured.is_empty() && voters.len() == 1;
+    if export.to_kafka.is_some() && !is_standalone {
+        let voters: Vec<String> =
+            list.advertised.iter().map(|(id, address)| format!("{id}@{address}")).collect();
+        println!("voters, for controller.quorum.voters\n  {}", voters.join(","));
+    }
+    if export.to_zookeeper.is_none() || is_standalone {
+        return;
+    }
+    match local.map(|local| local.store(list)) {
+        Some(Ok(file)) => return println!("members\n  in {}, which dynamicConfigFile names", file.display()),
+        Some(Err(error)) => eprintln!("zoolog: cannot write the dynamic configuration: {error}"),
+        None if configured.voters() == voters => return,
+        None => {}
+    }
+    print!(
+        "before you start Apache ZooKeeper, replace the server.N entries of zoo.cfg with these:\n{}",
+        list.members
+    );
 }

@@ -17,6 +17,7 @@ mod import;
 #[cfg(feature = "gssapi")]
 mod kerberos;
 mod machine;
+mod membership;
 mod recover;
 mod signals;
 mod sql;
@@ -145,6 +146,7 @@ async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> 
     if let Some(user) = serve.run_as {
         image::run_as(user, &config).map_err(|reason| fail(&reason))?;
     }
+    config.check_empty_start(&*world.disk).map_err(|reason| fail(&reason))?;
     Ok(config)
 }
 
@@ -165,14 +167,20 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     };
     systemd::starting();
     let begun_ms = world.clock.monotonic_ms();
+    let membership = membership::LocalMembership::of(&config);
     let settings = wiring::settings(config);
     let is_open = sql::is_open(&settings);
+    let starting = async {
+        let mut node = Node::open(world.clone(), Network::Sockets, settings).await?;
+        let membership = membership.map(|membership| membership.start(&node));
+        node.serve().await.map(|()| (node, membership))
+    };
     let node = tokio::select! {
-        node = Node::start(world.clone(), Network::Sockets, settings) => node,
+        node = starting => node,
         request = signals.next() => return not_ready(&request),
     };
-    let node = match node {
-        Ok(node) => node,
+    let (node, _membership) = match node {
+        Ok(started) => started,
         Err(error) => return fail(&error.to_string()),
     };
     tracing::info!(took_ms = world.clock.monotonic_ms() - begun_ms, "the node is serving requests");

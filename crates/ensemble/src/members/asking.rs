@@ -2,6 +2,7 @@
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::level::ClusterLevel;
+use crate::members::Members;
 use crate::members::changing::{ANY_CONFIG, ReconfigError, change};
 use bytes::Bytes;
 use jute::{ErrorCode, ReconfigRequest, Text};
@@ -23,8 +24,26 @@ const DONE: i32 = 0;
 const UNKNOWN: i32 = 1;
 
 impl Ensemble {
-    /// Changes the members of the ensemble, as ZooKeeper's operation reconfig does. Returns once this node's `/zookeeper/config` shows them.
+    /// Changes the members of the ensemble, as ZooKeeper's operation reconfig does. Returns once this node's `/zookeeper/config` shows them, and
+    /// its configuration files too.
     pub async fn reconfigure(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
+        self.commit_reconfig(auth, asked).await?;
+        self.until_membership_applied().await;
+        Ok(())
+    }
+
+    /// Replaces all members on the server's own behalf, if the membership still has this version.
+    pub async fn replace_members(&self, members: &Members, version: i64) -> Result<(), ReconfigError> {
+        // A starting broker has not read the level yet, which is no reason for a warning.
+        if self.cluster_level() < ClusterLevel::TRANSACTIONS {
+            return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
+        }
+        let new_members = Some(members.to_string().as_str().into());
+        let asked = ReconfigRequest { new_members, config_id: version, ..ReconfigRequest::default() };
+        self.commit_reconfig(&[AuthId::superuser()], &asked).await
+    }
+
+    async fn commit_reconfig(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
         if let Err(reason) = self.cluster_level().require(ClusterLevel::TRANSACTIONS, "Reconfigs") {
             tracing::warn!("reconfig rejected. {reason}");
             return Err(ReconfigError::Refused(ErrorCode::Unimplemented));

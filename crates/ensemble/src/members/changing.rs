@@ -30,6 +30,8 @@ pub(crate) struct Changing {
     reconfig: Mutex<()>,
     /// Held by whoever writes the list.
     pub(crate) list: Mutex<()>,
+    /// The version that this node's `MembershipWatch` has applied; `None` without one.
+    pub(crate) applied: tokio::sync::watch::Sender<Option<i64>>,
 }
 
 /// Why a reconfig was not carried out.
@@ -41,6 +43,13 @@ pub enum ReconfigError {
     /// The node doesn't serve, or the leader was lost on the way. `/zookeeper/config` says how far it came.
     #[error("the outcome of the membership change is unknown")]
     Unknown,
+}
+
+impl ReconfigError {
+    /// Whether repeating the request cannot help.
+    pub fn is_permanent(self) -> bool {
+        matches!(self, ReconfigError::Refused(ErrorCode::BadArguments | ErrorCode::ReconfigDisabled))
+    }
 }
 
 fn refuse<T>(error: ErrorCode) -> Result<T, ReconfigError> {

@@ -36,18 +36,18 @@ impl Members {
     }
 
     /// One of them.
-    pub(crate) fn get(&self, id: i32) -> Option<&Member> {
+    pub fn get(&self, id: i32) -> Option<&Member> {
         self.0.get(&id)
     }
 
     /// The numbers of those that vote.
-    pub(crate) fn voters(&self) -> BTreeSet<i32> {
+    pub fn voters(&self) -> BTreeSet<i32> {
         let votes = |(id, member): (i32, &Member)| (member.role == Role::Participant).then_some(id);
         self.iter().filter_map(votes).collect()
     }
 
     /// Reads the znode's text, with its version. The super user may write anything there; what is no line of a member is passed over.
-    pub(crate) fn read(text: &[u8]) -> (Members, i64) {
+    pub fn read(text: &[u8]) -> (Members, i64) {
         let text = String::from_utf8_lossy(text);
         let lines = || text.lines().filter_map(|line| line.split_once('='));
         let member = |(key, value): (&str, &str)| {

@@ -12,20 +12,26 @@
 //! | `votes` | the way from one set of voters to another one |
 //! | `changing` | carries a reconfig out, on the node that leads |
 //! | `asking` | brings one to that node |
+//! | `watch` | the committed membership, for the task that applies it to files and listeners |
+//! | `rejoin` | restores this node's vote after a forced recovery |
 mod asking;
 mod changing;
 mod list;
 mod member;
 mod reconfig;
+mod rejoin;
 mod telling;
 mod votes;
+mod watch;
 
 pub(crate) use asking::serve;
 pub(crate) use changing::Changing;
 pub use changing::ReconfigError;
 pub use list::Members;
 pub use member::{Member, Role};
-pub(crate) use telling::{compare, tell};
+pub(crate) use rejoin::rejoin_after_recovery;
+pub(crate) use telling::tell;
+pub use watch::{MemberList, MembershipWatch};
 
 /// What a server is told about the members of its ensemble.
 #[derive(Clone, Debug)]

@@ -1,8 +1,9 @@
 //! Keeps `/zookeeper/config` true: whoever leads writes it anew when it isn't.
 use crate::core::Core;
-use crate::members::Members;
+use crate::members::{Members, Membership};
+use quorum::VoterSet;
 use std::sync::Arc;
-use tree::{CONFIG_VERSION, Request};
+use tree::{CONFIG_VERSION, Request, Tree};
 
 /// The list, as it is and as the znode has it.
 pub(crate) struct List {
@@ -10,7 +11,7 @@ pub(crate) struct List {
     /// The version of the znode's text.
     pub(crate) version: i64,
     /// Whether the znode has to be written.
-    is_due: bool,
+    pub(crate) is_due: bool,
 }
 
 impl List {
@@ -19,7 +20,12 @@ impl List {
         let membership = core.config.membership.as_ref()?;
         let reading = core.state.read();
         let (_, voters) = reading.voters.as_ref()?;
-        let znode = reading.tree.get(tree::CONFIG);
+        Some(List::new(membership, &reading.tree, voters))
+    }
+
+    /// The list for a tree and its voters.
+    pub(crate) fn new(membership: &Membership, tree: &Tree, voters: &VoterSet) -> List {
+        let znode = tree.get(tree::CONFIG);
         let (shown, version) = znode.and_then(|node| node.data()).map(Members::read).unwrap_or_default();
         let named = &membership.named;
         let actual = match membership.by_reconfig && !shown.is_empty() {
@@ -30,24 +36,7 @@ impl List {
         let is_alone = voters.len() == 1 && named.is_empty() && shown.is_empty();
         let is_told = znode.is_some_and(|node| node.stat().version == CONFIG_VERSION);
         let is_due = !is_alone && (!is_told || actual.to_string() != shown.to_string());
-        Some(List { actual, version, is_due })
-    }
-}
-
-/// Says that the lines of this node's files are outdated, if they are: who loses his disk finds the others only by them.
-pub(crate) fn compare(core: &Core) {
-    let Some(membership) = core.config.membership.as_ref().filter(|membership| membership.by_reconfig) else {
-        return;
-    };
-    let Some(List { actual, .. }) = List::of(core) else { return };
-    let (named, voters) = (membership.named.voters(), actual.voters());
-    if !named.is_empty() && named != voters {
-        tracing::warn!(
-            ?named,
-            ?voters,
-            "the server.N entries differ from the voters set by reconfig. They are used only to find \
-             the ensemble after a disk loss; update them to match /zookeeper/config"
-        );
+        List { actual, version, is_due }
     }
 }
 

@@ -316,9 +316,10 @@ impl Replica {
             return Ok(());
         }
         let own = self.cluster_id().unwrap_or_default();
-        tracing::warn!(?peer, cluster = own, "a peer has a different cluster ID");
         let links = &mut consensus.links;
-        links.strangers.insert(peer);
+        if links.strangers.insert(peer) {
+            tracing::warn!(?peer, cluster = own, "a peer has a different cluster ID");
+        }
         let voters = consensus.quorum.voters();
         let needed = if voters.is_empty() { 1 } else { voters.majority() };
         if links.settled || links.strangers.len() < needed {

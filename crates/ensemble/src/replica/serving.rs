@@ -62,9 +62,12 @@ impl Replica {
         };
         let error = message::ErrorCode::NotLeaderOrFollower;
         let answer = match asked {
-            message::Request::Vote(_) => {
-                message::Response::Vote(message::VoteResponse { error, leader, vote_granted: false })
-            }
+            message::Request::Vote(_) => message::Response::Vote(message::VoteResponse {
+                error,
+                leader,
+                vote_granted: false,
+                allows_majority_bootstrap: false,
+            }),
             _ => message::Response::Fetch(message::FetchResponse {
                 error,
                 leader,

@@ -390,7 +390,7 @@ pub(crate) fn response(
                     leader_id: leader_id(vote.leader),
                     leader_epoch: vote.leader.epoch,
                     vote_granted: vote.vote_granted,
-                    allows_majority_bootstrap: false,
+                    allows_majority_bootstrap: vote.allows_majority_bootstrap,
                 }],
             }],
             ..Default::default()
@@ -584,6 +584,7 @@ pub(crate) fn parse_response(response: Response) -> Result<Answer, ErrorCode> {
                 error: core::ErrorCode::from_code(it.error_code.0),
                 leader: current_leader(it.leader_id, it.leader_epoch),
                 vote_granted: it.vote_granted,
+                allows_majority_bootstrap: it.allows_majority_bootstrap,
             });
             let endpoints = message.node_endpoints.into_iter();
             let endpoints = endpoints
@@ -757,6 +758,7 @@ mod tests {
             error: core::ErrorCode::None,
             leader: current_leader(3, 9),
             vote_granted: false,
+            allows_majority_bootstrap: false,
         };
         let voters = VoterSet::new([leader]);
         let sent = response(VOTE_VERSION, core::Response::Vote(refusal), Records::EMPTY, &voters, |_| 0);

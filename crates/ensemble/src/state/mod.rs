@@ -116,8 +116,8 @@ pub(crate) struct State {
     sessions: Mutex<Sessions>,
     /// The offset up to which the tree has come, for those who wait for it.
     applied: watch::Sender<i64>,
-    /// Changes with the voters of the tree.
-    voters: watch::Sender<()>,
+    /// Changes with the voters and with `/zookeeper/config`.
+    membership: watch::Sender<()>,
     applied_count: AtomicU64,
     left_behind: OnceLock<LeftBehind>,
 }
@@ -160,7 +160,7 @@ impl State {
             watches: Mutex::new(Watches::default()),
             sessions: Mutex::new(sessions),
             applied: watch::Sender::new(applied_end),
-            voters: watch::Sender::new(()),
+            membership: watch::Sender::new(()),
             applied_count: AtomicU64::new(0),
             left_behind: OnceLock::new(),
         }
@@ -211,9 +211,9 @@ impl State {
         self.applied.subscribe()
     }
 
-    /// Changes whenever the tree has come behind another voter set.
-    pub(crate) fn subscribe_voters(&self) -> watch::Receiver<()> {
-        self.voters.subscribe()
+    /// Changes whenever a voter set or a new `/zookeeper/config` has been applied.
+    pub(crate) fn subscribe_membership(&self) -> watch::Receiver<()> {
+        self.membership.subscribe()
     }
 
     /// Has everyone who waits for the tree look up, because the node stops.
@@ -275,6 +275,7 @@ impl State {
         self.sessions.lock().reset(timeouts(&shared.tree), self.clock.monotonic_ms());
         drop(shared);
         self.applied.send_replace(restored.end.offset);
+        self.membership.send_replace(());
         Ok(replaced)
     }
 }

@@ -51,6 +51,9 @@ impl<'a> Writing<'a> {
         self.state.applied_count.fetch_add(1, Ordering::Relaxed);
         self.fire();
         self.begin_sessions(txn);
+        if let Some(Change::SetData { version: tree::CONFIG_VERSION, .. }) = txn.changes.first() {
+            self.state.membership.send_replace(());
+        }
         Ok(())
     }
 
@@ -80,7 +83,7 @@ impl<'a> Writing<'a> {
         self.shared.applied_end = end;
         if voters.is_some() {
             self.shared.voters = voters;
-            self.state.voters.send_replace(());
+            self.state.membership.send_replace(());
         }
     }
 

@@ -7,18 +7,10 @@ use std::time::Duration;
 /// The pause before the znode is written again, because that failed.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Compares the node's files with the znode, once it serves.
-pub(crate) async fn compare(core: Arc<Core>) {
-    let mut serving = core.order.service().subscribe();
-    if serving.wait_for(|serving| *serving).await.is_ok() {
-        members::compare(&core);
-    }
-}
-
 /// Looks after the znode until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut leading = core.order.subscribe_leading();
-    let mut voters = core.state.subscribe_voters();
+    let mut voters = core.state.subscribe_membership();
     while !core.stopped() {
         voters.borrow_and_update();
         let epoch = *leading.borrow_and_update();

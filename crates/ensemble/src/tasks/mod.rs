@@ -55,12 +55,13 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         tokio::spawn(settling::note_flushed(core.clone())),
         tokio::spawn(settling::settle(core.clone())),
         tokio::spawn(members::run(core.clone())),
-        tokio::spawn(members::compare(core.clone())),
     ];
     if !core.replica.is_alone() {
         tasks.push(tokio::spawn(forwarder::run(core.clone())));
         tasks.push(tokio::spawn(lease::run(core.clone())));
         tasks.push(tokio::spawn(probes::run(core.clone())));
+        let last_epoch = quorum::LogView::end(&core.log).epoch;
+        tasks.push(tokio::spawn(crate::members::rejoin_after_recovery(core.clone(), last_epoch)));
     }
     Ok((workers, tasks))
 }

@@ -108,7 +108,12 @@ fn grant_withheld(shell: &mut Shell<'_, Turn<'_>>) -> Result<(), Stop> {
             break;
         }
         let leader = CurrentLeader { id: None, epoch: shell.node.quorum.epoch() };
-        let answer = VoteResponse { error: ErrorCode::None, leader, vote_granted: true };
+        let answer = VoteResponse {
+            error: ErrorCode::None,
+            leader,
+            vote_granted: true,
+            allows_majority_bootstrap: false,
+        };
         shell.step_and_go_on(Event::Response { from, correlation, response: Response::Vote(answer) })?;
     }
     Ok(())

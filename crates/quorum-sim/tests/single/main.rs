@@ -1,5 +1,6 @@
 //! The core from outside, one promise at a time: in small clusters, or alone and driven by hand.
 
+mod bootstrap;
 mod failover;
 mod follower;
 mod namesakes;

@@ -165,7 +165,12 @@ impl Newcomer {
                 let leader = CurrentLeader { id: Some(1), epoch };
                 let error = ErrorCode::DuplicateVoter;
                 let response = match request {
-                    Request::Vote(_) => Response::Vote(VoteResponse { error, leader, vote_granted: false }),
+                    Request::Vote(_) => Response::Vote(VoteResponse {
+                        error,
+                        leader,
+                        vote_granted: false,
+                        allows_majority_bootstrap: false,
+                    }),
                     _ => Response::Fetch(FetchResponse {
                         error,
                         leader,

@@ -115,7 +115,12 @@ fn response(random: &mut Random, log: &VirtualLog, epoch: i32) -> Response {
     };
     let at = position(random, log);
     match random.below(8) {
-        0 | 1 => Response::Vote(VoteResponse { error, leader, vote_granted: random.one_in(2) }),
+        0 | 1 => Response::Vote(VoteResponse {
+            error,
+            leader,
+            vote_granted: random.one_in(2),
+            allows_majority_bootstrap: random.one_in(2),
+        }),
         2 => Response::BeginQuorumEpoch(QuorumEpochResponse { error, leader }),
         3 => Response::EndQuorumEpoch(QuorumEpochResponse { error, leader }),
         4 | 5 => Response::Fetch(FetchResponse {

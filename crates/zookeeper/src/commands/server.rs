@@ -80,7 +80,7 @@ pub(super) fn configuration(door: &Door) -> Fields {
             ("sync_limit", quorum.sync_limit.into()),
             ("election_port", quorum.election_port.into()),
             ("quorum_port", quorum.quorum_port.into()),
-            ("peer_type", u8::from(quorum.is_observer).into()),
+            ("peer_type", u8::from(door.is_observer()).into()),
         ]));
     }
     fields

@@ -35,7 +35,7 @@ pub(crate) async fn configuration(door: &Arc<Door>) -> String {
     if let Some(quorum) = &config.quorum {
         put!(text, "initLimit={}\nsyncLimit={}\n", quorum.init_limit, quorum.sync_limit);
         put!(text, "electionAlg={ELECTION_ALGORITHM}\nelectionPort={}\n", quorum.election_port);
-        put!(text, "quorumPort={}\npeerType={}\n", quorum.quorum_port, u8::from(quorum.is_observer));
+        put!(text, "quorumPort={}\npeerType={}\n", quorum.quorum_port, u8::from(door.is_observer()));
         let shown = door.ensemble.read(|view| view.tree().get(tree::CONFIG)?.data().map(<[u8]>::to_vec));
         let shown = shown.filter(|shown| !shown.is_empty());
         let membership = shown.map(|shown| String::from_utf8_lossy(&shown).into_owned());

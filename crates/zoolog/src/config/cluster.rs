@@ -70,6 +70,8 @@ pub(super) struct Said<'a> {
     pub(super) secured: Option<&'a Secured>,
     /// Whether the node does without partitions, as its roles say.
     pub(super) is_no_broker: bool,
+    /// Whether the entries are the result of reconfigs, so that other keys may be outdated.
+    pub(super) is_reconfigured: bool,
 }
 
 /// What follows from it.
@@ -93,7 +95,9 @@ impl Said<'_> {
     pub(super) fn resolve(&self) -> Result<Resolved, Vec<String>> {
         let mut errors = Vec::new();
         let named = self.named(&mut errors);
-        self.check_addresses(&named, &mut errors);
+        if !self.is_reconfigured {
+            self.check_addresses(&named, &mut errors);
+        }
         self.check_number(&named, &mut errors);
         if !errors.is_empty() {
             return Err(errors);
@@ -176,7 +180,7 @@ impl Said<'_> {
                 .map(|(id, node)| (*id, node.address.clone()))
                 .collect()
         };
-        if !voters.is_empty() && voting(&voters) != voting(&members) {
+        if !self.is_reconfigured && !voters.is_empty() && voting(&voters) != voting(&members) {
             errors.push(format!(
                 "controller.quorum.voters and {} list different voters; make them match, or remove one of the two",
                 self.all_members()
@@ -214,7 +218,11 @@ impl Said<'_> {
         let own = named.get(&id);
         let roles = self.broker.file_value("process.roles").unwrap_or_default();
         let has_role = |role: &str| roles.split(',').any(|given| given.trim() == role);
-        if own.is_some_and(|own| own.votes) && !roles.is_empty() && !has_role("controller") {
+        if !self.is_reconfigured
+            && own.is_some_and(|own| own.votes)
+            && !roles.is_empty()
+            && !has_role("controller")
+        {
             errors.push(format!(
                 "node {id} is a voter, but process.roles is {roles}; add controller to it, or remove the node from the voters"
             ));

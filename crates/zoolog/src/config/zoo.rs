@@ -55,6 +55,10 @@ pub(crate) struct ZooSettings {
     pub(crate) may_be_standalone: bool,
     /// `reconfigEnabled`
     pub(crate) by_reconfig: bool,
+    /// `bootstrapWithMajority`
+    pub(crate) bootstraps_with_majority: bool,
+    /// `electionPortBindRetry`
+    pub(crate) bind_attempts: u32,
     /// `peerType=observer`
     pub(crate) is_observer: bool,
     /// `quorumListenOnAllIPs`
@@ -195,6 +199,8 @@ impl Reading {
             members: self.members,
             may_be_standalone: said.standalone,
             by_reconfig: said.by_reconfig,
+            bootstraps_with_majority: said.bootstraps_with_majority,
+            bind_attempts: said.peer_bind_attempts.unsigned_abs(),
             is_observer: said.peer_type.eq_ignore_ascii_case("observer"),
             listens_on_all: said.listens_on_all,
             init_limit: said.init_limit.map(i32::unsigned_abs),
@@ -253,7 +259,7 @@ fn port(number: i32) -> u16 {
 }
 
 /// The number of a key `server.N`.
-fn member_number(key: &str) -> Option<i64> {
+pub(super) fn member_number(key: &str) -> Option<i64> {
     key.strip_prefix("zookeeper.").unwrap_or(key).strip_prefix("server.")?.parse().ok()
 }
 
