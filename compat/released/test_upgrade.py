@@ -19,6 +19,9 @@ from harness.cluster import Cluster
 from harness.command import Zoolog, environment
 from harness.paths import server_binary
 from harness.waiting import wait_until
+from members import dynamic
+from members.ensemble import Ensemble
+from members.test_reconfig import grow
 from released import contents, load
 from released.load import SECONDS
 
@@ -237,3 +240,18 @@ def test_an_upgraded_node_with_a_new_disk_gets_its_vote_from_an_old_leader(commi
         with contextlib.closing(load.Load()) as clients:
             clients.add([load.ZnodeWriter(cluster.address(replaced, "zk"))])
             clients.verify()
+
+
+def test_an_ensemble_that_grew_by_reconfig_gets_its_dynamic_files_and_can_roll_back(tmp_path):
+    old = release("eda726c")
+    with contextlib.closing(Ensemble(tmp_path)) as ensemble:
+        servers = [ensemble[ensemble.add(binary=old)] for _ in range(3)]
+        entries = grow(servers)
+        for binary in (None, old):
+            for server in servers:
+                server.binary = binary
+                server.restart()
+                dynamic.wait_voting(*servers)
+                assert dynamic.stored(server) == entries
+        with dynamic.client(servers[0]) as session:
+            assert session.exists("/kept")

@@ -3,7 +3,7 @@
 //! IDs and roles always come from the membership. Addresses do too, except where the server could not restart with them: `/zookeeper/config`
 //! keeps the old addresses when an operator moves a server by editing files, or restores a backup on other hosts.
 //!
-//! Invariant: a reconfig neither opens a client port on a server that has none nor widens `clientPortAddress` to all interfaces.
+//! Invariant: a reconfig neither opens a client port on a server that has none nor widens an address that only `clientPortAddress` sets.
 use ensemble::{Member, MemberList, Members, Role};
 use net::is_unspecified;
 use std::collections::BTreeSet;
