@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The folder of the znode log within a data folder.
-const ZNODES_FOLDER: &str = "__znodes-0";
+pub(crate) const ZNODES_FOLDER: &str = "__znodes-0";
 
 /// Why the data folders cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -7,6 +7,7 @@
 mod bind_retry;
 mod broker_runtime;
 mod calling;
+mod disk_space;
 mod folders;
 mod hung_io;
 mod levels;

@@ -15,7 +15,7 @@ use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
 use crate::ports::{Places, Ports, fill_in};
 use crate::settings::{Network, Settings};
-use crate::{moving, parting, place, strangers, waiting};
+use crate::{disk_space, moving, parting, place, strangers, waiting};
 use admin::{RunningAdmin, Sources};
 use base::World;
 use broker::{Broker, BrokerOptions};
@@ -121,6 +121,7 @@ pub struct Node {
     new_cluster_id: Option<String>,
     /// Locked for as long as the node lives.
     folders: DataFolders,
+    _space_monitor: tokio::task::JoinSet<()>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<Ways>,
     ensemble: RunningEnsemble,
@@ -166,13 +167,17 @@ impl Node {
             kerberos: settings.kerberos,
         })?;
         moving::move_in(&world, &network, &settings).await?;
+        disk_space::unify_paths(&mut settings);
+        let reserves = disk_space::reserves(&world, &settings);
         let (broker_runtime, fence) = (BrokerRuntime::start(settings.is_broker)?, Arc::<Fence>::default());
         let watchdog = broker_runtime.separate().map(|_| {
             // No other broker can take over from a single node.
             let fence = Some(fence.clone()).filter(|_| !settings.is_alone());
             Watchdog::start(&mut world, settings.broker.zookeeper.session_timeout_ms, fence)
         });
+        disk_space::install(&mut world, reserves);
         let folders = DataFolders::open(&world, &settings)?;
+        let space_monitor = disk_space::monitor(&world);
         let node_id = settings.ensemble.node_id;
         let login = match kafka::node_login(&settings.broker, settings.jaas.as_ref()) {
             // It asks nobody.
@@ -241,6 +246,7 @@ impl Node {
             settings,
             new_cluster_id,
             folders,
+            _space_monitor: space_monitor,
             listeners,
             ways,
             ensemble,

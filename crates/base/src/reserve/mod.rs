@@ -7,6 +7,7 @@
 //! measurement left for their priority. So no writer is fast enough to overrun the reserve. The counters are shared by all directories,
 //! because several may be on one file system.
 mod ballast;
+mod disk;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
+
+pub use disk::ReservedDisk;
 
 /// The name of the ballast file in each directory.
 pub const BALLAST_FILE: &str = ".zoolog_ballast";
