@@ -27,6 +27,8 @@ pub struct EnsembleConfig {
     pub upgrades_local_sessions: bool,
     /// `zookeeper.snapCount`: transactions between two snapshots.
     pub snapshot_every: u64,
+    /// `snapSizeLimitInKb`: bytes of log after which a snapshot is due, however few transactions they are.
+    pub snapshot_every_bytes: u64,
     /// `autopurge.snapRetainCount`: how many snapshots are kept, at least one.
     pub snapshots_kept: usize,
     /// `znode.container.checkIntervalMs`: how often containers and TTL nodes are looked at.
@@ -139,6 +141,7 @@ impl EnsembleConfig {
             local_sessions: false,
             upgrades_local_sessions: false,
             snapshot_every: 100_000,
+            snapshot_every_bytes: 4 << 30,
             snapshots_kept: 3,
             container_check_ms: 60_000,
             containers_per_minute: 10_000,

@@ -108,6 +108,11 @@ impl NodeConfig {
         config.local_sessions = self.zoo.local_sessions;
         config.upgrades_local_sessions = self.zoo.local_sessions && self.zoo.upgrades_local_sessions;
         config.snapshot_every = self.zoo.snapshot_every;
+        config.snapshot_every_bytes = self.zoo.snapshot_every_bytes;
+        if self.broker.file_value("metadata.log.max.record.bytes.between.snapshots").is_some() {
+            let bytes = self.broker.quorum.snapshot_max_new_record_bytes.unsigned_abs();
+            config.snapshot_every_bytes = config.snapshot_every_bytes.min(bytes);
+        }
         config.snapshots_kept = self.zoo.snapshots_kept;
         config.container_check_ms = self.zoo.container_check_ms;
         config.containers_per_minute = self.zoo.containers_per_minute;

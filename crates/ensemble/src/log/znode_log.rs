@@ -232,6 +232,11 @@ impl ZnodeLog {
         self.appended.load(Ordering::Relaxed)
     }
 
+    /// Starts a new segment, so that a snapshot can free the current one.
+    pub(crate) fn roll(&self) -> Result<(), LogError> {
+        self.log.roll()
+    }
+
     /// Makes durable what is appended.
     pub(crate) fn flush(&self) -> Result<(), LogError> {
         self.log.flush().map(|_| ())
@@ -542,6 +547,8 @@ fn log_config(segment_bytes: u32) -> LogConfig {
         max_message_bytes: u64::from(i32::MAX as u32),
         page_cache_bytes: PAGE_CACHE_BYTES,
         zero_fill_bytes: ZERO_FILL_BYTES,
+        // Readers keep their files open, and a delay would hold the space until the next snapshot.
+        file_delete_delay_ms: 0,
         ..LogConfig::default()
     }
 }

@@ -13,13 +13,16 @@ const SNAPSHOT_FAR: (u64, u64) = (1_000, 1 << 20);
 const SNAPSHOT_PAUSE_MS: u64 = 50;
 /// After a snapshot that failed the next one is tried no sooner.
 const RETRY_MS: u64 = 60_000;
+/// A snapshot is also due when the log has grown by this fraction of the space that is left, but by at least so many bytes.
+const FREE_SPACE_SHARE: (u64, u64) = (16, 64 << 10);
 
-/// Writes a snapshot whenever `snapCount` transactions were applied and the log has grown by as much as the last snapshot holds, so
-/// that a large tree doesn't cost more to write down again and again than its log does; removes what the snapshot makes needless. Nodes that
-/// don't serve, or are far behind, write none.
+/// Writes a snapshot after `snapCount` transactions or `snapSizeLimitInKb` of log, and sooner on a nearly full disk; then removes what it
+/// makes obsolete. The log must also have grown by the size of the last snapshot, so that a large tree costs no more to write than
+/// its log does. Nodes that don't serve, or are far behind, write none.
 pub(super) async fn run(core: Arc<Core>) {
     let (mut applied, mut serving) = (core.state.subscribe(), core.order.service().subscribe());
     let mut last = (0, 0);
+    let reserve = core.world.disk.reserve(core.log.dir());
     loop {
         // In this order: a stop speaks up by what is applied, and one that falls between the two would never be heard.
         applied.borrow_and_update();
@@ -28,14 +31,27 @@ pub(super) async fn run(core: Arc<Core>) {
         }
         let now = (core.state.applied_count(), core.log.appended_bytes());
         let size = core.log.newest_snapshot_file().map_or(0, |snapshot| snapshot.size);
-        let missing_txns = core.config.snapshot_every.saturating_sub(now.0 - last.0);
-        let missing_bytes = size.saturating_sub(now.1.saturating_sub(last.1));
+        let status = reserve.as_ref().and_then(|reserve| reserve.status());
+        let free =
+            status.map_or(u64::MAX, |status| status.space.usable.saturating_add(status.ballast_bytes / 2));
+        let bytes_max =
+            core.config.snapshot_every_bytes.min((free / FREE_SPACE_SHARE.0).max(FREE_SPACE_SHARE.1));
+        let grown = now.1.saturating_sub(last.1);
+        let is_large = grown >= bytes_max;
+        let missing_txns =
+            if is_large { 0 } else { core.config.snapshot_every.saturating_sub(now.0 - last.0) };
+        let missing_bytes = size.saturating_sub(grown);
         // A node that catches up has better things to do, and would write one after another.
         let is_due = *serving.borrow_and_update()
             && !core.replica.is_far_behind()
             && (missing_txns, missing_bytes) == (0, 0);
         let written = if is_due {
-            core.write_alone(|| core.timed(&core.measures().snapshot_ms, || write_snapshot(&core)))
+            core.write_alone(|| {
+                if is_large {
+                    core.log.roll().map_err(|error| error.to_string())?;
+                }
+                core.timed(&core.measures().snapshot_ms, || write_snapshot(&core))
+            })
         } else {
             Ok(())
         };
@@ -61,7 +77,8 @@ pub(super) async fn run(core: Arc<Core>) {
             return;
         }
         // Waking up for every group that is applied would cost each of them two switches of threads.
-        if missing_txns >= SNAPSHOT_FAR.0 || missing_bytes >= SNAPSHOT_FAR.1 {
+        let is_far = missing_txns >= SNAPSHOT_FAR.0 && bytes_max.saturating_sub(grown) >= SNAPSHOT_FAR.1;
+        if is_far || missing_bytes >= SNAPSHOT_FAR.1 {
             tokio::time::sleep(Duration::from_millis(SNAPSHOT_PAUSE_MS)).await;
         }
     }

@@ -39,6 +39,8 @@ pub(crate) struct ZooSettings {
     pub(crate) upgrades_local_sessions: bool,
     /// `snapCount`
     pub(crate) snapshot_every: u64,
+    /// `snapSizeLimitInKb`, in bytes.
+    pub(crate) snapshot_every_bytes: u64,
     /// `autopurge.snapRetainCount`
     pub(crate) snapshots_kept: usize,
     /// `znode.container.checkIntervalMs`
@@ -181,6 +183,10 @@ impl Reading {
             local_sessions: said.local_sessions,
             upgrades_local_sessions: said.upgrades_local_sessions,
             snapshot_every: u64::from(said.snapshot_every.unsigned_abs()),
+            snapshot_every_bytes: match said.snapshot_size_limit_kb {
+                ..=0 => u64::MAX,
+                kilobytes => kilobytes.unsigned_abs().saturating_mul(1024),
+            },
             snapshots_kept: said.snapshots_kept.unsigned_abs() as usize,
             container_check_ms: u64::from(said.container_check_ms.unsigned_abs()),
             containers_per_minute: said.containers_per_minute.unsigned_abs() as usize,
