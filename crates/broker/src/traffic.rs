@@ -125,4 +125,6 @@ pub struct PartitionNumbers {
     pub high_watermark: i64,
     /// What went through it.
     pub traffic: TrafficNumbers,
+    /// Corruption and truncations of its log.
+    pub integrity: log::IntegrityMetrics,
 }

@@ -4,7 +4,7 @@ use crate::members::look_at_members;
 use crate::output::{Output, note};
 use crate::progress::Progress;
 use crate::target::{Context, SECONDS_MAX};
-use client::kafka::{Kafka, Partition};
+use client::kafka::{Cluster, Kafka, Partition};
 use client::zookeeper::four_letters;
 use client::{Access, ZooKeeperLogin};
 use net::Address;
@@ -109,7 +109,32 @@ async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), cli
         }
     }
     problems.extend(look_at_members(kafka, &cluster, facts).await);
+    look_at_disks(kafka, &cluster, findings).await;
     Ok(())
+}
+
+/// Adds the field `disks`, and a problem for each full one.
+async fn look_at_disks(kafka: &Kafka, cluster: &Cluster, findings: &mut Findings) {
+    let mut rows = Vec::new();
+    for broker in &cluster.brokers {
+        // A broker that is down shows as a missing voter or replica.
+        for dir in kafka.data_directories(&broker.address).await.unwrap_or_default() {
+            let (node, path) = (broker.id, &*dir.path);
+            if dir.is_full {
+                findings.problems.push(format!(
+                    "the disk of node {node} is full ({path}); delete topics or records, lower retention, or enlarge the disk"
+));
+            }
+            rows.push(json!({
+                "node": node,
+                "directory": path,
+                "size_bytes": dir.total_bytes,
+                "free_bytes": dir.usable_bytes,
+                "full": dir.is_full,
+            }));
+        }
+    }
+    findings.facts["disks"] = rows.into();
 }
 
 /// The problem that a leader's `mntr` shows if voters are missing. Without `mntr` in `4lw.commands.whitelist` it shows nothing.

@@ -3,10 +3,16 @@
 //! A reader of committed data gets aborted records like all others, and with them the list by which it leaves them out. So, unlike the
 //! other indexes, this one must be complete. Invariants: an entry is there before its marker can be read, and is flushed with it; entries
 //! are in the order of their markers; a segment without an abort has no file.
+//!
+//! The format has no checksum, and a missing file looks like a segment without aborts. So entries are used only if they match a checksum kept in
+//! memory. Those of an earlier process get one when `rebuild` has derived them from the segment's batches.
+mod rebuild;
+
 use crate::error::LogError;
 use crate::index::{Index, IndexEntry};
 use crate::partition_log::Log;
-use base::Disk;
+use base::{Disk, Mutex};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -54,18 +60,57 @@ impl IndexEntry for Aborted {
     }
 }
 
+/// The first offset of each producer's open transaction.
+type OpenTransactions = BTreeMap<i64, i64>;
+
+/// What is known about the content of an index.
+#[derive(Clone)]
+struct Verified {
+    /// The checksum covers the entries whose marker is at or after this offset.
+    from: i64,
+    /// None if the index is known to be wrong.
+    checksum: Option<u32>,
+    /// The entries, while readers use them.
+    cached: Option<Arc<Vec<Aborted>>>,
+    /// The transactions that are open at the end of a closed segment, if a rebuild has found them.
+    open_at_end: Option<OpenTransactions>,
+}
+
+impl Verified {
+    fn new(from: i64, entries: &[Aborted]) -> Verified {
+        Verified { from, checksum: Some(checksum(entries, from)), cached: None, open_at_end: None }
+    }
+}
+
+/// The sum of the CRCs of the entries whose marker is at or after `from`.
+fn checksum(entries: &[Aborted], from: i64) -> u32 {
+    let mut bytes = Vec::new();
+    entries.iter().filter(|entry| entry.last_offset >= from).fold(0, |sum, entry| {
+        bytes.clear();
+        entry.encode(&mut bytes);
+        sum.wrapping_add(crc_fast::crc32_iscsi(&bytes))
+    })
+}
+
 /// The `.txnindex` of one segment.
 pub(crate) struct AbortedIndex {
     index: Index<Aborted>,
     exists: AtomicBool,
     /// Whether the file may lack something that the medium should have.
     is_unsynced: AtomicBool,
+    /// Held while the entries change or are loaded.
+    verified: Mutex<Verified>,
 }
 
 impl AbortedIndex {
     pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> AbortedIndex {
         let exists = disk.exists(&path);
-        AbortedIndex { index: Index::new(disk, path), exists: exists.into(), is_unsynced: exists.into() }
+        AbortedIndex {
+            index: Index::new(disk, path),
+            exists: exists.into(),
+            is_unsynced: exists.into(),
+            verified: Mutex::new(Verified::new(i64::MAX, &[])),
+        }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -90,8 +135,14 @@ impl AbortedIndex {
     }
 
     pub(crate) fn append(&self, aborted: Aborted) -> Result<(), LogError> {
+        let mut verified = self.verified.lock();
         self.exists.store(true, Ordering::Release);
         self.with("writing", |index| index.append(aborted))?;
+        verified.checksum =
+            verified.checksum.map(|sum| sum.wrapping_add(checksum(&[aborted], verified.from)));
+        if let Some(cached) = &mut verified.cached {
+            Arc::make_mut(cached).push(aborted);
+        }
         self.is_unsynced.store(true, Ordering::Release);
         Ok(())
     }
@@ -100,13 +151,51 @@ impl AbortedIndex {
         self.with("reading", Index::last)
     }
 
-    /// Visits the entries whose marker is at or behind `offset`.
-    pub(crate) fn visit_from(
-        &self,
-        offset: i64,
-        visit: impl FnMut(Aborted) -> ControlFlow<()>,
-    ) -> Result<(), LogError> {
-        self.with("reading", |index| index.visit_from(offset, visit))
+    /// Declares that the segment has no marker at or after `offset` yet, so that this process writes all those entries.
+    pub(crate) fn trust_from(&self, offset: i64) {
+        let mut verified = self.verified.lock();
+        verified.from = verified.from.min(offset);
+    }
+
+    /// Takes over the checksum of the index whose file was renamed to this one's.
+    pub(crate) fn trust_like(&self, other: &AbortedIndex) {
+        let verified = other.verified.lock().clone();
+        *self.verified.lock() = verified;
+    }
+
+    /// Frees the cached entries.
+    pub(crate) fn drop_cache(&self) {
+        self.verified.lock().cached = None;
+    }
+
+    fn read_all(&self) -> Result<Vec<Aborted>, LogError> {
+        let mut entries = Vec::new();
+        let push = |entry| {
+            entries.push(entry);
+            ControlFlow::Continue(())
+        };
+        self.with("reading", |index| index.visit_from(i64::MIN, push))?;
+        Ok(entries)
+    }
+
+    /// All entries, if those whose marker is at or after `from` are known to be right.
+    fn entries(&self, from: i64) -> Result<Option<Arc<Vec<Aborted>>>, LogError> {
+        let mut verified = self.verified.lock();
+        if from < verified.from {
+            return Ok(None);
+        }
+        if verified.cached.is_none() {
+            let entries = self.read_all()?;
+            let is_intact = verified.checksum == Some(checksum(&entries, verified.from));
+            verified.cached = is_intact.then(|| Arc::new(entries));
+        }
+        Ok(verified.cached.clone())
+    }
+
+    /// Whether every transaction that began below `offset` is known to have ended within this segment or before.
+    fn ends_all_below(&self, offset: i64) -> bool {
+        let verified = self.verified.lock();
+        verified.open_at_end.as_ref().is_some_and(|open| open.values().all(|first| *first >= offset))
     }
 
     /// Whether it holds whole entries, the last of which is that of a marker within these offsets.
@@ -119,21 +208,29 @@ impl AbortedIndex {
 
     /// Removes the entries whose marker is at or behind `offset`.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
+        let entries = self.entries(i64::MAX)?;
+        let mut verified = self.verified.lock();
+        let from = verified.from.min(offset);
+        let checksum = entries.map(|all| checksum(&all, from).wrapping_sub(checksum(&all, offset)));
+        *verified = Verified { from, checksum, cached: None, open_at_end: None };
         self.with("truncating", |index| index.truncate_while(|entry| entry.last_offset >= offset))?;
         self.is_unsynced.store(true, Ordering::Release);
         Ok(())
     }
 
-    /// Puts these entries in the place of all, durably and at once. Only while the log is being opened.
+    /// Puts these entries in the place of all, durably and at once. Nothing may append or flush meanwhile.
     pub(crate) fn replace(&self, disk: &dyn Disk, entries: &[Aborted]) -> Result<(), LogError> {
-        if entries.is_empty() && !self.exists() {
-            return Ok(());
+        let mut verified = self.verified.lock();
+        if !entries.is_empty() || self.exists() {
+            self.write()?;
+            let mut content = Vec::with_capacity(entries.len() * Aborted::SIZE);
+            entries.iter().for_each(|entry| entry.encode(&mut content));
+            self.exists.store(true, Ordering::Release);
+            let written = self.with("writing", |index| disk.write_file_atomic(index.path(), &content));
+            self.release().and(written)?;
         }
-        self.release()?;
-        let mut content = Vec::with_capacity(entries.len() * Aborted::SIZE);
-        entries.iter().for_each(|entry| entry.encode(&mut content));
-        self.exists.store(true, Ordering::Release);
-        self.with("writing", |index| disk.write_file_atomic(index.path(), &content))
+        *verified = Verified::new(i64::MIN, entries);
+        Ok(())
     }
 
     /// Writes what waits in memory.
@@ -164,7 +261,10 @@ impl Log {
     /// # Errors
     /// `from` has been deleted meanwhile, and perhaps what tells of its transactions.
     pub fn aborted_between(&self, from: i64, until: i64) -> Result<Vec<Aborted>, LogError> {
-        let found = self.collect_aborted(from, until)?;
+        // Without a transactional batch among the records, the list has no effect and is not worth a rebuild.
+        let verifies = from < self.integrity.inherited_end.load(Ordering::Acquire)
+            && self.integrity.has_transactions.load(Ordering::Acquire);
+        let found = self.collect_aborted(from, until, verifies)?;
         match self.log_start_offset() {
             start if from < start => {
                 Err(LogError::OffsetOutOfRange { offset: from, start, end: self.log_end_offset() })
@@ -173,21 +273,31 @@ impl Log {
         }
     }
 
-    pub(crate) fn collect_aborted(&self, from: i64, until: i64) -> Result<Vec<Aborted>, LogError> {
+    /// With `verifies`, entries that an earlier process wrote are first compared with the batches.
+    pub(crate) fn collect_aborted(
+        &self,
+        from: i64,
+        until: i64,
+        verifies: bool,
+    ) -> Result<Vec<Aborted>, LogError> {
         let mut found = Vec::new();
-        if from > self.last_aborted.load(Ordering::Acquire) {
+        if !verifies && from > self.last_aborted.load(Ordering::Acquire) {
             return Ok(found);
         }
-        let mut is_complete = false;
-        for segment in self.segments_from(from) {
-            segment.aborted.visit_from(from, |aborted| {
+        let segments = self.segments_from(from);
+        for (index, segment) in segments.iter().enumerate() {
+            let verified_from = if verifies { from.max(segment.base_offset) } else { i64::MAX };
+            let entries = self.aborted_in(segment, verified_from)?;
+            for aborted in &entries[entries.partition_point(|entry| entry.last_offset < from)..] {
                 if aborted.first_offset < until {
-                    found.push(aborted);
+                    found.push(*aborted);
                 }
-                is_complete = aborted.last_stable_offset >= until;
-                if is_complete { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            })?;
-            if is_complete {
+                if aborted.last_stable_offset >= until {
+                    return Ok(found);
+                }
+            }
+            let reaches_until = segments.get(index + 1).is_some_and(|next| next.base_offset >= until);
+            if reaches_until && segment.aborted.ends_all_below(until) {
                 break;
             }
         }

@@ -23,12 +23,12 @@ use crate::partition_log::{Log, Writer};
 use crate::piece::Piece;
 use crate::records::{RecordView, Scratch};
 use crate::replay::read_snapshot;
-use crate::scan::{BatchScan, Step};
 use crate::segment::{CLEANED_SUFFIX, FileKind, SWAP_SUFFIX, Segment, with_suffix};
+use crate::verify::VerifiedScan;
 use base::reserve::Priority;
 use bytes::Bytes;
 use std::collections::HashMap;
-use std::ops::ControlFlow;
+
 use std::sync::Arc;
 use transactions::Transactions;
 
@@ -144,7 +144,7 @@ impl Log {
         // A truncation since `dirty` was judged may have opened a transaction again.
         let first_uncleanable = dirty.first_uncleanable.min(self.last_stable_offset());
         let dirty = &Cleanable { first_uncleanable, ..*dirty };
-        let transactions = Transactions::new(self.collect_aborted(0, first_uncleanable)?);
+        let transactions = Transactions::new(self.collect_aborted(0, first_uncleanable, true)?);
         let mut judge = Judge {
             map: self.build_map(dirty, &transactions, dedupe_bytes, truncations)?,
             transactions,
@@ -198,7 +198,7 @@ impl Log {
             if segment.base_offset >= dirty.first_uncleanable {
                 break;
             }
-            let mut scan = segment.batches();
+            let mut scan = self.scan_from(&segment, segment.base_offset)?;
             while let Some((position, batch)) = self.next_batch(&segment, &mut scan, truncations)? {
                 let header = batch.header();
                 if header.last_offset() < dirty.first_dirty {
@@ -224,17 +224,19 @@ impl Log {
     fn next_batch(
         &self,
         segment: &Segment,
-        scan: &mut BatchScan<'_>,
+        scan: &mut VerifiedScan<'_>,
         truncations: u64,
     ) -> Result<Option<(u64, Batch)>, LogError> {
         // Whoever deletes the log waits for this.
         self.check_open()?;
-        match scan.step().map_err(|error| segment.io("reading", error))? {
-            Step::Found(found) => Ok(Some(found)),
-            Step::End => Ok(None),
-            Step::Broken(_) if self.writer.lock().truncations != truncations => Ok(None),
-            Step::Broken(reason) => Err(corrupt(segment, scan.position(), reason)),
-        }
+        scan.step().or_else(|error| {
+            let writer = self.writer.lock();
+            if writer.truncations != truncations || !self.is_current(segment) {
+                return Ok(None);
+            }
+            self.record_corruption(scan.reached_offset(), &error);
+            Err(error)
+        })
     }
 
     /// Segments that lie wholly before `end` or begin there, in groups that fit a segment of the current settings.
@@ -275,15 +277,16 @@ impl Log {
         let mut pending = Vec::new();
         let mut pending_bytes = 0;
         for segment in group {
-            let aborted = aborted_by_marker(segment)?;
-            let mut scan = segment.batches();
+            let aborted = self.aborted_in(segment, segment.base_offset)?;
+            let aborted: HashMap<i64, &Aborted> = aborted.iter().map(|one| (one.last_offset, one)).collect();
+            let mut scan = self.scan_from(segment, segment.base_offset)?;
             while let Some((position, batch)) = self.next_batch(segment, &mut scan, truncations)? {
                 let Some(kept) = judge.filter(segment, position, batch)? else { continue };
                 // Without its marker, an entry would hide the producer's later transactions from readers.
                 if let Some(aborted) =
                     Verdict::of(&kept).and_then(|_| aborted.get(&kept.header().base_offset))
                 {
-                    result.aborted.append(*aborted)?;
+                    result.aborted.append(**aborted)?;
                 }
                 pending_bytes += kept.size();
                 pending.push(kept);
@@ -330,21 +333,20 @@ impl Log {
             }
         };
         let mut writer = self.writer.lock();
-        if writer.truncations != truncations || !self.still_has(group) {
+        if writer.truncations != truncations || !group.iter().all(|segment| self.is_current(segment)) {
             self.remove_result(base)?;
             return Ok(None);
         }
-        let (size, has_aborted) = (result.size(), result.aborted.exists());
-        drop(result);
-        self.swap(&mut writer, group, has_aborted, config).map_err(|error| self.fail(error))?;
-        Ok(Some(size))
+        self.swap(&mut writer, group, &result, config).map_err(|error| self.fail(error))?;
+        Ok(Some(result.size()))
     }
 
-    fn still_has(&self, group: &[Arc<Segment>]) -> bool {
-        let segments = self.segments.read();
-        group.iter().all(|segment| {
-            segments.get(&segment.base_offset).is_some_and(|current| Arc::ptr_eq(current, segment))
-        })
+    /// Whether the segment has been neither deleted nor replaced.
+    pub(crate) fn is_current(&self, segment: &Segment) -> bool {
+        self.segments
+            .read()
+            .get(&segment.base_offset)
+            .is_some_and(|current| std::ptr::eq(&**current, segment))
     }
 
     /// Whether the producers' snapshot at `offset` stays true when markers behind it go: a transaction that is open in it would never end.
@@ -358,7 +360,7 @@ impl Log {
         &self,
         writer: &mut Writer,
         group: &[Arc<Segment>],
-        has_aborted: bool,
+        result: &Segment,
         config: &LogConfig,
     ) -> Result<(), LogError> {
         let base = group[0].base_offset;
@@ -373,7 +375,7 @@ impl Log {
         };
         // The log file last: with it under the name .swap, a restart takes the result for whole.
         let kinds = [FileKind::TransactionIndex, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log];
-        let kinds = &kinds[usize::from(!has_aborted)..];
+        let kinds = &kinds[usize::from(!result.aborted.exists())..];
         sync_dir()?;
         kinds.iter().try_for_each(|kind| rename(*kind, CLEANED_SUFFIX, SWAP_SUFFIX))?;
         sync_dir()?;
@@ -399,6 +401,7 @@ impl Log {
         kinds.iter().try_for_each(|kind| rename(*kind, SWAP_SUFFIX, ""))?;
         sync_dir()?;
         let fresh = Arc::new(Segment::open(&self.world, &self.dir, base, "")?);
+        fresh.aborted.trust_like(&result.aborted);
         let mut segments = self.segments.write();
         for segment in group {
             segments.remove(&segment.base_offset);
@@ -410,15 +413,6 @@ impl Log {
 
 fn corrupt(segment: &Segment, position: u64, reason: impl ToString) -> LogError {
     LogError::corrupt(segment.path(), position, reason)
-}
-
-fn aborted_by_marker(segment: &Segment) -> Result<HashMap<i64, Aborted>, LogError> {
-    let mut found = HashMap::new();
-    segment.aborted.visit_from(segment.base_offset, |aborted| {
-        found.insert(aborted.last_offset, aborted);
-        ControlFlow::Continue(())
-    })?;
-    Ok(found)
 }
 
 /// Enters a batch's keys; false if the map is full.

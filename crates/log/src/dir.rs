@@ -78,7 +78,7 @@ pub struct FoundLog {
     pub dir: PathBuf,
     /// The partition.
     pub partition: TopicPartition,
-    /// The topic's id, from `partition.metadata`, if the folder has that file.
+    /// The topic's id, from `partition.metadata`, if the folder has that file. Nil, which no topic has, if the file is corrupt.
     pub topic_id: Option<uuid::Uuid>,
 }
 
@@ -182,7 +182,10 @@ impl LogDir {
     pub fn logs_in_turn(&self) -> Result<impl Iterator<Item = Result<FoundLog, LogError>>, LogError> {
         Ok(self.folders()?.into_iter().filter_map(|(dir, name)| {
             let FolderName::Partition(partition) = name else { return None };
-            let metadata = PartitionMetadata::read(&*self.world.disk, &dir);
+            let metadata = match PartitionMetadata::read(&*self.world.disk, &dir) {
+                Err(LogError::BadFile { .. }) => Ok(Some(PartitionMetadata { topic_id: uuid::Uuid::nil() })),
+                read => read,
+            };
             Some(metadata.map(|read| FoundLog { dir, partition, topic_id: read.map(|read| read.topic_id) }))
         }))
     }

@@ -6,11 +6,13 @@
 use crate::batch::Batch;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
+use crate::integrity::GAPS_FILE;
 use crate::load::{EPOCHS_FILE, remove_file, remove_segment_files};
 use crate::marker::Verdict;
 use crate::partition_log::{Log, LogOptions};
 use crate::scan::{HeaderScan, Step};
 use crate::segment::{CLEANED_SUFFIX, DELETED_SUFFIX, Demands, FileKind, SWAP_SUFFIX, Segment, with_suffix};
+use crate::set_aside::{self, PART_SUFFIX};
 use base::OpenMode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,12 +20,8 @@ use std::sync::Arc;
 
 /// What is added to the name of a file that is set aside.
 const DAMAGED_SUFFIX: &str = ".damaged";
-/// The ending of a file that is being written.
-const PART_SUFFIX: &str = ".tmp";
 /// How many names are tried for a file that is set aside.
 const NAMES_MAX: u32 = 1000;
-/// How much is copied at once.
-const COPY_BYTES: usize = 1 << 20;
 /// The largest epoch file that is read.
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
@@ -92,6 +90,7 @@ pub struct Examined {
     aborting: BTreeSet<i64>,
     /// Files of work that was not finished, and indexes without their segment.
     leftovers: Vec<PathBuf>,
+    pub(crate) has_set_aside: bool,
 }
 
 impl Log {
@@ -118,6 +117,7 @@ impl Log {
             checked: BTreeSet::new(),
             aborting: BTreeSet::new(),
             leftovers: Vec::new(),
+            has_set_aside: false,
         };
         let mut names = examined.names()?;
         if names.iter().any(|(_, name)| name.ends_with(SWAP_SUFFIX)) {
@@ -128,6 +128,19 @@ impl Log {
         examined.read_segments(trust)?;
         Ok(examined)
     }
+}
+
+/// Whether the indexes of a segment that ends at `end_offset` can be searched and appended to.
+fn indexes_are_sane(segment: &Segment, end_offset: i64) -> Result<bool, LogError> {
+    let read = |error| segment.io("reading the index of", error);
+    let sane = segment.offset_index.length_is_sane().map_err(read)?
+        && segment.time_index.length_is_sane().map_err(read)?;
+    let last = segment.offset_index.last().map_err(read)?;
+    Ok(sane
+        && last.is_none_or(|last| {
+            u64::from(last.position) < segment.size()
+                && segment.base_offset + i64::from(last.relative_offset) < end_offset
+        }))
 }
 
 fn load_epochs(options: &LogOptions) -> Result<LeaderEpochs, LogError> {
@@ -284,6 +297,7 @@ impl Examined {
             Some((kind, base)) => kind != FileKind::Producers && !self.segments.contains_key(&base),
             None => [DELETED_SUFFIX, CLEANED_SUFFIX, PART_SUFFIX].iter().any(|end| name.ends_with(end)),
         };
+        self.has_set_aside = names.iter().any(|(_, name)| name.ends_with(set_aside::SUFFIX));
         self.leftovers = names.into_iter().filter(|(_, name)| is_left(name)).map(|(path, _)| path).collect();
         Ok(())
     }
@@ -336,7 +350,13 @@ impl Examined {
         needed_from: i64,
         gapless: bool,
     ) -> Result<(u64, i64), LogError> {
-        let demands = Demands { index_interval: self.options.config.index_interval_bytes, gapless };
+        let demands = Demands {
+            index_interval: self.options.config.index_interval_bytes,
+            gapless,
+            next_base,
+            recorded_ends: self.recorded_ends(),
+            allows_gaps: self.options.world.disk.exists(&self.options.dir.join(GAPS_FILE)),
+        };
         let (mut position, mut offset) = (0, segment.base_offset);
         loop {
             segment.begin_check(position, offset)?;
@@ -395,27 +415,25 @@ impl Examined {
     fn is_trusted(&self, segment: &Segment, next_base: Option<i64>) -> Result<bool, LogError> {
         let LogOptions { clean_shutdown, recovery_point, .. } = self.options;
         let is_flushed = clean_shutdown || next_base.is_some_and(|next| next <= recovery_point);
-        let offsets = segment.base_offset..next_base.unwrap_or(i64::MAX);
-        Ok(is_flushed
-            && self.indexes_are_sane(segment, next_base.is_none())?
-            && segment.aborted.is_sane(offsets)?)
+        let disk = &self.options.world.disk;
+        if !is_flushed || !disk.exists(segment.offset_index.path()) || !disk.exists(segment.time_index.path())
+        {
+            return Ok(false);
+        }
+        let end = match next_base.map_or_else(|| segment.next_offset(), Ok) {
+            Err(LogError::Corrupt { .. }) => return Ok(false),
+            end => end?,
+        };
+        // The log end offset comes from the last header alone, so something else must confirm it.
+        let is_end_known = next_base.is_some() || segment.size() == 0 || self.recorded_ends().contains(&end);
+        Ok(is_end_known
+            && indexes_are_sane(segment, end)?
+            && segment.aborted.is_sane(segment.base_offset..end)?)
     }
 
-    fn indexes_are_sane(&self, segment: &Segment, is_last: bool) -> Result<bool, LogError> {
-        let disk = &self.options.world.disk;
-        if !disk.exists(segment.offset_index.path()) || !disk.exists(segment.time_index.path()) {
-            return Ok(false);
-        }
-        let read = |error| segment.io("reading the index of", error);
-        let sane = segment.offset_index.length_is_sane().map_err(read)?
-            && segment.time_index.length_is_sane().map_err(read)?;
-        let last = segment.offset_index.last().map_err(read)?;
-        let Some(last) = last.filter(|_| sane) else { return Ok(sane) };
-        if u64::from(last.position) >= segment.size() {
-            return Ok(false);
-        }
-        // What is appended is entered behind the last entry, so that one must be true.
-        Ok(!is_last || segment.base_offset + i64::from(last.relative_offset) < segment.next_offset()?)
+    /// Offsets at which the log is known to have ended. A clean shutdown writes a producer snapshot at the log end.
+    fn recorded_ends(&self) -> [i64; 2] {
+        [self.snapshots.last().copied().unwrap_or(0), self.options.recovery_point]
     }
 
     /// Cuts off what can't be read, and removes what an earlier process left behind.
@@ -448,7 +466,7 @@ impl Examined {
     /// the last one first, so that a crash meanwhile leaves the damage to be found again rather than a hole that looks like a whole log.
     fn cut(&mut self, damage: &Damage) -> Result<(), LogError> {
         let flushed = if self.options.clean_shutdown { i64::MAX } else { self.options.recovery_point };
-        let is_loss = damage.offset < flushed;
+        let is_loss = self.is_loss(damage);
         let behind = if is_loss || self.gapless { self.read_behind(|_| ())? } else { Behind::default() };
         // What was flushed since that was last noted looks like a torn write, too; but that has little behind it.
         let is_kept = is_loss || behind.batches > 0;
@@ -456,7 +474,7 @@ impl Examined {
             tracing::error!(
                 partition = %self.options.partition, %damage, flushed,
                 batches_behind = behind.batches, bytes_behind = behind.bytes, end_behind = behind.next_offset,
-                "a log lost records that were flushed; check the disk. The log was truncated at the \
+                "a log lost records that were flushed or committed; check the disk. The log was truncated at the \
                  corruption, and the remaining data is kept in files with the suffix .damaged"
             );
         } else {
@@ -465,7 +483,9 @@ impl Examined {
         let is_damaged = |segment: &&Arc<Segment>| segment.path() == damage.file;
         let Some(damaged) = self.segments.values().find(is_damaged).cloned() else { return Ok(()) };
         if is_kept && damaged.length()? > damaged.size() {
-            self.copy_aside(damaged.path())?;
+            let aside = self.free_name(damaged.path())?;
+            set_aside::copy_range(&*self.options.world.disk, &damaged, 0..damaged.length()?, &aside)?;
+            self.sync_dir()?;
         }
         let behind = self.segments.split_off(&damaged.base_offset.saturating_add(1));
         let LogOptions { world, dir, partition, .. } = &self.options;
@@ -481,32 +501,10 @@ impl Examined {
         if behind.is_empty() { Ok(()) } else { self.sync_dir() }
     }
 
-    /// Copies a file that is about to be cut, durably.
-    fn copy_aside(&self, path: &Path) -> Result<(), LogError> {
-        let disk = &self.options.world.disk;
-        let aside = self.free_name(path)?;
-        // What a crash leaves of it is removed by the next start.
-        let part = with_suffix(&aside, PART_SUFFIX);
-        let copy = || {
-            let (from, to) = (disk.open(path, OpenMode::Read)?, disk.open(&part, OpenMode::Truncate)?);
-            let (length, mut position) = (from.length()?, 0);
-            let mut piece = vec![0; COPY_BYTES];
-            while position < length {
-                let size = (length - position).min(COPY_BYTES as u64) as usize;
-                let piece = piece.get_mut(..size).unwrap_or_default();
-                from.read_exact_at(piece, position)?;
-                to.write_all_at(piece, position)?;
-                position += size as u64;
-            }
-            to.sync_data()?;
-            disk.rename(&part, &aside)
-        };
-        if let Err(error) = copy() {
-            // What filled the disk must not stay there.
-            remove_file(&self.options.world, &part)?;
-            return Err(LogError::io("copying", path, error));
-        }
-        self.sync_dir()
+    /// Whether the damage is in records that were flushed or committed, and so is more than a torn write.
+    pub(crate) fn is_loss(&self, damage: &Damage) -> bool {
+        let LogOptions { clean_shutdown, recovery_point, high_watermark, .. } = self.options;
+        clean_shutdown || damage.offset < recovery_point.max(high_watermark)
     }
 
     /// A name for a file that is set aside.

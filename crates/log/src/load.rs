@@ -4,6 +4,7 @@
 //! point on is checked, the log is cut behind the last good one, and the indexes of those segments are rebuilt.
 use crate::error::LogError;
 use crate::examine::{Examined, Trust};
+use crate::integrity::Integrity;
 use crate::partition_log::{Log, LogOptions, Writer};
 use crate::producer::Producers;
 use crate::replay::{read_snapshot, replay};
@@ -35,6 +36,7 @@ impl Log {
             let fresh = self.create_segment(&config, self.log_end_offset())?;
             self.segments.write().insert(fresh.base_offset, fresh);
         }
+        self.active().aborted.trust_from(self.log_end_offset());
         // Appending compares with the largest timestamp so far.
         self.active().max_timestamp()?;
         if epochs_changed {
@@ -151,7 +153,9 @@ impl Examined {
     pub fn open(mut self) -> Result<Log, LogError> {
         self.mend()?;
         let (log_start, mut log_end) = (self.start_offset(), self.end_offset());
-        let Examined { options, mut segments, mut epochs, stored_epochs, snapshots, .. } = self;
+        let has_lost_records = self.damage().is_some_and(|damage| self.is_loss(damage));
+        let Examined { options, has_set_aside, mut segments, mut epochs, stored_epochs, snapshots, .. } =
+            self;
         let LogOptions { world, dir, .. } = &options;
         if log_start > log_end {
             // What was deleted up to the start offset is all that there was.
@@ -192,11 +196,14 @@ impl Examined {
             flushed_at_ms: AtomicU64::new(world.clock.monotonic_ms()),
             dir_changed: AtomicBool::new(true),
             reserve: world.disk.reserve(dir),
+            integrity: Integrity::new(log_end, has_set_aside),
             offline: OnceLock::new(),
             closed: AtomicBool::new(false),
             config: RwLock::new(Arc::new(options.config)),
             world: options.world,
         };
+        log.integrity.corruptions.add(has_lost_records.into());
+        log.integrity.committed_truncations.add(has_lost_records.into());
         log.finish_opening(epochs_changed)?;
         if log.config().flush_messages < i64::MAX {
             // What the process before had not flushed when it ended will be served, and a producer that asks again gets its answer for it.

@@ -14,6 +14,7 @@ use crate::error::LogError;
 use crate::folder::PartitionMetadata;
 use crate::guard::{Candidate, Guard};
 use crate::header::NO_TIMESTAMP;
+use crate::integrity::Integrity;
 use crate::marker::Marker;
 use crate::piece::Piece;
 use crate::producer::{Claim, Origin, ProducerEntry, Producers};
@@ -127,6 +128,7 @@ pub struct Log {
     /// Whether files were created or removed since the folder was last synced.
     pub(crate) dir_changed: AtomicBool,
     pub(crate) reserve: Option<Arc<Reserve>>,
+    pub(crate) integrity: Integrity,
     pub(crate) offline: OnceLock<String>,
     pub(crate) closed: AtomicBool,
 }
@@ -482,7 +484,7 @@ impl Log {
         let config = self.config();
         let mut writer = self.writer.lock();
         self.check_open()?;
-        let mut end = self.log_end_offset();
+        let (mut end, mut has_gap) = (self.log_end_offset(), false);
         for batch in batches {
             let header = batch.header();
             if header.base_offset < end || header.last_offset_delta < 0 {
@@ -492,7 +494,11 @@ impl Log {
                 let reason = format!("the CRC of the batch at offset {} is wrong", header.base_offset);
                 return Err(LogError::corrupt(&self.dir, 0, reason));
             }
+            has_gap |= header.base_offset > end;
             end = header.next_offset();
+        }
+        if has_gap {
+            self.allow_gaps()?;
         }
         let rolled = self.write(&mut writer, &config, batches)?;
         let info = self.info(batches, NO_TIMESTAMP, rolled);

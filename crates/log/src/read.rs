@@ -1,11 +1,13 @@
 //! Reading: what batches an answer takes, where they lie, and then their bytes, or the place in the file for others to send from.
 //!
 //! What is found are whole batches of one segment. Finding them reads no bodies: at the tail nothing at all, elsewhere the indexes and
-//! the headers between two of their entries.
+//! the headers between two of their entries. Batches are then verified, unless this process has only just written them; a read ends
+//! before a corrupt batch, and fails if it starts with one.
 use crate::error::LogError;
 use crate::partition_log::Log;
 use crate::segment::Segment;
 use crate::tail::Run;
+use crate::verify::VerifiedScan;
 use bytes::Bytes;
 use std::fs;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -163,30 +165,87 @@ impl Log {
                 return Ok(Some((run, file)));
             }
         }
-        let mut next = self.segment_at(offset);
+        self.confirming(|reached| self.find_in_files(offset, limits, copies_max, reached))
+    }
+
+    /// The same for batches that are not in the tail cache. `reached` is for [`Log::confirming`].
+    fn find_in_files(
+        &self,
+        offset: i64,
+        limits: ReadLimits,
+        copies_max: usize,
+        reached: &mut i64,
+    ) -> Result<Option<(Run, Option<LentFile>)>, LogError> {
+        let end = self.log_end_offset();
+        let until = limits.until.min(end);
+        let mut next = self.segment_at(offset).filter(|_| offset < until);
         while let Some(segment) = next {
+            *reached = offset.max(segment.base_offset);
             let file = segment.lend();
-            match find_in(&segment, offset, until, portion) {
-                Ok(Some(run)) => {
-                    // Retention may have taken the segment between the first look and this one.
-                    let start = self.log_start_offset();
-                    return if offset < start {
-                        Err(LogError::OffsetOutOfRange { offset, start, end })
-                    } else {
-                        Ok(Some((run, file)))
-                    };
+            let Some(mut run) = find_in(&segment, offset, until, (limits.max_bytes, limits.at_least_one))?
+            else {
+                self.verify_through(&segment, offset, u64::MAX)?;
+                next = self.segment_behind(&segment, offset);
+                continue;
+            };
+            let is_lent = file.is_some() && run.size > copies_max;
+            if run.size == 0 {
+                if limits.at_least_one {
+                    // A corrupt header can claim an offset beyond `until`, for which a reader would wait forever.
+                    self.verify_through(&segment, offset, run.position)?;
                 }
-                Ok(None) => next = self.segment_behind(&segment, offset),
-                // A truncation took the bytes away; the reader finds out with its next request.
-                Err(LogError::Corrupt { .. }) if self.log_end_offset() < end => break,
-                Err(error) => return Err(error),
+            } else if !is_lent || !segment.is_recent(self.world.clock.wall_ms()) {
+                self.verify_run(&mut run, offset, is_lent)?;
             }
+            // Retention may have taken the segment between the first look and this one.
+            return match self.log_start_offset() {
+                start if offset < start => Err(LogError::OffsetOutOfRange { offset, start, end }),
+                _ => Ok(Some((run, file))),
+            };
         }
         Ok(None)
     }
 
+    /// Shortens a run to its intact batches. Unless it is lent, it keeps the bytes that were verified.
+    fn verify_run(&self, run: &mut Run, offset: i64, is_lent: bool) -> Result<(), LogError> {
+        let segment = &*run.segment;
+        let bytes = if is_lent { Bytes::new() } else { segment.read(run.position, run.size)? };
+        let positions = run.position..run.position + run.size as u64;
+        let mut scan =
+            VerifiedScan::new(segment, positions, self.end_offset_of(segment)).with_bytes(bytes.clone());
+        let mut next = scan.step()?;
+        if let Some((_, first)) = &next
+            && (first.header().base_offset > offset
+                || first.header().next_offset() != scan.following_offset()?)
+        {
+            // A gap is left by compaction, or by a corrupt header that has misled the search.
+            self.verify_through(segment, offset, run.position)?;
+        }
+        while let Some((_, batch)) = next {
+            self.integrity.note_read(batch.header());
+            run.size = (scan.position() - run.position) as usize;
+            run.next_offset = batch.header().next_offset();
+            // The read that starts at a corrupt batch reports it.
+            next = scan.step().unwrap_or(None);
+        }
+        run.chunks = (bytes.len() >= run.size).then(|| vec![bytes.slice(..run.size)]);
+        Ok(())
+    }
+
+    /// Verifies the batches from before `offset` up to the one at `position`.
+    pub(crate) fn verify_through(
+        &self,
+        segment: &Segment,
+        offset: i64,
+        position: u64,
+    ) -> Result<(), LogError> {
+        let mut scan = self.scan_from(segment, offset)?;
+        while scan.position() <= position && scan.step()?.is_some() {}
+        Ok(())
+    }
+
     /// The segment whose range holds `offset`, else the first one.
-    fn segment_at(&self, offset: i64) -> Option<Arc<Segment>> {
+    pub(crate) fn segment_at(&self, offset: i64) -> Option<Arc<Segment>> {
         let segments = self.segments.read();
         let found = segments.range(..=offset).next_back().or_else(|| segments.first_key_value());
         found.map(|(_, segment)| segment.clone())

@@ -186,5 +186,8 @@ impl Log {
     pub fn expire_memory(&self, cache_age_ms: u64) {
         let now = self.world.clock.monotonic_ms();
         self.tail.lock().expire(now.saturating_sub(cache_age_ms));
+        if self.last_aborted.load(Ordering::Acquire) >= 0 {
+            self.segments_from(0).iter().for_each(|segment| segment.aborted.drop_cache());
+        }
     }
 }

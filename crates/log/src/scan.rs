@@ -62,6 +62,11 @@ impl<'a> HeaderScan<'a> {
         HeaderScan { file, position, end, window: Vec::new(), window_start: position, ahead: HEADER_SIZE }
     }
 
+    /// Where the next step begins.
+    pub(crate) fn position(&self) -> u64 {
+        self.position
+    }
+
     /// The next header.
     pub(crate) fn step(&mut self) -> io::Result<Step<Located>> {
         let left = self.end.saturating_sub(self.position);
@@ -121,6 +126,16 @@ impl<'a> BatchScan<'a> {
     /// Where the next step begins.
     pub(crate) fn position(&self) -> u64 {
         self.position
+    }
+
+    /// Supplies bytes from the current position on, so that they are not read again.
+    pub(crate) fn set_buffer(&mut self, bytes: Bytes) {
+        self.buffer = bytes;
+    }
+
+    /// The bytes from the current position on that were read already.
+    pub(crate) fn buffered(&self) -> &[u8] {
+        &self.buffer
     }
 
     /// Makes at least `count` bytes available, which the file should still have. False if the file was shortened meanwhile.

@@ -9,7 +9,8 @@ use crate::header::{BatchHeader, HEADER_SIZE};
 use crate::index::{Index, OffsetEntry, TimeEntry};
 use crate::piece::Piece;
 use crate::read::LentFile;
-use crate::scan::{BatchScan, HeaderScan, Located, Step};
+use crate::scan::{HeaderScan, Located, Step};
+use crate::verify::VerifiedScan;
 use base::{Disk, File, Mutex, OpenMode, World};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -108,11 +109,18 @@ pub(crate) struct Segment {
     bytes_since_index: AtomicU64,
     times: Mutex<Times>,
     created_ms: i64,
+    /// Whether the file was empty when it was opened.
+    was_empty: bool,
     /// Whether everything, indexes included, is on the medium.
     synced: AtomicBool,
     /// The system was told that the file's content below this position is not needed in memory.
     forgotten: AtomicU64,
 }
+
+/// See [`Segment::is_recent`].
+const RECENT_MS: i64 = 5 * 60_000;
+/// The same number on all supported systems.
+const EIO: i32 = 5;
 
 /// How many entries of an index are tried before the segment is read from its beginning.
 const ENTRIES_TRIED: usize = 8;
@@ -147,6 +155,7 @@ impl Segment {
             bytes_since_index: AtomicU64::new(0),
             times: Mutex::new(Times { max: None, first: None }),
             created_ms: world.clock.wall_ms(),
+            was_empty: size == 0,
             synced: AtomicBool::new(false),
             forgotten: AtomicU64::new(0),
         })
@@ -168,6 +177,7 @@ impl Segment {
                 .map_err(|error| LogError::io("creating", &path, error))?;
         }
         let segment = Segment::open(world, dir, base_offset, suffix)?;
+        segment.aborted.trust_from(base_offset);
         segment.times.lock().max = Some(MaxTimestamp { timestamp: -1, offset: base_offset });
         if let Some(length) = preallocate {
             segment.file.set_len(length).map_err(|error| segment.io("extending", error))?;
@@ -204,6 +214,19 @@ impl Segment {
 
     pub(crate) fn io(&self, action: &'static str, error: std::io::Error) -> LogError {
         LogError::io(action, &self.path, error)
+    }
+
+    /// A failed read. EIO is how a disk reports an unreadable sector, and a file system a wrong checksum.
+    pub(crate) fn read_error(&self, position: u64, error: io::Error) -> LogError {
+        match error.raw_os_error() {
+            Some(EIO) => LogError::corrupt(&self.path, position, error),
+            _ => self.io("reading", error),
+        }
+    }
+
+    /// Whether this process wrote all of it so recently that it is still in the page cache, or has only just reached the disk.
+    pub(crate) fn is_recent(&self, now_ms: i64) -> bool {
+        self.was_empty && (0..RECENT_MS).contains(&now_ms.saturating_sub(self.created_ms))
     }
 
     fn index_io(error: std::io::Error, path: &Path) -> LogError {
@@ -398,9 +421,21 @@ impl Segment {
         let none = MaxTimestamp { timestamp: -1, offset: self.base_offset };
         let max = match known {
             Some(max) => max,
-            None => self.max_behind(None)?.unwrap_or(none),
+            None => {
+                let scanned = self.max_behind(None)?.unwrap_or(none);
+                match last.map(|entry| self.max_of(&entry)) {
+                    // If the batches are corrupt, the index is right. Too low a value would hide records from searches, and expire them early.
+                    Some(indexed) if indexed.timestamp > scanned.timestamp && !self.is_intact() => indexed,
+                    _ => scanned,
+                }
+            }
         };
         Ok(*self.times.lock().max.get_or_insert(max))
+    }
+
+    fn is_intact(&self) -> bool {
+        let mut scan = VerifiedScan::new(self, 0..self.size(), i64::MAX);
+        std::iter::from_fn(|| scan.step().transpose()).all(|batch| batch.is_ok())
     }
 
     fn max_of(&self, entry: &TimeEntry) -> MaxTimestamp {
@@ -499,11 +534,11 @@ impl Segment {
     pub(crate) fn locate(&self, offset: i64) -> Result<Option<Located>, LogError> {
         let mut scan = self.headers_from(offset)?;
         loop {
-            match scan.step().map_err(|error| self.io("reading", error))? {
+            match scan.step().map_err(|error| self.read_error(scan.position(), error))? {
                 Step::Found(found) if found.header.last_offset() >= offset => return Ok(Some(found)),
                 Step::Found(_) => {}
                 Step::End => return Ok(None),
-                Step::Broken(reason) => return Err(LogError::corrupt(&self.path, 0, reason)),
+                Step::Broken(reason) => return Err(LogError::corrupt(&self.path, scan.position(), reason)),
             }
         }
     }
@@ -547,9 +582,14 @@ impl Segment {
             match scan.step().map_err(|error| self.io("reading", error))? {
                 Step::Found(found) => next = found.header.next_offset(),
                 Step::End => return Ok(next),
-                Step::Broken(reason) => return Err(LogError::corrupt(&self.path, 0, reason)),
+                Step::Broken(reason) => return Err(LogError::corrupt(&self.path, scan.position(), reason)),
             }
         }
+    }
+
+    /// Keeps what was lent so far from being sent.
+    pub(crate) fn note_cut(&self) {
+        self.cuts.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Cuts off what the file has behind the segment's end, durably.
@@ -575,7 +615,7 @@ impl Segment {
         self.size.store(found.position, Ordering::Release);
         self.zeroed.store(0, Ordering::Relaxed);
         self.synced.store(false, Ordering::Release);
-        self.cuts.fetch_add(1, Ordering::AcqRel);
+        self.note_cut();
         self.file.set_len(found.position).map_err(|error| self.io("truncating", error))?;
         self.bytes_since_index.store(0, Ordering::Relaxed);
         let mut times = self.times.lock();
@@ -584,11 +624,6 @@ impl Segment {
             times.first = None;
         }
         Ok(())
-    }
-
-    /// Whole batches in order.
-    pub(crate) fn batches(&self) -> BatchScan<'_> {
-        BatchScan::new(self.file(), 0, self.size())
     }
 
     /// Reads up to `length` bytes from `position` on; fewer if the file ends or was cut meanwhile.
@@ -600,7 +635,7 @@ impl Segment {
                 Ok(0) => break,
                 Ok(_) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.io("reading", error)),
+                Err(error) => return Err(self.read_error(from, error)),
             }
         }
         Ok(buffer.into())

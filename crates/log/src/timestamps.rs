@@ -4,7 +4,7 @@ use crate::error::LogError;
 use crate::header::NO_TIMESTAMP;
 use crate::partition_log::Log;
 use crate::records::Scratch;
-use crate::scan::{Located, Step};
+
 use crate::segment::Segment;
 use std::sync::Arc;
 
@@ -24,12 +24,16 @@ impl Log {
     /// reach it.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, LogError> {
         self.check_open()?;
+        self.confirming(|reached| self.first_at(timestamp, reached))
+    }
+
+    fn first_at(&self, timestamp: i64, reached: &mut i64) -> Result<Option<TimestampOffset>, LogError> {
         let start = self.log_start_offset();
         for segment in self.segments_from(start) {
             if segment.size() == 0 || segment.max_timestamp()?.timestamp < timestamp {
                 continue;
             }
-            if let Some(found) = first_in_segment(&segment, timestamp, start)? {
+            if let Some(found) = first_in_segment(self, &segment, timestamp, start, reached)? {
                 return Ok(Some(found));
             }
         }
@@ -39,6 +43,10 @@ impl Log {
     /// The first record with the largest timestamp of the log.
     pub fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, LogError> {
         self.check_open()?;
+        self.confirming(|reached| self.first_at_max(reached))
+    }
+
+    fn first_at_max(&self, reached: &mut i64) -> Result<Option<TimestampOffset>, LogError> {
         let start = self.log_start_offset();
         let mut newest: Option<(i64, Arc<Segment>)> = None;
         for segment in self.segments_from(start) {
@@ -48,43 +56,48 @@ impl Log {
             }
         }
         let Some((timestamp, segment)) = newest else { return Ok(None) };
-        first_in_segment(&segment, timestamp, start)
+        first_in_segment(self, &segment, timestamp, start, reached)
     }
 }
 
 /// The first record of a segment at or behind `timestamp` and `start`.
 fn first_in_segment(
+    log: &Log,
     segment: &Segment,
     timestamp: i64,
     start: i64,
+    reached: &mut i64,
 ) -> Result<Option<TimestampOffset>, LogError> {
-    let from = segment.older_until(timestamp)?;
-    let mut scan = segment.headers_from(from.max(start).max(segment.base_offset))?;
-    while let Step::Found(found) = scan.step().map_err(|error| segment.io("reading", error))? {
-        if found.header.max_timestamp < timestamp || found.header.last_offset() < start {
-            continue;
-        }
-        if let Some(record) = first_in_batch(segment, &found, timestamp, start)? {
+    *reached = segment.base_offset;
+    *reached = segment.older_until(timestamp)?.max(start);
+    let mut scan = log.scan_from(segment, *reached)?;
+    while let Some((position, batch)) = scan.step()? {
+        if batch.header().max_timestamp >= timestamp
+            && batch.header().last_offset() >= start
+            && let Some(record) = first_in_batch(segment, position, &batch, timestamp, start)?
+        {
             return Ok(Some(record));
         }
+        *reached = batch.header().next_offset();
     }
     Ok(None)
 }
 
 fn first_in_batch(
     segment: &Segment,
-    found: &Located,
+    position: u64,
+    batch: &Batch,
     timestamp: i64,
     start: i64,
 ) -> Result<Option<TimestampOffset>, LogError> {
-    let corrupt = |reason: String| LogError::corrupt(segment.path(), found.position, reason);
-    let bytes = segment.read(found.position, found.header.size())?;
-    let batch = Batch::parse_one(&bytes).map_err(|fault| corrupt(fault.to_string()))?;
+    // Its CRC is right, so every replica has the same bytes and fetching them again would not help.
+    let corrupt =
+        |reason: String| LogError::bad_file(segment.path(), format!("at byte {position}: {reason}"));
     let mut scratch = Scratch::new();
     for record in batch.records(&mut scratch).map_err(|fault| corrupt(fault.to_string()))? {
         let record = record.map_err(|fault| corrupt(fault.to_string()))?;
         if record.timestamp >= timestamp && record.offset >= start {
-            let leader_epoch = found.header.partition_leader_epoch;
+            let leader_epoch = batch.header().partition_leader_epoch;
             return Ok(Some(TimestampOffset {
                 timestamp: record.timestamp,
                 offset: record.offset,

@@ -10,6 +10,11 @@ use std::sync::atomic::Ordering;
 impl Log {
     /// Removes everything at and behind `offset`; a batch that holds it goes as a whole. Returns the new log end.
     pub fn truncate_to(&self, offset: i64) -> Result<i64, LogError> {
+        self.truncate(offset, None)
+    }
+
+    /// With `aside_ms`, what is removed is set aside under that time.
+    pub(crate) fn truncate(&self, offset: i64, aside_ms: Option<i64>) -> Result<i64, LogError> {
         let mut writer = self.writer.lock();
         let _flushing = self.flushing.lock();
         self.check_open()?;
@@ -22,18 +27,32 @@ impl Log {
             || self.segments.read().keys().next().is_none_or(|base| offset < *base)
         {
             let start = self.log_start_offset().min(offset);
-            self.start_over(&mut writer, start).map_err(|error| self.fail(error))?;
+            self.start_over(&mut writer, start, aside_ms).map_err(|error| self.fail(error))?;
             return Ok(self.log_end_offset());
         }
-        self.cut(&mut writer, offset).map_err(|error| self.fail(error))?;
+        if let Some(segment) = self.segment_at(offset).filter(|segment| segment.base_offset < offset) {
+            // A corrupt header would put the cut, or the new log end offset, in the wrong place.
+            let position = segment.locate(offset).map(|found| found.map_or(u64::MAX, |found| found.position));
+            let verified = position.and_then(|position| self.verify_through(&segment, offset, position));
+            verified.inspect_err(|error| self.record_corruption(offset, error))?;
+            if let Some(time_ms) = aside_ms {
+                self.copy_aside(&segment, offset, time_ms)
+                    .map_err(|error| self.fail_unless_out_of_space(error))?;
+            }
+        }
+        self.cut(&mut writer, offset, aside_ms).map_err(|error| self.fail(error))?;
         Ok(self.log_end_offset())
     }
 
-    fn cut(&self, writer: &mut Writer, offset: i64) -> Result<(), LogError> {
+    fn cut(&self, writer: &mut Writer, offset: i64, aside_ms: Option<i64>) -> Result<(), LogError> {
         writer.truncations += 1;
         if self.last_aborted.load(Ordering::Acquire) >= offset {
             // An aborted transaction is about to be open again. Until it is known which, nothing is stable.
             self.first_unstable.store(i64::MIN, Ordering::Release);
+        }
+        if self.config().cleanup.compact && offset < self.active().base_offset {
+            // A compacted segment may become the last one.
+            self.allow_gaps()?;
         }
         let removed = {
             let mut segments = self.segments.write();
@@ -45,13 +64,25 @@ impl Log {
         let config = self.config();
         // The last one goes first and their names are durably gone before the cut, so that a crash meanwhile leaves no hole.
         for segment in removed.values().rev() {
+            self.rename_aside(segment, aside_ms)?;
             self.doom_segment(writer, segment, &config)?;
         }
         if !removed.is_empty() {
             self.sync_dir()?;
         }
-        let active = self.active();
+        let mut active = self.active();
+        if active.base_offset == offset && active.size() > 0 {
+            // The segment is replaced without being read, because it may be corrupt. The producer snapshot at the log end stays.
+            self.log_end.store(offset, Ordering::Release);
+            self.rename_aside(&active, aside_ms)?;
+            self.doom_segment(writer, &active, &config)?;
+            active.note_cut();
+            active = self.create_segment(&config, offset)?;
+            self.sync_dir()?;
+            self.segments.write().insert(offset, active.clone());
+        }
         active.truncate_to(offset)?;
+        active.aborted.truncate_to(active.next_offset()?)?;
         active.sync(false)?;
         active.max_timestamp()?;
         // The log may start within the batch that went.
@@ -63,6 +94,7 @@ impl Log {
     /// Lowers the log end, and whatever can't lie behind it.
     fn set_end(&self, end: i64) -> Result<(), LogError> {
         self.log_end.store(end, Ordering::Release);
+        self.integrity.note_truncation(end);
         self.flushed.fetch_min(end, Ordering::AcqRel);
         self.high_watermark.fetch_min(end, Ordering::AcqRel);
         self.tail.lock().reset(end);
@@ -79,21 +111,27 @@ impl Log {
         let mut writer = self.writer.lock();
         let _flushing = self.flushing.lock();
         self.check_open()?;
-        self.start_over(&mut writer, offset).map_err(|error| self.fail(error))
+        self.start_over(&mut writer, offset, None).map_err(|error| self.fail(error))
     }
 
-    fn start_over(&self, writer: &mut Writer, offset: i64) -> Result<(), LogError> {
+    fn start_over(&self, writer: &mut Writer, offset: i64, aside_ms: Option<i64>) -> Result<(), LogError> {
         writer.truncations += 1;
         let config = self.config();
         self.tail.lock().reset(offset);
-        let old: Vec<Arc<_>> = self.segments.read().values().cloned().collect();
+        let mut old: Vec<Arc<_>> = self.segments.read().values().cloned().collect();
+        if aside_ms.is_some() {
+            // After a crash, a log without its first segments would pass for a complete one.
+            old.reverse();
+        }
         for segment in &old {
+            self.rename_aside(segment, aside_ms)?;
             self.doom_segment(writer, segment, &config)?;
         }
         let fresh = self.create_segment(&config, offset)?;
         self.sync_dir()?;
         *self.segments.write() = [(offset, fresh)].into();
         self.log_start.store(offset, Ordering::Release);
+        self.integrity.note_truncation(0);
         self.high_watermark.store(offset, Ordering::Release);
         self.flushed.store(offset, Ordering::Release);
         self.log_end.store(offset, Ordering::Release);

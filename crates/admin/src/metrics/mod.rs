@@ -5,6 +5,7 @@
 mod clients;
 mod cluster;
 mod consistency;
+mod disks;
 mod exposition;
 mod groups;
 mod partitions;
@@ -32,6 +33,7 @@ pub(crate) async fn text(shown: &Shown, with_names: bool) -> String {
         let numbers = broker.numbers();
         cluster::put(&mut out, &view, own);
         partitions::put(&mut out, &view, &numbers, &broker, own);
+        disks::put_integrity(&mut out, &numbers);
         consistency::put(&mut out, &coordinators);
         if with_names {
             clients::put(&mut out, &telemetry.numbers());
@@ -39,6 +41,7 @@ pub(crate) async fn text(shown: &Shown, with_names: bool) -> String {
         groups::put(&mut out, &broker, &coordinators, &numbers, &view, shown.sources.peers.as_ref()).await;
     }
     requests::put(&mut out, &shown.sources.kafka);
+    disks::put_space(&mut out, &*shown.sources.world.disk);
     process::put(&mut out, &shown.sources.world, shown.begun_ms);
     out.into_text()
 }

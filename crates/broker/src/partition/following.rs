@@ -3,6 +3,8 @@
 //! Everything here names the leader epoch that it comes from and is ignored in any other; the role's lock is held until it is done,
 //! so that a replica that begins to lead never changes under its own feet. Follows Kafka's `ReplicaFetcherThread`.
 use super::{Partition, blocking};
+use base::reserve::Priority;
+use controller::view::is_coordinator_topic;
 use log::{Batch, LogError};
 use std::sync::atomic::Ordering;
 
@@ -54,8 +56,12 @@ impl Partition {
         leadership.terms.copies_throttled && !leadership.role.isr.contains(&self.neighbours.node_id())
     }
 
-    /// Where this replica stands.
+    /// Where this replica stands. A corrupt one claims only what it is going to keep.
     pub(crate) fn position(&self) -> Position {
+        if let Some(log_end) = self.log.refetch_offset() {
+            let last_epoch = self.log.epoch_at(log_end - 1).unwrap_or(-1);
+            return Position { log_start: self.log.log_start_offset(), log_end, last_epoch };
+        }
         Position {
             log_start: self.log.log_start_offset(),
             log_end: self.log.log_end_offset(),
@@ -69,13 +75,13 @@ impl Partition {
         let (committed, end) = (self.log.high_watermark(), self.log.log_end_offset());
         if self.log.latest_epoch().is_none() && end > committed {
             tracing::info!(partition = %self, end, to = committed, "removing records without a leader epoch");
-            self.cut(|| self.log.truncate_to(committed))?;
+            self.cut(|| self.log.truncate_and_set_aside(committed))?;
         }
         Ok(())
     }
 
     /// Does something to the log as long as this replica follows in `leader_epoch`; none if it does not.
-    fn as_follower<T>(
+    pub(super) fn as_follower<T>(
         &self,
         leader_epoch: i32,
         work: impl FnOnce() -> Result<T, LogError>,
@@ -103,16 +109,18 @@ impl Partition {
             if self.log.log_end_offset() != copied.offset {
                 return Ok(false);
             }
-            if !copied.batches.is_empty() {
-                self.append_copies(&copied.batches)?;
-            }
+            // A follower without space still follows the log start, because that frees some.
+            let appended = match self.append_copies(&copied.batches) {
+                Err(error) if !error.is_out_of_space() => return Err(error),
+                appended => appended,
+            };
             // Never backwards: what was committed stays committed, even if a new leader has yet to find out.
             self.log.advance_high_watermark(copied.high_watermark);
             let start = copied.log_start.min(self.log.high_watermark());
             if start > self.log.log_start_offset() {
                 self.log.delete_records_before(start)?;
             }
-            Ok(true)
+            appended.map(|()| true)
         });
         if before != (self.log.high_watermark(), self.log.log_start_offset()) {
             self.waiters.changed();
@@ -120,7 +128,23 @@ impl Partition {
         done.unwrap_or(Ok(false))
     }
 
+    /// Followers may use more of the reserve than leaders, so that with equal disks they stay in the ISR when producers are stopped.
+    fn copy_priority(&self) -> Priority {
+        if is_coordinator_topic(&self.topic) { Priority::High } else { Priority::Medium }
+    }
+
+    /// Whether replication pauses because the disk is full.
+    pub(crate) fn lacks_space_to_copy(&self) -> bool {
+        self.log.is_disk_full() && self.log.is_out_of_space_for(self.copy_priority())
+    }
+
     fn append_copies(&self, batches: &[Batch]) -> Result<(), LogError> {
+        if batches.is_empty() {
+            return Ok(());
+        }
+        let are_markers = batches.iter().all(|batch| batch.header().is_control());
+        let priority = if are_markers { Priority::High } else { self.copy_priority() };
+        let _admission = self.log.admit(priority, batches.iter().map(|batch| batch.size() as u64).sum())?;
         let append = || match self.log.append_with_offsets(batches) {
             Err(LogError::UnexpectedOffset { offset, end }) if self.starts_within(batches, end) => {
                 // The leader's log starts in the middle of a batch, and so does this empty one.
@@ -188,6 +212,7 @@ impl Partition {
         leader_end: i64,
     ) -> Option<Result<i64, LogError>> {
         self.as_follower(leader_epoch, || {
+            self.log.check_leader_epochs(leader_epoch);
             let end = self.log.log_end_offset();
             if end == offset && leader_end < end {
                 return self.truncate(leader_end);
@@ -201,18 +226,16 @@ impl Partition {
     }
 
     fn truncate(&self, to: i64) -> Result<i64, LogError> {
-        let (end, high_watermark) = (self.log.log_end_offset(), self.log.high_watermark());
-        if to < high_watermark {
-            tracing::warn!(partition = %self, end, to, high_watermark, "truncating below the high watermark: records that were committed are lost");
-        } else if to < end {
-            tracing::info!(partition = %self, end, to, "truncating records that diverge from the leader");
-        }
-        self.cut(|| self.log.truncate_to(to))
+        self.cut(|| self.log.truncate_and_set_aside(to))
     }
 
     /// Takes the log's end back, and counts that afterwards: who has read before sees it at the latest once it holds the role.
-    fn cut<T>(&self, cut: impl FnOnce() -> T) -> T {
+    pub(super) fn cut<T>(&self, cut: impl FnOnce() -> T) -> T {
+        let flushed = self.log.flushed_offset();
         let done = cut();
+        if self.log.flushed_offset() < flushed {
+            self.neighbours.recovery_point_lowered.notify_one();
+        }
         self.cuts.fetch_add(1, Ordering::AcqRel);
         done
     }

@@ -72,8 +72,10 @@ pub(crate) struct FollowerState {
     pub(crate) log_start: i64,
     /// Where its log ends, which is where it fetches; -1 if unknown.
     pub(crate) log_end: i64,
+    /// The highest offset that it has fetched at.
+    highest_log_end: i64,
     /// Where this leader's log ended at the last fetch.
-    leader_end_at_fetch: i64,
+    pub(crate) leader_end_at_fetch: i64,
     fetched_ms: Option<u64>,
     /// The last moment at which it had everything that this leader had.
     pub(crate) caught_up_ms: Option<u64>,
@@ -85,6 +87,7 @@ impl FollowerState {
     const UNKNOWN: FollowerState = FollowerState {
         log_start: -1,
         log_end: -1,
+        highest_log_end: -1,
         leader_end_at_fetch: -1,
         fetched_ms: None,
         caught_up_ms: None,
@@ -249,6 +252,14 @@ impl Leadership {
         self.role.isr.contains(&id) || self.pending.as_ref().is_some_and(|pending| pending.isr.contains(&id))
     }
 
+    /// Whether a follower is in the ISR, or proposed for it, on the strength of records that it no longer claims to have.
+    pub(crate) fn counts_on_withdrawn_records(&self, id: i32, high_watermark: i64) -> bool {
+        let has_withdrawn = |follower: &FollowerState| {
+            follower.log_end < follower.highest_log_end && !self.has_what_counts(follower, high_watermark)
+        };
+        self.followers.get(&id).is_some_and(has_withdrawn) && self.may_be_in_sync(id)
+    }
+
     /// How far everything is committed, as this leader knows; none while too few replicas are in sync or the ELR has members (KIP-966).
     /// `may_join` says whether a replica that is not in sync may become so: alive, and fetching under its own broker epoch.
     pub(crate) fn committed(
@@ -284,6 +295,7 @@ impl Leadership {
         }
         follower.log_start = fetch.log_start;
         follower.log_end = fetch.offset;
+        follower.highest_log_end = follower.highest_log_end.max(fetch.offset);
         follower.leader_end_at_fetch = follower.leader_end_at_fetch.max(fetch.leader_end);
         follower.fetched_ms = Some(now_ms);
         follower.broker_epoch = Some(fetch.broker_epoch);
@@ -612,6 +624,18 @@ mod tests {
         assert_eq!(leadership.committed(14, 2 * LAG + 5, LAG, alive), Some(10), "the proposed one counts");
         assert!(leadership.accept(5, &[1, 2], 8));
         assert_eq!((leadership.role.isr.as_slice(), leadership.role.partition_epoch), (&[1, 2][..], 8));
+    }
+
+    #[test]
+    fn a_follower_that_goes_back_counts_until_its_proposal_is_refused() {
+        let mut leadership = leading(&[1], 10);
+        fetch(&mut leadership, 2, 10, 10, 5);
+        assert!(leadership.propose_expansion(2, 10, alive, before));
+        assert!(!leadership.counts_on_withdrawn_records(2, 10));
+        fetch(&mut leadership, 2, 0, 10, 6);
+        assert!(leadership.counts_on_withdrawn_records(2, 10));
+        leadership.refuse(5, &[1, 2], 10, before);
+        assert!(!leadership.counts_on_withdrawn_records(2, 10));
     }
 
     #[test]

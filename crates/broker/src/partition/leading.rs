@@ -85,16 +85,20 @@ impl Partition {
     }
 
     /// Takes note of how far a follower has come: it may join the in-sync replicas, or complete what waits for it.
-    pub(super) fn note_fetch(&self, id: i32, fetch: FollowerFetch) {
+    ///
+    /// # Errors
+    /// OFFSET_NOT_AVAILABLE for a follower that asks for committed records again while it can still be elected: see `repair`.
+    pub(super) fn note_fetch(&self, id: i32, fetch: FollowerFetch) -> Result<(), ErrorCode> {
         let mut leadership = self.leadership.write();
         let before = leadership.followers.get(&id).copied();
         if !leadership.is_leader() || !leadership.note_fetch(id, fetch, self.neighbours.now_ms()) {
-            return;
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let may_join = |id, follower: &_| self.neighbours.may_join(id, follower);
         let registered = |id| self.neighbours.epoch_of(id);
         let expands = leadership.propose_expansion(id, self.log.high_watermark(), may_join, registered);
         let lost = leadership.role.isr.contains(&id) && fetch.offset < self.log.high_watermark();
+        let must_wait = leadership.counts_on_withdrawn_records(id, self.log.high_watermark());
         drop(leadership);
         if expands {
             self.propose();
@@ -105,11 +109,15 @@ impl Partition {
         }
         if before.is_none_or(|before| before.log_end != fetch.offset) {
             self.advance();
+        } else if before.is_some_and(|before| fetch.offset < before.leader_end_at_fetch) {
+            // The follower may have rejected what it was sent.
+            self.neighbours.suspect_offsets.put(self, (self.topic.clone(), self.index, fetch.offset));
         }
         if before.is_none_or(|before| before.log_start < fetch.log_start) {
             // Somebody may wait until all replicas have deleted records.
             self.waiters.changed();
         }
+        if must_wait { Err(ErrorCode::OFFSET_NOT_AVAILABLE) } else { Ok(()) }
     }
 
     /// Proposes to leave out replicas that lag, and asks again about a proposal that is still open.
@@ -133,7 +141,7 @@ impl Partition {
             tracing::info!(partition = %self, ?from, ?to, end, "removing lagging replicas from the ISR");
         }
         drop(leadership);
-        if shrinks || open {
+        if shrinks || open || self.is_corrupt() {
             self.propose();
         }
         // A caught-up replica that was waited for may have fallen behind.
@@ -159,7 +167,7 @@ impl Partition {
     /// another one is elected.
     pub(crate) fn proposal(&self) -> Option<IsrChange> {
         let leadership = self.leadership.read();
-        let has_failed = self.log.offline_reason().is_some();
+        let has_failed = self.log.offline_reason().is_some() || self.leaves_isr_for_repair(&leadership);
         let (isr, broker_epochs) = match has_failed {
             // Nobody was judged, so that only those count who were in sync all along.
             true => (leadership.successors()?, BTreeMap::new()),
@@ -209,7 +217,7 @@ impl Partition {
             Err(IsrError::Unavailable) => {
                 let again = leadership.doubt(change.leader_epoch, &change.isr);
                 drop(leadership);
-                if again || self.log.offline_reason().is_some() {
+                if again || self.is_corrupt() || self.log.offline_reason().is_some() {
                     self.propose();
                 }
             }

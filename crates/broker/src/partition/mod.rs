@@ -12,6 +12,7 @@ mod integrity;
 mod leadership;
 mod leading;
 mod reading;
+mod repair;
 mod transactions;
 
 use crate::ErrorCode;
@@ -188,7 +189,7 @@ impl Partition {
         }
         let recovers = leadership.propose_recovery() || leadership.propose_empty_elr();
         drop(leadership);
-        if recovers || self.log.offline_reason().is_some() {
+        if recovers || self.is_corrupt() || self.log.offline_reason().is_some() {
             self.propose();
         }
         self.advance();
@@ -397,9 +398,14 @@ impl Partition {
 
     /// Tells waiters of a failure that has taken the log offline, and leaves the lead to others.
     pub(crate) fn note_failure(&self, error: &LogError) {
+        if error.is_out_of_space() && self.log.offline_reason().is_none() {
+            return;
+        }
         if error.is_storage_failure() {
             self.propose();
             self.tell_everybody();
+        } else if self.is_corrupt() {
+            self.propose();
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reading a partition: for consumers and replicas, by time, and by epoch.
 //!
 //! Consumers read what is committed, replicas up to the log's end. Nothing here changes the log.
-use super::{FollowerFetch, Partition, error_code};
+use super::{FollowerFetch, Partition};
 use crate::ErrorCode;
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset, Replica};
 use kafka_wire::{BatchFile, FileRange, Records};
@@ -127,7 +127,7 @@ impl Partition {
                 broker_epoch: replica.epoch,
                 leader_end,
             };
-            self.note_fetch(replica.id, fetch);
+            self.note_fetch(replica.id, fetch)?;
         }
         Ok(read)
     }
@@ -231,8 +231,7 @@ impl Partition {
             }
             Err(error) => {
                 drop(leadership);
-                self.note_failure(&error);
-                Err(error_code(&error))
+                Err(self.read_failed(&error))
             }
         }
     }
@@ -292,7 +291,7 @@ impl Partition {
                     MAX_TIMESTAMP => self.log.max_timestamp_offset(),
                     _ => self.log.offset_for_timestamp(timestamp),
                 };
-                match located.map_err(|error| error_code(&error))? {
+                match located.map_err(|error| self.read_failed(&error))? {
                     Some(located) if located.offset < end => {
                         found(located.timestamp, located.offset, located.leader_epoch)
                     }

@@ -74,7 +74,7 @@ impl Partitions {
     fn due(&self, replica: &Replica) -> Option<Cleanable> {
         let log = replica.partition.log();
         let config = log.config();
-        if !config.cleanup.compact || log.offline_reason().is_some() {
+        if !config.cleanup.compact || replica.partition.is_corrupt() || log.offline_reason().is_some() {
             return None;
         }
         let key = (log.partition().clone(), replica.partition.topic_id());
@@ -120,6 +120,8 @@ impl Partitions {
                 let key = (partition.log().partition().clone(), partition.topic_id());
                 self.cleaner.unmoved.lock().insert(key, dirty.first_uncleanable);
             }
+            // Compaction resumes when the replica has been repaired.
+            Err(error) if partition.is_corrupt() => partition.note_failure(&error),
             Err(error) => self.give_up(replica, &error),
         }
     }

@@ -21,7 +21,7 @@ const REPORT_RETRY: Duration = Duration::from_millis(20);
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Work for a background task, at most one item for each partition.
-pub(super) struct Queue<T> {
+pub(crate) struct Queue<T> {
     items: Mutex<BTreeMap<(Arc<str>, i32), T>>,
     added: Notify,
 }
@@ -33,12 +33,12 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    fn put(&self, partition: &Partition, item: T) {
+    pub(crate) fn put(&self, partition: &Partition, item: T) {
         self.items.lock().insert((partition.topic().clone(), partition.index()), item);
         self.added.notify_one();
     }
 
-    async fn take_all(&self) -> Vec<T> {
+    pub(super) async fn take_all(&self) -> Vec<T> {
         loop {
             let items = std::mem::take(&mut *self.items.lock());
             if !items.is_empty() {

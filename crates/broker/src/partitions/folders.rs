@@ -132,7 +132,7 @@ impl Folders {
             let Some(found) = folder.found.lock().remove(&wanted.partition) else { continue };
             match found.topic_id {
                 Some(id) if id != wanted.topic_id => {
-                    self.set_aside(folder, &found, "it belongs to an earlier topic of the same name");
+                    self.set_aside(folder, &found, "its partition.metadata has another topic ID");
                 }
                 known => {
                     let opened = self.open_found(folder, found.dir, wanted, known.is_none());
@@ -269,9 +269,15 @@ impl Folders {
         }
     }
 
-    /// Where an existing log of the partition is, if it was found and not opened yet.
-    pub(crate) fn has_found(&self, partition: &TopicPartition) -> bool {
-        self.all.iter().any(|folder| folder.found.lock().contains_key(partition))
+    /// Whether a log of the partition was found that may belong to this topic, and is not opened yet.
+    pub(crate) fn has_found(&self, partition: &TopicPartition, topic_id: Uuid) -> bool {
+        let matches = |found: &FoundLog| found.topic_id.is_none_or(|id| id == topic_id);
+        self.all.iter().any(|folder| folder.found.lock().get(partition).is_some_and(matches))
+    }
+
+    /// The directory with the partition's name that was found and is not opened, whatever its topic ID.
+    pub(super) fn found_dir(&self, partition: &TopicPartition) -> Option<PathBuf> {
+        self.all.iter().find_map(|folder| Some(folder.found.lock().get(partition)?.dir.clone()))
     }
 
     /// Makes the names of folders durable, those that are new and those that were changed.
@@ -289,20 +295,23 @@ impl Folders {
 
     /// Sets every folder aside that was found and belongs to no partition of this node. One whose topic's znode can't be read, or leaves the
     /// partition out, waits for the znode to be mended: no topic ever loses a partition.
-    pub(crate) fn set_strays_aside(&self, view: &ClusterView) {
+    /// So does one that `is_missed`: it has the wrong topic ID, but this node should have a log of that name.
+    pub(crate) fn set_strays_aside(&self, view: &ClusterView, is_missed: impl Fn(&TopicPartition) -> bool) {
         let is_unclear = |found: &FoundLog| {
             let TopicPartition { topic, partition } = &found.partition;
             let is_left_out = view.topic(topic).is_some_and(|topic| {
                 topic.partition(*partition).is_none() && found.topic_id.is_none_or(|id| id == topic.id)
             });
-            is_left_out || view.unreadable.contains(topic.as_str())
+            is_left_out || is_missed(&found.partition) || view.unreadable.contains(topic.as_str())
         };
         for folder in &self.all {
             let mut all = folder.found.lock();
             let strays: Vec<FoundLog> =
                 all.extract_if(|_, found| !is_unclear(found)).map(|(_, found)| found).collect();
             for partition in all.keys() {
-                tracing::warn!(%partition, "ignoring a partition directory until its topic's znode lists the partition again");
+                if !is_missed(partition) {
+                    tracing::warn!(%partition, "ignoring a partition directory until its topic's znode lists the partition again");
+                }
                 folder.unopened.lock().insert(partition.clone());
             }
             drop(all);

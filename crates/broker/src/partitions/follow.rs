@@ -56,7 +56,9 @@ impl Partitions {
         self.open_all(view, &due, first);
         self.folders.made.note(self.made_up_to(view, &due));
         if first {
-            self.folders.set_strays_aside(view);
+            self.folders.set_strays_aside(view, |name| {
+                matches!(self.hosted(&name.topic, name.partition), Some(Hosted::Offline(Absence::Lost)))
+            });
         }
         let has_replaced = self.folders.unopened() < unopened;
         if first || has_dropped || has_replaced {
@@ -257,7 +259,7 @@ impl Partitions {
                     continue;
                 }
                 let name = TopicPartition::new(&*topic.name, index);
-                let is_found = self.folders.has_found(&name);
+                let is_found = self.folders.has_found(&name, topic.id);
                 let is_lost = !is_found && self.must_be_there(view, partition, &name);
                 let wanted = Wanted {
                     partition: name,
@@ -291,7 +293,7 @@ impl Partitions {
 
     fn open(&self, opening: Opening) {
         let Opening { topic, index, wanted, folder, is_lost: _ } = opening;
-        let is_found = self.folders.has_found(&wanted.partition);
+        let is_found = self.folders.has_found(&wanted.partition, wanted.topic_id);
         let hosted = match self.folders.open_log(&wanted, &folder) {
             Ok(opened) => {
                 let log = Arc::new(opened.log);
@@ -328,7 +330,13 @@ impl Partitions {
         for Opening { topic, index, wanted, folder, is_lost: _ } in lost {
             let id = self.neighbours.node_id();
             let isr = view.partition(&topic, index).map(|partition| &partition.isr);
-            if isr.is_some_and(|isr| isr.iter().any(|other| *other != id)) {
+            if let Some(dir) = self.folders.found_dir(&wanted.partition) {
+                tracing::error!(
+                    partition = %wanted.partition, directory = %dir.display(), expected = log::id::format_id(wanted.topic_id),
+                    "partition.metadata is corrupt or has another topic ID, so the replica is offline. It is fetched again if another \
+                     in-sync replica exists. Otherwise, if the directory belongs to this topic, delete that file and restart"
+                );
+            } else if isr.is_some_and(|isr| isr.iter().any(|other| *other != id)) {
                 elsewhere += 1;
             } else {
                 let place = folder.dir.partition_dir(&wanted.partition);
@@ -380,7 +388,7 @@ impl Partitions {
             if turn.resigned {
                 changes.push(Change::Resigned { topic: topic.name.clone(), index });
             }
-            if turn.new_epoch {
+            if turn.new_epoch || partition.is_corrupt() {
                 changes.push(Change::Moved(partition.clone()));
             }
             if turn.begun_to_lead {
@@ -408,7 +416,11 @@ pub(super) fn remove_later(workers: Workers, folder: Arc<Folder>, path: PathBuf,
     // Without a runtime nothing can wait; the next start removes the folder.
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         drop(runtime.spawn(async move {
-            tokio::time::sleep(delay).await;
+            match folder.dir.reserve() {
+                // A full disk ends the delay.
+                Some(reserve) => drop(tokio::time::timeout(delay, reserve.until_full()).await),
+                None => tokio::time::sleep(delay).await,
+            }
             let _alone = folder.removing.lock().await;
             drop(workers.blocking(remove).await);
         }));

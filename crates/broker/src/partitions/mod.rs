@@ -10,7 +10,9 @@ mod follow;
 mod made;
 mod marks;
 mod moving;
+mod scrub;
 mod settings;
+mod space;
 mod upkeep;
 
 use crate::ErrorCode;
@@ -34,6 +36,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+pub(crate) use evidence::Queue;
 pub(crate) use follow::Change;
 pub(crate) use moving::Step;
 pub(crate) use settings::log_config;
@@ -312,6 +315,7 @@ impl Partitions {
                 log_end_offset: log.log_end_offset(),
                 high_watermark: log.high_watermark(),
                 traffic: partition.traffic().numbers(),
+                integrity: log.integrity_metrics(),
             }
         };
         self.replicas().iter().map(numbers).collect()

@@ -298,6 +298,7 @@ fn copy_piece(source: &Log, copy: &Log) -> Result<usize, LogError> {
         // The log begins in the middle of a batch.
         copy.truncate_fully_and_start_at(first)?;
     }
+    let _admission = copy.admit(base::reserve::Priority::Low, size as u64)?;
     copy.append_with_offsets(&batches)?;
     // Or the copy would keep every transaction in mind as one whose marker isn't committed.
     copy.advance_high_watermark(source.high_watermark());

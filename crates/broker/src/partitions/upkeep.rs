@@ -50,6 +50,10 @@ impl Partitions {
             self.clone().flush_when_due(),
             self.clone().flush_after_isr_changes(),
             self.clone().clean_when_due(),
+            self.clone().free_space_while_full(),
+            self.clone().checkpoint_after_truncations(),
+            self.scrub(),
+            self.scrub_suspects(),
         );
     }
 
@@ -102,6 +106,21 @@ impl Partitions {
         }
     }
 
+    /// With the old recovery point, a start after a power loss would trust segments that were fetched again and not flushed.
+    async fn checkpoint_after_truncations(self: Arc<Partitions>) {
+        loop {
+            self.neighbours.recovery_point_lowered.notified().await;
+            let partitions = self.clone();
+            let write = move || {
+                partitions.checkpoint_flushed_states();
+                partitions.checkpoint_recovery_points();
+            };
+            if let Err(error) = self.world.workers.blocking(write).await {
+                tracing::error!(%error, "writing checkpoints after a truncation failed");
+            }
+        }
+    }
+
     /// Does something with every log that is online; a failure concerns that log only.
     fn each(&self, work: impl Fn(&Replica) -> Result<(), LogError>) {
         for replica in self.replicas().iter() {
@@ -120,6 +139,7 @@ impl Partitions {
 
     /// Removes what is too old or too much.
     pub(crate) fn enforce_retention(&self) {
+        self.expire_set_aside_files();
         self.each(|replica| {
             let removed = replica.partition.log().enforce_retention()?;
             if removed > 0 {
@@ -131,7 +151,7 @@ impl Partitions {
         });
     }
 
-    fn housekeeping(&self) {
+    pub(super) fn housekeeping(&self) {
         self.each(|replica| {
             replica.partition.log().expire_memory(CACHE_AGE_MS);
             replica.partition.log().remove_doomed_files()

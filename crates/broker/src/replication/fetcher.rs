@@ -39,6 +39,8 @@ const REFUSALS_MAX: u32 = 5;
 const PROBED_MAX: usize = 100;
 /// How long a throttled partition pauses before the limit is looked at again.
 const THROTTLED_PAUSE_MS: u64 = 100;
+/// How much a partition fetches while the disk is full: enough for transaction markers and the log start offset.
+const FULL_DISK_BYTES: i32 = 4096;
 
 /// A running fetcher; dropping it ends the conversation.
 pub(crate) struct Fetcher {
@@ -119,6 +121,7 @@ impl Fetcher {
             before.leader_epoch == leader_epoch
                 && before.resume_ms.is_none()
                 && Arc::ptr_eq(&before.partition, &partition)
+                && !partition.is_corrupt()
         };
         if before.is_some_and(is_same) {
             return;
@@ -339,7 +342,11 @@ impl Conversation {
                     offset: position.log_end,
                     last_epoch: position.last_epoch,
                     log_start: position.log_start,
-                    max_bytes,
+                    max_bytes: if followed.partition.lacks_space_to_copy() {
+                        FULL_DISK_BYTES
+                    } else {
+                        max_bytes
+                    },
                 }
             });
             room -= usize::from(asked.is_some());
@@ -495,6 +502,12 @@ fn take_data(partition: &Partition, asked: Asked, data: &PartitionData) -> Resul
     let epoch = asked.leader_epoch;
     let (diverging_epoch, diverging_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
     let done = match data.error_code {
+        ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE if partition.is_corrupt() => {
+            match partition.repair(epoch, asked.offset, data.log_start_offset) {
+                Ok(false) => return Err("the corrupt replica has not left the ISR yet".to_owned()),
+                repaired => repaired.map(|_| ()),
+            }
+        }
         ErrorCode::NONE if diverging_end >= 0 => {
             let diverged = partition.diverge(epoch, asked.offset, diverging_epoch, diverging_end);
             diverged.transpose().map(|_| ())
@@ -504,7 +517,7 @@ fn take_data(partition: &Partition, asked: Asked, data: &PartitionData) -> Resul
             let copied = Copied {
                 leader_epoch: epoch,
                 offset: asked.offset,
-                batches: whole_batches(bytes)?,
+                batches: whole_batches(bytes, epoch)?,
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };
@@ -525,18 +538,32 @@ fn take_data(partition: &Partition, asked: Asked, data: &PartitionData) -> Resul
         error => return Err(error.to_string()),
     };
     done.map_err(|error| {
-        tracing::warn!(%partition, offset = asked.offset, %error, "cannot append the records fetched from the leader");
+        // A full disk is logged once for the whole directory.
+        if !error.is_out_of_space() {
+            tracing::warn!(%partition, offset = asked.offset, %error, "cannot append the records fetched from the leader");
+        }
         error.to_string()
     })
 }
 
 /// The whole batches of an answer, whose last one may be cut off.
-fn whole_batches(bytes: bytes::Bytes) -> Result<Vec<Batch>, String> {
+fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
     for batch in Batch::iter(bytes) {
         match batch {
+            Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => {
+                // No CRC covers the epoch. The batches before it are appended, so that the next fetch shows the leader where it is.
+                if batches.is_empty() {
+                    return Err(format!("a batch has a leader epoch above {leader_epoch}"));
+                }
+                break;
+            }
             Ok(batch) => batches.push(batch),
-            Err(ParseFault::Header(HeaderFault::Truncated(_)) | ParseFault::Incomplete { .. }) => break,
+            Err(ParseFault::Header(HeaderFault::Truncated(_)) | ParseFault::Incomplete { .. })
+                if !batches.is_empty() =>
+            {
+                break;
+            }
             Err(fault) => return Err(fault.to_string()),
         }
     }

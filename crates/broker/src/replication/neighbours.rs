@@ -4,6 +4,7 @@
 use super::throttle::Throttle;
 use crate::ErrorCode;
 use crate::partition::FollowerState;
+use crate::partitions::Queue;
 use crate::requests::Replica;
 use arc_swap::ArcSwap;
 use base::{Clock, Mutex};
@@ -52,6 +53,10 @@ pub struct Neighbours {
     /// What this node may send to replicas that are not in sync, and what it may copy as one.
     sending: Throttle,
     copying: Throttle,
+    /// Topic, partition and offset of records that a follower has asked for twice; the scrub verifies them first.
+    pub(crate) suspect_offsets: Queue<(Arc<str>, i32, i64)>,
+    /// Signalled when a follower has truncated flushed records, so that the checkpoints claim too much.
+    pub(crate) recovery_point_lowered: Notify,
 }
 
 impl Neighbours {
@@ -73,6 +78,8 @@ impl Neighbours {
             departed: Mutex::new(BTreeMap::new()),
             sending: Throttle::default(),
             copying: Throttle::default(),
+            suspect_offsets: Queue::default(),
+            recovery_point_lowered: Notify::new(),
         })
     }
 

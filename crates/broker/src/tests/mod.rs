@@ -2,6 +2,8 @@
 //! paused, and views made by hand in place of the controller.
 pub mod cluster;
 #[cfg(test)]
+mod corruption;
+#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod fetching;

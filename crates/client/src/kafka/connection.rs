@@ -52,6 +52,7 @@ calls! {
     DescribeCluster 0 DescribeClusterRequest DescribeClusterResponse;
     DescribeConfigs 4 DescribeConfigsRequest DescribeConfigsResponse;
     DescribeGroups 5 DescribeGroupsRequest DescribeGroupsResponse;
+    DescribeLogDirs 4 DescribeLogDirsRequest DescribeLogDirsResponse;
     DescribeQuorum 2 DescribeQuorumRequest DescribeQuorumResponse;
     EndTxn 3 EndTxnRequest EndTxnResponse;
     Fetch 12 FetchRequest FetchResponse;

@@ -7,6 +7,7 @@ mod carrier;
 mod cluster;
 mod configs;
 mod connection;
+mod disks;
 mod groups;
 mod levels;
 mod offsets;

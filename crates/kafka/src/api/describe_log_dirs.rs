@@ -1,10 +1,12 @@
 //! DescribeLogDirs: the folders of this broker and the replicas in them (KIP-113).
 use super::{Call, topics};
 use crate::errors::Failure;
+use base::reserve::{Priority, Reserve};
 use broker::{LogDirDescription, ReplicaSize};
 use kafka_wire::Str;
 use kafka_wire::messages::describe_log_dirs::{
-    DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+    DataDirectory, DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult,
+    DescribeLogDirsTopic,
 };
 use kafka_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use std::collections::{HashMap, HashSet};
@@ -16,7 +18,22 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> 
         Some(wanted) => wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)),
     };
     let folders = call.door.node.broker.describe_log_dirs(&is_wanted);
-    DescribeLogDirsResponse { results: folders.into_iter().map(to_wire).collect(), ..Default::default() }
+    let reserves = call.door.node.world.disk.reserves().iter().filter(|_| request.include_data_directories);
+    DescribeLogDirsResponse {
+        results: folders.into_iter().map(to_wire).collect(),
+        data_directories: reserves.filter_map(|reserve| data_directory(reserve)).collect(),
+        ..Default::default()
+    }
+}
+
+fn data_directory(reserve: &Reserve) -> Option<DataDirectory> {
+    let status = reserve.status()?;
+    Some(DataDirectory {
+        path: Str::from(&*reserve.dir().to_string_lossy()),
+        total_bytes: status.space.total.try_into().unwrap_or(i64::MAX),
+        usable_bytes: status.space.usable.try_into().unwrap_or(i64::MAX),
+        is_full: status.is_stopped(Priority::Low),
+    })
 }
 
 /// The first versions have no error of their own; their clients know what an answer without folders means.

@@ -22,6 +22,12 @@ pub(crate) struct Demands {
     pub(crate) index_interval: u64,
     /// Whether every offset is there: nothing was ever compacted.
     pub(crate) gapless: bool,
+    /// The base offset of the next segment, if there is one.
+    pub(crate) next_base: Option<i64>,
+    /// Offsets at which the log is known to have ended.
+    pub(crate) recorded_ends: [i64; 2],
+    /// Whether the last batch of the log can follow a gap. A leader appends without gaps.
+    pub(crate) allows_gaps: bool,
 }
 
 /// How far a check came.
@@ -67,7 +73,7 @@ impl Segment {
                 Step::End => break,
                 Step::Broken(reason) => reason,
                 Step::Found((position, batch)) => {
-                    match self.judge(&batch, position, checked.next_offset, demands.gapless)? {
+                    match self.judge(&batch, position, checked.next_offset, demands)? {
                         None => {
                             self.note_batch(batch.header(), position, demands.index_interval)?;
                             visit(&batch);
@@ -121,7 +127,7 @@ impl Segment {
         batch: &Batch,
         position: u64,
         due: i64,
-        gapless: bool,
+        demands: Demands,
     ) -> Result<Option<String>, LogError> {
         let header = batch.header();
         let offset = header.base_offset;
@@ -134,12 +140,17 @@ impl Segment {
         if offset == due {
             return Ok(None);
         }
-        if gapless {
+        if demands.gapless {
             return Ok(Some(format!("found offset {offset}, expected {due}")));
         }
         // The CRC doesn't cover the offset. If compaction had left this gap, what follows would lie behind it.
         let behind = self.read(position + batch.size() as u64, HEADER_SIZE)?;
-        let next = BatchHeader::parse(&behind).ok().map(|header| header.base_offset);
+        let next = BatchHeader::parse(&behind).ok().map(|header| header.base_offset).or(demands.next_base);
+        let is_recorded =
+            |base: i64| demands.recorded_ends.contains(&(base + i64::from(header.last_offset_delta) + 1));
+        if next.is_none() && !is_recorded(offset) && (!demands.allows_gaps || is_recorded(due)) {
+            return Ok(Some(format!("the last batch has offset {offset}; expected {due}")));
+        }
         let is_false = next.is_some_and(|next| (due..header.next_offset()).contains(&next));
         Ok(is_false.then(|| format!("offset {offset} before {}", next.unwrap_or_default())))
     }

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Where a batch says its leader's epoch, which nothing checks.
-const EPOCH: std::ops::Range<usize> = 12..16;
+/// Where a batch says its leader's epoch, which only the scrub checks.
+pub(crate) const EPOCH: std::ops::Range<usize> = 12..16;
 
 /// A bench whose log has so many batches of two records each, flushed, in segments of this size.
-fn filled(count: i64, segment_bytes: u64) -> (Bench, Vec<(i64, String)>) {
+pub(crate) fn filled(count: i64, segment_bytes: u64) -> (Bench, Vec<(i64, String)>) {
     let mut bench = Bench::without_tail();
     bench.config = LogConfig { segment_bytes, ..bench.config };
     let log = bench.open();
@@ -24,7 +24,7 @@ fn filled(count: i64, segment_bytes: u64) -> (Bench, Vec<(i64, String)>) {
 }
 
 /// Every file of a folder with its content.
-fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let entries = std::fs::read_dir(dir).expect("the folder").map(|entry| entry.expect("an entry"));
     entries
         .map(|entry| {
@@ -33,12 +33,12 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
         .collect()
 }
 
-fn log_file(base: i64) -> String {
+pub(crate) fn log_file(base: i64) -> String {
     format!("{base:020}.log")
 }
 
 /// Changes a bit, or changes it back. In place: the file system would flush a file that is written anew.
-fn flip(path: &Path, position: usize) {
+pub(crate) fn flip(path: &Path, position: usize) {
     let file = std::fs::OpenOptions::new().read(true).write(true).open(path).expect("the file");
     let mut byte = [0];
     file.read_exact_at(&mut byte, position as u64).expect("read");

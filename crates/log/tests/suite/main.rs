@@ -3,6 +3,7 @@ mod append_read;
 mod batches;
 mod common;
 mod compaction;
+mod corruption;
 mod damage;
 mod fixture;
 mod folders;

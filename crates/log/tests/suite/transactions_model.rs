@@ -210,8 +210,9 @@ proptest! {
         let (mut log, mut model) = (bench.open(), Model::default());
         for step in steps {
             log = run(&bench, &mut model, log, step);
-            model.check(&log);
-        }
+            model.check(&log); }
+        crate::corruption::scrub(&log).expect("an intact log");
+        assert_eq!(log.integrity_metrics().corruptions, 0);
         model.check(&follower(&Bench::new(), &log));
     }
 }

@@ -1,0 +1,1 @@
+"""Full disks and corrupt files, with real processes."""

@@ -1,0 +1,76 @@
+//! The background scrub: reads and verifies all logs at a limited rate, so that corruption is repaired while other replicas are still intact.
+//!
+//! Invariant: it holds no partition and no thread while it pauses.
+use super::Partitions;
+use super::upkeep::millis;
+use crate::partition::Partition;
+use log::{LogError, Scrubbed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The most that one step reads.
+const STEP_BYTES: u64 = 4 << 20;
+/// The least that a step counts as, because many small logs cost seeks.
+const STEP_BYTES_MIN: u64 = 64 << 10;
+/// The first pass starts this long after the broker, unless `log.scrub.interval.ms` is shorter.
+const FIRST_PASS_MS: i64 = 5 * 60_000;
+/// The pause after verifying records that a follower has asked for twice. Throttled followers do that all the time.
+const SUSPECT_PAUSE: Duration = Duration::from_secs(1);
+
+impl Partitions {
+    /// Runs pass after pass until the future is dropped.
+    pub(super) async fn scrub(&self) {
+        self.rest(|config| millis(config.log.scrub_interval_ms.min(FIRST_PASS_MS))).await;
+        loop {
+            let mut all: Vec<_> =
+                self.replicas().iter().map(|replica| Arc::downgrade(&replica.partition)).collect();
+            // A broker that restarts more often than a pass takes must not always verify the same logs.
+            let first = self.world.random.u64() % all.len().max(1) as u64;
+            all.rotate_left(first as usize);
+            for partition in all {
+                self.scrub_log(&partition).await;
+            }
+            self.rest(|config| millis(config.log.scrub_interval_ms)).await;
+        }
+    }
+
+    /// Verifies the records that a log has now. None if it ends early.
+    async fn scrub_log(&self, partition: &Weak<Partition>) -> Option<()> {
+        let range = |partition: Arc<Partition>| {
+            (partition.log().log_start_offset(), partition.log().log_end_offset())
+        };
+        let (mut offset, end) = partition.upgrade().map(range)?;
+        while offset < end {
+            let rate = self.view().broker_config.log.scrub_bytes_per_second;
+            let rate = u64::try_from(rate).ok().filter(|rate| *rate > 0)?;
+            let step = self.scrub_step(partition.upgrade()?, offset, rate.min(STEP_BYTES)).await?;
+            offset = Some(step.next_offset).filter(|next| *next > offset)?;
+            tokio::time::sleep(Duration::from_millis(step.bytes.max(STEP_BYTES_MIN) * 1000 / rate)).await;
+        }
+        Some(())
+    }
+
+    /// Verifies records that followers may have rejected, until the future is dropped. Reads do not verify the newest records.
+    pub(super) async fn scrub_suspects(&self) {
+        loop {
+            for (topic, index, offset) in self.neighbours.suspect_offsets.take_all().await {
+                let Some(partition) = self.get(&topic, index) else { continue };
+                let bytes = self.view().broker_config.replication.fetch_max_bytes.unsigned_abs();
+                self.scrub_step(partition, offset, bytes.into()).await;
+                tokio::time::sleep(SUSPECT_PAUSE).await;
+            }
+        }
+    }
+
+    async fn scrub_step(&self, partition: Arc<Partition>, offset: i64, bytes: u64) -> Option<Scrubbed> {
+        let step = move || {
+            partition.log().scrub(offset, bytes).inspect_err(|error| {
+                if matches!(error, LogError::Io { .. }) {
+                    tracing::warn!(%partition, %error, "the scrub cannot read a log");
+                }
+                partition.note_failure(error);
+            })
+        };
+        self.world.workers.blocking(step).await.ok()?.ok()
+    }
+}

@@ -1,0 +1,130 @@
+//! Corrupt replicas leave the ISR and are fetched again; the last one stays.
+use super::cluster::{Keeping, TestCluster, consumer_fetch, record};
+use crate::ErrorCode;
+use crate::requests::Acks;
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+const SEGMENT: &str = "t-0/00000000000000000000.log";
+const SCRUB: &[(&str, &str)] = &[("log.scrub.interval.ms", "100")];
+
+/// Three nodes, and five records of `t` that are too large for the tail cache.
+async fn with_records(replicas: &[i32], settings: &[(&str, &str)]) -> TestCluster {
+    let cluster = TestCluster::start(3, settings).await;
+    cluster.create(replicas, &[]).await;
+    for _ in 0..5 {
+        assert_eq!(cluster.produce(1, Acks::All, record(&"x".repeat(3000))).await.error, ErrorCode::NONE);
+    }
+    for id in replicas {
+        cluster.until_same(1, *id).await;
+    }
+    cluster
+}
+
+fn segment(cluster: &TestCluster, id: i32) -> Vec<u8> {
+    std::fs::read(cluster.path(id).join(SEGMENT)).unwrap()
+}
+
+/// Corrupts the record at offset 2.
+fn corrupt(cluster: &TestCluster, id: i32) {
+    let file = std::fs::OpenOptions::new().write(true).open(cluster.path(id).join(SEGMENT)).unwrap();
+    file.write_all_at(b"y", 7500).unwrap();
+}
+
+fn set_aside(cluster: &TestCluster, id: i32) -> Vec<u8> {
+    let files = cluster.broker(id).partition_for_test("t", 0).log().set_aside_files().unwrap();
+    files.iter().flat_map(|file| std::fs::read(&file.path).unwrap()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_batch_a_follower_rejects_hands_over_and_fetches_it_again() {
+    let cluster = with_records(&[1, 2], &[]).await;
+    corrupt(&cluster, 1);
+    let (bad, good) = (segment(&cluster, 1), segment(&cluster, 2));
+    cluster.shared.change_partition("t", 0, |partition| partition.replicas = vec![1, 2, 3]);
+    cluster.until("1 resigns", || cluster.isr() == [2]).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(segment(&cluster, 1) == bad, "nothing is truncated without a leader");
+    cluster.elect(2, &[2]).await;
+    cluster.until("all are in sync", || cluster.isr() == [1, 2, 3]).await;
+    assert!(segment(&cluster, 1) == good && segment(&cluster, 3) == good && set_aside(&cluster, 1) == bad);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_scrub_repairs_a_follower_but_only_outside_the_isr() {
+    let cluster = with_records(&[1, 2, 3], SCRUB).await;
+    *cluster.shared.keeper.lock() = Keeping::LostBefore;
+    corrupt(&cluster, 2);
+    let (good, replica) = (segment(&cluster, 1), cluster.broker(2).partition_for_test("t", 0));
+    cluster.until("the scrub finds it", || replica.is_corrupt()).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(set_aside(&cluster, 2).is_empty());
+    *cluster.shared.keeper.lock() = Keeping::Kept;
+    let is_repaired = || {
+        let is_member = cluster.isr().contains(&2);
+        assert!(!is_member || cluster.log_end(2) == 5, "a truncated replica is in the ISR");
+        is_member && !replica.is_corrupt()
+    };
+    cluster.until("2 is repaired", is_repaired).await;
+    assert!(segment(&cluster, 2) == good);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_replica_serves_everything_but_the_corrupt_batch() {
+    let mut cluster = with_records(&[1], SCRUB).await;
+    cluster.broker(1).partition_for_test("t", 0).log().roll().unwrap();
+    cluster.stop_node(1).await;
+    corrupt(&cluster, 1);
+    cluster.start_node_as_registered(1).await;
+    for (offset, error, batches) in
+        [(0, ErrorCode::NONE, 2), (2, ErrorCode::CORRUPT_MESSAGE, 0), (3, ErrorCode::NONE, 2)]
+    {
+        let fetched = cluster.broker(1).fetch(consumer_fetch(offset, "", false)).await.partitions.remove(0);
+        assert_eq!((fetched.error, fetched.records.len() / 3000), (error, batches));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.base_offset, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_an_unclean_election_truncates_is_set_aside_and_counted() {
+    let cluster = with_records(&[1], &[]).await;
+    let committed = segment(&cluster, 1);
+    cluster.shared.cut(1, 2, true);
+    cluster.shared.change_partition("t", 0, |partition| partition.replicas = vec![1, 2]);
+    cluster.elect(2, &[2]).await;
+    cluster.shared.cut(1, 2, false);
+    cluster.until("1 follows", || cluster.isr() == [1, 2]).await;
+    assert!(set_aside(&cluster, 1) == committed);
+    assert_eq!(cluster.broker(1).numbers()[0].integrity.committed_truncations, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_corrupt_topic_id_never_makes_the_only_replica_start_empty() {
+    let mut cluster = with_records(&[1], &[]).await;
+    let path = cluster.path(1).join("t-0/partition.metadata");
+    for content in ["version: 0\ntopic_id: ASNFZ4mrze8BI0VniavN7w", "versiom: 0"] {
+        cluster.stop_node(1).await;
+        std::fs::write(&path, content).unwrap();
+        cluster.start_node(1).await;
+        cluster.elect(1, &[1]).await;
+        assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    cluster.stop_node(1).await;
+    std::fs::remove_file(&path).unwrap();
+    cluster.start_node(1).await;
+    cluster.elect(1, &[1]).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.base_offset, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_with_a_corrupt_topic_id_is_fetched_again() {
+    let mut cluster = with_records(&[1, 2], &[]).await;
+    cluster.stop_node(1).await;
+    std::fs::write(cluster.path(1).join("t-0/partition.metadata"), "versiom: 0").unwrap();
+    cluster.start_node(1).await;
+    cluster.until("1 leaves", || cluster.isr() == [2]).await;
+    cluster.elect(2, &[2]).await;
+    cluster.until("1 is back", || cluster.isr() == [1, 2]).await;
+    assert_eq!(cluster.log_end(1), 5);
+}

@@ -1,0 +1,141 @@
+//! Keeps what a replica removes although it may have been committed, in files named `<offset>.log.<time>.set-aside` in its directory.
+//!
+//! Invariant: the records are durably set aside before they leave the log. Whole segments are renamed, so that needs neither space nor a
+//! readable file.
+use crate::error::LogError;
+use crate::partition_log::Log;
+use crate::segment::{FileKind, Segment, with_suffix};
+use base::reserve::Priority;
+use base::{Disk, OpenMode};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+pub(crate) const SUFFIX: &str = ".set-aside";
+/// The suffix of a file that is being written; the next start removes it.
+pub(crate) const PART_SUFFIX: &str = ".tmp";
+/// How much is copied at once.
+const COPY_BYTES: u64 = 1 << 20;
+
+/// A file that was set aside.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SetAsideFile {
+    /// When, in milliseconds since 1970; the same for all files of one truncation.
+    pub time_ms: i64,
+    /// The file.
+    pub path: PathBuf,
+    /// Its size.
+    pub bytes: u64,
+}
+
+impl Log {
+    /// As [`Log::truncate_to`], for a follower: records that may have been committed are set aside. Returns the new log end offset.
+    ///
+    /// # Errors
+    /// If there is no space for a copy, the log stays as it is.
+    pub fn truncate_and_set_aside(&self, offset: i64) -> Result<i64, LogError> {
+        let (end, high_watermark) = (self.log_end_offset(), self.high_watermark());
+        let first_removed = offset.max(self.log_start_offset());
+        // After a crash the checkpointed high watermark is lower than the one that the last process knew.
+        let keeps = first_removed < high_watermark.max(self.integrity.inherited_end.load(Ordering::Acquire));
+        let to = self.truncate(offset, keeps.then(|| self.world.clock.wall_ms()))?;
+        if first_removed < high_watermark {
+            self.integrity.committed_truncations.add(1);
+            tracing::error!(
+                partition = %self.partition, end, to, high_watermark, directory = %self.dir.display(),
+                "truncated below the high watermark: the leader lacks committed records. They are kept in .set-aside files"
+            );
+        } else if to < end {
+            tracing::info!(partition = %self.partition, end, to, set_aside = keeps, "truncated records that the leader does not have");
+        }
+        Ok(to)
+    }
+
+    /// From where a corrupt log must be fetched again: the start of the corrupt segment. For a compacted log it is the log start, because the
+    /// leader may have removed tombstones and markers that earlier records of this replica still need.
+    #[inline]
+    pub fn refetch_offset(&self) -> Option<i64> {
+        let segment = self.segment_at(self.corrupt_offset()?)?;
+        let base = if self.config().cleanup.compact { 0 } else { segment.base_offset };
+        Some(base.max(self.log_start_offset()))
+    }
+
+    /// Sets aside everything from `offset` on, which is a [`Log::refetch_offset`].
+    pub fn set_corrupt_segments_aside(&self, offset: i64) -> Result<(), LogError> {
+        let end = self.log_end_offset();
+        let to = self.truncate(offset, Some(self.world.clock.wall_ms()))?;
+        self.integrity.committed_truncations.add(1);
+        tracing::error!(
+            partition = %self.partition, end, to, directory = %self.dir.display(),
+            "truncated a corrupt replica to fetch it from the leader again. Its segments are kept in .set-aside files"
+        );
+        Ok(())
+    }
+
+    /// The files that were set aside in the log's directory.
+    pub fn set_aside_files(&self) -> Result<Vec<SetAsideFile>, LogError> {
+        if !self.integrity.has_set_aside.load(Ordering::Acquire) {
+            return Ok(Vec::new());
+        }
+        let disk = &self.world.disk;
+        let entries = disk.read_dir(&self.dir).map_err(|error| LogError::io("listing", &self.dir, error))?;
+        let describe = |path: PathBuf| {
+            let time_ms =
+                path.file_name()?.to_str()?.strip_suffix(SUFFIX)?.rsplit_once('.')?.1.parse().ok()?;
+            let bytes = disk.open(&path, OpenMode::Read).ok()?.length().ok()?;
+            Some(SetAsideFile { time_ms, path, bytes })
+        };
+        Ok(entries.into_iter().filter_map(|entry| describe(entry.path)).collect())
+    }
+
+    fn set_aside_path(&self, offset: i64, mut time_ms: i64) -> PathBuf {
+        self.integrity.has_set_aside.store(true, Ordering::Release);
+        loop {
+            let path = with_suffix(&FileKind::Log.path(&self.dir, offset), &format!(".{time_ms}{SUFFIX}"));
+            if !self.world.disk.exists(&path) {
+                return path;
+            }
+            time_ms += 1;
+        }
+    }
+
+    /// Renames a segment's file if `time_ms` is given. The caller flushes the directory.
+    pub(crate) fn rename_aside(&self, segment: &Segment, time_ms: Option<i64>) -> Result<(), LogError> {
+        let Some(time_ms) = time_ms.filter(|_| segment.size() > 0) else { return Ok(()) };
+        let aside = self.set_aside_path(segment.base_offset, time_ms);
+        self.world.disk.rename(segment.path(), &aside).map_err(|error| segment.io("renaming", error))
+    }
+
+    /// Copies the end of a segment from the batch with `offset` on, durably.
+    pub(crate) fn copy_aside(&self, segment: &Segment, offset: i64, time_ms: i64) -> Result<(), LogError> {
+        let Some(first) = segment.locate(offset)? else { return Ok(()) };
+        let _admission = self.admit(Priority::High, segment.size() - first.position)?;
+        let aside = self.set_aside_path(first.header.base_offset, time_ms);
+        copy_range(&*self.world.disk, segment, first.position..segment.size(), &aside)?;
+        self.sync_dir()
+    }
+}
+
+/// Copies a range of a segment's file to a new file, which gets its name only when it is complete.
+pub(crate) fn copy_range(
+    disk: &dyn Disk,
+    segment: &Segment,
+    range: std::ops::Range<u64>,
+    to: &Path,
+) -> Result<(), LogError> {
+    let part = with_suffix(to, PART_SUFFIX);
+    let copy = || {
+        let (file, mut piece) = (disk.open(&part, OpenMode::Truncate)?, Vec::new());
+        for position in range.clone().step_by(COPY_BYTES as usize) {
+            piece.resize((range.end - position).min(COPY_BYTES) as usize, 0);
+            segment.file().read_exact_at(&mut piece, position)?;
+            file.write_all_at(&piece, position - range.start)?;
+        }
+        file.sync_data()?;
+        disk.rename(&part, to)
+    };
+    copy().map_err(|error| {
+        // It may have filled the disk. If it cannot be removed now, the next start removes it.
+        let _removed = disk.remove_file(&part);
+        segment.io("copying", error)
+    })
+}

@@ -1,0 +1,227 @@
+//! Corruption in files that a start trusts: no read gives a wrong result, the scrub finds it, and what is truncated is set aside.
+use crate::common::{Bench, NOW, batch, contents};
+use crate::damage::{EPOCH, files, filled, flip, log_file};
+use crate::transactions::{consume, end, write, write_plain};
+use base::World;
+use log::{Batch, Lending, Log, LogError, Origin, ReadLimits};
+use std::sync::atomic::Ordering;
+
+const ALL: ReadLimits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: i64::MAX };
+
+/// A closed log of 20 batches with two records each, in several segments.
+fn closed() -> Bench {
+    let (bench, _) = filled(20, 600);
+    bench.open().close().unwrap();
+    bench
+}
+
+fn reopen(bench: &Bench) -> Log {
+    let log = bench.open_with(true, 0);
+    log.advance_high_watermark(log.log_end_offset());
+    log
+}
+
+fn read(log: &Log, offset: i64, max_bytes: usize) -> Result<Vec<Batch>, LogError> {
+    let data = log.read(offset, ReadLimits { max_bytes, ..ALL })?;
+    Ok(Batch::iter(data.into_bytes()).map(Result::unwrap).collect())
+}
+
+fn all_batches(log: &Log) -> Vec<Batch> {
+    (0..log.log_end_offset()).step_by(2).flat_map(|offset| read(log, offset, 1).unwrap()).collect()
+}
+
+pub(crate) fn scrub(log: &Log) -> Result<(), LogError> {
+    let mut offset = log.log_start_offset();
+    while offset < log.log_end_offset() {
+        offset = log.scrub(offset, 150)?.next_offset;
+    }
+    Ok(())
+}
+
+fn set_aside(log: &Log) -> Vec<Batch> {
+    let contents = log.set_aside_files().unwrap().into_iter().map(|file| std::fs::read(file.path).unwrap());
+    contents.flat_map(|bytes| Batch::iter(bytes.into())).map(Result::unwrap).collect()
+}
+
+#[test]
+fn no_byte_of_a_segment_gives_a_wrong_read_or_escapes_the_scrub() {
+    let bench = closed();
+    let (bases, batches) = (reopen(&bench).segment_offsets(), all_batches(&reopen(&bench)));
+    let path = bench.log_path().join(log_file(bases[1]));
+    let victims = &batches[bases[1] as usize / 2..bases[2] as usize / 2];
+    let bytes = victims.iter().flat_map(|batch| (0..batch.size()).map(|at| (batch.header().base_offset, at)));
+    // Every byte up to the last offset delta, and a sample of the others, which only the CRC concerns.
+    for (position, (victim, at)) in bytes.enumerate().filter(|(_, (_, at))| *at < 28 || at % 7 == 0) {
+        flip(&path, position);
+        let log = reopen(&bench);
+        assert!(scrub(&log).is_err(), "byte {at} at offset {victim}");
+        assert_eq!(log.refetch_offset(), Some(bases[1]));
+        let log = reopen(&bench);
+        for offset in (bases[1]..bases[2]).filter(|_| !EPOCH.contains(&at)) {
+            for max_bytes in [1, 1 << 20] {
+                match read(&log, offset, max_bytes) {
+                    Ok(found) => assert!(
+                        !found.is_empty() && batches[offset as usize / 2..].starts_with(&found),
+                        "byte {at} at offset {victim}, read at {offset}: {found:?}"
+                    ),
+                    Err(_) => assert!(offset >= victim - 2 && log.corrupt_offset().is_some()),
+                }
+            }
+            if let Ok(found) = log.offset_for_timestamp(NOW + offset / 2) {
+                assert_eq!(
+                    found.map(|found| found.offset),
+                    Some(offset / 2 * 2),
+                    "byte {at} at offset {victim}"
+                );
+            }
+        }
+        flip(&path, position);
+    }
+    scrub(&reopen(&bench)).unwrap();
+}
+
+#[test]
+fn a_corrupt_batch_is_not_sent_from_its_file() {
+    let bench = Bench { world: World::system(), ..Bench::new() };
+    let log = bench.open();
+    for _ in 0..3 {
+        log.append(batch(&[&"x".repeat(20_000)]), 0, Origin::Client).unwrap();
+    }
+    log.close().unwrap();
+    flip(&bench.log_path().join(log_file(0)), 30_000);
+    let log = reopen(&bench);
+    assert!(
+        matches!(log.lend(0, ALL), Ok(Lending::Lent(data)) if data.next_offset == 1 && data.size < 21_000)
+    );
+    assert!(matches!(log.lend(1, ALL), Err(LogError::Corrupt { .. })));
+    assert_eq!(log.corrupt_offset(), Some(1));
+    log.delete_records_before(2).unwrap();
+    scrub(&log).unwrap();
+    assert_eq!(
+        (log.corrupt_offset(), contents(&log, 2).len()),
+        (None, 1),
+        "deleting the batch ends the corruption"
+    );
+}
+
+#[test]
+fn a_wrong_offset_in_the_last_batch_does_not_become_the_log_end() {
+    for (at, clean_shutdown) in [(6, true), (7, true), (26, true), (6, false)] {
+        let bench = closed();
+        let log = reopen(&bench);
+        let name = log_file(log.segment_offsets().pop().unwrap());
+        let last = files(&bench.log_path())[&name].len() - all_batches(&log)[19].size();
+        flip(&bench.log_path().join(&name), last + at);
+        if !clean_shutdown {
+            std::fs::remove_file(bench.log_path().join(log_file(40)).with_extension("snapshot")).unwrap();
+        }
+        let log = bench.open_with(clean_shutdown, 39);
+        assert_eq!(
+            (log.log_end_offset(), log.integrity_metrics().committed_truncations),
+            (38, 1),
+            "byte {at}"
+        );
+        assert!(bench.files().contains(&format!("{name}.damaged")));
+    }
+}
+
+#[test]
+fn compaction_does_not_accept_a_corrupt_batch() {
+    let mut bench = closed();
+    bench.config.cleanup.compact = true;
+    let name = log_file(reopen(&bench).segment_offsets()[1]);
+    flip(&bench.log_path().join(&name), 71);
+    let (log, before) = (reopen(&bench), files(&bench.log_path()));
+    assert!(log.clean(&log.cleanable(None).unwrap(), 1 << 20).is_err());
+    assert_eq!((log.refetch_offset(), files(&bench.log_path())), (Some(0), before));
+}
+
+#[test]
+fn a_corrupt_or_missing_transaction_index_is_rebuilt() {
+    let bench = Bench::without_tail();
+    let log = bench.open();
+    let mut committed = Vec::new();
+    for _ in 0..2 {
+        committed.push(write(&log, 1, 0));
+        end(&log, 1, true, false);
+        write(&log, 1, 0);
+        log.roll().unwrap();
+        write(&log, 2, 0);
+        committed.push(write_plain(&log, 0));
+        end(&log, 2, false, false);
+        end(&log, 1, false, false);
+    }
+    log.close().unwrap();
+    let indexes: Vec<_> =
+        files(&bench.log_path()).into_iter().filter(|(name, _)| name.ends_with(".txnindex")).collect();
+    assert_eq!(indexes.len(), 2);
+    for (name, content) in &indexes {
+        let path = bench.log_path().join(name);
+        // The lowest byte of each field of both entries; none stands for a missing file.
+        for at in [9, 17, 25, 33, 43, 51, 59, 67].map(Some).into_iter().chain([None]) {
+            at.map_or_else(|| std::fs::remove_file(&path).unwrap(), |at| flip(&path, at));
+            assert_eq!(consume(&reopen(&bench), 0, 1), committed, "byte {at:?} of {name}");
+            assert_eq!(&std::fs::read(&path).unwrap(), content);
+        }
+        let log = reopen(&bench);
+        scrub(&log).unwrap();
+        assert_eq!(log.integrity_metrics().corruptions, 0);
+        flip(&path, 9);
+        log.expire_memory(0);
+        assert_eq!(consume(&log, 0, 1 << 20), committed, "while the log is open");
+        assert_eq!(log.integrity_metrics().corruptions, 1);
+    }
+    for name in bench.files().iter().filter(|name| name.ends_with(".txnindex") || name.ends_with(".snapshot"))
+    {
+        std::fs::remove_file(bench.log_path().join(name)).unwrap();
+    }
+    let log = bench.open_with(true, 14);
+    log.advance_high_watermark(14);
+    assert_eq!(consume(&log, 9, 1), committed[3..], "without producer snapshots");
+}
+
+#[test]
+fn records_below_the_high_watermark_are_set_aside_when_truncated() {
+    let boundary = reopen(&closed()).segment_offsets()[1];
+    for offset in [0, 4, boundary, 38] {
+        let bench = closed();
+        let log = reopen(&bench);
+        let batches = all_batches(&log);
+        log.append(batch(&["not committed"]), 9, Origin::Client).unwrap();
+        assert_eq!((log.truncate_and_set_aside(40).unwrap(), set_aside(&log)), (40, vec![]));
+        assert_eq!(log.truncate_and_set_aside(offset).unwrap(), offset);
+        assert_eq!(log.integrity_metrics().committed_truncations, 1);
+        let log = bench.open();
+        assert_eq!((log.log_end_offset(), [all_batches(&log), set_aside(&log)].concat()), (offset, batches));
+    }
+}
+
+#[test]
+fn records_from_before_a_crash_are_truncated_only_once_they_are_set_aside() {
+    let bench = closed();
+    let log = bench.open();
+    bench.faults.is_full.store(true, Ordering::Relaxed);
+    assert!(log.truncate_and_set_aside(4).unwrap_err().is_out_of_space());
+    assert_eq!(all_batches(&log).len(), 20);
+    bench.faults.is_full.store(false, Ordering::Relaxed);
+    assert_eq!((log.truncate_and_set_aside(4).unwrap(), set_aside(&log).len()), (4, 18));
+}
+
+#[test]
+fn a_crash_while_segments_are_set_aside_leaves_a_prefix_and_loses_nothing() {
+    for segment in [0, 2] {
+        for changes in (0..).step_by(3) {
+            let bench = closed();
+            let log = reopen(&bench);
+            let batches = all_batches(&log);
+            bench.faults.dies_after.set(changes.into()).unwrap();
+            let is_done = log.set_corrupt_segments_aside(log.segment_offsets()[segment]).is_ok();
+            let healthy = Bench { world: World::system(), ..bench };
+            let log = healthy.open();
+            assert_eq!([all_batches(&log), set_aside(&log)].concat(), batches, "after {changes} changes");
+            if is_done {
+                break;
+            }
+        }
+    }
+}
