@@ -1,6 +1,7 @@
 //! Kafka's checkpoint files: a version line (`0`), a count line, then one line per entry.
 //!
-//! They are replaced atomically, so a reader finds the old or the new content, whole.
+//! They are replaced atomically, so a reader finds the old or the new content, whole. The format has no checksum, so a broker adds one as
+//! the entry of a partition that cannot exist. Kafka and older versions ignore that entry, and drop it when they write the file.
 use crate::error::LogError;
 use base::Disk;
 use std::collections::BTreeMap;
@@ -56,6 +57,23 @@ pub(crate) fn lines(text: &str) -> Result<Vec<&str>, String> {
 /// Offsets by partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
+/// The key of the checksum entry. A topic name cannot contain `#`.
+fn checksum_key() -> TopicPartition {
+    TopicPartition::new("#crc32c", 0)
+}
+
+fn checksum(offsets: &Offsets) -> i64 {
+    crc_fast::crc32_iscsi(encode(offsets).as_bytes()).into()
+}
+
+/// The offsets with an entry that holds their checksum. Reading a checkpoint verifies and removes it.
+pub fn with_checksum(mut offsets: Offsets) -> Offsets {
+    if !offsets.is_empty() {
+        offsets.insert(checksum_key(), checksum(&offsets));
+    }
+    offsets
+}
+
 /// Reads an offset checkpoint; a missing file is empty.
 pub(crate) fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<Offsets, LogError> {
     if !disk.exists(path) {
@@ -69,12 +87,17 @@ pub(crate) fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<Offsets, LogE
 
 /// Replaces an offset checkpoint.
 pub(crate) fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &Offsets) -> Result<(), LogError> {
+    disk.write_file_atomic(path, encode(offsets).as_bytes())
+        .map_err(|error| LogError::io("writing", path, error))
+}
+
+fn encode(offsets: &Offsets) -> String {
     let mut text = format!("{VERSION}\n{}\n", offsets.len());
     for (partition, offset) in offsets {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "{} {} {offset}", partition.topic, partition.partition);
     }
-    disk.write_file_atomic(path, text.as_bytes()).map_err(|error| LogError::io("writing", path, error))
+    text
 }
 
 fn decode(text: &str) -> Result<Offsets, String> {
@@ -90,5 +113,8 @@ fn decode(text: &str) -> Result<Offsets, String> {
         let offset = offset.parse().map_err(|_| format!("{offset:?} is not an offset"))?;
         offsets.insert(TopicPartition::new(topic, partition), offset);
     }
-    Ok(offsets)
+    match offsets.remove(&checksum_key()) {
+        Some(stored) if stored != checksum(&offsets) => Err("CRC mismatch".to_owned()),
+        _ => Ok(offsets),
+    }
 }

@@ -87,9 +87,9 @@ impl Folders {
         for dir in dirs {
             dir.begin_changes()?;
             let checkpoints = Checkpoints {
-                recovery: dir.read_checkpoint(Checkpoint::RecoveryPoint)?,
-                high_watermark: dir.read_checkpoint(Checkpoint::HighWatermark)?,
-                log_start: dir.read_checkpoint(Checkpoint::LogStart)?,
+                recovery: read_checkpoint(&dir, Checkpoint::RecoveryPoint)?,
+                high_watermark: read_checkpoint(&dir, Checkpoint::HighWatermark)?,
+                log_start: read_checkpoint(&dir, Checkpoint::LogStart)?,
                 // Without these entries an election only waits for more replicas.
                 flushed_states: dir.read_checkpoint(Checkpoint::FlushedState).unwrap_or_default(),
             };
@@ -97,7 +97,7 @@ impl Folders {
             let own = |found: &FoundLog| found.partition.topic != crate::znodes::ZNODES_TOPIC;
             let found = dir.logs()?.into_iter().filter(own).map(|found| (found.partition.clone(), found));
             let found = Mutex::new(found.collect());
-            let cleaned = dir.read_checkpoint(Checkpoint::Cleaner)?;
+            let cleaned = read_checkpoint(&dir, Checkpoint::Cleaner)?;
             let written = HashMap::from([
                 (Checkpoint::Cleaner.file_name(), cleaned.clone()),
                 (Checkpoint::FlushedState.file_name(), checkpoints.flushed_states.clone()),
@@ -362,6 +362,17 @@ impl Folders {
     }
 }
 
+/// A corrupt checkpoint counts as empty, which destroys nothing: more is verified or compacted, and deleted records may be readable again.
+fn read_checkpoint(dir: &LogDir, kind: Checkpoint) -> Result<BTreeMap<TopicPartition, i64>, LogError> {
+    match dir.read_checkpoint(kind) {
+        Err(error @ LogError::BadFile { .. }) => {
+            tracing::error!(%error, "ignoring a corrupt checkpoint file; check the disk");
+            Ok(BTreeMap::new())
+        }
+        read => read,
+    }
+}
+
 impl Folder {
     /// Its path from the root.
     pub(super) fn path(&self) -> PathBuf {
@@ -411,7 +422,7 @@ impl Folder {
         if written.get(kind.file_name()) == Some(&offsets) {
             return Ok(());
         }
-        let done = self.dir.write_checkpoint(kind, &offsets);
+        let done = self.dir.write_checkpoint(kind, &log::checkpoint::with_checksum(offsets.clone()));
         self.refuses.store(done.is_err(), Ordering::Relaxed);
         done?;
         written.insert(kind.file_name(), offsets);

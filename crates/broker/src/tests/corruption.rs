@@ -128,3 +128,16 @@ async fn a_replica_with_a_corrupt_topic_id_is_fetched_again() {
     cluster.until("1 is back", || cluster.isr() == [1, 2]).await;
     assert_eq!(cluster.log_end(1), 5);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_corrupt_log_start_checkpoint_deletes_nothing() {
+    let mut cluster = with_records(&[1], &[]).await;
+    cluster.broker(1).partition_for_test("t", 0).delete_records(1).unwrap();
+    let path = cluster.path(1).join(log::Checkpoint::LogStart.file_name());
+    for (entry, log_start) in [("t 0 1", 1), ("t 0 9", 0)] {
+        cluster.stop_node(1).await;
+        std::fs::write(&path, std::fs::read_to_string(&path).unwrap().replace("t 0 1", entry)).unwrap();
+        cluster.start_node(1).await;
+        assert_eq!((cluster.log_start(1), cluster.log_end(1)), (log_start, 5));
+    }
+}
