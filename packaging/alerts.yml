@@ -27,6 +27,16 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "A log directory of {{ $labels.instance }} has failed."}
+      - alert: ZoologDiskFull
+        expr: zoolog_disk_full{job="kafka-broker"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "A disk of {{ $labels.instance }} is full, and producers are rejected."}
+      - alert: ZoologCorruptReplicas
+        expr: zoolog_corrupt_replicas{job="kafka-broker"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} replicas on {{ $labels.instance }} are corrupt and not repaired."}
       - alert: ZoologUnderReplicatedPartitions
         expr: kafka_server_replicamanager_underreplicatedpartitions{job="kafka-broker"} > 0
         for: 10m
