@@ -15,8 +15,8 @@ from released import contents, folders
 
 # Znodes that say who runs and leads at the moment, and news that the controller takes away after a quarter of an hour.
 MOMENTARY = (
-    "/brokers/ids", "/brokers/seqid", "/brokers/topics", "/cluster/level", "/config/changes", "/controller",
-    "/controller_epoch", "/zookeeper/config",
+    "/brokers/ids", "/brokers/seqid", "/brokers/topics", "/cluster/incarnations", "/cluster/level", "/config/changes",
+    "/controller", "/controller_epoch", "/zookeeper/config",
 )
 # A topic also shows what was set for the broker that answers, which is any of them.
 DYNAMIC = {
