@@ -4,11 +4,12 @@
 #![allow(unsafe_code, reason = "sync_file_range, and reads into uninitialized memory")]
 use crate::reserve::Reserve;
 use crate::unflushed::Unflushed;
-use crate::{file_lock, removal, whole_file};
+use crate::{file_lock, page_cache, removal, whole_file};
 use rustix::io::Errno;
 use std::fs;
 use std::io::{self, IoSlice};
 use std::ops::Range;
+use std::os::fd::AsFd;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -264,11 +265,13 @@ fn write_back(_: &fs::File, _: Range<u64>) -> io::Result<()> {
 
 impl File for SystemFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.file.read_at(buffer, offset)
+        page_cache::read(self.file.as_fd(), buffer, offset)?
+            .map_or_else(|| self.file.read_at(buffer, offset), Ok)
     }
 
     /// Without filling the memory first: catching up reads a lot.
     fn append_to(&self, buffer: &mut Vec<u8>, length: usize, offset: u64) -> io::Result<usize> {
+        page_cache::check(self.file.as_fd(), offset, length)?;
         buffer.reserve(length);
         let count =
             rustix::io::pread(&self.file, &mut buffer.spare_capacity_mut()[..length], offset)?.0.len();

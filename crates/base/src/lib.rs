@@ -10,6 +10,7 @@ mod file_lock;
 mod histogram;
 pub mod lock;
 mod meters;
+pub mod page_cache;
 pub mod properties;
 pub mod random;
 mod removal;

@@ -418,6 +418,7 @@ impl Broker {
                     rack: request.rack_id.clone(),
                 },
             },
+            cold_reads: self.partitions.cold_reads.clone(),
             allows_zstd: request.allows_zstd,
             takes_files: request.takes_files,
             identities: request.identities.clone(),
@@ -425,6 +426,23 @@ impl Broker {
     }
 
     /// Looks up offsets by time. A partition that is asked for twice is INVALID_REQUEST both times.
+    pub async fn search_offsets(
+        self: &Arc<Self>,
+        isolation: Isolation,
+        wanted: &[ListOffset],
+    ) -> Vec<ListedOffset> {
+        if !wanted.iter().any(ListOffset::is_search) {
+            return self.list_offsets(isolation, wanted);
+        }
+        let (broker, owned) = (self.clone(), wanted.to_vec());
+        let listed = self.partitions.cold_reads.search(move || broker.list_offsets(isolation, &owned)).await;
+        let error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+        listed.unwrap_or_else(|_| {
+            vec![ListedOffset { error, timestamp: -1, offset: -1, leader_epoch: -1 }; wanted.len()]
+        })
+    }
+
+    /// The same on the calling thread, which a search by timestamp may block.
     pub fn list_offsets(&self, isolation: Isolation, wanted: &[ListOffset]) -> Vec<ListedOffset> {
         let mut seen = HashSet::new();
         let twice: HashSet<(&str, i32)> = wanted

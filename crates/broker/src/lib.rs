@@ -4,6 +4,7 @@
 //! authorization are the door's. Nothing here knows znode paths: what exists comes from the controller's view, and the
 //! znode log is one more source of records behind [`znodes::ZnodeFeed`].
 mod broker;
+mod cold_reads;
 mod fetch;
 mod lease;
 mod listener;
@@ -22,6 +23,7 @@ mod waiters;
 pub mod znodes;
 
 pub use broker::{Broker, BrokerOptions, StartError};
+pub use cold_reads::{ColdReads, Prefetch};
 pub use kafka_wire::{ErrorCode, Records};
 pub use listener::PartitionListener;
 pub use log::{Guard, Marker, ProducerEntry};

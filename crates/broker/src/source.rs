@@ -5,8 +5,12 @@ use crate::partition::{Partition, PartitionRead, Portion, Reader};
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset};
 use crate::waiters::Waiters;
 use crate::znodes::Znodes;
-use log::Codec;
+use log::{Codec, ReadLimits};
 use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// How much a prefetch reads at a time, unless a batch is larger.
+const PREFETCH_STEP_BYTES: usize = 1 << 20;
 
 /// A source of records.
 #[derive(Clone)]
@@ -52,6 +56,35 @@ impl Source {
             }
             Source::Znodes(znodes) => znodes.read(request, portion, &limits.identities),
         }
+    }
+
+    /// Limits the concurrent prefetches of this source.
+    pub(crate) fn prefetches(&self) -> &Semaphore {
+        match self {
+            Source::Partition(partition) => &partition.prefetches,
+            Source::Znodes(znodes) => &znodes.prefetches,
+        }
+    }
+
+    /// Brings what a read of `max_bytes` at `offset` needs into the page cache. It blocks, and stops at the first error.
+    pub(crate) fn prefetch(&self, mut offset: i64, max_bytes: usize) {
+        let mut left = max_bytes.max(1);
+        while left > 0
+            && let Some((next, size)) = self.load(offset, left.min(PREFETCH_STEP_BYTES))
+        {
+            (offset, left) = (next, if left > PREFETCH_STEP_BYTES { left.saturating_sub(size) } else { 0 });
+        }
+    }
+
+    /// One step of a prefetch; the next offset and the bytes covered.
+    fn load(&self, offset: i64, max_bytes: usize) -> Option<(i64, usize)> {
+        let log = match self {
+            Source::Partition(partition) => partition.log(),
+            Source::Znodes(znodes) => return Some((znodes.load(offset, max_bytes)?, max_bytes)),
+        };
+        let data = log.read(offset, ReadLimits { max_bytes, at_least_one: true, until: i64::MAX }).ok()?;
+        log.aborted_between(offset, data.next_offset?).ok()?;
+        Some((data.next_offset?, data.size))
     }
 
     /// Whether nothing is appended any more to the segment that holds an offset.

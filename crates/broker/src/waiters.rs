@@ -89,6 +89,11 @@ impl Waiter {
         std::mem::take(&mut *self.woken.lock())
     }
 
+    /// Makes the waiter read a source again whose news it has seen up to `mark`.
+    pub(crate) fn retry(&self, index: usize, mark: Mark) {
+        self.wake(Woken { index, bytes: 0, urgent: true, mark });
+    }
+
     fn wake(&self, woken: Woken) {
         self.woken.lock().push(woken);
         self.notify.notify_one();

@@ -3,6 +3,7 @@
 //! Its bytes are not the broker's, so every access goes through [`ZnodeFeed`]. A consumer sees an ordinary compacted topic of one
 //! partition; a producer's batch becomes one transaction of the tree, whose zxid is the base offset in the reply.
 use crate::ErrorCode;
+use crate::cold_reads::PARTITION_PREFETCHES_MAX;
 use crate::partition::{PartitionRead, Portion, refused_batch};
 use crate::requests::{EpochEnd, FetchPartition, ListedOffset, ProducedPartition};
 use crate::waiters::Waiters;
@@ -15,6 +16,7 @@ use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tokio::sync::watch;
 
 /// The topic's name.
@@ -89,6 +91,8 @@ pub struct Znodes {
     feed: Arc<dyn ZnodeFeed>,
     node_id: i32,
     waiters: Waiters,
+    /// Limits concurrent prefetches.
+    pub(crate) prefetches: Semaphore,
     config: LogConfig,
     /// Idempotent producers by id and epoch.
     producers: Mutex<HashMap<(i64, i16), Producer>>,
@@ -106,7 +110,14 @@ struct Producer {
 
 impl Znodes {
     pub(crate) fn new(feed: Arc<dyn ZnodeFeed>, node_id: i32, config: LogConfig) -> Arc<Znodes> {
-        Arc::new(Znodes { feed, node_id, waiters: Waiters::default(), config, producers: Mutex::default() })
+        Arc::new(Znodes {
+            feed,
+            node_id,
+            waiters: Waiters::default(),
+            prefetches: Semaphore::new(PARTITION_PREFETCHES_MAX),
+            config,
+            producers: Mutex::default(),
+        })
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {
@@ -174,6 +185,7 @@ impl Znodes {
             records: kafka_wire::Records::EMPTY,
             next_offset: None,
             aborted: Vec::new(),
+            is_cold: false,
         };
         if request.last_fetched_epoch >= 0 {
             let (epoch, end) = self.feed.end_offset_for_epoch(request.last_fetched_epoch);
@@ -188,13 +200,22 @@ impl Znodes {
         if request.fetch_offset == high_watermark {
             return Ok(read);
         }
-        let chunks = self
-            .feed
-            .read(identities, request.fetch_offset, portion.max_bytes, portion.at_least_one)
-            .map_err(error_code)?;
-        read.records = chunks.into_iter().collect();
+        let Portion { max_bytes, at_least_one, .. } = portion;
+        let Some(chunks) =
+            portion.attempt(|| self.feed.read(identities, request.fetch_offset, max_bytes, at_least_one))
+        else {
+            return Ok(read.missed(max_bytes > 0 || at_least_one));
+        };
+        read.records = chunks.map_err(error_code)?.into_iter().collect();
         read.next_offset = crate::fetch::next_offset(&read.records);
         Ok(read)
+    }
+
+    /// Reads into the page cache; returns the next offset.
+    pub(crate) fn load(&self, offset: i64, max_bytes: usize) -> Option<i64> {
+        let records: kafka_wire::Records =
+            self.feed.read(&Identities::default(), offset, max_bytes, true).ok()?.into_iter().collect();
+        crate::fetch::next_offset(&records)
     }
 
     /// Looks up an offset by time (ListOffsets).

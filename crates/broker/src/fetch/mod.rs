@@ -4,10 +4,13 @@
 //! suffice, the time is up, or something happened that the client should know at once: an error, a diverging epoch, a nearer replica,
 //! or a position in a closed segment, because who is that far behind is not to wait. What a partition's own limit holds back counts as far as that
 //! limit goes, but ends nothing: other partitions may still bring what is missing (Kafka's `DelayedFetch`). `session` is about consumers that fetch incrementally, `replica` about brokers that do.
+//!
+//! A fetch also waits for the partitions that are being read from disk (see `cold_reads`), but a slow file cannot withhold the others.
 mod replica;
 mod session;
 
 use crate::ErrorCode;
+use crate::cold_reads::{ColdReads, Prefetch};
 use crate::partition::{PartitionRead, Portion, Reader};
 use crate::requests::{FetchPartition, FetchedPartition};
 use crate::source::Source;
@@ -20,6 +23,11 @@ use std::time::Duration;
 pub(crate) use replica::ReplicaSessions;
 pub(crate) use session::FetchSessions;
 
+/// How long a fetch that has records waits for its cold partitions after its own time is up.
+const COLD_WAIT: Duration = Duration::from_millis(100);
+/// How often a fetch without any record repeats that wait. Clients expect existing records even with `max_wait_ms=0`.
+const COLD_WAITS_MAX: usize = 100;
+
 /// What bounds a fetch.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchLimits {
@@ -27,6 +35,7 @@ pub(crate) struct FetchLimits {
     pub(crate) min_bytes: usize,
     pub(crate) max_bytes: usize,
     pub(crate) reader: Reader,
+    pub(crate) cold_reads: Arc<ColdReads>,
     pub(crate) allows_zstd: bool,
     /// Whether records may be answered as ranges of files.
     pub(crate) takes_files: bool,
@@ -52,6 +61,7 @@ struct Slot {
     complete: bool,
     /// Whether there is more than what was read.
     cut: bool,
+    prefetch: Prefetch,
 }
 
 /// Reads all partitions, waiting for enough bytes if need be. Results come in the order of `wanted`.
@@ -69,6 +79,9 @@ pub(crate) async fn fetch(
         let _in_time = tokio::time::timeout(max_wait, round.wait()).await;
         round.read_stale();
     }
+    if round.is_cold() {
+        Box::pin(round.wait_for_disk()).await;
+    }
     round.finish()
 }
 
@@ -82,7 +95,7 @@ struct Round {
 impl Round {
     /// Waits until the fetch is due.
     async fn wait(&mut self) {
-        let waiter = self.waiter.insert(Waiter::new()).clone();
+        let waiter = self.waiter.get_or_insert_with(Waiter::new).clone();
         for (index, slot) in self.slots.iter().enumerate() {
             if let Ok(source) = &slot.source {
                 source.waiters(&self.limits.reader).register(&waiter, index, slot.mark);
@@ -108,6 +121,25 @@ impl Round {
         }
     }
 
+    /// Whether a partition is being read from disk.
+    fn is_cold(&self) -> bool {
+        self.waiter.is_some() && self.slots.iter().any(|slot| slot.prefetch.is_needed())
+    }
+
+    /// Waits for the cold partitions only.
+    async fn wait_for_disk(&mut self) {
+        self.limits.min_bytes = 0;
+        for _ in 0..COLD_WAITS_MAX {
+            if self.is_due() {
+                return;
+            }
+            let _in_time = tokio::time::timeout(COLD_WAIT, self.wait()).await;
+            if self.slots.iter().any(|slot| slot.size > 0) {
+                return;
+            }
+        }
+    }
+
     /// How many bytes a read would bring, judged by what the sources reported.
     fn estimate(&self) -> u64 {
         self.slots
@@ -122,14 +154,27 @@ impl Round {
     /// Reads what is stale within the limits of the whole fetch.
     fn read_stale(&mut self) {
         let mut total: usize = self.slots.iter().filter(|slot| !slot.stale).map(|slot| slot.size).sum();
-        for slot in self.slots.iter_mut().filter(|slot| slot.stale) {
+        for (index, slot) in self.slots.iter_mut().enumerate().filter(|(_, slot)| slot.stale) {
             let left = self.limits.max_bytes.saturating_sub(total);
-            slot.read(left, total == 0, &self.limits);
+            let is_cold = slot.read(left, total == 0, &self.limits);
+            match &slot.source {
+                Ok(source) if is_cold => {
+                    let (waiter, mark) = (self.waiter.get_or_insert_with(Waiter::new).clone(), slot.mark);
+                    let (offset, bytes) = (slot.request.fetch_offset, left.min(slot.most()));
+                    slot.prefetch.start(&self.limits.cold_reads, source.clone(), offset, bytes, move || {
+                        waiter.retry(index, mark)
+                    });
+                }
+                _ => slot.prefetch.clear(),
+            }
             total += slot.size;
         }
     }
 
     fn is_due(&self) -> bool {
+        if self.is_cold() {
+            return self.slots.iter().any(|slot| slot.complete);
+        }
         let total: usize = self.slots.iter().map(|slot| slot.size).sum();
         self.slots.is_empty()
             || total >= self.limits.min_bytes
@@ -190,6 +235,7 @@ impl Slot {
             size: 0,
             complete: false,
             cut: false,
+            prefetch: Prefetch::default(),
         }
     }
 
@@ -213,20 +259,22 @@ impl Slot {
         self.source.as_ref().is_ok_and(|source| source.has_closed(self.request.fetch_offset))
     }
 
-    fn read(&mut self, left: usize, first: bool, limits: &FetchLimits) {
+    /// Returns whether the read was cold.
+    fn read(&mut self, left: usize, first: bool, limits: &FetchLimits) -> bool {
         self.stale = false;
         self.grown = 0;
         if let Ok(source) = &self.source {
             self.mark = source.waiters(&limits.reader).mark();
         }
         let fresh = !std::mem::replace(&mut self.read_before, true);
-        let outcome = read_one(&self.request, &self.source, (left, first), limits, fresh);
+        let outcome = read_one(&self.request, &self.source, (left, first), limits, fresh, &mut self.prefetch);
         self.size = outcome.result.records.len();
         // What did not fit behind the records of others comes with the next fetch; waiting adds nothing to it.
-        let is_left_out = !first && self.size == 0 && !outcome.at_end;
+        let is_left_out = !first && self.size == 0 && !outcome.at_end && !outcome.is_cold;
         self.complete = outcome.complete || is_left_out;
         self.cut = outcome.cut;
         self.result = outcome.result;
+        outcome.is_cold
     }
 }
 
@@ -239,6 +287,8 @@ struct Outcome {
     cut: bool,
     /// Whether there was nothing left to read.
     at_end: bool,
+    /// Whether the records are not in the page cache.
+    is_cold: bool,
 }
 
 /// Reads one partition, at most `left` bytes unless a single batch is larger and `at_least_one`.
@@ -249,14 +299,16 @@ fn read_one(
     (left, at_least_one): (usize, bool),
     limits: &FetchLimits,
     fresh: bool,
+    prefetch: &mut Prefetch,
 ) -> Outcome {
+    let may_block = prefetch.is_exhausted(request.fetch_offset);
     let max_bytes = left.min(request.max_bytes.max(0).unsigned_abs() as usize);
-    let portion = Portion { max_bytes, at_least_one, takes_files: limits.takes_files };
+    let portion = Portion { max_bytes, at_least_one, takes_files: limits.takes_files, may_block };
     let read = source.as_ref().map_err(|error| *error);
     match read.and_then(|source| source.read(request, limits, portion, fresh)) {
         Err(error) => {
             let result = refused(request, source.as_ref().ok(), error, limits);
-            Outcome { result, complete: true, cut: false, at_end: false }
+            Outcome { result, complete: true, cut: false, at_end: false, is_cold: false }
         }
         Ok(read) => answered(request, read, limits),
     }
@@ -291,6 +343,7 @@ fn answered(request: &FetchPartition, read: PartitionRead, limits: &FetchLimits)
     Outcome {
         complete: read.diverging.is_some() || read.preferred.is_some(),
         cut,
+        is_cold: read.is_cold,
         at_end: !any && request.fetch_offset >= read.until,
         result: FetchedPartition {
             topic: request.topic.clone(),

@@ -8,6 +8,7 @@
 //! incarnation of one broker.
 use super::{FetchLimits, Outcome, read_one};
 use crate::ErrorCode;
+use crate::cold_reads::Prefetch;
 use crate::requests::{FetchPartition, FetchReply, FetchRequest, FetchedPartition, Replica, TopicKey};
 use crate::source::Source;
 use crate::waiters::{Waiter, Woken};
@@ -61,6 +62,7 @@ struct Slot {
     fresh: bool,
     /// The high watermark and the log start that the follower was told.
     told: (i64, i64),
+    prefetch: Prefetch,
 }
 
 /// One fetcher's session.
@@ -231,7 +233,7 @@ impl Session {
             return;
         }
         let place = self.take_place();
-        let slot = Slot { request, source, place, fresh: true, told: UNTOLD };
+        let slot = Slot { request, source, place, fresh: true, told: UNTOLD, prefetch: Prefetch::default() };
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
@@ -319,8 +321,18 @@ impl Session {
             let mark = slot.source.as_ref().ok().map(|source| source.waiters(&self.limits.reader).mark());
             let left = self.limits.max_bytes.saturating_sub(answer.size);
             let budget = (left, answer.size == 0);
-            let Outcome { result, complete, cut, at_end } =
-                read_one(&slot.request, &slot.source, budget, &self.limits, slot.fresh);
+            let Outcome { result, complete, cut, at_end, is_cold } =
+                read_one(&slot.request, &slot.source, budget, &self.limits, slot.fresh, &mut slot.prefetch);
+            match (&slot.source, mark) {
+                (Ok(source), Some(mark)) if is_cold => {
+                    let (waiter, offset) = (self.waiter.clone(), slot.request.fetch_offset);
+                    let bytes = left.min(usize::try_from(slot.request.max_bytes).unwrap_or(0));
+                    slot.prefetch.start(&self.limits.cold_reads, source.clone(), offset, bytes, move || {
+                        waiter.retry(index, mark)
+                    });
+                }
+                _ => slot.prefetch.clear(),
+            }
             // A follower whose pause is over before its next request says nothing again, so a refused read must not use up what it said.
             slot.fresh &= result.error != ErrorCode::NONE;
             // A replica is to go on copying at once.

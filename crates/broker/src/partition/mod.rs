@@ -16,6 +16,7 @@ mod repair;
 mod transactions;
 
 use crate::ErrorCode;
+use crate::cold_reads::PARTITION_PREFETCHES_MAX;
 use crate::replication::Neighbours;
 use crate::requests::{Acks, ProducedPartition};
 use crate::traffic::Traffic;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 pub(crate) use following::Copied;
@@ -49,6 +51,8 @@ pub struct Partition {
     waiters: Waiters,
     /// Replicas that wait for records, committed or not.
     followers: Waiters,
+    /// Limits concurrent prefetches.
+    pub(crate) prefetches: Semaphore,
     /// Bytes that were appended and are not below the high watermark yet.
     unseen_bytes: AtomicU64,
     /// How often the log's end was taken back.
@@ -97,6 +101,7 @@ impl Partition {
             leadership,
             waiters: Waiters::default(),
             followers: Waiters::default(),
+            prefetches: Semaphore::new(PARTITION_PREFETCHES_MAX),
             unseen_bytes: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
             integrity: Integrity::default(),

@@ -4,6 +4,7 @@
 use super::{FollowerFetch, Partition};
 use crate::ErrorCode;
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset, Replica};
+use base::page_cache;
 use kafka_wire::{BatchFile, FileRange, Records};
 use log::{FetchData, Lending, LentData, LentFile, LogError, ReadLimits};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -16,6 +17,16 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+impl crate::requests::ListOffset {
+    /// Whether the lookup reads files.
+    pub(crate) fn is_search(&self) -> bool {
+        !matches!(
+            self.timestamp,
+            LATEST | EARLIEST | EARLIEST_LOCAL | LATEST_TIERED | EARLIEST_PENDING_UPLOAD
+        )
+    }
+}
 
 /// Who reads.
 #[derive(Clone, Debug)]
@@ -49,6 +60,16 @@ pub struct Portion {
     pub at_least_one: bool,
     /// Whether records may be a range of a file.
     pub takes_files: bool,
+    /// Whether the read waits for the disk instead of returning [`PartitionRead::is_cold`].
+    pub may_block: bool,
+}
+
+impl Portion {
+    /// Runs `read`; none if it needs the disk and must not block.
+    #[inline]
+    pub(crate) fn attempt<T>(self, read: impl FnOnce() -> T) -> Option<T> {
+        if self.may_block { Some(super::blocking(read)) } else { page_cache::only(read) }
+    }
 }
 
 /// A file of the log on its way to a socket.
@@ -83,9 +104,23 @@ pub struct PartitionRead {
     pub next_offset: Option<i64>,
     /// For a reader of committed data, the aborted transactions among the records: producer id and first offset.
     pub aborted: Vec<(i64, i64)>,
+    /// The records are not in the page cache and were left out. The reader should start a [`Prefetch`](crate::Prefetch).
+    pub is_cold: bool,
 }
 
 impl PartitionRead {
+    /// The result after a miss of the page cache: offsets, but no records.
+    #[cold]
+    pub(crate) fn missed(self, wants_records: bool) -> PartitionRead {
+        PartitionRead {
+            records: Records::EMPTY,
+            next_offset: None,
+            aborted: Vec::new(),
+            is_cold: wants_records,
+            ..self
+        }
+    }
+
     /// Takes what the log gave; how many bytes that is.
     fn take(&mut self, lending: Lending) -> usize {
         match lending {
@@ -95,6 +130,8 @@ impl PartitionRead {
                 size
             }
             Lending::Lent(LentData { file, position, size, next_offset }) => {
+                // `sendfile` would wait for the disk. `Portion::attempt` reports the miss.
+                let _cached = page_cache::check(file.as_fd(), position, size);
                 self.records = FileRange { file: Arc::new(Lent(file)), position, len: size }.into();
                 self.next_offset = Some(next_offset);
                 size
@@ -179,6 +216,7 @@ impl Partition {
             records: Records::EMPTY,
             next_offset: None,
             aborted: Vec::new(),
+            is_cold: false,
         };
         if let Reader::Consumer { rack, .. } = reader
             && leads
@@ -209,19 +247,20 @@ impl Partition {
         };
         // What is held back is there all the same, so an offset outside of the log is still found out.
         let held_back = throttled && self.neighbours.may_not_send();
-        let Portion { max_bytes, at_least_one, takes_files } = portion;
+        let Portion { max_bytes, at_least_one, takes_files, may_block } = portion;
         let (max_bytes, at_least_one) = if held_back { (0, false) } else { (max_bytes, at_least_one) };
         let limits = ReadLimits { max_bytes, at_least_one, until };
-        let lending = match takes_files {
-            true => self.log.lend(request.fetch_offset, limits),
-            false => self.log.read(request.fetch_offset, limits).map(Lending::Copied),
-        };
-        let size = lending.map(|lending| read.take(lending)).and_then(|size| {
+        let size = portion.attempt(|| {
+            let size = read.take(match takes_files && !may_block {
+                true => self.log.lend(request.fetch_offset, limits)?,
+                false => Lending::Copied(self.log.read(request.fetch_offset, limits)?),
+            });
             if size > 0 && reader.is_read_committed() {
                 self.add_aborted(&mut read, request.fetch_offset)?;
             }
-            Ok(size)
+            Ok::<_, LogError>(size)
         });
+        let Some(size) = size else { return Ok((read.missed(max_bytes > 0 || at_least_one), log_end)) };
         match size {
             Ok(size) => {
                 if throttled {

@@ -16,6 +16,7 @@ mod space;
 mod upkeep;
 
 use crate::ErrorCode;
+use crate::cold_reads::ColdReads;
 use crate::lease::BrokerLease;
 use crate::partition::Partition;
 use crate::replication::Neighbours;
@@ -77,6 +78,8 @@ struct Topic {
 /// All partitions of this node.
 pub struct Partitions {
     world: World,
+    /// Where reads wait for the disk.
+    pub cold_reads: Arc<ColdReads>,
     neighbours: Arc<Neighbours>,
     folders: Folders,
     znodes: Option<Arc<Znodes>>,
@@ -113,6 +116,7 @@ impl Partitions {
         let folders = Folders::open(world.clone(), dirs, tail)?;
         let (applied, _) = watch::channel(Arc::new(ClusterView::default()));
         Ok(Partitions {
+            cold_reads: ColdReads::new(world.workers),
             lease: BrokerLease::new(world.clock.clone()),
             world,
             neighbours,

@@ -12,7 +12,7 @@ use crate::share::store::{Store, is_passing};
 use base::Mutex;
 use broker::Isolation;
 use broker::Partition;
-use broker::Waiters;
+use broker::{Prefetch, Waiters};
 use controller::config::ShareOffsetReset;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
@@ -36,7 +36,9 @@ pub(super) struct Live {
     pub(super) partition: Arc<Partition>,
     /// The leader epoch in which this node began to lead the partition.
     epoch: i32,
-    store: Arc<Store>,
+    pub(super) store: Arc<Store>,
+    /// Locked after `inner`.
+    pub(super) prefetch: Mutex<Prefetch>,
     pub(super) inner: Mutex<Inner>,
     /// Fetches that wait for records to come back, or for room among those in flight.
     pub(super) waiters: Waiters,
@@ -84,6 +86,7 @@ impl Live {
             epoch: partition.leading_since(),
             partition,
             store,
+            prefetch: Mutex::default(),
             inner: Mutex::new(Inner { doubts: 1, used_ms, ..Inner::default() }),
             waiters: Waiters::default(),
             kick: Notify::new(),
@@ -264,7 +267,7 @@ impl Live {
         };
         let is_loaded = self.inner.lock().loaded.as_ref().is_some_and(is_same);
         if found.progress.start == NO_START {
-            found.progress = Progress::at(self.first_start()?);
+            found.progress = Progress::at(self.first_start().await?);
             self.write(found.state_epoch, found.progress.clone()).await?;
         }
         let (start, end) = (found.progress.start, self.partition.log().log_end_offset());
@@ -283,7 +286,7 @@ impl Live {
     }
 
     /// Where `share.auto.offset.reset` lets the group begin.
-    fn first_start(&self) -> Result<i64, ErrorCode> {
+    async fn first_start(&self) -> Result<i64, ErrorCode> {
         let at = |timestamp| {
             self.partition.list_offset(timestamp, -1, Isolation::ReadUncommitted).map(|listed| listed.offset)
         };
@@ -293,7 +296,11 @@ impl Live {
             ShareOffsetReset::ByDuration(ms) => {
                 // The end first, so that no record comes between the two looks.
                 let end = at(LATEST)?;
-                let found = at(self.store.world.clock.wall_ms().saturating_sub(ms).max(0))?;
+                let (partition, since) =
+                    (self.partition.clone(), self.store.world.clock.wall_ms().saturating_sub(ms).max(0));
+                let search = move || partition.list_offset(since, -1, Isolation::ReadUncommitted);
+                let listed = self.store.partitions.cold_reads.search(search).await;
+                let found = listed.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??.offset;
                 Ok(if found < 0 { end } else { found })
             }
         }

@@ -5,12 +5,13 @@
 use super::live::Live;
 use super::partition::{Lot, SharePartition};
 use broker::{FetchPartition, Isolation, TopicKey};
-use broker::{PartitionRead, Portion, Reader};
+use broker::{PartitionRead, Portion, Reader, Source};
 use controller::config::GroupConfig;
 use kafka_wire::ErrorCode;
 use kafka_wire::Records;
 use log::{Batch, BatchHeader};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The fewest and the most bytes of one read. Between them it is as large as the wanted records are likely to be.
 const READ_BYTES: (usize, usize) = (16 << 10, 1 << 20);
@@ -62,7 +63,7 @@ impl Live {
     /// # Errors
     /// Why the log cannot be read, if nothing was acquired before that.
     pub(super) fn take(
-        &self,
+        self: &Arc<Self>,
         lot: &mut Lot,
         room: &mut Room,
         config: &GroupConfig,
@@ -98,7 +99,7 @@ impl Live {
     }
 
     /// How many bytes there are to be had, as far as `enough` of them.
-    pub(super) fn bytes_ready(&self, enough: usize, config: &GroupConfig) -> usize {
+    pub(super) fn bytes_ready(self: &Arc<Self>, enough: usize, config: &GroupConfig) -> usize {
         let mut inner = self.inner.lock();
         let Some(share) = inner.ready() else { return 0 };
         match self.read_next(share, enough, config) {
@@ -111,9 +112,10 @@ impl Live {
         }
     }
 
-    /// Reads from the first available record on: its offset, and what the log has there. None if that is nothing.
+    /// Reads from the first available record on: its offset, and what the log has there. None if that is nothing, or is
+    /// still being read from disk.
     fn read_next(
-        &self,
+        self: &Arc<Self>,
         share: &mut SharePartition,
         max_bytes: usize,
         config: &GroupConfig,
@@ -134,8 +136,19 @@ impl Live {
             _ => Isolation::ReadUncommitted,
         };
         let reader = Reader::Consumer { isolation, allows_follower: false, rack: Default::default() };
-        let portion = Portion { max_bytes, at_least_one: true, takes_files: false };
-        match self.partition.read(&request, &reader, portion, false) {
+        let mut prefetch = self.prefetch.lock();
+        let may_block = prefetch.is_exhausted(fetch_offset);
+        let portion = Portion { max_bytes, at_least_one: true, takes_files: false, may_block };
+        let read = self.partition.read(&request, &reader, portion, false);
+        if read.as_ref().is_ok_and(|read| read.is_cold) {
+            let (live, source) = (self.clone(), Source::Partition(self.partition.clone()));
+            prefetch.start(&self.store.partitions.cold_reads, source, fetch_offset, max_bytes, move || {
+                live.waiters.changed()
+            });
+        } else {
+            prefetch.clear();
+        }
+        match read {
             Ok(read) => Ok((!read.records.is_empty()).then_some((fetch_offset, read))),
             // The group starts behind the log's end, or the log's start has just moved, which wakes whoever waits.
             Err(ErrorCode::OFFSET_OUT_OF_RANGE) => Ok(None),

@@ -1,0 +1,125 @@
+//! Reads that wait for the disk, on blocking threads and without a partition's lock.
+//!
+//! A fetch reads from the page cache only. After a miss it starts a [`Prefetch`], which loads the range and wakes the fetch. The fetch
+//! then reads again, so the role, the leader epoch and the offsets are checked for what it returns, and large ranges still use `sendfile`.
+//!
+//! Invariants: the threads and their memory are bounded, and the prefetches of one partition take only a few of them; a reader makes
+//! progress even if the page cache keeps nothing.
+use crate::source::Source;
+use base::Workers;
+use std::io;
+use std::sync::Arc;
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{Semaphore, oneshot};
+
+/// Concurrent prefetches of a broker.
+const PREFETCHES_MAX: usize = 32;
+/// Concurrent prefetches of one partition.
+pub(crate) const PARTITION_PREFETCHES_MAX: usize = 4;
+/// Concurrent searches by timestamp.
+const SEARCHES_MAX: usize = 8;
+/// After this many prefetches for one offset, the reader waits for the disk itself. That also reports a read error.
+const ATTEMPTS_MAX: u8 = 2;
+
+/// The blocking threads that a broker may use for reading.
+#[derive(Debug)]
+pub struct ColdReads {
+    workers: Workers,
+    prefetches: Semaphore,
+    searches: Arc<Semaphore>,
+}
+
+impl ColdReads {
+    pub(crate) fn new(workers: Workers) -> Arc<ColdReads> {
+        let searches = Arc::new(Semaphore::new(SEARCHES_MAX));
+        Arc::new(ColdReads { workers, prefetches: Semaphore::new(PREFETCHES_MAX), searches })
+    }
+
+    /// Runs a search by timestamp on a blocking thread.
+    ///
+    /// # Errors
+    /// The runtime is shutting down, or `search` panicked.
+    pub async fn search<T: Send + Unpin + 'static>(
+        &self,
+        search: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let permit = self.searches.clone().acquire_owned().await;
+        let work = move || {
+            let _permit = permit;
+            search()
+        };
+        self.workers.blocking(work).await
+    }
+
+    async fn prefetch(&self, source: Source, offset: i64, max_bytes: usize, mut done: oneshot::Sender<()>) {
+        let permits = async { (source.prefetches().acquire().await, self.prefetches.acquire().await) };
+        // With free permits it runs even if the fetch has ended: the client's next fetch needs the same range.
+        let _permits = tokio::select! {
+            biased;
+            permits = permits => permits,
+            () = done.closed() => return,
+        };
+        let source = source.clone();
+        // The reader finds out about any failure when it reads again.
+        let _loaded = self.workers.blocking(move || source.prefetch(offset, max_bytes)).await;
+    }
+}
+
+/// The prefetching of one reader in one partition. Dropping it cancels a prefetch that is still queued.
+#[derive(Default)]
+pub struct Prefetch(Option<Box<Attempt>>);
+
+struct Attempt {
+    offset: i64,
+    /// The number of prefetches for this offset so far.
+    count: u8,
+    /// Closed when the prefetch has ended.
+    done: oneshot::Receiver<()>,
+}
+
+impl Attempt {
+    fn is_running(&mut self) -> bool {
+        self.done.try_recv() == Err(TryRecvError::Empty)
+    }
+}
+
+impl Prefetch {
+    /// Whether the reader's last read was cold.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether prefetching has not helped at this offset, so that the next read has to wait for the disk.
+    #[inline]
+    pub fn is_exhausted(&mut self, offset: i64) -> bool {
+        self.0.as_mut().is_some_and(|it| it.offset == offset && it.count >= ATTEMPTS_MAX && !it.is_running())
+    }
+
+    /// After a cold read: loads its range and then calls `wake`. Does nothing while an earlier prefetch, which will wake the reader, runs.
+    #[cold]
+    pub fn start(
+        &mut self,
+        reads: &Arc<ColdReads>,
+        source: Source,
+        offset: i64,
+        max_bytes: usize,
+        wake: impl FnOnce() + Send + 'static,
+    ) {
+        if self.0.as_mut().is_some_and(|it| it.is_running()) {
+            return;
+        }
+        let earlier = self.0.as_ref().filter(|it| it.offset == offset).map_or(0, |it| it.count);
+        let (reads, (sender, done)) = (reads.clone(), oneshot::channel());
+        self.0 = Some(Box::new(Attempt { offset, count: earlier.saturating_add(1), done }));
+        tokio::spawn(async move {
+            reads.prefetch(source, offset, max_bytes, sender).await;
+            wake();
+        });
+    }
+
+    /// After a read that was not cold.
+    #[inline]
+    pub fn clear(&mut self) {
+        self.0 = None;
+    }
+}
