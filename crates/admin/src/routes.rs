@@ -12,6 +12,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 /// How many pages of metrics and commands are made at a time; further ones wait. Health checks never do.
 const WORKERS: usize = 2;
@@ -50,6 +51,9 @@ pub(crate) struct Router {
     backups: Turns,
     /// Limits the concurrent responses whose cost grows with the cluster.
     workers: Semaphore,
+    /// The same for scrapes, which must not keep `/commands/ruok` waiting.
+    scrapes: Semaphore,
+    collectors: metrics::Collectors,
 }
 
 impl Router {
@@ -59,6 +63,8 @@ impl Router {
             console: Console::default(),
             backups: Turns::default(),
             workers: Semaphore::new(WORKERS),
+            scrapes: Semaphore::new(WORKERS),
+            collectors: metrics::Collectors::default(),
         }
     }
 
@@ -79,7 +85,27 @@ impl Router {
         }
     }
 
-    pub(crate) async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Response {
+    /// Responds to a request. One that can block or take long runs on the broker's runtime, so that monitoring stays available.
+    pub(crate) async fn dispatch(
+        self: Arc<Self>,
+        connection: ConnectionInfo,
+        request: Request<Incoming>,
+    ) -> Response {
+        if !matches!(
+            self.route(request.uri().path()),
+            Some(Route::Sql | Route::ConsoleCall(_) | Route::Backup(_))
+        ) {
+            return self.respond(connection, request).await;
+        }
+        // Dropping the set cancels the task with its connection.
+        let (mut task, runtime) = (JoinSet::new(), self.shown.sources.broker_runtime.clone());
+        task.spawn_on(async move { self.respond(connection, request).await }, &runtime);
+        let stopping =
+            || page(StatusCode::SERVICE_UNAVAILABLE, TEXT, "the node is shutting down\n").map(Either::Left);
+        task.join_next().await.and_then(Result::ok).unwrap_or_else(stopping)
+    }
+
+    async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Response {
         let (shown, (head, body)) = (&*self.shown, request.into_parts());
         let visitor = Visitor::new(connection, &head.headers);
         let page = match self.route(head.uri.path()) {
@@ -102,8 +128,8 @@ impl Router {
             Some(Route::Metrics) => {
                 let with_names =
                     shown.config.is_for_metrics || visitor.may_monitor(shown, &head.headers).await;
-                let _turn = self.workers.acquire().await;
-                page(StatusCode::OK, METRICS, metrics::text(shown, with_names).await)
+                let _turn = self.scrapes.acquire().await;
+                page(StatusCode::OK, METRICS, metrics::text(shown, &self.collectors, with_names).await)
             }
             Some(Route::ConsoleRedirect) => with(page(StatusCode::FOUND, TEXT, ""), LOCATION, "console/"),
             Some(Route::ConsoleFile(name)) => console::file(name).unwrap_or_else(nothing),

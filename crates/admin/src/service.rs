@@ -50,10 +50,7 @@ pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result
     let router = Arc::new(Router::new(shown.clone()));
     let accepting = tokio::spawn(listener.serve(
         shown.config.patience,
-        Arc::new(move |connection, request| {
-            let router = router.clone();
-            Box::pin(async move { router.respond(connection, request).await })
-        }),
+        Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
     ));
     Ok(RunningAdmin { address, shown, accepting })
 }

@@ -10,6 +10,8 @@ use tokio::sync::Semaphore;
 pub struct Sources {
     /// Clock and files.
     pub world: World,
+    /// The runtime for requests that may access partitions.
+    pub broker_runtime: tokio::runtime::Handle,
     /// The coordination side.
     pub ensemble: Ensemble,
     /// The door for ZooKeeper clients, if there is one.

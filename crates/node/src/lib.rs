@@ -5,7 +5,6 @@
 //!
 //! Invariant: this crate reads no configuration file and no command line, and knows nothing of signals or exit codes.
 mod bind_retry;
-mod broker_runtime;
 mod calling;
 mod disk_space;
 mod folders;
@@ -17,6 +16,7 @@ mod parting;
 mod place;
 mod ports;
 mod recovery;
+mod runtime;
 mod settings;
 mod strangers;
 mod waiting;

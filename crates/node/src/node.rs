@@ -8,12 +8,12 @@
 //!
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
 use crate::bind_retry::open_ports;
-use crate::broker_runtime::{BrokerRuntime, within};
 use crate::calling::Ways;
 use crate::folders::{DataFolders, FolderError};
 use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
 use crate::ports::{Places, Ports, fill_in};
+use crate::runtime::{DedicatedRuntime, within};
 use crate::settings::{Network, Settings};
 use crate::{disk_space, moving, parting, place, strangers, waiting};
 use admin::{RunningAdmin, Sources};
@@ -135,7 +135,8 @@ pub struct Node {
     fence: Arc<Fence>,
     /// None where the broker has no threads of its own.
     _watchdog: Option<Watchdog>,
-    broker_runtime: BrokerRuntime,
+    broker_runtime: DedicatedRuntime,
+    admin_runtime: DedicatedRuntime,
 }
 
 impl Node {
@@ -169,7 +170,9 @@ impl Node {
         moving::move_in(&world, &network, &settings).await?;
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
-        let (broker_runtime, fence) = (BrokerRuntime::start(settings.is_broker)?, Arc::<Fence>::default());
+        let threads =
+            if settings.is_broker { tokio::runtime::Handle::current().metrics().num_workers() } else { 0 };
+        let (broker_runtime, fence) = (DedicatedRuntime::start("broker", threads)?, Arc::<Fence>::default());
         let watchdog = broker_runtime.separate().map(|_| {
             // No other broker can take over from a single node.
             let fence = Some(fence.clone()).filter(|_| !settings.is_alone());
@@ -226,7 +229,9 @@ impl Node {
                 config.map(|config| zookeeper::open_without_ports(config, ensemble.ensemble().clone()))
             }
         };
+        let admin_runtime = DedicatedRuntime::start("admin", usize::from(!ports.admin.is_empty()))?;
         let sources = Sources {
+            broker_runtime: broker_runtime.separate().unwrap_or_else(|| admin_runtime.handle().clone()),
             world: world.clone(),
             ensemble: ensemble.ensemble().clone(),
             zookeeper: zookeeper.as_ref().map(zookeeper::RunningDoor::commands),
@@ -236,8 +241,7 @@ impl Node {
             hosts: settings.hosts(),
         };
         let admin = ports.admin.into_iter().map(|port| {
-            // Metrics and the console read partitions.
-            let _entered = broker_runtime.handle().enter();
+            let _entered = admin_runtime.handle().enter();
             admin::open(port, sources.clone())
         });
         let admin = admin.collect::<io::Result<_>>()?;
@@ -260,6 +264,7 @@ impl Node {
             fence,
             _watchdog: watchdog,
             broker_runtime,
+            admin_runtime,
         })
     }
 
@@ -492,7 +497,7 @@ impl Node {
         let ((closed, broker_epoch), ()) = tokio::join!(leave, zookeeper);
         self.ensemble.stop().await?;
         let left = self.kafka.stop().await;
-        self.broker_runtime.stop().await;
+        tokio::join!(self.broker_runtime.stop(), self.admin_runtime.stop());
         for dir in closed {
             dir.mark_clean(broker_epoch).map_err(|error| error.to_string())?;
         }

@@ -70,6 +70,11 @@ fn put_labels(out: &mut String, labels: &[Label<'_>]) {
 }
 
 impl Exposition {
+    /// Adds the families of another exposition.
+    pub(crate) fn append(&mut self, other: Exposition) {
+        self.text.push_str(&other.text);
+    }
+
     /// A text that leaves out what tells of single topics, groups and znodes, and says so.
     pub(crate) fn without_names() -> Exposition {
         let text =

@@ -3,7 +3,7 @@ use super::exposition::{Exposition, Kind};
 use crate::offsets;
 use broker::{Broker, ErrorCode, PartitionNumbers};
 use controller::ClusterView;
-use coordinators::groups::api::{FetchedOffset, OffsetFetchRequest};
+use coordinators::groups::api::{FetchedOffset, ListedGroup};
 use futures_util::future::join_all;
 use kafka_wire::Response;
 use net::{Lane, Peers};
@@ -41,17 +41,15 @@ impl Committed {
 pub(super) async fn put(
     out: &mut Exposition,
     broker: &Broker,
-    coordinators: &coordinators::Coordinators,
+    groups: Vec<(ListedGroup, Vec<FetchedOffset>)>,
     numbers: &[PartitionNumbers],
     view: &ClusterView,
     peers: Option<&Peers>,
 ) {
-    // While some are being loaded nobody can say how many there are.
-    let Ok(groups) = coordinators.groups().list(&[], &[]) else { return };
     let prefix = "kafka_coordinator_group_groupmetadatamanager_numgroups";
     out.one(Kind::Gauge, prefix, groups.len());
     for (name, state) in STATES {
-        let count = groups.iter().filter(|group| group.state == state).count();
+        let count = groups.iter().filter(|(group, _)| group.state == state).count();
         out.one(Kind::Gauge, &format!("{prefix}{name}"), count);
     }
     let end_of = |wanted: (&str, i32)| {
@@ -59,10 +57,7 @@ pub(super) async fn put(
         Some(numbers[at].high_watermark)
     };
     let mut committed = Vec::new();
-    for group in groups {
-        let request =
-            OffsetFetchRequest { group_id: group.group_id.clone(), partitions: None, require_stable: false };
-        let offsets = coordinators.groups().fetch_offsets(request).await.unwrap_or_default();
+    for (group, offsets) in groups {
         committed.extend(offsets.into_iter().filter(|offset| offset.error == ErrorCode::NONE).map(
             |offset| {
                 let end = end_of((&offset.topic, offset.partition));
@@ -100,7 +95,9 @@ async fn ask_leaders(committed: &mut [Committed], broker: &Broker, view: &Cluste
     });
     let calls: Vec<_> = calls.collect();
     let mut ends = offsets::Offsets::default();
-    for answer in join_all(calls).await {
+    // The connections run on the broker's threads, whose timers stop if a disk blocks them.
+    let calls = calls.into_iter().map(|call| tokio::time::timeout(PATIENCE, call));
+    for answer in join_all(calls).await.into_iter().flatten() {
         match answer {
             Ok(Response::ListOffsets(answer)) => ends.take(answer),
             Ok(_) => {}

@@ -4,6 +4,7 @@
 //! cluster by its controller; counters of topics have no total beside them.
 mod clients;
 mod cluster;
+mod collector;
 mod consistency;
 mod disks;
 mod exposition;
@@ -14,11 +15,20 @@ mod requests;
 mod zookeeper;
 
 use crate::state::Shown;
-use exposition::Exposition;
+use collector::Collector;
+use exposition::{Exposition, Kind};
+
+/// The parts of a scrape that a hanging disk can block.
+#[derive(Default)]
+pub(crate) struct Collectors {
+    partitions: Collector,
+    groups: Collector,
+}
 
 /// The whole page; without names of topics and groups for somebody who may not know them.
-pub(crate) async fn text(shown: &Shown, with_names: bool) -> String {
-    let mut out = if with_names { Exposition::default() } else { Exposition::without_names() };
+pub(crate) async fn text(shown: &Shown, collectors: &Collectors, with_names: bool) -> String {
+    let empty = if with_names { Exposition::default } else { Exposition::without_names };
+    let mut out = empty();
     if let Some(door) = &shown.sources.zookeeper {
         zookeeper::put(&mut out, &door.monitor().await);
     }
@@ -30,15 +40,31 @@ pub(crate) async fn text(shown: &Shown, with_names: bool) -> String {
     if let Some(kafka::Node { controller, broker, coordinators, telemetry, .. }) = kafka {
         let own = shown.sources.ensemble.config().node_id;
         let view = controller.view();
-        let numbers = broker.numbers();
         cluster::put(&mut out, &view, own);
-        partitions::put(&mut out, &view, &numbers, &broker, own);
-        disks::put_integrity(&mut out, &numbers);
+        let workers = shown.sources.world.workers;
+        let of_partitions = collectors.partitions.run(workers, {
+            let (broker, view) = (broker.clone(), view.clone());
+            move || {
+                let (mut out, numbers) = (empty(), broker.numbers());
+                partitions::put(&mut out, &view, &numbers, &broker, own);
+                disks::put_integrity(&mut out, &numbers);
+                (out, numbers)
+            }
+        });
+        let groups = coordinators.groups().clone();
+        let of_groups = collectors.groups.run(workers, move || groups.list_with_offsets());
+        let (partitions, groups) = tokio::join!(of_partitions, of_groups);
+        out.one(Kind::Gauge, "zoolog_metrics_incomplete", u8::from(partitions.is_none() || groups.is_none()));
+        let (partitions, numbers) = partitions.unwrap_or_default();
+        out.append(partitions);
         consistency::put(&mut out, &coordinators);
         if with_names {
             clients::put(&mut out, &telemetry.numbers());
         }
-        groups::put(&mut out, &broker, &coordinators, &numbers, &view, shown.sources.peers.as_ref()).await;
+        // While groups are being loaded, their number is unknown.
+        if let Some(Ok(groups)) = groups {
+            groups::put(&mut out, &broker, groups, &numbers, &view, shown.sources.peers.as_ref()).await;
+        }
     }
     requests::put(&mut out, &shown.sources.kafka);
     disks::put_space(&mut out, &*shown.sources.world.disk);

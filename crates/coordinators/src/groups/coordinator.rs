@@ -273,6 +273,21 @@ impl Groups {
         Ok(listed)
     }
 
+    /// Every group of this node with its offsets, for monitoring. It waits for no commit, so an offset may not be replicated yet.
+    ///
+    /// # Errors
+    /// Those of [`Groups::list`].
+    pub fn list_with_offsets(&self) -> Result<Vec<(ListedGroup, Vec<FetchedOffset>)>, ErrorCode> {
+        let mut listed = Vec::new();
+        self.shards.visit(|entry| {
+            let all =
+                OffsetFetchRequest { group_id: entry.id.clone(), partitions: None, require_stable: false };
+            listed.push((entry.kind.list(&entry.id), entry.fetch_offsets(all)));
+        })?;
+        listed.sort_by(|(left, _), (right, _)| left.group_id.cmp(&right.group_id));
+        Ok(listed)
+    }
+
     /// DeleteGroups: a result for each group, in order.
     pub async fn delete(&self, group_ids: &[Arc<str>]) -> Vec<ErrorCode> {
         let delete = |group_id| self.shards.step(group_id, |entry, _, effects| entry.delete(effects));

@@ -2,6 +2,7 @@
 //!
 //! A call costs two uncontended lock operations and no clock reading: the watchdog measures how long it has been seeing a call.
 use base::disk::Entry;
+use base::reserve::Reserve;
 use base::{Disk, File, Mutex, OpenMode, Space};
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -119,6 +120,14 @@ impl Disk for TrackedDisk {
         self.inner.space(path)
     }
 
+    fn reserves(&self) -> &[Arc<Reserve>] {
+        self.inner.reserves()
+    }
+
+    fn read_file(&self, path: &Path, max: u64) -> io::Result<Vec<u8>> {
+        track(self.shard(), Operation::Read, &path.into(), || self.inner.read_file(path, max))
+    }
+
     fn write_file_atomic(&self, path: &Path, content: &[u8]) -> io::Result<()> {
         track(self.shard(), Operation::Fsync, &path.into(), || self.inner.write_file_atomic(path, content))
     }
@@ -164,6 +173,10 @@ impl File for TrackedFile {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.track(Operation::Write, || self.inner.set_len(length))
+    }
+
+    fn allocate(&self, length: u64) -> io::Result<()> {
+        self.track(Operation::Write, || self.inner.allocate(length))
     }
 
     fn length(&self) -> io::Result<u64> {

@@ -1,7 +1,7 @@
 //! The watchdog for disk calls that don't return.
 //!
 //! It runs on the coordination runtime and takes no lock of a partition. A call that lasts half of `broker.session.timeout.ms` is logged with
-//! its path. A read or write of a partition's file that lasts the whole timeout fences the broker: the call holds locks that the broker needs
+//! its path. An open, read or write of a partition's file that lasts the whole timeout fences the broker: the call may hold locks that the broker needs
 //! to follow the cluster's metadata, so the broker gives up its registration, and other brokers take over its partitions. A slow fsync is only
 //! logged, because flushing a large segment in the background can take that long on a healthy disk.
 //!
@@ -138,7 +138,7 @@ impl Ages {
                 findings.hanging.push((seen.call.clone(), age_ms));
             }
             if age_ms >= self.timeout_ms
-                && matches!(seen.call.operation, Operation::Read | Operation::Write)
+                && seen.call.operation != Operation::Fsync
                 && is_partition_file(&seen.call.path)
             {
                 findings.blocking = Some(seen.call.path.clone());

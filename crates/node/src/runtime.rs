@@ -1,10 +1,10 @@
-//! The threads of the broker, separate from those of the quorum and the ZooKeeper port.
+//! The runtimes of the broker and of the admin port, separate from that of the quorum and the ZooKeeper port.
 //!
 //! Partition I/O blocks the thread that calls it, and so do the locks that are held during it. Everything that can reach a partition (Kafka
-//! requests, replication, coordinators, the controller, HTTP) therefore runs on a second runtime. The runtime that opened the node keeps the
-//! quorum, its connections and the ZooKeeper port.
+//! requests, replication, coordinators, the controller, the console) therefore runs on the broker's runtime. Health checks and metrics have a
+//! thread of their own: a failed liveness probe would get a working voter killed. The runtime that opened the node keeps coordination.
 //!
-//! Invariant: on a single-threaded runtime, such as the simulator's, no thread is started and both sides share that runtime.
+//! Invariant: on a single-threaded runtime, such as the simulator's, no thread is started and everything shares that runtime.
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -14,29 +14,26 @@ use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 /// How long a stop waits for the threads to end. A thread that hangs in a system call is left behind.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The runtime of the broker. Dropping it cancels the broker's tasks without waiting for them.
-pub(crate) struct BrokerRuntime {
+/// A runtime beside that of coordination. Dropping it cancels its tasks without waiting for them.
+pub(crate) struct DedicatedRuntime {
     handle: Handle,
-    /// None if the broker shares the runtime of coordination.
+    /// None if it shares the runtime of coordination.
     own: Option<Runtime>,
 }
 
-impl BrokerRuntime {
-    /// Starts the threads, unless the node has no broker or runs on a single thread.
-    pub(crate) fn start(is_broker: bool) -> io::Result<BrokerRuntime> {
+impl DedicatedRuntime {
+    /// Starts the threads, unless there are to be none or the node runs on a single thread.
+    pub(crate) fn start(name: &str, threads: usize) -> io::Result<DedicatedRuntime> {
         let current = Handle::current();
-        if !is_broker || current.runtime_flavor() != RuntimeFlavor::MultiThread {
-            return Ok(BrokerRuntime { handle: current, own: None });
+        if threads == 0 || current.runtime_flavor() != RuntimeFlavor::MultiThread {
+            return Ok(DedicatedRuntime { handle: current, own: None });
         }
-        let own = Builder::new_multi_thread()
-            .worker_threads(current.metrics().num_workers())
-            .thread_name("broker")
-            .enable_all()
-            .build()?;
-        Ok(BrokerRuntime { handle: own.handle().clone(), own: Some(own) })
+        let own =
+            Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
+        Ok(DedicatedRuntime { handle: own.handle().clone(), own: Some(own) })
     }
 
-    /// Where the broker's tasks run.
+    /// Where its tasks run.
     pub(crate) fn handle(&self) -> &Handle {
         &self.handle
     }
@@ -55,7 +52,7 @@ impl BrokerRuntime {
     }
 }
 
-impl Drop for BrokerRuntime {
+impl Drop for DedicatedRuntime {
     fn drop(&mut self) {
         if let Some(own) = self.own.take() {
             own.shutdown_background();
