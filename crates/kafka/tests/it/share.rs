@@ -3,6 +3,7 @@ use crate::cluster::Cluster;
 use crate::connections::wait_until;
 use crate::node::Node;
 use crate::power_loss::lose_power;
+use crate::stalling_disk::{Stall, Stalls};
 use crate::wire::{Client, PATIENCE, ask, batch};
 use controller::admin::{ConfigChanges, ConfigResource};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
@@ -207,6 +208,24 @@ async fn a_fetch_waits_for_new_records_for_closed_connections_and_for_locks() {
     assert_eq!(taken, [(0, 9, 2)]);
     assert_eq!(b.take(100).await, [(0, 9, 3)], "the lock has run out");
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_cold_share_fetch_waits_off_the_serving_thread() {
+    for reset in ["earliest", "by_duration:P36500D"] {
+        let disk = Stalls::default();
+        let (node, topic_id) = crate::isolation::node_on(&disk, SETTINGS).await;
+        configure(&node, &[("share.auto.offset.reset", Some(reset))]).await;
+        join(coordinator(std::slice::from_ref(&node)).await).await;
+        let mut session = Session::new(&node, "a", topic_id).await;
+        disk.stall(Stall::Reads, "t-0");
+        let release = async {
+            wait_until(|| disk.stalled() > 0).await;
+            disk.release();
+        };
+        assert_eq!(tokio::join!(session.take(1), release).0, [(0, 0, 1)]);
+        node.stop().await;
+    }
 }
 
 #[tokio::test]
