@@ -10,18 +10,18 @@ use tokio::sync::Mutex;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Collects one part of the metrics.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Collector(Arc<Mutex<()>>);
 
 impl Collector {
     /// Runs `collect` on a blocking thread; none if it takes too long.
     pub(super) async fn run<T: Send + Unpin + 'static>(
-        &self,
+        self,
         workers: Workers,
         collect: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let collected = async {
-            let guard = self.0.clone().lock_owned().await;
+            let guard = self.0.lock_owned().await;
             let work = move || {
                 let _guard = guard;
                 collect()

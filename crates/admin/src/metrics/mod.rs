@@ -23,6 +23,7 @@ use exposition::{Exposition, Kind};
 pub(crate) struct Collectors {
     partitions: Collector,
     groups: Collector,
+    space: Collector,
 }
 
 /// The whole page; without names of topics and groups for somebody who may not know them.
@@ -33,6 +34,14 @@ pub(crate) async fn text(shown: &Shown, collectors: &Collectors, with_names: boo
         zookeeper::put(&mut out, &door.monitor().await);
     }
     zookeeper::put_measures(&mut out, &shown.sources.ensemble);
+    let (workers, disk) = (shown.sources.world.workers, shown.sources.world.disk.clone());
+    let space = collectors.space.clone().run(workers, move || {
+        let mut out = empty();
+        disks::put_space(&mut out, &*disk);
+        out
+    });
+    // In a task, so that its timeout does not add to the others.
+    let (space, mut is_complete) = (tokio::spawn(space), true);
     let kafka = shown.kafka.lock().clone();
     if shown.sources.reception.is_some() {
         cluster::put_state(&mut out, kafka.is_some());
@@ -41,8 +50,7 @@ pub(crate) async fn text(shown: &Shown, collectors: &Collectors, with_names: boo
         let own = shown.sources.ensemble.config().node_id;
         let view = controller.view();
         cluster::put(&mut out, &view, own);
-        let workers = shown.sources.world.workers;
-        let of_partitions = collectors.partitions.run(workers, {
+        let of_partitions = collectors.partitions.clone().run(workers, {
             let (broker, view) = (broker.clone(), view.clone());
             move || {
                 let (mut out, numbers) = (empty(), broker.numbers());
@@ -52,9 +60,9 @@ pub(crate) async fn text(shown: &Shown, collectors: &Collectors, with_names: boo
             }
         });
         let groups = coordinators.groups().clone();
-        let of_groups = collectors.groups.run(workers, move || groups.list_with_offsets());
+        let of_groups = collectors.groups.clone().run(workers, move || groups.list_with_offsets());
         let (partitions, groups) = tokio::join!(of_partitions, of_groups);
-        out.one(Kind::Gauge, "zoolog_metrics_incomplete", u8::from(partitions.is_none() || groups.is_none()));
+        is_complete = partitions.is_some() && groups.is_some();
         let (partitions, numbers) = partitions.unwrap_or_default();
         out.append(partitions);
         consistency::put(&mut out, &coordinators);
@@ -67,7 +75,9 @@ pub(crate) async fn text(shown: &Shown, collectors: &Collectors, with_names: boo
         }
     }
     requests::put(&mut out, &shown.sources.kafka);
-    disks::put_space(&mut out, &*shown.sources.world.disk);
+    let space = space.await.ok().flatten();
+    out.one(Kind::Gauge, "zoolog_metrics_incomplete", u8::from(!is_complete || space.is_none()));
+    out.append(space.unwrap_or_default());
     process::put(&mut out, &shown.sources.world, shown.begun_ms);
     out.into_text()
 }

@@ -101,8 +101,17 @@ async fn cold_fetches_wait_off_the_serving_thread_and_do_not_hold_up_other_parti
 async fn a_fetch_without_a_wait_returns_records_that_never_stay_in_the_page_cache() {
     let disk = Stalls::default();
     let (node, _) = node_on(&disk, &[]).await;
+    // Without the tail cache, the read searches the files and verifies what it finds.
+    let Ok(broker::Source::Partition(partition)) =
+        node.broker.partitions().source(&broker::TopicKey::Name("t".into()), 0)
+    else {
+        panic!("the node has the partition");
+    };
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    partition.log().expire_memory(0);
     disk.stall(Stall::Uncached, "t-0");
     assert_eq!(batches(&node, &["t"], 0).await, [1]);
+    assert!(node.broker.numbers().iter().all(|it| it.integrity.corruptions == 0), "a miss is not corruption");
     node.stop().await;
 }
 
