@@ -54,10 +54,19 @@ impl Log {
     }
 
     fn rebuild_index(&self, segment: &Segment, open: &OpenTransactions) -> Result<Derived, LogError> {
+        let offsets = segment.base_offset..self.end_offset_of(segment);
+        if let Some(offset) = self.corrupt_offset().filter(|offset| offsets.contains(offset)) {
+            // Each retry of a consumer would read the segment again, and fail again.
+            return Err(LogError::corrupt(segment.path(), 0, format!("offset {offset} cannot be read")));
+        }
         let start = || Derived { open: open.clone(), aborted: Vec::new(), next_offset: segment.base_offset };
         let truncations = self.writer.lock().truncations;
         let mut derived = start();
-        let unlocked = self.derive(segment, &mut derived);
+        let unlocked = match self.derive(segment, &mut derived) {
+            // Only corruption needs a second look under the lock.
+            Err(error @ LogError::Io { .. }) => return Err(error),
+            unlocked => unlocked,
+        };
         let writer = self.writer.lock();
         self.check_open()?;
         if !self.is_current(segment) {
