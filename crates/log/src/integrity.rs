@@ -3,7 +3,7 @@
 //! Invariants: corruption is recorded only if it shows under the append lock, so a concurrent append or truncation is never mistaken for it.
 //! A corrupt log stays online; only reads of the corrupt batch fail.
 use crate::error::LogError;
-use crate::header::BatchHeader;
+use crate::header::{BatchHeader, NO_LEADER_EPOCH};
 use crate::partition_log::Log;
 use crate::segment::Segment;
 use crate::verify::VerifiedScan;
@@ -200,15 +200,25 @@ impl Log {
         Ok(scrubbed)
     }
 
+    /// Whether a batch may be from an epoch that the checkpoint dropped when a lower one began, as after a forced quorum or a restore of
+    /// older znodes. Such batches come last in the range of `expected`, and are intact.
+    fn is_superseded_epoch(&self, epoch: i32, expected: i32, following: Option<BatchHeader>) -> bool {
+        let next = self.epochs.read().entries().iter().map(|entry| entry.epoch).find(|next| *next > expected);
+        next.is_some_and(|next| epoch >= next)
+            && following.is_none_or(|header| header.partition_leader_epoch != expected)
+    }
+
     fn scrub_batches(&self, offset: &mut i64, max_bytes: u64) -> Result<u64, LogError> {
         let Some(segment) = self.segment_at(*offset) else { return Ok(0) };
         let (end_offset, mut bytes) = (self.end_offset_of(&segment), 0);
         let mut scan = self.scan_from(&segment, *offset)?;
         while let Some((position, batch)) = scan.step()? {
             let header = batch.header();
-            let (epoch, expected) = (header.partition_leader_epoch, self.epoch_at(header.base_offset));
-            if let Some(expected) =
-                expected.filter(|expected| epoch != *expected && epoch != crate::header::NO_LEADER_EPOCH)
+            let epoch = header.partition_leader_epoch;
+            if let Some(expected) = self.epoch_at(header.base_offset)
+                && epoch != expected
+                && epoch != NO_LEADER_EPOCH
+                && !self.is_superseded_epoch(epoch, expected, scan.following_header()?)
             {
                 let reason =
                     format!("a batch has leader epoch {epoch}, but leader-epoch-checkpoint says {expected}");

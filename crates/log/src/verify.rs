@@ -72,11 +72,16 @@ impl<'a> VerifiedScan<'a> {
 
     /// The base offset of the batch after the last one returned, or the end offset if there is no readable one.
     pub(crate) fn following_offset(&self) -> Result<i64, LogError> {
+        Ok(self.following_header()?.map_or(self.end_offset, |header| header.base_offset))
+    }
+
+    /// The unverified header after the last batch returned, if the segment has a readable one.
+    pub(crate) fn following_header(&self) -> Result<Option<BatchHeader>, LogError> {
         let header = match self.scan.buffered() {
             buffered if buffered.len() >= HEADER_SIZE => BatchHeader::parse(buffered),
-            _ if self.position() >= self.segment.size() => return Ok(self.end_offset),
+            _ if self.position() >= self.segment.size() => return Ok(None),
             _ => BatchHeader::parse(&self.segment.read(self.position(), HEADER_SIZE)?),
         };
-        Ok(header.map_or(self.end_offset, |header| header.base_offset))
+        Ok(header.ok())
     }
 }

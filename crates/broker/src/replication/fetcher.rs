@@ -517,7 +517,9 @@ fn take_data(partition: &Partition, asked: Asked, data: &PartitionData) -> Resul
             let copied = Copied {
                 leader_epoch: epoch,
                 offset: asked.offset,
-                batches: whole_batches(bytes, epoch)?,
+                batches: whole_batches(bytes, epoch).inspect_err(|reason| {
+                    tracing::warn!(%partition, offset = asked.offset, reason, "the leader sent an invalid batch");
+                })?,
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };
