@@ -18,8 +18,9 @@ def tool(node, *arguments):
 
 
 def levels(node):
-    found = re.findall(r"Feature: (\S+).*FinalizedVersionLevel: (\d+)", tool(node, "describe"))
-    return {name: int(level) for name, level in found}
+    found = re.findall(r"Feature: (\S+).*FinalizedVersionLevel: (\S+)", tool(node, "describe"))
+    assert ("metadata.version", "4.3-IV0") in found, found
+    return {name: int(level) for name, level in found if name != "metadata.version"}
 
 
 def test_a_new_cluster_has_the_highest_levels(node):

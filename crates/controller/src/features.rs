@@ -9,6 +9,10 @@ use std::collections::BTreeMap;
 pub const SUPPORTED: [(&str, i16); 4] =
     [("group.version", 1), ("share.version", 1), ("streams.version", 1), ("transaction.version", 2)];
 
+/// The `metadata.version` that operators and consoles are shown: 4.3-IV0, of the Kafka release whose APIs are served. It is fixed, because
+/// the cluster level governs the formats.
+pub const METADATA_VERSION: (&str, i16) = ("metadata.version", 30);
+
 /// The levels that hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Features {

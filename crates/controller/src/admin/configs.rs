@@ -108,7 +108,8 @@ impl Controller {
         let brokers = view.brokers.keys().map(|id| ConfigResource::Broker(Some(*id)));
         let defaults =
             view.broker_overrides.contains_key(DEFAULT_ENTITY).then_some(ConfigResource::Broker(None));
-        let groups = view.groups.keys().map(|name| ConfigResource::Group(layout::group_of_entity(name)));
+        let groups = view.groups.iter().filter(|(_, group)| !group.overrides.is_empty());
+        let groups = groups.map(|(name, _)| ConfigResource::Group(layout::group_of_entity(name)));
         let subscriptions = view.client_metrics.keys().cloned().map(ConfigResource::ClientMetrics);
         topics.chain(brokers).chain(defaults).chain(groups).chain(subscriptions).collect()
     }

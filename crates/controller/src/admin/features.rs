@@ -2,7 +2,7 @@
 use super::AdminError;
 use crate::controller::Controller;
 use crate::duties::create;
-use crate::features::{FeatureLevels, SUPPORTED};
+use crate::features::{FeatureLevels, METADATA_VERSION, SUPPORTED};
 use crate::layout::{self, FEATURES};
 use ensemble::Write;
 use std::collections::HashSet;
@@ -50,7 +50,7 @@ impl Controller {
                     .map_err(|error| AdminError::InvalidRequest(format!("{error}; correct or delete it")))?,
             };
             let mut after = before.clone();
-            for update in updates {
+            for update in updates.iter().filter(|it| (it.name.as_str(), it.level) != METADATA_VERSION) {
                 check(update, before.level(&update.name))?;
                 after.set(&update.name, update.level);
             }
@@ -82,6 +82,7 @@ impl Controller {
 fn check(update: &FeatureUpdate, current: i16) -> Result<(), AdminError> {
     let FeatureUpdate { name, level, is_downgrade } = update;
     let reason = match SUPPORTED.iter().find(|(known, _)| known == name) {
+        None if name == METADATA_VERSION.0 => format!("It is fixed at {}.", METADATA_VERSION.1),
         // What somebody else has written there can be taken out.
         None if *level != 0 => format!("Supported features: {}.", SUPPORTED.map(|(name, _)| name).join(", ")),
         Some((_, highest)) if !(0..=*highest).contains(level) => {

@@ -28,6 +28,8 @@ pub struct ShareFetch {
     pub max_bytes: usize,
     /// How many records it takes.
     pub max_records: i32,
+    /// The preferred number of records in an acquired range; ranges end where stored batches do. 0 sets no limit.
+    pub batch_size: i32,
     /// Whether it takes no more than these, even if a batch has to be divided.
     pub is_exact: bool,
     /// The partitions that leave the session.
@@ -142,7 +144,10 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
         let view = self.shares.store.partitions.view();
         let config = view.group_config(&self.key.0);
         let (member, is_exact) = (self.key.1.clone(), self.wanted.is_exact);
-        let mut lot = Lot { member, room: self.wanted.max_records.into(), is_exact, acquired: Vec::new() };
+        let batch_size =
+            if is_exact || self.wanted.batch_size <= 0 { i64::MAX } else { self.wanted.batch_size.into() };
+        let mut lot =
+            Lot { member, batch_size, room: self.wanted.max_records.into(), is_exact, acquired: Vec::new() };
         let mut room = Room { bytes_max: self.wanted.max_bytes, taken: 0 };
         for slot in self.slots.iter_mut().filter(|slot| slot.is_stale) {
             slot.is_stale = false;

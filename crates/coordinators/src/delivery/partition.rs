@@ -41,6 +41,8 @@ pub(crate) struct Lot {
     pub(crate) room: i64,
     /// Whether it takes no more than that, even if a batch has to be divided.
     pub(crate) is_exact: bool,
+    /// A stored batch begins a new range once the previous range has this many records.
+    pub(crate) batch_size: i64,
     /// What it has got of the partition.
     pub(crate) acquired: Vec<AcquiredRecords>,
 }
@@ -158,6 +160,7 @@ impl SharePartition {
             }
             self.lock(
                 Span { first: span.first, last: span.first + most - 1, value: count + 1 },
+                span.first == first,
                 lot,
                 until(now_ms, config),
             );
@@ -168,11 +171,13 @@ impl SharePartition {
         true
     }
 
-    fn lock(&mut self, span: Span<i16>, lot: &mut Lot, until_ms: u64) {
+    fn lock(&mut self, span: Span<i16>, begins_batch: bool, lot: &mut Lot, until_ms: u64) {
         let Span { first, last, value: count } = span;
         self.slots.set(span.with(Slot::Locked(Lock { member: lot.member.clone(), until_ms, count })));
         lot.room -= span.offsets();
-        match lot.acquired.last_mut() {
+        let is_full =
+            |range: &AcquiredRecords| begins_batch && range.last - range.first + 1 >= lot.batch_size;
+        match lot.acquired.last_mut().filter(|before| !is_full(before)) {
             Some(before) if before.last + 1 == first && before.delivery_count == count => before.last = last,
             _ => lot.acquired.push(AcquiredRecords { first, last, delivery_count: count }),
         }
@@ -198,7 +203,7 @@ impl SharePartition {
     /// Takes what a member says of records, all of it or nothing. Whether it counts only after a write.
     ///
     /// # Errors
-    /// 121 if one of the records is not locked for him.
+    /// INVALID_REQUEST for offsets beyond the records in flight; INVALID_RECORD_STATE if a record is not locked for the member.
     pub(crate) fn acknowledge(
         &mut self,
         member: &str,
@@ -207,7 +212,11 @@ impl SharePartition {
         now_ms: u64,
     ) -> Result<bool, ErrorCode> {
         let mut changes = Vec::new();
+        let last_in_flight = self.slots.iter().next_back().map(|span| span.last);
         for verdict in verdicts {
+            if last_in_flight.is_some_and(|last| verdict.last > last) {
+                return Err(ErrorCode::INVALID_REQUEST);
+            }
             // Records before the start may have left the log while he had them.
             for span in self.slots.cover(verdict.first.max(self.start), verdict.last) {
                 let lock = match &span.value {

@@ -37,7 +37,8 @@ impl Bench {
 
     /// What a member gets: first offset, last offset, count of deliveries.
     fn fetch(&mut self, member: &str, room: i64, is_exact: bool) -> Vec<(i64, i64, i16)> {
-        let mut lot = Lot { member: member.into(), room, is_exact, acquired: Vec::new() };
+        let mut lot =
+            Lot { member: member.into(), room, is_exact, batch_size: i64::MAX, acquired: Vec::new() };
         while let Some(next) = self.partition.next_offset(&self.config).filter(|next| *next < self.log_end) {
             let first = next - next % BATCH;
             if !self.partition.acquire((first, first + BATCH - 1), &mut lot, &self.config, self.now_ms) {
@@ -94,7 +95,8 @@ fn a_member_speaks_only_of_his_own_records_and_of_all_or_none() {
     let mut bench = Bench::new(16);
     bench.fetch("a", 8, false);
     bench.fetch("b", 8, false);
-    for (first, last) in [(8, 8), (0, 8), (16, i64::MAX - 1)] {
+    assert_eq!(bench.say("a", 16, i64::MAX - 1, Verdict::Accept), Err(ErrorCode::INVALID_REQUEST));
+    for (first, last) in [(8, 8), (0, 8)] {
         assert_eq!(bench.say("a", first, last, Verdict::Accept), Err(ErrorCode::INVALID_RECORD_STATE));
     }
     assert_eq!(bench.partition.next_write(), None);

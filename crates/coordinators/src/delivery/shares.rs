@@ -306,7 +306,8 @@ async fn settle(begun: Vec<Acknowledging>, mut reply: Reply) -> Reply {
 /// What acknowledgements say, as ranges of equal verdicts.
 ///
 /// # Errors
-/// 42 unless they ascend without overlapping and have one type, or one for each offset; 121 for a renewal that the group doesn't allow.
+/// INVALID_REQUEST unless they ascend and have one type, or one for each offset; INVALID_RECORD_STATE for an offset that ends one range and
+/// begins the next, or a renewal that the group doesn't allow.
 fn verdicts(
     said: &[Acknowledgement],
     is_renewal: bool,
@@ -314,10 +315,14 @@ fn verdicts(
 ) -> Result<Vec<Span<Verdict>>, ErrorCode> {
     let mut verdicts: Vec<Span<Verdict>> = Vec::new();
     for Acknowledgement { first, last, types } in said {
-        let free_from = verdicts.last().map_or(0, |before| before.last + 1);
+        let free_from = verdicts.last().map_or(0, |before| before.last);
         let is_range = free_from <= *first && first <= last && *last < i64::MAX;
         if !is_range || (types.len() != 1 && types.len() as i64 != last - first + 1) {
             return Err(ErrorCode::INVALID_REQUEST);
+        }
+        // Kafka's request validation lets two ranges share one offset, and then finds that record already acknowledged.
+        if !verdicts.is_empty() && *first == free_from {
+            return Err(ErrorCode::INVALID_RECORD_STATE);
         }
         let mut next = *first;
         for same in types.chunk_by(i8::eq) {

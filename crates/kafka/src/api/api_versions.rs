@@ -1,7 +1,7 @@
 //! ApiVersions: what this broker can do (KIP-35, KIP-511), and its features (KIP-584).
 use super::{Call, INTERNAL, SERVED};
 use crate::quorum;
-use controller::features::{Features, SUPPORTED};
+use controller::features::{Features, METADATA_VERSION, SUPPORTED};
 use kafka_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_wire::{ApiKey, ErrorCode, Str};
@@ -29,6 +29,13 @@ pub(crate) fn answer(
         SupportedFeatureKey { name: Str::from_static(name), min_version: 0, max_version: *highest }
     });
     let levels = features.iter().flat_map(Features::levels).filter(|(_, level)| *level > 0);
+    let (name, level) = METADATA_VERSION;
+    let supported = supported.chain([SupportedFeatureKey {
+        name: Str::from_static(name),
+        min_version: level,
+        max_version: level,
+    }]);
+    let levels = levels.chain(features.filter(|features| features.epoch >= 0).map(|_| METADATA_VERSION));
     let finalized = levels.map(|(name, level)| FinalizedFeatureKey {
         name: Str::from_static(name),
         max_version_level: level,

@@ -1,6 +1,6 @@
 //! Metadata: brokers, and topics with their partitions' leaders; creates topics that clients ask for, if that is allowed.
 //!
-//! As in ZooKeeper-mode Kafka a topic that is created by the way is answered with LEADER_NOT_AVAILABLE first (reference 2.25); the client
+//! As in Kafka 4, the response that auto-creates a topic has UNKNOWN_TOPIC_OR_PARTITION (reference 2.25); the client
 //! asks again, and by then it is there.
 use super::Call;
 use super::nodes;
@@ -168,13 +168,11 @@ async fn missing(call: &Call<'_>, view: &ClusterView, name: Str, may_create: boo
 async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
     let _creating = match Creating::begin(call, &name) {
         Some(creating) => creating,
-        None => return ErrorCode::LEADER_NOT_AVAILABLE,
+        None => return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     };
     if &*name == coordinators::groups::OFFSETS_TOPIC {
         // Its settings are the coordinator's affair.
-        let found = call.door.node.coordinators.groups().find("").await;
-        // The coordinator's own codes would be final for some clients, see below.
-        return found.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |_| ErrorCode::LEADER_NOT_AVAILABLE);
+        let _found = call.door.node.coordinators.groups().find("").await;
     }
     if is_internal_topic(&name) {
         return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
@@ -187,7 +185,7 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
         NewTopic { name: name.to_string(), partitions: -1, replication_factor: -1, ..NewTopic::default() };
     match call.door.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
         Ok(_) | Err(AdminError::TopicExists(_) | AdminError::RequestTimedOut(_)) => {
-            ErrorCode::LEADER_NOT_AVAILABLE
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         }
         Err(error) => {
             tracing::info!(topic = &*name, %error, "automatic topic creation failed");

@@ -67,6 +67,7 @@ fn wanted(call: &Call<'_>, request: &ShareFetchRequest) -> Result<ShareFetch, Fa
         min_bytes: count(min_bytes) as usize,
         max_bytes: (count(max_bytes.min(allowed)) as usize).min(call.door.budget.fetch_bytes()),
         max_records,
+        batch_size: request.batch_size,
         is_exact: request.share_acquire_mode == RECORD_LIMIT,
         forgotten: forgotten
             .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))

@@ -257,6 +257,9 @@ async fn kafka_2_40_config_resources_are_listed_by_type() {
         groups.config_resources.iter().map(|resource| &*resource.resource_name).collect::<Vec<_>>(),
         ["g"]
     );
+    alter(&mut client, GROUP, "g", &[("consumer.session.timeout.ms", DELETE, None)], false).await;
+    let request = ListConfigResourcesRequest { resource_types: vec![GROUP] };
+    assert_eq!(ask!(client, ListConfigResources 1, request).config_resources, []);
     let unknown =
         ask!(client, ListConfigResources 1, ListConfigResourcesRequest { resource_types: vec![99] });
     assert_eq!(unknown.error_code, ErrorCode::UNSUPPORTED_VERSION);

@@ -63,7 +63,10 @@ async fn kafka_2_2_api_versions_has_header_0_and_lists_what_is_served() {
         }
         assert!(keys.is_sorted());
         assert_eq!(keys.len(), kafka::served_apis().count());
-        assert_eq!(response.supported_features.len(), 4 * usize::from(version == 4));
+        assert_eq!(
+            response.supported_features.len(),
+            4 * usize::from(version == 4) + usize::from(version >= 3)
+        );
     }
     let unnamed = ask!(client, ApiVersions 3, ApiVersionsRequest::default());
     assert_eq!(unnamed.error_code, ErrorCode::INVALID_REQUEST);

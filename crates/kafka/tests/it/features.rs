@@ -34,7 +34,7 @@ fn request(updates: &[(&str, i16, i8)]) -> UpdateFeaturesRequest {
 async fn a_new_cluster_has_the_highest_levels_and_they_change_all_or_none() {
     let node = Node::start().await;
     let mut client = node.client().await;
-    let highest = (0, "group=1 share=1 streams=1 transaction=2".to_owned());
+    let highest = (0, "group=1 share=1 streams=1 transaction=2 metadata=30".to_owned());
     assert_eq!(finalized(&mut client).await, highest);
     let lower = [("share", 0, DOWN), ("transaction", 1, DOWN)];
     let dry = UpdateFeaturesRequest { validate_only: true, ..request(&lower) };
@@ -48,13 +48,17 @@ async fn a_new_cluster_has_the_highest_levels_and_they_change_all_or_none() {
         ask!(client, UpdateFeatures 2, request(&[lower[0]; 2])).error_code,
         ErrorCode::INVALID_REQUEST
     );
+    assert_eq!(ask!(client, UpdateFeatures 2, request(&[("metadata", 30, UP)])).error_code, ErrorCode::NONE);
     assert_eq!(finalized(&mut client).await, highest);
     assert_eq!(ask!(client, UpdateFeatures 2, request(&lower)).error_code, ErrorCode::NONE);
     let (epoch, levels) = finalized(&mut client).await;
-    assert_eq!((epoch > 0, levels.as_str()), (true, "group=1 streams=1 transaction=1"));
+    assert_eq!((epoch > 0, levels.as_str()), (true, "group=1 streams=1 transaction=1 metadata=30"));
     let wrong_way = ask!(client, UpdateFeatures 2, request(&[("share", 1, DOWN)]));
     assert_eq!(wrong_way.error_code, ErrorCode::INVALID_UPDATE_VERSION);
     assert_eq!(ask!(client, UpdateFeatures 0, request(&[("share", 1, UP)])).error_code, ErrorCode::NONE);
     let (next, levels) = finalized(&mut client).await;
-    assert_eq!((next > epoch, levels.as_str()), (true, "group=1 share=1 streams=1 transaction=1"));
+    assert_eq!(
+        (next > epoch, levels.as_str()),
+        (true, "group=1 share=1 streams=1 transaction=1 metadata=30")
+    );
 }

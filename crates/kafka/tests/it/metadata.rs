@@ -110,7 +110,7 @@ async fn kafka_2_25_auto_creation_answers_an_error_first() {
     let refused = describe(&mut client, 9, vec![by_name("new")], false).await;
     assert_eq!(refused[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let first = describe(&mut client, 9, vec![by_name("new")], true).await;
-    assert_eq!(first[0].error_code, ErrorCode::LEADER_NOT_AVAILABLE);
+    assert_eq!(first[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let ask_again = async {
         loop {
             let topics = describe(&mut client, 9, vec![by_name("new")], true).await;

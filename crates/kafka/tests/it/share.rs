@@ -169,11 +169,13 @@ async fn kafka_2_41_members_share_a_partition_and_what_they_have_said_outlives_t
     assert_eq!(a.take(4).await, [(0, 3, 1)]);
     assert_eq!(b.take(3).await, [(4, 6, 1)]);
     assert_eq!(a.say(&[(4, 4, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
+    assert_eq!(a.say(&[(0, 1, &[ACCEPT]), (1, 2, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
     for bad in [
         &[(1, 0, &[ACCEPT][..])][..],
         &[(0, 3, &[ACCEPT; 2])],
         &[(0, 0, &[5])],
-        &[(0, 1, &[ACCEPT]), (1, 2, &[ACCEPT])],
+        &[(0, 2, &[ACCEPT]), (1, 3, &[ACCEPT])],
+        &[(100, 100, &[ACCEPT])],
     ] {
         assert_eq!(a.say(bad).await, ErrorCode::INVALID_REQUEST, "{bad:?}");
     }
@@ -470,4 +472,15 @@ async fn a_lost_state_is_initialized_again() {
     wait_until(|| node.coordinators.groups().inconsistent_share_states() == 1).await;
     assert_eq!(Session::new(&node, "a", topic_id).await.take(100).await, [(0, 9, 1)]);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn the_batch_size_splits_acquired_ranges_between_stored_batches() {
+    for (batch_size, ranges) in [(1, vec![(0, 4, 1), (5, 9, 1)]), (6, vec![(0, 9, 1)])] {
+        let (node, topic_id) = furnished(&[]).await;
+        let mut member = Session::new(&node, "a", topic_id).await;
+        let request = ShareFetchRequest { batch_size, share_acquire_mode: 0, ..member.fetch(100) };
+        assert_eq!(acquired(&ask!(member.client, ShareFetch 2, request)), ranges);
+        node.stop().await;
+    }
 }
