@@ -87,3 +87,27 @@ def test_an_ensemble_changes_to_tls_one_server_at_a_time(member, zk_client, name
     without.launch()
     wait_until(lambda: any("a TLS handshake failed" in (node.folder / "stderr.txt").read_text() for node in nodes), WAIT)
     assert "ready" not in without.lines
+
+
+def test_an_ensemble_without_tls_enables_sasl_one_server_at_a_time(member, zk_client, name):
+    steps = [f"quorum.auth.{key}" for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")]
+    nodes = [member(number) for number in (1, 2, 3)]
+    for node in nodes:
+        node.settings |= dict.fromkeys(["sslQuorum", *steps])
+        node.launch()
+    for node in nodes:
+        node.wait_ready(WAIT)
+    for key in steps:
+        for number, node in enumerate(nodes):
+            assert node.stop() == 0
+            node.settings[key] = "true"
+            zk_client(hosts=node.start(WAIT).zk).create(f"/{name}/{key}-{number}", makepath=True)
+    wrong, without = member(4, password="wrong"), member(5)
+    wrong.settings["sslQuorum"] = None
+    without.settings |= dict.fromkeys(["sslQuorum", *steps])
+    without.launch()
+    wait_until(lambda: any("rejected a connection" in (node.folder / "stderr.txt").read_text() for node in nodes), WAIT)
+    wrong.launch()
+    # The failure names the mechanism, which shows that the password was not sent.
+    wait_until(lambda: "SCRAM-SHA-256" in wrong.said(), WAIT)
+    assert "ready" not in wrong.lines + without.lines

@@ -15,7 +15,7 @@ use crate::quotas;
 use crate::registration::is_foreign;
 use crate::view::{BrokerView, ClusterView, Endpoint, GroupView, PartitionView, TopicView};
 use ensemble::{Coordinator, CoordinatorError, WatchEvent};
-use security::authorizer::{PatternType, ResourcePattern, ResourceType};
+use security::authorizer::ResourcePattern;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -145,13 +145,10 @@ impl Follower {
             let quota = |client| Dirty::Quota(format!("users/{user}/clients/{client}"));
             follower.dirty.extend(clients.into_iter().map(quota));
         }
-        for &pattern_type in PatternType::VALUES {
-            for &resource_type in ResourceType::VALUES {
-                let parent = format!("{}/{resource_type}", layout::acl_root(pattern_type));
-                let names = follower.children(&parent).await?;
-                let pattern = |name| ResourcePattern { resource_type, pattern_type, name };
-                follower.dirty.extend(names.into_iter().map(pattern).map(Dirty::Acls));
-            }
+        for parent in layout::acl_parents() {
+            let names = follower.children(&parent).await?;
+            let patterns = names.iter().filter_map(|name| layout::acl_pattern(&format!("{parent}/{name}")));
+            follower.dirty.extend(patterns.map(Dirty::Acls));
         }
         let brokers = follower.children(layout::BROKER_IDS).await?;
         follower.dirty.extend(brokers.iter().filter_map(|id| id.parse().ok()).map(Dirty::Broker));

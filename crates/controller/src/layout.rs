@@ -175,20 +175,53 @@ pub fn acl_root(pattern_type: PatternType) -> &'static str {
     }
 }
 
+/// The same for patterns whose names are not valid znode names, such as `shop/billing`. There the names are URL-encoded. They need a
+/// subtree of their own, because below [`acl_root`] the znode `shop%2Fbilling` already stands for exactly that name.
+fn encoded_acl_root(pattern_type: PatternType) -> &'static str {
+    match pattern_type {
+        PatternType::Literal => "/kafka-acl-extended/literal-encoded",
+        PatternType::Prefixed => "/kafka-acl-extended/prefixed-encoded",
+    }
+}
+
+/// All subtrees with Kafka ACLs.
+pub fn acl_roots() -> impl Iterator<Item = &'static str> {
+    PatternType::VALUES.iter().flat_map(|it| [acl_root(*it), encoded_acl_root(*it)])
+}
+
+/// The parents of the znodes with Kafka ACLs.
+pub(crate) fn acl_parents() -> Vec<String> {
+    acl_roots().flat_map(|root| ResourceType::VALUES.iter().map(move |it| format!("{root}/{it}"))).collect()
+}
+
+/// Whether the pattern's name must be URL-encoded. Nodes below cluster level 3 ignore the ACLs of such a pattern.
+pub fn is_acl_name_encoded(pattern: &ResourcePattern) -> bool {
+    pattern.name.contains('/') || !tree::is_valid_path(&format!("/{}", pattern.name))
+}
+
 /// The path of a pattern's Kafka ACLs, such as `/kafka-acl/Topic/orders`.
 pub fn acl_path(pattern: &ResourcePattern) -> String {
-    format!("{}/{}/{}", acl_root(pattern.pattern_type), pattern.resource_type, pattern.name)
+    let ResourcePattern { resource_type, pattern_type, name } = pattern;
+    match is_acl_name_encoded(pattern) {
+        true => format!("{}/{resource_type}/{}", encoded_acl_root(*pattern_type), sanitized(name)),
+        false => format!("{}/{resource_type}/{name}", acl_root(*pattern_type)),
+    }
 }
 
 /// The pattern whose Kafka ACLs have this path.
 pub fn acl_pattern(path: &str) -> Option<ResourcePattern> {
-    PatternType::VALUES.iter().find_map(|pattern_type| {
-        let (resource_type, name) =
-            path.strip_prefix(acl_root(*pattern_type))?.strip_prefix('/')?.split_once('/')?;
-        // Kafka reads these names as they are, so another spelling is no type.
-        let resource_type =
-            ResourceType::from_name(resource_type).filter(|known| known.name() == resource_type)?;
-        Some(ResourcePattern { resource_type, pattern_type: *pattern_type, name: name.to_owned() })
+    let below = |root: &str| path.strip_prefix(root)?.strip_prefix('/')?.split_once('/');
+    PatternType::VALUES.iter().find_map(|&pattern_type| {
+        let (resource_type, name) = match below(encoded_acl_root(pattern_type)) {
+            Some((resource_type, name)) => (resource_type, desanitized(name)?),
+            None => {
+                below(acl_root(pattern_type)).map(|(resource_type, name)| (resource_type, name.to_owned()))?
+            }
+        };
+        let pattern =
+            ResourcePattern { resource_type: ResourceType::from_name(resource_type)?, pattern_type, name };
+        // A pattern has one path, so another spelling stands for none.
+        (acl_path(&pattern) == path).then_some(pattern)
     })
 }
 

@@ -4,8 +4,9 @@
 //! Invariants: without an authorizer everybody may do everything, and nothing is looked up. What counts are the ACLs of the moment, also while
 //! this node's partitions still follow an older picture of the cluster.
 use crate::exchange::Peer;
+use crate::rejections::Rejections;
 use controller::access::AccessView;
-use kafka_wire::ApiKey;
+use kafka_wire::{ApiKey, Str};
 use security::authorizer::{AclOperation, CLUSTER_NAME, ResourceType};
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
@@ -17,13 +18,40 @@ pub(crate) struct Rights<'a> {
     access: Option<Arc<AccessView>>,
     peer: &'a Peer,
     api: ApiKey,
-    tells_refusals: bool,
+    /// None if denials are not logged.
+    rejections: Option<&'a Rejections>,
+    /// Whether the request has a broker's client id. That proves nothing; it only selects the rule, like the replica id of a fetch.
+    claims_broker: bool,
 }
 
 impl<'a> Rights<'a> {
     /// The rights of `peer` by these ACLs; everything without any.
-    pub(crate) fn new(access: Option<Arc<AccessView>>, peer: &'a Peer, api: ApiKey) -> Rights<'a> {
-        Rights { access, peer, api, tells_refusals: true }
+    pub(crate) fn new(
+        access: Option<Arc<AccessView>>,
+        peer: &'a Peer,
+        api: ApiKey,
+        rejections: &'a Rejections,
+    ) -> Rights<'a> {
+        Rights { access, peer, api, rejections: Some(rejections), claims_broker: false }
+    }
+
+    /// The same for a request with this client id.
+    pub(crate) fn with_client_id(self, id: &Option<Str>) -> Rights<'a> {
+        let is_of_broker = |id: &str| id.strip_prefix("broker-").is_some_and(|id| id.parse::<u32>().is_ok());
+        Rights { claims_broker: self.are_limited() && id.as_deref().is_some_and(is_of_broker), ..self }
+    }
+
+    /// Brokers also send each other some client APIs, to compute lag and to end hanging transactions. ClusterAction covers those too.
+    fn may_as_broker(&self, resource_type: ResourceType, name: &str) -> bool {
+        let is_between_brokers = match self.api {
+            ApiKey::ListOffsets
+            | ApiKey::ListTransactions
+            | ApiKey::DescribeTransactions
+            | ApiKey::InitProducerId => resource_type != ResourceType::Cluster,
+            ApiKey::Fetch => name == controller::view::TRANSACTIONS_TOPIC,
+            _ => false,
+        };
+        self.claims_broker && is_between_brokers && self.on_cluster(AclOperation::ClusterAction)
     }
 
     /// Whether there is anything that somebody may not do.
@@ -38,7 +66,7 @@ impl<'a> Rights<'a> {
 
     /// The same, but a refusal gets no line in the log: the client didn't ask for this by name, or has another way to the right.
     pub(crate) fn quietly(&self) -> Rights<'a> {
-        Rights { tells_refusals: false, ..self.clone() }
+        Rights { rejections: None, ..self.clone() }
     }
 
     /// Whether the client may do this with a topic.
@@ -103,16 +131,17 @@ impl<'a> Rights<'a> {
     }
 
     fn may(&self, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
-        let Some(access) = &self.access else {
-            // What nodes do is for nodes, also where there are no ACLs.
-            return operation != AclOperation::ClusterAction || self.peer.can_be_node;
-        };
+        let Some(access) = &self.access else { return true };
         let Peer { subject, remote, .. } = self.peer;
-        let is_allowed = access.authorizer.is_allowed(subject, remote.ip(), operation, resource_type, name);
+        let is_allowed = access.authorizer.is_allowed(subject, remote.ip(), operation, resource_type, name)
+            || self.may_as_broker(resource_type, name);
         let decision = Decision { rights: self, is_allowed, operation, resource_type, name };
         if is_allowed {
             tracing::debug!(target: "kafka.authorizer.logger", "{decision}");
-        } else if self.tells_refusals {
+        } else if let Some(rejections) = self.rejections {
+            if operation == AclOperation::ClusterAction {
+                rejections.broker_request(self.peer, self.api);
+            }
             tracing::info!(target: "kafka.authorizer.logger", "{decision}");
         } else {
             tracing::trace!(target: "kafka.authorizer.logger", "{decision}");
@@ -171,7 +200,8 @@ mod tests {
     fn a_decision_is_one_line_in_the_words_of_kafka() {
         let listeners = Listeners::new(&BrokerConfig::default(), &[]);
         let peer = Peer::anonymous(([10, 0, 0, 7], 5).into(), "PLAINTEXT".into(), &listeners);
-        let rights = Rights::new(Some(Arc::default()), &peer, ApiKey::Fetch);
+        let rights =
+            Rights { access: None, peer: &peer, api: ApiKey::Fetch, rejections: None, claims_broker: false };
         let line = |is_allowed, operation, resource_type, name| {
             Decision { rights: &rights, is_allowed, operation, resource_type, name }.to_string()
         };

@@ -5,14 +5,17 @@
 use crate::access::Rights;
 use crate::budget::Budget;
 use crate::dynamic_sasl::DynamicSasl;
+use crate::dynamic_tls::DynamicTls;
 use crate::entrance::{Entrance, Stage};
 use crate::exchange::Peer;
 use crate::guests::Reception;
 use crate::in_process::InProcess;
+use crate::inter_node::InterNode;
 use crate::logins::Logins;
 use crate::meters::{Meters, RequestNumbers};
 use crate::ports::BoundListener;
 use crate::quotas::Quotas;
+use crate::rejections::Rejections;
 use base::{Mutex, World};
 use broker::Broker;
 use controller::config::BrokerConfig;
@@ -20,7 +23,6 @@ use controller::{ClusterView, Controller};
 use ensemble::Ensemble;
 use kafka_wire::ApiKey;
 use net::Peers;
-use security::Principal;
 use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -46,8 +48,8 @@ pub struct PeerGate {
     pub peers: Option<Peers>,
     /// Where clients log in, and how.
     pub logins: Logins,
-    /// By what account nodes log in, if they do.
-    pub node_account: Option<Principal>,
+    /// The listeners between nodes.
+    pub inter_node: InterNode,
     /// The runtime for requests to the broker, if it has one of its own. Requests of the quorum stay on the runtime that calls [`open`].
     pub broker_runtime: Option<tokio::runtime::Handle>,
 }
@@ -110,6 +112,8 @@ pub(crate) struct Door {
     pub(crate) meters: Arc<Meters>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) logins: Arc<DynamicSasl>,
+    pub(crate) tls: Arc<DynamicTls>,
+    rejections: Arc<Rejections>,
     /// Topics that a Metadata request is creating at the moment.
     pub(crate) auto_creating: Mutex<HashSet<Arc<str>>>,
     views: watch::Receiver<Arc<ClusterView>>,
@@ -129,6 +133,8 @@ impl Door {
             meters: entrance.meters.clone(),
             quotas: entrance.quotas.clone(),
             logins: entrance.logins.clone(),
+            tls: entrance.tls.clone(),
+            rejections: entrance.rejections.clone(),
             auto_creating: Mutex::default(),
         }
     }
@@ -139,9 +145,9 @@ impl Door {
     }
 
     /// What a client may do at the moment with a request of this API.
-    pub(crate) fn rights<'a>(&self, peer: &'a Peer, api: ApiKey) -> Rights<'a> {
+    pub(crate) fn rights<'a>(&'a self, peer: &'a Peer, api: ApiKey) -> Rights<'a> {
         let access = self.has_authorizer.then(|| self.node.controller.view().access.clone());
-        Rights::new(access, peer, api)
+        Rights::new(access, peer, api, &self.rejections)
     }
 
     /// Changes with every view.
@@ -165,15 +171,15 @@ impl Door {
 pub struct RunningDoor {
     entrance: Arc<Entrance>,
     accepting: Vec<JoinHandle<()>>,
-    following: JoinHandle<((), (), ())>,
+    following: JoinHandle<((), (), (), ())>,
 }
 
 /// Begins to answer the other nodes on `listeners`, with the limits of `config`; clients who come wait.
 pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: PeerGate) -> RunningDoor {
     let entrance = Arc::new(Entrance::new(config, &listeners, gate).await);
     let (limits, quotas) = (entrance.clone().follow_limits(), entrance.clone().follow_quotas());
-    let keys = entrance.logins.clone().run();
-    let following = tokio::spawn(async { tokio::join!(limits, quotas, keys) });
+    let (keys, tls) = (entrance.logins.clone().run(), entrance.clone().follow_tls());
+    let following = tokio::spawn(async { tokio::join!(limits, quotas, keys, tls) });
     let accepting = listeners
         .into_iter()
         .map(|listener| tokio::spawn(entrance.clone().accept_until_closed(listener)))
@@ -182,6 +188,11 @@ pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: Pe
 }
 
 impl RunningDoor {
+    /// Applies the broker's dynamic TLS settings. It must precede [`RunningDoor::serve`] and the first request to another broker.
+    pub async fn load_dynamic_tls(&self, controller: &Controller) {
+        self.entrance.tls.refresh(controller).await;
+    }
+
     /// Begins to serve clients, those that wait included. The node must be ready.
     pub fn serve(&self, node: Node) {
         self.entrance.serve(Arc::new(Door::new(node, &self.entrance)));

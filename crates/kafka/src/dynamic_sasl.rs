@@ -6,23 +6,21 @@
 //! Invariants: a listener always has a usable configuration, so a change that gives it none is refused, or logged and ignored if it was written
 //! to the znode directly. The account that nodes authenticate with comes from the files, because nodes need it before there is a tree, and
 //! no dynamic value locks it out.
-use crate::errors::Failure;
-use crate::logins::{ListenerLogins, Logins, Sources, node_login};
+use crate::inter_node::{BROKER_MECHANISM_KEY, InterNode, node_login};
+use crate::logins::{ListenerLogins, Logins, Method, Sources};
 use base::{Mutex, World};
 use controller::ClusterView;
-use controller::admin::{ConfigChanges, ConfigResource};
-use controller::config::{AlteredResource, BrokerConfig, alter_incrementally, replace_all};
+use controller::config::BrokerConfig;
 use futures_util::FutureExt;
-use kafka_wire::ErrorCode;
 use net::NodeLogin;
+use security::sasl::Mechanism;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
 /// The SASL configuration of all listeners.
 pub(crate) struct DynamicSasl {
     world: World,
-    /// The account that this node authenticates with at the others.
-    node_account: Option<NodeLogin>,
+    inter_node: Arc<InterNode>,
     state: Mutex<State>,
     has_views: Notify,
     /// Changes under the lock of `state`.
@@ -38,11 +36,15 @@ struct State {
 
 impl DynamicSasl {
     /// Starts with `logins`, which were built from the configuration file `config`.
-    pub(crate) fn new(logins: Logins, config: &BrokerConfig, world: World) -> DynamicSasl {
+    pub(crate) fn new(
+        logins: Logins,
+        config: &BrokerConfig,
+        inter_node: Arc<InterNode>,
+        world: World,
+    ) -> DynamicSasl {
         DynamicSasl {
             world,
-            // A single node needs no account.
-            node_account: node_login(config, logins.file.as_deref()).ok().flatten(),
+            inter_node,
             state: Mutex::new(State { applied: Arc::new(config.clone()), views: None }),
             has_views: Notify::new(),
             current: watch::Sender::new(logins),
@@ -93,37 +95,28 @@ impl DynamicSasl {
     /// Refuses a change of this broker's configuration that leaves a listener without a usable SASL configuration.
     ///
     /// # Errors
-    /// INVALID_REQUEST, as for every refused broker configuration.
-    pub(crate) fn validate(
-        &self,
-        resource: &ConfigResource,
-        changes: &ConfigChanges<'_>,
-    ) -> Result<(), Failure> {
-        let config = self.refresh();
-        if *resource != ConfigResource::Broker(Some(config.node_id)) {
-            return Ok(());
+    /// The reason to refuse it.
+    pub(crate) fn validate(&self, stored: &BrokerConfig, wanted: &BrokerConfig) -> Result<(), String> {
+        let login =
+            self.inter_node.listener(&stored.inter_broker_listener_name).and_then(|it| it.login.as_ref());
+        let [before, after] =
+            [stored, wanted].map(|config| config.per_broker_values().get(BROKER_MECHANISM_KEY));
+        if before != after
+            && login.zip(after).is_some_and(|(login, name)| login.mechanism.name() != name.trim())
+        {
+            return Err(format!(
+                "{BROKER_MECHANISM_KEY} is read at startup; change it in the configuration file"
+            ));
         }
-        let (kind, stored) = (AlteredResource::Broker, config.per_broker_values());
-        let wanted = match changes {
-            ConfigChanges::Incremental(changes) => alter_incrementally(&config, kind, stored, changes),
-            ConfigChanges::Replacement(pairs) => replace_all(&config, kind, stored, pairs),
-        };
-        // The controller reports all other errors.
-        let Ok(wanted) = wanted else { return Ok(()) };
-        let (wanted, _conflicts) = config.with_dynamic(config.cluster_default_values(), &wanted);
-        for listener in changed_listeners(&config, &wanted) {
-            self.build(&wanted, listener)
-                .map_err(|reason| Failure::new(ErrorCode::INVALID_REQUEST, reason))?;
-        }
-        Ok(())
+        changed_listeners(stored, wanted).try_for_each(|listener| self.build(wanted, listener).map(drop))
     }
 
-    /// Applies the newest configuration and returns it.
-    fn refresh(&self) -> Arc<BrokerConfig> {
+    /// Applies the newest configuration.
+    fn refresh(&self) {
         let mut state = self.state.lock();
         let newest = state.views.as_ref().map(|views| views.borrow().broker_config.clone());
         let Some(newest) = newest.filter(|newest| !Arc::ptr_eq(newest, &state.applied)) else {
-            return state.applied.clone();
+            return;
         };
         for listener in changed_listeners(&state.applied, &newest) {
             match self.build(&newest, listener) {
@@ -138,8 +131,7 @@ impl DynamicSasl {
                 ),
             }
         }
-        state.applied = newest.clone();
-        newest
+        state.applied = newest;
     }
 
     fn build(&self, config: &BrokerConfig, listener: &str) -> Result<ListenerLogins, String> {
@@ -147,18 +139,21 @@ impl DynamicSasl {
         let (file, kerberos) = (current.file.as_deref(), current.kerberos);
         let sources = Sources { config, file, disk: &*self.world.disk, kerberos };
         let built = ListenerLogins::new(&sources, listener).map_err(|error| error.to_string())?;
-        let is_for_nodes = listener == config.inter_broker_listener_name
-            || config.controller_listener_names.iter().any(|name| name == listener);
-        let Some(NodeLogin { name, password }) = self.node_account.as_ref().filter(|_| is_for_nodes) else {
+        let Some(login) = self.inter_node.listener(listener).and_then(|it| it.login.as_ref()) else {
             return Ok(built);
         };
-        let is_accepted = built.passwords.fit(name, password.expose());
-        let named = node_login(config, file).ok().flatten();
-        if is_accepted && named.is_none_or(|it| it.name == *name && it.password.is(password.expose())) {
+        let NodeLogin { mechanism, name, password } = login;
+        let is_accepted = match mechanism {
+            Mechanism::Plain => built.passwords.fit(name, password.expose()),
+            Mechanism::Scram(_) => built.mechanisms().any(|it| it == Method::Password(*mechanism)),
+        };
+        if is_accepted
+            && node_login(config, file, listener).ok().flatten().is_none_or(|named| named == *login)
+        {
             return Ok(built);
         }
         Err(format!(
-            "nodes authenticate at the listener {listener} with PLAIN as {name}, so it must keep that mechanism and that account; \
+            "nodes authenticate at the listener {listener} with {mechanism} as {name}, so it must keep that mechanism and that account; \
              change the account in the configuration files"
         ))
     }

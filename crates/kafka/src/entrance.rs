@@ -7,21 +7,23 @@ use crate::budget::Budget;
 use crate::connection::Runtimes;
 use crate::door::{Door, PeerGate};
 use crate::dynamic_sasl::DynamicSasl;
+use crate::dynamic_tls::DynamicTls;
 use crate::exchange::Peer;
+use crate::inter_node::InterNode;
 use crate::limits::{Limits, Pace, Register};
 use crate::listeners::Listeners;
 use crate::meters::Meters;
 use crate::ports::BoundListener;
 use crate::quorum;
 use crate::quotas::Quotas;
-use crate::tls;
+use crate::rejections::Rejections;
 use crate::tokens::token_secret;
 use base::{Mutex, RwLock, World};
 use controller::config::BrokerConfig;
 use ensemble::Ensemble;
 use kafka_wire::ApiKey;
-use net::{ClientAuth, Peers, Stream, TlsStream};
-use security::{NoRuleFits, Principal, Proof, Subject, SubjectRules, TokenSecret};
+use net::{Peers, Stream};
+use security::{NoRuleFits, Subject, SubjectRules, TokenSecret};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::{Semaphore, watch};
@@ -40,6 +42,15 @@ pub(crate) enum Stage {
     Closing,
     /// Nobody, and who has not left is cut off.
     Cut,
+}
+
+/// Why a request to the ensemble is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The listener is not the quorum's. A node that looks for its cluster there is told the leader's address.
+    WrongListener,
+    /// The principal may not send it.
+    Unauthorized,
 }
 
 #[derive(Debug, Default)]
@@ -70,8 +81,9 @@ pub(crate) struct Entrance {
     pub(crate) listeners: Listeners,
     /// Where clients log in, and how.
     pub(crate) logins: Arc<DynamicSasl>,
-    /// By what account nodes log in, if they do.
-    node_account: Option<Principal>,
+    pub(crate) tls: Arc<DynamicTls>,
+    pub(crate) inter_node: Arc<InterNode>,
+    pub(crate) rejections: Arc<Rejections>,
     /// What delegation tokens are signed with, if there are any.
     pub(crate) token_secret: Option<TokenSecret>,
     /// Who somebody is that has proven something.
@@ -87,14 +99,19 @@ pub(crate) struct Entrance {
 
 impl Entrance {
     pub(crate) async fn new(config: &BrokerConfig, bound: &[BoundListener], gate: PeerGate) -> Entrance {
-        let PeerGate { world, ensemble, peers, logins, node_account, broker_runtime } = gate;
+        let PeerGate { world, ensemble, peers, logins, inter_node, broker_runtime } = gate;
         let network = &config.network;
         // Nodes do everything that super users do.
-        let super_users = config.access.super_users.iter().chain(&node_account).cloned().collect();
+        let super_users =
+            config.access.super_users.iter().cloned().chain(inter_node.broker_principals(config)).collect();
+        let subjects = SubjectRules { super_users, ..config.access.subject_rules() };
+        let (file_config, inter_node) = (Arc::new(config.clone()), Arc::new(inter_node));
         let request_bytes_max = usize::try_from(network.socket_request_max_bytes).unwrap_or(0);
         Entrance {
             quotas: Arc::new(Quotas::new(world.clock.clone(), config)),
-            logins: Arc::new(DynamicSasl::new(logins, config, world.clone())),
+            logins: Arc::new(DynamicSasl::new(logins, config, inter_node.clone(), world.clone())),
+            tls: Arc::new(DynamicTls::new(&file_config, bound, &inter_node, &subjects)),
+            rejections: Arc::new(Rejections::new(world.clock.clone())),
             world,
             ensemble,
             peers,
@@ -105,10 +122,10 @@ impl Entrance {
             register: Arc::default(),
             turned_away: Arc::new(Semaphore::new(TURNED_AWAY_MAX)),
             listeners: Listeners::new(config, bound),
-            node_account,
+            inter_node,
             token_secret: token_secret(config),
-            subjects: SubjectRules { super_users, ..config.access.subject_rules() },
-            file_config: Arc::new(config.clone()),
+            subjects,
+            file_config,
             limits: RwLock::new(Arc::new(Limits::resolve(config).await)),
             pace: Mutex::default(),
             door: watch::Sender::new(None),
@@ -116,38 +133,48 @@ impl Entrance {
         }
     }
 
-    /// Who has connected, as far as the connection itself proves it.
-    pub(crate) fn subject_of(&self, stream: &Stream) -> Result<Arc<Subject>, NoRuleFits> {
-        match stream.tls().and_then(TlsStream::subject) {
-            Some(subject) => self.subjects.subject(&Proof::Certificate { subject }).map(Arc::new),
-            None => Ok(self.listeners.nobody()),
-        }
+    /// The client as far as the connection itself identifies it, and whether it may be a node.
+    pub(crate) fn identify(
+        &self,
+        stream: &Stream,
+        listener: &str,
+    ) -> Result<(Arc<Subject>, bool), NoRuleFits> {
+        let Some((stream, tls)) = stream.tls().zip(self.tls.at(listener)) else {
+            return Ok((self.listeners.nobody(), true));
+        };
+        tls.identify(stream.subject()).map(|(subject, can_be_node)| (Arc::new(subject), can_be_node))
     }
 
-    /// Whether what only nodes ask the ensemble may come from `peer`. Beside the listener for nodes that is the one where the others may still look
-    /// for this node, because it was there before its settings changed.
+    /// Whether a listener accepts requests of the quorum. That includes one where the others may still look for this node, because it was there
+    /// before its configuration changed.
+    pub(crate) fn carries_quorum(&self, listener: &str) -> bool {
+        self.listeners.is_for_quorum(listener)
+            || self.ensemble.is_looked_for_at(self.listeners.ports(listener))
+    }
+
+    /// Whether requests of the quorum are accepted from `peer`.
     pub(crate) fn takes_for_node(&self, peer: &Peer) -> bool {
-        let is_their_way =
-            || peer.takes.of_ensemble || self.ensemble.is_looked_for_at(self.listeners.ports(&peer.listener));
-        peer.can_be_node && is_their_way()
+        peer.can_be_node && (peer.is_on_quorum_listener || self.carries_quorum(&peer.listener))
     }
 
-    /// Whether somebody logs in as this node itself does.
-    pub(crate) fn is_own_account(&self, subject: &Subject) -> bool {
-        self.node_account.as_ref() == Some(subject.principal())
-    }
-
-    /// Whether somebody with a TLS connection may be a node. Where clients show certificates, and `super.users` says whose are the nodes', only those
-    /// are.
-    pub(crate) fn trusts_as_node(&self, subject: &Subject, listener: &str) -> bool {
-        subject.is_super()
-            || self.subjects.super_users.is_empty()
-            || tls::client_auth(&self.file_config, listener) == ClientAuth::None
+    /// Why a request to the ensemble is refused, if it is.
+    pub(crate) fn refusal(&self, peer: &Peer, api: ApiKey) -> Option<Refusal> {
+        if !self.refuses(peer, api) {
+            return None;
+        }
+        if !quorum::is_for_nodes(api) {
+            return Some(Refusal::Unauthorized);
+        }
+        if !self.carries_quorum(&peer.listener) {
+            return Some(Refusal::WrongListener);
+        }
+        self.rejections.quorum_request(peer, api);
+        Some(Refusal::Unauthorized)
     }
 
     /// Whether `peer` may not ask the ensemble this: only nodes do, and it came where clients come, or Kafka's ACLs forbid it. Before there are any,
     /// nobody has rights but super users.
-    pub(crate) fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
+    fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
         let Some(right) = quorum::right(api) else { return !self.takes_for_node(peer) };
         match self.door() {
             Some(door) => !door.rights(peer, api).on_cluster(right),
@@ -203,6 +230,12 @@ impl Entrance {
 
     pub(crate) fn limits(&self) -> Arc<Limits> {
         self.limits.read().clone()
+    }
+
+    /// Applies changes of the dynamic TLS settings, from when clients are served.
+    pub(crate) async fn follow_tls(self: Arc<Self>) {
+        let controller = self.served().await.node.controller.clone();
+        self.tls.follow(&controller).await;
     }
 
     /// Keeps the quotas of clients as the tree says, from when clients are served.

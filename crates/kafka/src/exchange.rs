@@ -4,9 +4,9 @@
 use crate::api::{self, Answer, Call, Inbound};
 use crate::budget::RequestShare;
 use crate::door::Door;
-use crate::entrance::Entrance;
+use crate::entrance::{Entrance, Refusal};
 use crate::guests;
-use crate::listeners::{Listeners, Takes};
+use crate::listeners::Listeners;
 use crate::meters::Meter;
 use crate::quorum;
 use crate::quotas::Client;
@@ -14,7 +14,7 @@ use crate::software::Software;
 use bytes::Bytes;
 use coordinators::delivery::ShareConnection;
 use ensemble::{Identities, identities_of};
-use kafka_wire::{EncodeError, Piece, Request, RequestHeader};
+use kafka_wire::{EncodeError, ErrorCode, Piece, Request, RequestHeader, Response};
 use security::Subject;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -28,9 +28,9 @@ pub(crate) struct Peer {
     pub(crate) host: Arc<str>,
     /// The name of the listener that the client came to.
     pub(crate) listener: Arc<str>,
-    /// What of nodes comes through that listener.
-    pub(crate) takes: Takes,
-    /// Whether it may be a node: it has proven that, or nobody proves anything there.
+    /// Whether the configuration assigns the quorum to that listener.
+    pub(crate) is_on_quorum_listener: bool,
+    /// Whether it may be a node to the quorum: it has proven that, or nobody proves anything there.
     pub(crate) can_be_node: bool,
     /// Who it has proven to be.
     pub(crate) subject: Arc<Subject>,
@@ -58,13 +58,14 @@ impl Peer {
         subject: Arc<Subject>,
     ) -> Peer {
         let host = Arc::from(format!("/{}", remote.ip()));
-        let (takes, identities) = (listeners.takes(&listener), identities_of(remote.ip(), &subject));
+        let (is_on_quorum_listener, identities) =
+            (listeners.is_for_quorum(&listener), identities_of(remote.ip(), &subject));
         let can_be_node = !listeners.knows_everybody(&listener);
         Peer {
             remote,
             host,
             listener,
-            takes,
+            is_on_quorum_listener,
             can_be_node,
             subject,
             identities,
@@ -116,7 +117,7 @@ pub(crate) async fn with_client(
     Inbound { header, request }: Inbound,
 ) -> Result<(Outcome, Duration), EncodeError> {
     let (meter, begun_ms) = (Meter::of(&request), door.node.world.clock.monotonic_ms());
-    let is_timed = door.quotas.times(peer, &request);
+    let is_timed = door.quotas.times(&request, || door.rights(peer, header.api));
     let answering = api::serve(Call::new(door, peer, &header), request);
     let (mut answer, spent_us) = match is_timed {
         true => door.quotas.timed(answering).await,
@@ -159,16 +160,27 @@ pub(crate) fn with_producer<'a>(
     )
 }
 
-/// Answers a request to the ensemble; `is_refused` if only nodes ask it, and it came where only clients are to come. The share of the memory
+/// Answers a request to the ensemble, or refuses it. The share of the memory
 /// is given back as soon as there is a response.
 pub(crate) async fn with_ensemble(
     entrance: Arc<Entrance>,
     Inbound { header, request }: Inbound,
-    is_refused: bool,
+    refusal: Option<Refusal>,
     share: Option<RequestShare>,
 ) -> Result<Vec<Bytes>, EncodeError> {
     let response = match request {
-        request if is_refused => entrance.ensemble.turn_away(request, header.version),
+        request if refusal.is_some() => {
+            let mut response = entrance.ensemble.turn_away(request, header.version);
+            // Without this error a rejected node would only see that the leader is elsewhere.
+            if refusal == Some(Refusal::Unauthorized) {
+                match &mut response {
+                    Response::Vote(vote) => vote.error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+                    Response::Fetch(fetch) => fetch.error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+                    _ => {}
+                }
+            }
+            response
+        }
         Request::Envelope(envelope) if guests::is_of_guest(&envelope) => {
             Box::pin(guests::answer(&entrance, envelope)).await.into()
         }

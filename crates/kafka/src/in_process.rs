@@ -99,8 +99,8 @@ impl InProcessConnection {
     async fn answer(&self, inbound: Inbound, is_for_ensemble: bool) -> Option<Vec<Bytes>> {
         let api = inbound.header.api;
         let answered = if is_for_ensemble {
-            let is_refused = self.entrance.refuses(&self.peer, api);
-            exchange::with_ensemble(self.entrance.clone(), inbound, is_refused, None).await.map(Some)
+            let refusal = self.entrance.refusal(&self.peer, api);
+            exchange::with_ensemble(self.entrance.clone(), inbound, refusal, None).await.map(Some)
         } else {
             let door = self.entrance.served().await;
             self.answer_client(&door, inbound).await

@@ -6,6 +6,7 @@
 //! `quotas` says for how long it then doesn't listen.
 //!
 //! `logins` says where clients log in first and by what they are recognized, `login` is the conversation about that. `oauth` judges tokens.
+//! `inter_node` holds the accounts of nodes. `dynamic_sasl` and `dynamic_tls` apply dynamic broker settings to the listeners.
 //! `guests` are clients whom the node itself speaks for.
 //!
 //! A node is opened in two phases: [`open`] answers the other nodes and holds clients, [`RunningDoor::serve`] lets clients in. It is closed in
@@ -20,11 +21,13 @@ mod budget;
 mod connection;
 mod door;
 mod dynamic_sasl;
+mod dynamic_tls;
 mod entrance;
 mod errors;
 mod exchange;
 mod guests;
 mod in_process;
+mod inter_node;
 mod limits;
 mod listeners;
 pub mod loggers;
@@ -36,6 +39,7 @@ mod outgoing;
 mod ports;
 mod quorum;
 mod quotas;
+mod rejections;
 mod software;
 mod stranger;
 pub mod telemetry;
@@ -46,7 +50,7 @@ pub use api::served_apis;
 pub use door::{DoorNumbers, DoorStats, Node, PeerGate, RunningDoor, open};
 pub use guests::{Guest, GuestError, Pass, Reception};
 pub use in_process::{InProcess, InProcessConnection};
-pub use logins::{Logins, LoginsError, Sources as LoginSources, node_login};
+pub use inter_node::{InterNode, NodeListener, node_login};
+pub use logins::{Logins, LoginsError, Sources as LoginSources};
 pub use meters::{QUANTILES, RequestNumbers};
 pub use ports::{BindError, BoundListener, bind};
-pub use tls::between_nodes as tls_between_nodes;

@@ -1,4 +1,4 @@
-//! Which listeners other nodes come through. Where they have one of their own, what only nodes ask is refused at the others.
+//! Which listeners other nodes come through. Where they have one of their own, requests of the quorum are refused at the others.
 //!
 //! Where people log in, or show certificates, only who has proven to be a super user is a node. Elsewhere the way that a
 //! request came is all that tells: where clients and nodes share a listener, whoever reaches it is taken for a node if he says so.
@@ -18,20 +18,11 @@ pub(crate) struct Listeners {
 
 #[derive(Debug, Default)]
 struct Listener {
-    takes: Takes,
+    is_for_quorum: bool,
     /// Whether those who come there prove who they are: then only who has proven to be a node is one.
     knows_everybody: bool,
     /// Where others may know it: the port that it has, and the one that is advertised.
     ports: Vec<u16>,
-}
-
-/// What a listener takes that only nodes send.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Takes {
-    /// Requests to the ensemble.
-    pub(crate) of_ensemble: bool,
-    /// Requests of one broker to another.
-    pub(crate) of_brokers: bool,
 }
 
 impl Listeners {
@@ -49,10 +40,7 @@ impl Listeners {
             let own = bound.iter().filter(|it| it.name() == name).filter_map(|it| it.local_addr().ok());
             let told = config.advertised_listeners.iter().filter(|it| it.name == name).map(|it| it.port);
             Listener {
-                takes: Takes {
-                    of_ensemble: for_controllers(name) || (is_for_brokers && !have_their_own),
-                    of_brokers: for_controllers(name) || is_for_brokers,
-                },
+                is_for_quorum: for_controllers(name) || (is_for_brokers && !have_their_own),
                 knows_everybody: config.listener_protocol(name).is_some_and(SecurityProtocol::has_logins),
                 ports: own.map(|address| address.port()).chain(told).filter(|port| *port != 0).collect(),
             }
@@ -69,9 +57,9 @@ impl Listeners {
         self.nobody.clone()
     }
 
-    /// What a listener takes.
-    pub(crate) fn takes(&self, name: &str) -> Takes {
-        self.by_name.get(name).map(|listener| listener.takes).unwrap_or_default()
+    /// Whether the configuration assigns the quorum to this listener.
+    pub(crate) fn is_for_quorum(&self, name: &str) -> bool {
+        self.by_name.get(name).is_some_and(|listener| listener.is_for_quorum)
     }
 
     /// Whether those who come there prove who they are.
@@ -89,42 +77,35 @@ impl Listeners {
 mod tests {
     use super::*;
 
-    /// The listeners that take requests to the ensemble, and those that take requests of brokers.
-    fn of(pairs: &[(&str, &str)]) -> (Vec<String>, Vec<String>) {
+    /// The listeners that take requests to the ensemble.
+    fn of(pairs: &[(&str, &str)]) -> Vec<String> {
         let (config, _) = BrokerConfig::from_file(pairs.iter().copied()).expect("good settings");
         let listeners = Listeners::new(&config, &[]);
-        let that = |takes: fn(Takes) -> bool| {
-            let names = config.listeners.iter().map(|listener| listener.name.clone());
-            names.filter(|name| takes(listeners.takes(name))).collect()
-        };
-        (that(|takes| takes.of_ensemble), that(|takes| takes.of_brokers))
-    }
-
-    fn names(names: &[&str]) -> Vec<String> {
-        names.iter().map(|name| (*name).to_owned()).collect()
+        let names = config.listeners.iter().map(|listener| listener.name.clone());
+        names.filter(|name| listeners.is_for_quorum(name)).collect()
     }
 
     #[test]
     fn a_single_listener_takes_everything() {
-        assert_eq!(of(&[("listeners", "PLAINTEXT://:9092")]), (names(&["PLAINTEXT"]), names(&["PLAINTEXT"])));
+        assert_eq!(of(&[("listeners", "PLAINTEXT://:9092")]), ["PLAINTEXT"]);
     }
 
     #[test]
     fn nodes_come_where_the_settings_send_them() {
         let map = ("listener.security.protocol.map", "IN:PLAINTEXT,OUT:PLAINTEXT,CONTROLLER:PLAINTEXT");
         let apart = [("listeners", "OUT://:9092,IN://:9094"), ("inter.broker.listener.name", "IN"), map];
-        assert_eq!(of(&apart), (names(&["IN"]), names(&["IN"])));
+        assert_eq!(of(&apart), ["IN"]);
         let three = [
             ("listeners", "OUT://:9092,IN://:9094,CONTROLLER://:9093"),
             ("inter.broker.listener.name", "IN"),
             ("controller.listener.names", "CONTROLLER"),
             map,
         ];
-        assert_eq!(of(&three), (names(&["CONTROLLER"]), names(&["IN", "CONTROLLER"])));
+        assert_eq!(of(&three), ["CONTROLLER"]);
         let observer = [
             ("controller.listener.names", "CONTROLLER"),
             ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"),
         ];
-        assert_eq!(of(&observer), (names(&[]), names(&["PLAINTEXT"])));
+        assert_eq!(of(&observer), [""; 0]);
     }
 }

@@ -25,7 +25,7 @@ use security::sasl::scram::{ScramAccount, ScramUser, TokenOwner};
 use security::sasl::{
     self, Accounts, Mechanism, RANDOM_BYTES, SaslClient, SaslError, SaslServer, ScramMechanism, Step,
 };
-use security::{NoRuleFits, Principal, Secret, Subject};
+use security::{NoRuleFits, Principal, Secret, Subject, SubjectRules};
 use std::sync::Arc;
 
 /// A client logs in again at most so often, as in Kafka.
@@ -46,7 +46,9 @@ pub(crate) enum LoginFault {
     Nobody(#[from] NoRuleFits),
     #[error("cannot change from {before} to {now} during re-authentication")]
     SomebodyElse { before: Principal, now: Principal },
-    #[error("the SASL session expired without re-authentication (connections.max.reauth.ms or token expiry)")]
+    #[error(
+        "the authentication expired (connections.max.reauth.ms, token expiry, or a changed listener configuration)"
+    )]
     Expired,
     #[error("authentication timed out")]
     Slow,
@@ -79,6 +81,8 @@ pub(crate) struct Login {
     pub(crate) is_provisional: bool,
     /// Whether a request had a client id. Nodes authenticate without one.
     pub(crate) has_client_id: bool,
+    /// Whether the configuration files name the authenticated account as a node's.
+    pub(crate) is_node: bool,
 }
 
 #[derive(Debug)]
@@ -162,6 +166,7 @@ impl Login {
             software: Software::default(),
             is_provisional: false,
             has_client_id: false,
+            is_node: false,
         }
     }
 
@@ -198,7 +203,9 @@ impl Login {
     /// What becomes of a request behind the login.
     pub(crate) fn admit(&self, api: ApiKey, now_ms: u64) -> Admission {
         let Some(Known { since_ms, expires_ms: Some(expires_ms), .. }) = self.known else {
-            return Admission::Served;
+            // Only a listener with optional SASL gets here before the first authentication.
+            let begins = api == ApiKey::SaslHandshake && self.known.is_none();
+            return if begins { Admission::Renewal } else { Admission::Served };
         };
         if api == ApiKey::SaslHandshake && now_ms.saturating_sub(since_ms) >= RENEWAL_PAUSE_MS {
             Admission::Renewal
@@ -324,11 +331,16 @@ impl Login {
         };
         let mechanism = *mechanism;
         let Registry { entrance, access } = registry;
+        let nodes = entrance.inter_node.listener(&self.at.listener);
+        let uses_tree = !nodes.is_some_and(|nodes| nodes.lists_scram_users);
         let scram = |mechanism: ScramMechanism, user: &ScramUser| match user {
             ScramUser::Named(name) => {
-                let credential = access.credential(mechanism, name)?.clone();
+                let of_node = nodes.and_then(|nodes| nodes.credential(mechanism, name));
+                let credential =
+                    of_node.or_else(|| access.credential(mechanism, name).filter(|_| uses_tree))?.clone();
                 Some(ScramAccount { credential, token: None })
             }
+            ScramUser::Token(_) if !uses_tree => None,
             ScramUser::Token(id) => {
                 let (secret, token) = (entrance.token_secret.as_ref()?, access.token(id)?);
                 let owner = TokenOwner { owner: token.owner.clone(), expires_ms: token.expires_ms };
@@ -355,7 +367,18 @@ impl Login {
             Step::Done(login) => login,
         };
         self.state = State::Over;
-        let subject = registry.entrance.subjects.subject(&login.proof)?;
+        let mut subject = entrance.subjects.subject(&login.proof)?;
+        let account = match (mechanism, nodes) {
+            (Method::Password(mechanism), Some(nodes)) if !subject.is_token_authenticated() => {
+                nodes.account(mechanism, subject.principal().name())
+            }
+            _ => None,
+        };
+        self.is_node = account.is_some();
+        if account.is_some_and(|account| account.is_own) {
+            let super_users = [subject.principal().clone()].into();
+            subject = SubjectRules { super_users, ..SubjectRules::default() }.subject(&login.proof)?;
+        }
         let lifetime_ms = self.settle(mechanism, &subject, &login, registry.entrance)?;
         Ok(Proven { token: login.answer, lifetime_ms, then: Then::Through(subject) })
     }
@@ -376,7 +399,7 @@ impl Login {
         let left_ms = |end: i64| u64::try_from(end.saturating_sub(clock.wall_ms())).unwrap_or(0);
         let ends = [self.at.lifetime_ms(mechanism), login.expires_ms.map(left_ms)];
         // Nodes log in once: their account is in the files, and what they forward must not be cut off.
-        let is_node = mechanism == Method::Password(Mechanism::Plain) && entrance.is_own_account(subject);
+        let is_node = self.is_node;
         self.is_provisional &= !is_node;
         // To clients 0 means for ever.
         let lifetime_ms = ends.into_iter().flatten().min().map(|ms| ms.max(1)).filter(|_| !is_node);

@@ -7,9 +7,9 @@
 //! Invariant: a listener that asks for logins can check them. What it couldn't check stops the start.
 use crate::oauth::{self, OAuth};
 use base::{Disk, World};
-use controller::config::{BrokerConfig, ConfigValue, SecurityProtocol};
+use controller::config::{BrokerConfig, ConfigValue};
 use futures_util::future::join_all;
-use net::NodeLogin;
+use net::TlsError;
 use security::Passwords;
 use security::jaas::{JaasError, JaasFile, LoginModule, LoginModuleKind};
 use security::kerberos::Naming;
@@ -95,6 +95,7 @@ pub struct Logins {
 /// The logins at one listener.
 #[derive(Debug)]
 pub(crate) struct ListenerLogins {
+    pub(crate) listener: String,
     /// With how long each login lasts, in milliseconds, if it doesn't for ever.
     mechanisms: Vec<(Method, Option<u64>)>,
     /// For PLAIN.
@@ -132,11 +133,10 @@ pub enum LoginsError {
         #[source]
         error: JaasError,
     },
-    /// Nodes could not log in at each other.
+    /// This node could not authenticate at the others.
     #[error(
-        "inter-node authentication on the listener {listener} requires PLAIN; set \
-         {mechanism_key}=PLAIN, and in {jaas_key} set username=\"NAME\" password=\"PASSWORD\" and a \
-         matching user_NAME=\"PASSWORD\""
+        "this node has no account for the inter-node listener {listener}; set {mechanism_key} to PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, and \
+         add username=\"NAME\" password=\"PASSWORD\" to {jaas_key} (for PLAIN also user_NAME=\"PASSWORD\")"
     )]
     Nodes {
         /// Where nodes come.
@@ -146,11 +146,9 @@ pub enum LoginsError {
         /// The key of their account.
         jaas_key: String,
     },
-    /// Nodes have one account.
-    #[error(
-        "nodes authenticate as {0} on one listener and as {1} on another; use the same username and password on both"
-    )]
-    TwoNames(String, String),
+    /// The stores for outgoing connections.
+    #[error("cannot set up TLS for connections to other nodes: {0}")]
+    Tls(#[from] TlsError),
     /// Nobody has a password.
     #[error(
         "cannot enable PLAIN on the listener {listener}: no user has a password; set {key} to \
@@ -213,8 +211,14 @@ impl ListenerLogins {
             _ => 0,
         };
         let (mechanisms, passwords) = (Vec::new(), Passwords::default());
-        let mut logins =
-            ListenerLogins { mechanisms, passwords, oauth: None, kerberos: None, frame_bytes_max };
+        let mut logins = ListenerLogins {
+            listener: listener.to_owned(),
+            mechanisms,
+            passwords,
+            oauth: None,
+            kerberos: None,
+            frame_bytes_max,
+        };
         for method in enabled(config, listener)? {
             logins.add(sources, listener, method)?;
         }
@@ -234,7 +238,21 @@ impl ListenerLogins {
             Method::Password(Mechanism::Plain) => {
                 self.passwords = module()?.map(|module| module.users()).unwrap_or_default();
                 if self.passwords.users().next().is_none() {
-                    return Err(LoginsError::NoPasswords { listener: listener.to_owned(), key: jaas_key });
+                    // `sasl.enabled.mechanisms` often enables PLAIN on all listeners although only some use it.
+                    let has_entry = |name: &str| {
+                        matches!(login_module(sources.config, sources.file, name, PLAIN), Ok(Some(_)))
+                    };
+                    let has_section = sources.file.is_some_and(|file| file.listener(listener).is_some());
+                    if !has_section && !sources.config.listeners.iter().any(|it| has_entry(&it.name)) {
+                        return Err(LoginsError::NoPasswords {
+                            listener: listener.to_owned(),
+                            key: jaas_key,
+                        });
+                    }
+                    tracing::warn!(
+                        listener,
+                        "PLAIN is enabled but has no users on this listener; add user_NAME options to {jaas_key}"
+                    );
                 }
             }
             // Its credentials are in the tree.
@@ -288,39 +306,6 @@ fn enabled(config: &BrokerConfig, listener: &str) -> Result<Vec<Method>, LoginsE
     }
 }
 
-/// The account by which this node logs in at the others, where they ask for that. Only PLAIN will do: nodes vote before there is a tree with
-/// credentials.
-///
-/// # Errors
-/// They ask for it, and there is none.
-pub fn node_login(config: &BrokerConfig, file: Option<&JaasFile>) -> Result<Option<NodeLogin>, LoginsError> {
-    let between_brokers = (&config.inter_broker_listener_name, "sasl.mechanism.inter.broker.protocol");
-    let of_controllers =
-        config.controller_listener_names.iter().map(|name| (name, "sasl.mechanism.controller.protocol"));
-    let mut found: Option<NodeLogin> = None;
-    for (listener, mechanism_key) in std::iter::once(between_brokers).chain(of_controllers) {
-        if !config.listener_protocol(listener).is_some_and(SecurityProtocol::has_logins) {
-            continue;
-        }
-        let is_plain =
-            config.value(mechanism_key) == Some(ConfigValue::String(Mechanism::Plain.name().to_owned()));
-        let module = login_module(config, file, listener, PLAIN)?.filter(|_| is_plain);
-        let account = module.as_ref().and_then(LoginModule::login);
-        let (name, password) = account.ok_or_else(|| LoginsError::Nodes {
-            listener: listener.clone(),
-            mechanism_key,
-            jaas_key: jaas_keys(listener, PLAIN)[0].clone(),
-        })?;
-        match &found {
-            Some(known) if known.name != name || !known.password.is(password.expose()) => {
-                return Err(LoginsError::TwoNames(known.name.clone(), name.to_owned()));
-            }
-            _ => found = Some(NodeLogin { name: name.to_owned(), password: password.clone() }),
-        }
-    }
-    Ok(found)
-}
-
 /// The value of a key for one mechanism at a listener, else that for the listener, else that for all.
 pub(crate) fn of_mechanism(
     config: &BrokerConfig,
@@ -333,7 +318,7 @@ pub(crate) fn of_mechanism(
 }
 
 /// The keys that may have the login modules of a mechanism, in the order in which they count.
-fn jaas_keys(listener: &str, mechanism: Method) -> [String; 3] {
+pub(crate) fn jaas_keys(listener: &str, mechanism: Method) -> [String; 3] {
     let (listener, mechanism) = (listener.to_lowercase(), mechanism.name().to_lowercase());
     [
         format!("listener.name.{listener}.{mechanism}.{JAAS_KEY}"),
@@ -343,7 +328,7 @@ fn jaas_keys(listener: &str, mechanism: Method) -> [String; 3] {
 }
 
 /// The login module of a mechanism at a listener.
-fn login_module(
+pub(crate) fn login_module(
     config: &BrokerConfig,
     file: Option<&JaasFile>,
     listener: &str,
@@ -433,43 +418,6 @@ mod tests {
     const URL: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.jwks.endpoint.url";
     /// The other listener is in order.
     const OUT_BY_SCRAM: (&str, &str) = ("listener.name.out.sasl.enabled.mechanisms", "SCRAM-SHA-512");
-
-    #[test]
-    fn nodes_have_one_account_in_the_settings() {
-        let module = |name: &str| {
-            let class = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-            format!("{class} username={name} password=pw user_{name}=pw;")
-        };
-        let login = |pairs: &[(&str, &str)]| {
-            let all = [LISTENER, MAP, ("inter.broker.listener.name", "OUT")]
-                .into_iter()
-                .chain(pairs.iter().copied());
-            let (config, _) = BrokerConfig::from_file(all).expect("good settings");
-            node_login(&config, None).map_err(|error| error.to_string())
-        };
-        let plain = ("sasl.mechanism.inter.broker.protocol", "PLAIN");
-        let (node, other) = (module("node"), module("other"));
-        let jaas = ("listener.name.out.plain.sasl.jaas.config", node.as_str());
-        let found = login(&[plain, jaas]).expect("an account").expect("they log in");
-        assert_eq!((found.name.as_str(), found.password.expose()), ("node", "pw"));
-        for pairs in
-            [&[jaas][..], &[plain], &[jaas, ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256")]]
-        {
-            let error = login(pairs).expect_err("they could not log in");
-            assert!(
-                error.contains("sasl.mechanism.inter.broker.protocol=PLAIN")
-                    && error.contains("listener.name.out."),
-                "{error}"
-            );
-        }
-        let controllers = [
-            ("controller.listener.names", "SASL_PLAINTEXT"),
-            ("sasl.mechanism.controller.protocol", "PLAIN"),
-            ("listener.name.sasl_plaintext.plain.sasl.jaas.config", other.as_str()),
-        ];
-        let error = login(&[&[plain, jaas], &controllers[..]].concat()).expect_err("two accounts");
-        assert!(error.contains("as node on one") && error.contains("as other on another"), "{error}");
-    }
 
     #[test]
     fn a_login_lasts_as_long_as_its_mechanism_at_its_listener() {

@@ -2,11 +2,12 @@
 //!
 //! Invariants: a port is open before anything is served, so that errors surface at start; a connection beyond a limit is not read.
 use crate::connection::{self, Side};
+use crate::dynamic_tls::ListenerTls;
 use crate::entrance::{Entrance, Stage};
 use crate::limits::{Entry, Full, Pace, delay};
 use crate::tls;
 use controller::config::BrokerConfig;
-use net::{Greeting, Sockets, Stream, TlsError};
+use net::{Greeting, Sockets, Stream, TlsError, TlsServer};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -51,6 +52,14 @@ impl BoundListener {
     /// The listener's name.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// None for a listener without TLS.
+    pub(crate) fn tls(&self) -> Option<&Arc<TlsServer>> {
+        match &self.greeting {
+            Greeting::Plain => None,
+            Greeting::Tls(server) | Greeting::Either(server) => Some(server),
+        }
     }
 
     /// The address with the port that was given, should 0 have been asked for.
@@ -105,11 +114,30 @@ fn listen(address: SocketAddr, config: &BrokerConfig) -> io::Result<TcpListener>
     socket.listen(config.network.socket_listen_backlog_size.max(1).unsigned_abs())
 }
 
-async fn greet(greeting: Greeting, socket: TcpStream) -> io::Result<Stream> {
-    tokio::time::timeout(GREETING_PATIENCE, greeting.greet(socket)).await?
-}
-
 impl Entrance {
+    /// Completes the TLS handshake. Also returns the listener's TLS state if the dynamic configuration may yet replace the one that was used.
+    async fn greet(
+        &self,
+        greeting: Greeting,
+        socket: TcpStream,
+        listener: &str,
+    ) -> io::Result<(Stream, Option<Arc<ListenerTls>>)> {
+        let tls = self.tls.at(listener);
+        let handshake = async {
+            // Clients do not retry after an outdated certificate, so they wait. The quorum cannot.
+            if let Some(tls) = tls.filter(|tls| tls.is_provisional() && !self.carries_quorum(listener)) {
+                let mut stages = self.stages();
+                tokio::select! {
+                    () = tls.loaded() => {}
+                    _ = stages.wait_for(|stage| *stage >= Stage::PeersOnly) => return Err(io::ErrorKind::ConnectionAborted.into()),
+                }
+            }
+            let provisional = tls.filter(|tls| tls.is_provisional()).cloned();
+            Ok((greeting.greet(socket).await?, provisional))
+        };
+        tokio::time::timeout(GREETING_PATIENCE, handshake).await?
+    }
+
     /// Lets connections in until the door closes.
     pub(crate) async fn accept_until_closed(self: Arc<Self>, listener: BoundListener) {
         let mut stages = self.stages();
@@ -204,17 +232,22 @@ impl Entrance {
             None => (socket, Handle::current()),
         };
         runtime.spawn(async move {
-            let stream = match greeting {
-                Greeting::Plain => Stream::from(socket),
-                greeting => match Box::pin(greet(greeting, socket)).await {
-                    Ok(stream) => stream,
+            let (stream, provisional_tls) = match greeting {
+                Greeting::Plain => (Stream::from(socket), None),
+                greeting => match Box::pin(entrance.greet(greeting, socket, &listener)).await {
+                    Ok(greeted) => greeted,
                     Err(error) => {
+                        if error.kind() == io::ErrorKind::InvalidData
+                            && entrance.inter_node.listener(&listener).is_some()
+                        {
+                            entrance.rejections.handshake(remote, &listener, &error);
+                        }
                         tracing::info!(%remote, %listener, %error, "a TLS handshake failed");
                         return;
                     }
                 },
             };
-            connection::run(entrance, stream, remote, listener, side, entry).await;
+            connection::run(entrance, stream, remote, listener, side, entry, provisional_tls).await;
         });
     }
 }

@@ -24,15 +24,23 @@ pub(crate) fn server(config: &BrokerConfig, listener: &str) -> Result<Arc<TlsSer
 ///
 /// # Errors
 /// The keys and certificates that the settings name can't be used.
-pub fn between_nodes(config: &BrokerConfig, listener: &str) -> Result<Option<Arc<TlsClient>>, TlsError> {
+pub(crate) fn between_nodes(
+    config: &BrokerConfig,
+    listener: &str,
+) -> Result<Option<Arc<TlsClient>>, TlsError> {
     if !is_encrypted(config, listener) {
         return Ok(None);
     }
+    TlsClient::open(&client_options(config, listener)).map(|client| Some(Arc::new(client)))
+}
+
+/// The options of outgoing connections to a listener.
+pub(crate) fn client_options(config: &BrokerConfig, listener: &str) -> TlsOptions {
     let mut options = options(config, listener);
     if options.trust_store.is_none() {
         options.trust_store.clone_from(&options.key_store);
     }
-    TlsClient::open(&options).map(|client| Some(Arc::new(client)))
+    options
 }
 
 fn is_encrypted(config: &BrokerConfig, listener: &str) -> bool {
@@ -56,7 +64,7 @@ pub(crate) fn client_auth(config: &BrokerConfig, listener: &str) -> ClientAuth {
     text.and_then(|text| ClientAuth::from_name(&text)).unwrap_or_default()
 }
 
-fn options(config: &BrokerConfig, listener: &str) -> TlsOptions {
+pub(crate) fn options(config: &BrokerConfig, listener: &str) -> TlsOptions {
     let list = |key: &str| match find(config, listener, key) {
         Some((_, text)) => text.split(',').map(|one| one.trim().to_owned()).collect(),
         None => Vec::new(),

@@ -23,5 +23,6 @@ pub use memory::MemoryStream;
 pub use stream::{Reader, Stream, Writer, move_socket};
 pub use tls::{
     ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
+    trial_handshake,
 };
 pub use web::WebAddress;

@@ -8,7 +8,7 @@
 //!
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
 use crate::bind_retry::open_ports;
-use crate::calling::Ways;
+use crate::calling::{Ways, broker_fallbacks};
 use crate::folders::{DataFolders, FolderError};
 use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
@@ -24,8 +24,7 @@ use controller::{ClusterLevel, Controller, ControllerOptions, layout};
 use coordinators::Coordinators;
 use ensemble::{Chroot, ClusterConfig, Coordinator, EmbeddedClient, Ensemble, RunningEnsemble, ZnodeTopic};
 use log::TailBudget;
-use net::{Address, TlsError};
-use security::Principal;
+use net::Address;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -59,9 +58,11 @@ pub enum StartError {
     /// A port for Kafka clients.
     #[error(transparent)]
     KafkaPort(#[from] kafka::BindError),
-    /// What the other nodes are greeted with.
-    #[error("cannot configure TLS for connections to peers: {0}")]
-    Tls(#[from] TlsError),
+    /// A stored dynamic broker setting.
+    #[error(
+        "a dynamic setting of this broker is not supported: {0}. To start without it, set the same key to an empty value in the configuration file"
+    )]
+    DynamicSetting(controller::config::ConfigError),
     /// The port for the other nodes.
     #[error(
         "cannot listen for peers at {own}, the address in this node's server entry: {error}; correct \
@@ -182,18 +183,16 @@ impl Node {
         let folders = DataFolders::open(&world, &settings)?;
         let space_monitor = disk_space::monitor(&world);
         let node_id = settings.ensemble.node_id;
-        let login = match kafka::node_login(&settings.broker, settings.jaas.as_ref()) {
-            // It asks nobody.
-            Err(_) if settings.is_alone() => None,
-            login => login?,
-        };
-        let node_account = login.as_ref().map(|login| Principal::user(&login.name));
-        let by_sockets = || Ways::by_sockets(&settings, login.as_ref(), broker_runtime.handle()).map(Some);
         let is_carried = matches!(network, Network::Carried(_));
-        let (ports, ways) = match network {
-            Network::Sockets => (open_ports(&world, &settings).await?, by_sockets()?),
-            Network::Opened(ports) => (ports, by_sockets()?),
-            Network::Carried(peers) => (Ports::default(), peers.map(Ways::carried)),
+        let (ports, carrier) = match network {
+            Network::Sockets => (open_ports(&world, &settings).await?, None),
+            Network::Opened(ports) => (ports, None),
+            Network::Carried(peers) => (Ports::default(), peers),
+        };
+        let inter_node = settings.inter_node(&*world.random)?;
+        let ways = match is_carried {
+            true => carrier.map(Ways::carried),
+            false => Some(Ways::by_sockets(&settings, &inter_node, broker_runtime.handle())),
         };
         let peers = ways.as_ref().map(|ways| ways.to_quorum.clone());
         let listeners = ports.listeners()?;
@@ -218,7 +217,7 @@ impl Node {
             ensemble: ensemble.ensemble().clone(),
             peers,
             logins,
-            node_account,
+            inter_node,
             broker_runtime: broker_runtime.separate(),
         };
         let kafka = kafka::open(ports.kafka, &settings.broker, gate).await;
@@ -326,9 +325,12 @@ impl Node {
         self.until_failure(controller.ready()).await?;
         place::tidy(self.ensemble()).await;
         self.join_cluster(Some(&*controller.view().cluster_id))?;
+        if let Some(error) = controller.view().broker_config.unsupported_access_plugin() {
+            return Err(StartError::DynamicSetting(error));
+        }
+        self.kafka.load_dynamic_tls(&controller).await;
         self.inherit(&controller).await?;
         self.find_level(&controller).await?;
-        let places = self.settings.ensemble.cluster.places();
         let starting = Broker::start(BrokerOptions {
             world: self.world.clone(),
             node_id: self.settings.ensemble.node_id,
@@ -337,7 +339,7 @@ impl Node {
             views: controller.subscribe(),
             znodes: Some(Arc::new(ZnodeTopic::new(self.ensemble()))),
             peers: self.ways.as_ref().map(|ways| ways.to_brokers.clone()),
-            places: places.map(|(id, place)| (id, place.clone())).collect(),
+            places: broker_fallbacks(&self.settings),
             in_sync_replicas: self.ways.is_some().then(|| Arc::new(controller.clone()) as _),
         });
         let broker = self.until_failure(starting).await??;

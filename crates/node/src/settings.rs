@@ -87,6 +87,15 @@ impl Settings {
         }
     }
 
+    /// The TLS configuration and the accounts for connections between nodes.
+    ///
+    /// # Errors
+    /// This node could not connect to the others.
+    pub fn inter_node(&self, random: &dyn base::Random) -> Result<kafka::InterNode, kafka::LoginsError> {
+        let quorum = crate::calling::quorum_listener(self);
+        kafka::InterNode::new(&self.broker, self.jaas.as_ref(), quorum, self.is_alone(), random)
+    }
+
     /// Whether the configuration names no other node.
     pub(crate) fn is_alone(&self) -> bool {
         self.cluster_size <= 1 && self.ensemble.cluster.bootstrap.is_empty()

@@ -5,7 +5,7 @@ use super::error::ConfigError;
 use super::layers::Layers;
 use super::support::ConfigWarning;
 use security::{MappingRules, Principal, SubjectRules, parse_super_users};
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 /// Kafka's own authorizers, of ZooKeeper mode and of KRaft. Both keep the same promise.
 const AUTHORIZERS: [&str; 2] =
@@ -24,6 +24,8 @@ pub struct AccessSettings {
     pub super_users: HashSet<Principal>,
     /// `ssl.principal.mapping.rules`
     pub mapping: MappingRules,
+    /// The same key with the prefix of a listener, by the listener's name in lowercase.
+    listener_mappings: BTreeMap<String, MappingRules>,
 }
 
 impl AccessSettings {
@@ -50,8 +52,16 @@ impl AccessSettings {
             .map_err(|error| ConfigError::invalid(SUPER_USERS, &text, error.to_string()))?;
         let allow_everyone_if_no_acl_found = layers.get("allow.everyone.if.no.acl.found");
         const RULES: &str = "ssl.principal.mapping.rules";
-        let text: String = layers.get(RULES);
-        let mapping = text.parse().map_err(|error| ConfigError::invalid(RULES, &text, format!("{error}")))?;
+        let rules = |key: &str| {
+            let text: String = layers.get(key);
+            text.parse::<MappingRules>().map_err(|error| ConfigError::invalid(key, &text, error.to_string()))
+        };
+        let mapping = rules(RULES)?;
+        let listener_mappings = layers.effective().keys().filter_map(|key| {
+            let (listener, base) = key.strip_prefix("listener.name.")?.split_once('.')?;
+            (base == RULES).then(|| Ok((listener.to_owned(), rules(key)?)))
+        });
+        let listener_mappings = listener_mappings.collect::<Result<_, ConfigError>>()?;
         let has_authorizer = !class.is_empty();
         let closes_znodes = has_authorizer || layers.get("zookeeper.set.acl");
         Ok(AccessSettings {
@@ -60,7 +70,13 @@ impl AccessSettings {
             allow_everyone_if_no_acl_found,
             super_users,
             mapping,
+            listener_mappings,
         })
+    }
+
+    /// The rules that map certificates to user names on a listener.
+    pub fn mapping_of(&self, listener: &str) -> &MappingRules {
+        self.listener_mappings.get(&listener.to_lowercase()).unwrap_or(&self.mapping)
     }
 
     /// Who somebody is who has proven something.

@@ -17,8 +17,8 @@ use super::listener::{
     Listener, ProtocolMap, QuorumVoter, SecurityProtocol, check_distinct_ports, parse_listeners,
     parse_protocol_map, parse_quorum_voter,
 };
-use super::registry::{broker_config, listener_override_base};
-use super::support::{ConfigWarning, check_value, judge};
+use super::registry::{broker_config, broker_config_or_listener_override, listener_override_base};
+use super::support::{ConfigWarning, access_refusal, check_value, judge};
 use super::value::ConfigValue;
 
 /// The effective settings of a broker, from its configuration file and the dynamic settings in the tree.
@@ -164,6 +164,15 @@ impl BrokerConfig {
         &self.layers.per_broker
     }
 
+    /// The first stored dynamic setting that names a plug-in for accepting or identifying clients, unless the file sets the same key. A request
+    /// cannot store one, but a takeover can.
+    pub fn unsupported_access_plugin(&self) -> Option<ConfigError> {
+        let stored = self.layers.per_broker.iter().filter(|(key, _)| !self.layers.file.contains_key(*key));
+        let mut refusals = stored
+            .filter_map(|(key, value)| access_refusal(broker_config_or_listener_override(key)?, key, value));
+        refusals.find(|refusal| matches!(refusal, ConfigError::NotSupported { .. }))
+    }
+
     pub(super) fn layers(&self) -> &Layers {
         &self.layers
     }
@@ -265,14 +274,6 @@ impl BrokerConfig {
             network.connections_max_idle_ms < 0
                 || i64::from(network.failed_authentication_delay_ms) < network.connections_max_idle_ms,
             "connection.failed.authentication.delay.ms must be shorter than connections.max.idle.ms",
-        );
-        // The voters reach each other at whichever of these answers, and must know how to speak there.
-        let is_for_voters = |listener: &&Listener| self.controller_listener_names.contains(&listener.name);
-        let mut for_voters = self.listeners.iter().filter(is_for_voters).map(|it| it.protocol.is_encrypted());
-        let first = for_voters.next();
-        require(
-            for_voters.all(|is_encrypted| Some(is_encrypted) == first),
-            "the listeners in controller.listener.names must all have TLS, or none of them; change listener.security.protocol.map",
         );
         require(
             self.groups.rebalance_protocols.iter().any(|protocol| protocol == "classic"),

@@ -298,6 +298,7 @@ settings! {
         quorum_trust_store_password_file: Option<String> = "ssl.quorum.trustStore.passwordPath",
         quorum_logins: bool = "quorum.auth.enableSasl",
         quorum_requires_login: bool = "quorum.auth.serverRequireSasl",
+        quorum_learner_requires_login: bool = "quorum.auth.learnerRequireSasl",
         quorum_server_section: String = "quorum.auth.server.saslLoginContext",
         quorum_learner_section: String = "quorum.auth.learner.saslLoginContext",
         kerberos_rules: String = "security.auth_to_local",

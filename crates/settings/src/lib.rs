@@ -52,7 +52,7 @@ pub use registry::{
     broker_config, broker_config_or_listener_override, broker_configs, group_config, group_configs, meant_by,
     topic_config, topic_configs, zookeeper_config, zookeeper_configs,
 };
-pub use support::{ConfigWarning, STATIC_HERE};
+pub use support::{ConfigWarning, DEFERRED, STATIC_HERE, is_live};
 pub use tables::{
     BROKER_SECTIONS, DEFAULTS_OF_OUR_OWN, GROUP_SECTIONS, OwnDefault, Section, TOPIC_SECTIONS,
     ZOOKEEPER_SECTIONS,

@@ -16,6 +16,65 @@ pub(super) fn is_static_here(key: &str) -> bool {
     STATIC_HERE.contains(&listener_override_base(key).unwrap_or(key))
 }
 
+/// Broker settings that a request may set, as in Kafka, but whose new value has no observable effect on a running node.
+const NOT_LIVE: &[&str] =
+    &["sasl.mechanism.inter.broker.protocol", "ssl.keystore.type", "ssl.truststore.type"];
+
+/// Broker settings whose new value applies only to work that starts later: a round of background work, a leader change, the opening of logs.
+pub const DEFERRED: &[&str] = &[
+    "log.cleaner.dedupe.buffer.size",
+    "log.cleaner.threads",
+    "log.scrub.bytes.per.second",
+    "log.scrub.interval.ms",
+    "log.set.aside.retention.bytes",
+    "log.set.aside.retention.ms",
+    "num.recovery.threads.per.data.dir",
+    "num.replica.fetchers",
+];
+
+/// Whether a dynamic value of this broker key takes effect at once.
+pub fn is_live(def: &ConfigDef) -> bool {
+    def.effect.acts()
+        && !def.is_read_only()
+        && !is_static_here(def.name)
+        && !DEFERRED.contains(&def.name)
+        && !NOT_LIVE.contains(&def.name)
+        && built_in(def).is_none()
+}
+
+/// Keys that name the Java code that accepts or identifies clients, with the values that this server implements. Ignoring another value
+/// could admit a client that the plug-in rejects, or give it another name than the ACLs use.
+const ACCESS_PLUGINS: &[(&str, &[&str])] = &[
+    (
+        "principal.builder.class",
+        &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
+    ),
+    ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
+    ("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"]),
+];
+
+fn built_in(def: &ConfigDef) -> Option<&'static [&'static str]> {
+    ACCESS_PLUGINS.iter().find(|(name, _)| *name == def.name).map(|(_, values)| *values)
+}
+
+/// The refusal of a setting that decides who may connect or who a client is, if it would have no effect.
+pub(super) fn access_refusal(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigError> {
+    let value = value.trim();
+    if built_in(def)
+        .is_some_and(|known| !value.is_empty() && !known.iter().any(|it| it.eq_ignore_ascii_case(value)))
+    {
+        let reason = "Java plug-ins cannot be loaded, and ignoring this one would change which clients are accepted or their names; remove the key";
+        return Some(ConfigError::NotSupported { key: key.to_owned(), value: value.to_owned(), reason });
+    }
+    let is_for_access = def.effect.acts() && (def.name.starts_with("ssl.") || def.name.starts_with("sasl."));
+    (is_for_access && key.starts_with("listener.name.") && key.contains(char::is_uppercase)).then(|| {
+        ConfigError::Conflict(format!(
+            "{key} would have no effect, because the prefix must be in lowercase; write {} or remove the key",
+            key.to_lowercase()
+        ))
+    })
+}
+
 /// Of the keys that a listener can override, those whose override holds (`listener.name.X.max.connections`).
 const HOLD_FOR_ONE_LISTENER: &[&str] =
     &["connections.max.reauth.ms", "max.connection.creation.rate", "max.connections"];
@@ -82,7 +141,7 @@ impl ConfigWarning {
 
 /// The refusal of a value, if this server refuses it.
 pub(super) fn refusal(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigError> {
-    let Effect::Refused(reason) = def.effect else { return None };
+    let Effect::Refused(reason) = def.effect else { return access_refusal(def, key, value) };
     let value = value.trim();
     let asks_for_it = match def.config_type {
         ConfigType::Boolean => value.eq_ignore_ascii_case("true"),
@@ -189,11 +248,7 @@ pub(super) fn idle_setting(def: &ConfigDef, key: &str, value: &str) -> Option<Co
 }
 
 fn holds_for_one_listener(key: &str) -> bool {
-    match key {
-        // One certificate is one user, wherever he comes in.
-        "ssl.principal.mapping.rules" => false,
-        _ => HOLD_FOR_ONE_LISTENER.contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl."),
-    }
+    HOLD_FOR_ONE_LISTENER.contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl.")
 }
 
 /// Refuses a value that the row of its key does not allow. Keys without a row take every value.

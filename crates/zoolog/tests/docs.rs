@@ -99,12 +99,11 @@ fn values_of(row: &ConfigDef) -> String {
 }
 
 fn change_of(row: &ConfigDef) -> &'static str {
-    let is_static = settings::STATIC_HERE.contains(&row.name);
     match row.update_mode {
-        UpdateMode::ReadOnly => "restart",
-        _ if is_static => "restart",
-        UpdateMode::PerBroker => "dynamic, per broker",
-        UpdateMode::ClusterWide => "dynamic",
+        UpdateMode::PerBroker if settings::is_live(row) => "dynamic, per broker",
+        UpdateMode::ClusterWide if settings::is_live(row) => "dynamic",
+        _ if settings::DEFERRED.contains(&row.name) => "deferred",
+        _ => "restart",
     }
 }
 

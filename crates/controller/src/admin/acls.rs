@@ -10,9 +10,7 @@ use crate::registration::create_quietly;
 use crate::view::ClusterView;
 use bytes::Bytes;
 use ensemble::{Coordinator, CoordinatorError, Write};
-use security::authorizer::{
-    AccessControlEntry, AclBinding, AclBindingFilter, PatternType, ResourcePattern, ResourceType, payload,
-};
+use security::authorizer::{AccessControlEntry, AclBinding, AclBindingFilter, ResourcePattern, payload};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tree::TreeError;
@@ -114,16 +112,9 @@ impl Controller {
         self.see_all_acls().await?;
         let coordinator = self.coordinator()?;
         let mut patterns = Vec::new();
-        for &pattern_type in PatternType::VALUES {
-            for &resource_type in ResourceType::VALUES {
-                let parent = format!("{}/{resource_type}", layout::acl_root(pattern_type));
-                let names = coordinator.children(&parent).await?.unwrap_or_default();
-                patterns.extend(names.into_iter().map(|name| ResourcePattern {
-                    resource_type,
-                    pattern_type,
-                    name,
-                }));
-            }
+        for parent in layout::acl_parents() {
+            let names = coordinator.children(&parent).await?.unwrap_or_default();
+            patterns.extend(names.iter().filter_map(|name| layout::acl_pattern(&format!("{parent}/{name}"))));
         }
         patterns.retain(|pattern| filters.iter().any(|filter| filter.fits_pattern(pattern)));
         Ok(patterns)

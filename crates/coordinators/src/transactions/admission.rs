@@ -140,8 +140,7 @@ impl Transactions {
             return vec![ErrorCode::NETWORK_EXCEPTION; names.len()];
         };
         if response.error_code.is_error() {
-            let error = response.error_code;
-            tracing::warn!(coordinator, %error, "the transaction coordinator denied this node's request; add the node principal to super.users");
+            // The transport has logged the rejection and its fix.
             return vec![ErrorCode::INVALID_TXN_STATE; names.len()];
         }
         let mut told = HashMap::new();

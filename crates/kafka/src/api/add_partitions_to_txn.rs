@@ -25,7 +25,7 @@ pub(super) async fn handle(
         let results = to_wire(call, request.v3_and_below_topics, errors);
         return AddPartitionsToTxnResponse { results_by_topic_v3_and_below: results, ..Default::default() };
     }
-    if !(call.peer.takes.of_brokers && call.rights().on_cluster(AclOperation::ClusterAction)) {
+    if !call.rights().on_cluster(AclOperation::ClusterAction) {
         return AddPartitionsToTxnResponse {
             error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ..Default::default()

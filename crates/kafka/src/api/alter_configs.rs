@@ -1,12 +1,14 @@
 //! AlterConfigs: all settings of a resource are replaced (reference 2.38).
 use super::{Call, config_resources};
 use crate::errors::Failure;
-use controller::admin::ConfigChanges;
+use controller::admin::{ConfigChanges, ConfigResource};
+use controller::config::{AlteredResource, alter_incrementally, replace_all};
 use kafka_wire::messages::alter_configs::{AlterConfigsResource, AlterConfigsResourceResponse};
 use kafka_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
 use std::collections::HashSet;
+use std::sync::Arc;
 
 /// How long a change may take to show; these requests have no timeout of their own.
 pub(super) const TIMEOUT_MS: u64 = 30_000;
@@ -38,10 +40,45 @@ async fn replace(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: 
     let pairs: Vec<(&str, Option<&str>)> =
         wanted.configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
     let changes = ConfigChanges::Replacement(&pairs);
-    call.door.logins.validate(&resource, &changes)?;
-    let altered =
-        call.door.node.controller.alter_configs(&resource, changes, validate_only, TIMEOUT_MS).await;
-    Ok(altered?)
+    apply(call, &resource, changes, validate_only).await
+}
+
+/// Validates and stores a change. When it returns, new connections to this broker use the new TLS and SASL settings.
+pub(super) async fn apply(
+    call: &Call<'_>,
+    resource: &ConfigResource,
+    changes: ConfigChanges<'_>,
+    validate_only: bool,
+) -> Result<(), Failure> {
+    let (door, controller) = (call.door, &call.door.node.controller);
+    let is_own = *resource == ConfigResource::Broker(Some(controller.node_id()));
+    if is_own {
+        validate_security(call, &changes)
+            .await
+            .map_err(|reason| Failure::new(ErrorCode::INVALID_REQUEST, reason))?;
+    }
+    controller.alter_configs(resource, changes, validate_only, TIMEOUT_MS).await?;
+    if is_own && !validate_only {
+        door.tls.refresh(controller).await;
+        door.tls.reload_files().await;
+    }
+    Ok(())
+}
+
+/// Checks that the listeners can use the configuration that results from a change.
+async fn validate_security(call: &Call<'_>, changes: &ConfigChanges<'_>) -> Result<(), String> {
+    let view = call.door.node.controller.view();
+    let config = &view.broker_config;
+    let (kind, stored) = (AlteredResource::Broker, config.per_broker_values());
+    let wanted = match changes {
+        ConfigChanges::Incremental(changes) => alter_incrementally(config, kind, stored, changes),
+        ConfigChanges::Replacement(pairs) => replace_all(config, kind, stored, pairs),
+    };
+    // The controller reports all other errors.
+    let Ok(wanted) = wanted else { return Ok(()) };
+    let (wanted, _conflicts) = config.with_dynamic(config.cluster_default_values(), &wanted);
+    call.door.logins.validate(config, &wanted)?;
+    call.door.tls.validate(config, &Arc::new(wanted), !view.has_one_broker()).await
 }
 
 /// The resources that a request names more than once.

@@ -9,9 +9,6 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: ControlledShutdownRequest,
 ) -> ControlledShutdownResponse {
-    if !(call.peer.takes.of_brokers && call.peer.can_be_node) {
-        return failed(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    }
     let controller = &call.door.node.controller;
     match controller.controlled_shutdown(request.broker_id, request.broker_epoch).await {
         Ok(remaining) => {

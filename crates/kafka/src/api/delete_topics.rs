@@ -85,6 +85,8 @@ fn resolve(
         (Some(name), true) => {
             if is_open(&name) {
                 Ok((name, None))
+            } else if view.topic(&name).is_none() && rights.on_topic(AclOperation::Describe, &name) {
+                Err(Failure::from(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
             } else {
                 Err(closed())
             }

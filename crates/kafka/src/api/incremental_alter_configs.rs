@@ -1,5 +1,5 @@
 //! IncrementalAlterConfigs: settings are changed one by one (KIP-339).
-use super::alter_configs::{TIMEOUT_MS, repeated};
+use super::alter_configs::{apply, repeated};
 use super::config_resources::{self, BROKER_LOGGER};
 use super::{Call, broker_loggers};
 use crate::errors::Failure;
@@ -52,8 +52,5 @@ async fn alter(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: bo
     }
     let resource = config_resources::from_wire(kind, name)?;
     let changes = ConfigChanges::Incremental(&changes);
-    call.door.logins.validate(&resource, &changes)?;
-    let altered =
-        call.door.node.controller.alter_configs(&resource, changes, validate_only, TIMEOUT_MS).await;
-    Ok(altered?)
+    apply(call, &resource, changes, validate_only).await
 }

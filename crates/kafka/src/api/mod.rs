@@ -141,7 +141,7 @@ impl<'a> Call<'a> {
 
     /// What the client may do at the moment.
     fn rights(&self) -> Rights<'a> {
-        self.door.rights(self.peer, self.api)
+        self.door.rights(self.peer, self.api).with_client_id(&self.client_id)
     }
 
     /// Takes out the topics with which the client may not do this. `named` gives a topic's name and its id, of which a request has one; what no

@@ -4,8 +4,10 @@
 //! replaced when the client authenticated.
 use super::{Connection, Fault, in_memory, last_stage};
 use crate::api::Inbound;
+use crate::dynamic_tls::Startup;
 use crate::entrance::Stage;
 use crate::login::{Admission, Login, LoginFault, Registry, Then, Turn};
+use crate::quorum;
 use bytes::Bytes;
 use controller::access::AccessView;
 use kafka_wire::ApiKey;
@@ -16,8 +18,32 @@ use std::time::Duration;
 const LOGIN_PATIENCE: Duration = Duration::from_secs(30);
 
 impl Connection {
-    /// What becomes of a request, as far as the login is concerned.
+    /// Whether a failed authentication looks like that of a node.
+    pub(super) fn may_be_rejected_node(&self, fault: &LoginFault) -> bool {
+        match fault {
+            LoginFault::TooEarly(api) => quorum::is_between_nodes(*api),
+            LoginFault::Mechanism(_) | LoginFault::Refused(_) => {
+                self.login.as_ref().is_some_and(|it| !it.has_client_id)
+            }
+            _ => false,
+        }
+    }
+
+    /// What becomes of a request, as far as authentication is concerned.
     pub(super) fn admit(&self, api: ApiKey) -> Admission {
+        match &self.provisional_tls {
+            Some(tls) if tls.startup() == Startup::Unusable => Admission::Expired,
+            _ => self.admit_to_ensemble(api),
+        }
+    }
+
+    /// The same for a request to the ensemble. The quorum keeps working if the dynamic TLS configuration cannot be loaded.
+    pub(super) fn admit_to_ensemble(&self, api: ApiKey) -> Admission {
+        match self.provisional_tls.as_ref().map(|tls| tls.startup()) {
+            Some(Startup::OtherClients) => return Admission::Expired,
+            Some(Startup::Unusable) if !quorum::is_for_nodes(api) => return Admission::Expired,
+            _ => {}
+        }
         let Some(login) = &self.login else { return Admission::Served };
         if login.is_superseded(&self.entrance, &self.peer.listener) {
             return Admission::Expired;
@@ -51,7 +77,7 @@ impl Connection {
     /// After a failed authentication: whether the dynamic configuration, which a starting node has not read yet, may accept the client. The
     /// connection is then closed without a response, because clients retry a disconnect but not SASL_AUTHENTICATION_FAILED.
     async fn may_succeed_later(&mut self) -> bool {
-        let Some(login) = self.login.take().filter(|it| it.is_provisional && it.has_client_id) else {
+        let Some(login) = self.login.take_if(|it| it.is_provisional && it.has_client_id) else {
             return false;
         };
         let entrance = self.entrance.clone();
@@ -80,6 +106,7 @@ impl Connection {
                 }
                 Then::Through(subject) => {
                     self.peer.become_known(subject.clone());
+                    self.peer.can_be_node |= login.is_node && !self.entrance.config().access.has_authorizer;
                     self.peer.software.adopt(&mut login.software);
                     self.login = Some(login);
                     return Ok(Some(turn));
@@ -99,8 +126,14 @@ impl Connection {
         login.refresh(&entrance, &self.peer.listener);
         let mut access = Arc::default();
         if login.looks_into_the_tree() {
-            let Some(door) = self.unless_left(entrance.served()).await else { return Ok(None) };
-            access = door.node.controller.view().access.clone();
+            // Nodes cannot wait for the tree: they must authenticate to elect its leader.
+            let has_accounts =
+                entrance.inter_node.listener(&self.peer.listener).is_some_and(|it| it.has_credentials());
+            if (login.has_client_id || !has_accounts) && self.unless_left(entrance.served()).await.is_none() {
+                return Ok(None);
+            }
+            access =
+                entrance.door().map(|door| door.node.controller.view().access.clone()).unwrap_or_default();
         }
         if let Some(oauth) = login.oauth()
             && self.unless_left(oauth.ready()).await.is_none()

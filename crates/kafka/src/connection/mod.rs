@@ -14,10 +14,10 @@ pub(crate) use placement::{Runtimes, Side, run};
 
 use crate::api::{self, BadRequest, Inbound};
 use crate::budget::{Purse, RequestShare};
-use crate::entrance::{Entrance, Stage};
+use crate::dynamic_tls::ListenerTls;
+use crate::entrance::{Entrance, Refusal, Stage};
 use crate::exchange::{self, Outcome, Peer};
 use crate::limits::Entry;
-use crate::listeners::Takes;
 use crate::login::{Admission, Login, LoginFault};
 use crate::outgoing::{Outgoing, SENDS_FILES, SendError, WRITE_SLICES};
 use crate::quorum;
@@ -95,6 +95,8 @@ struct Connection {
     peer: Peer,
     /// None where nobody logs in.
     login: Option<Box<Login>>,
+    /// Set if the TLS handshake preceded the loading of the dynamic configuration.
+    provisional_tls: Option<Arc<ListenerTls>>,
     frames: Frames,
     arriving: Arriving,
     held: Held,
@@ -177,27 +179,27 @@ impl Connection {
         listener: Arc<str>,
         side: Option<Side>,
         entry: Entry,
+        provisional_tls: Option<Arc<ListenerTls>>,
     ) -> Option<Connection> {
         let logins = entrance.logins.at(&listener);
-        // Who logs in is who he says then, whatever certificate he has.
-        let proof =
-            if logins.is_some() { Ok(entrance.listeners.nobody()) } else { entrance.subject_of(&stream) };
-        let subject = match proof {
-            Ok(subject) => subject,
+        let requires_sasl = logins.is_some() && !entrance.inter_node.sasl_is_optional(&listener);
+        // SASL determines the principal, whatever the certificate says.
+        let identity = if requires_sasl {
+            Ok((entrance.listeners.nobody(), false))
+        } else {
+            entrance.identify(&stream, &listener)
+        };
+        let (subject, can_be_node) = match identity {
+            Ok(identity) => identity,
             Err(error) => {
                 tracing::info!(%remote, %listener, %error, "closing a Kafka client connection");
                 return None;
             }
         };
-        let can_be_node =
-            logins.is_some() || stream.tls().is_none() || entrance.trusts_as_node(&subject, &listener);
         let mut peer = Peer::proven(remote, listener, &entrance.listeners, subject);
         peer.takes_files = SENDS_FILES && stream.plain().is_some();
-        if !can_be_node {
-            peer.can_be_node = false;
-            peer.takes = Takes::default();
-        }
-        let frames = match &logins {
+        peer.can_be_node = can_be_node;
+        let frames = match logins.as_ref().filter(|_| requires_sasl) {
             Some(logins) => Frames::new(logins.frame_bytes_max, LOGIN_UPFRONT_BYTES),
             None => Frames::new(request_bytes_max(&entrance), UPFRONT_BYTES),
         };
@@ -207,6 +209,7 @@ impl Connection {
             arriving: Arriving::default(),
             peer,
             login: logins.map(|logins| Box::new(Login::new(logins))),
+            provisional_tls,
             held: Held::default(),
             is_client: false,
             is_waited_for: false,
@@ -244,7 +247,10 @@ impl Connection {
     }
 
     async fn serve(&mut self) -> Result<(), Fault> {
-        if self.login.is_some() && self.moving.is_none() {
+        if self.login.is_some()
+            && self.moving.is_none()
+            && !self.entrance.inter_node.sasl_is_optional(&self.peer.listener)
+        {
             if !Box::pin(self.log_in(None)).await? {
                 return Ok(());
             }
@@ -372,13 +378,13 @@ impl Connection {
     /// handed back.
     async fn converse_with_ensemble(&mut self, first: Arrived) -> Result<Option<Box<Arrived>>, Fault> {
         self.flush().await?;
-        if self.admit(first.inbound.header.api) == Admission::Expired {
+        if self.admit_to_ensemble(first.inbound.header.api) == Admission::Expired {
             return Err(LoginFault::Expired.into());
         }
         let entrance = self.entrance.clone();
         let start = |connection: &mut Connection, Arrived { inbound, share }: Arrived| {
-            let is_refused = connection.turns_away(inbound.header.api);
-            Box::pin(exchange::with_ensemble(entrance.clone(), inbound, is_refused, share))
+            let refusal = connection.turns_away(inbound.header.api);
+            Box::pin(exchange::with_ensemble(entrance.clone(), inbound, refusal, share))
         };
         let mut under_way = FuturesOrdered::new();
         under_way.push_back(start(self, first));
@@ -410,7 +416,7 @@ impl Connection {
                 Step::Arrived(Some(arrived))
                     if arrived.is_for_ensemble()
                         && !self.is_misplaced(&arrived)
-                        && self.admit(arrived.inbound.header.api) == Admission::Served =>
+                        && self.admit_to_ensemble(arrived.inbound.header.api) == Admission::Served =>
                 {
                     under_way.push_back(start(self, *arrived));
                 }
@@ -421,14 +427,14 @@ impl Connection {
         }
     }
 
-    /// Whether whoever is at the other end may not ask the ensemble this.
-    fn turns_away(&mut self, api: ApiKey) -> bool {
-        let is_refused = self.entrance.refuses(&self.peer, api);
-        if is_refused && quorum::is_for_nodes(api) && !std::mem::replace(&mut self.is_turned_away, true) {
+    /// Why the peer may not ask the ensemble this, if it may not.
+    fn turns_away(&mut self, api: ApiKey) -> Option<Refusal> {
+        let refusal = self.entrance.refusal(&self.peer, api);
+        if refusal == Some(Refusal::WrongListener) && !std::mem::replace(&mut self.is_turned_away, true) {
             let Peer { remote, listener, subject, .. } = &self.peer;
             tracing::info!(%remote, user = %subject.principal(), %listener, %api, "rejected an inter-node request on a client listener");
         }
-        is_refused
+        refusal
     }
 
     /// Reads until a whole request is there; `None` if the client has gone or has to. Can be dropped halfway.
@@ -585,6 +591,11 @@ impl Connection {
     /// Notes why the door closes the connection. Clients that just go are nobody's fault.
     fn report(&self, fault: &Fault) {
         let remote = self.peer.remote;
+        if let Fault::Login(reason) = fault
+            && self.may_be_rejected_node(reason)
+        {
+            self.entrance.rejections.handshake(remote, &self.peer.listener, reason);
+        }
         match fault {
             Fault::Idle | Fault::Io(_) => {
                 tracing::debug!(%remote, %fault, "Kafka client disconnected")

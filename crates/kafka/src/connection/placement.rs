@@ -7,6 +7,7 @@
 //! Invariant: no request that can wait for a partition's file or lock runs on the coordination runtime, and no request of the quorum waits
 //! for a thread of the broker's runtime.
 use super::{Arrived, Connection};
+use crate::dynamic_tls::ListenerTls;
 use crate::entrance::Entrance;
 use crate::limits::Entry;
 use crate::{guests, quorum};
@@ -40,9 +41,7 @@ impl Entrance {
     /// Where a new connection to this listener starts; none if the node has only one runtime.
     pub(crate) fn first_side(&self, listener: &str) -> Option<Side> {
         self.runtimes.as_ref()?;
-        let takes_quorum = self.listeners.takes(listener).of_ensemble
-            || self.ensemble.is_looked_for_at(self.listeners.ports(listener));
-        Some(if takes_quorum { Side::Coordination } else { Side::Broker })
+        Some(if self.carries_quorum(listener) { Side::Coordination } else { Side::Broker })
     }
 }
 
@@ -54,9 +53,10 @@ pub(crate) fn run(
     listener: Arc<str>,
     side: Option<Side>,
     entry: Entry,
+    provisional_tls: Option<Arc<ListenerTls>>,
 ) -> impl Future<Output = ()> + Send {
     // Made here and not in the future, which would keep room for what it is made of.
-    drive(Connection::new(entrance, stream, remote, listener, side, entry))
+    drive(Connection::new(entrance, stream, remote, listener, side, entry, provisional_tls))
 }
 
 #[expect(clippy::manual_async_fn, reason = "an async fn would store its argument twice")]

@@ -10,6 +10,7 @@ mod mutations;
 
 pub(crate) use mutations::Mutations;
 
+use crate::access::Rights;
 use crate::api::Answer;
 use crate::exchange::{Answering, Peer};
 use base::{Clock, RwLock};
@@ -18,6 +19,7 @@ use controller::config::BrokerConfig;
 use controller::quotas::QuotaView;
 use counters::Counters;
 use kafka_wire::{Request, RequestHeader};
+use security::authorizer::AclOperation;
 use security::quota::{ClientQuotaType, Entity, IpQuotas, Rate, TokenBucket, Windows};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -203,9 +205,9 @@ impl Quotas {
     }
 
     /// Whether the time that this request takes is counted.
-    pub(crate) fn times(&self, peer: &Peer, request: &Request) -> bool {
+    pub(crate) fn times<'a>(&self, request: &Request, rights: impl FnOnce() -> Rights<'a>) -> bool {
         self.has(ClientQuotaType::Request)
-            && !(peer.takes.of_brokers && peer.can_be_node && is_of_node(request))
+            && !(is_of_node(request) && rights().quietly().on_cluster(AclOperation::ClusterAction))
     }
 
     /// Has a request answered, and counts the microseconds that threads spend with it. Those that it waits don't count.
@@ -276,7 +278,8 @@ fn is_of_node(request: &Request) -> bool {
         | Request::DeleteShareGroupState(_)
         | Request::ReadShareGroupStateSummary(_) => true,
         Request::Fetch(fetch) => fetch.replica_id.max(fetch.replica_state.replica_id) >= 0,
-        Request::ControlledShutdown(_) => true,
+        Request::AddPartitionsToTxn(request) => !request.transactions.is_empty(),
+        Request::ControlledShutdown(_) | Request::WriteTxnMarkers(_) => true,
         _ => false,
     }
 }

@@ -1,11 +1,13 @@
 //! SASL settings changed with IncrementalAlterConfigs while the node runs.
 use crate::configs::alter;
 use crate::logins::{authenticate, handshake, log_in, start};
-use crate::node::Node;
+use crate::node::{Bound, Node};
 use crate::wire::{Client, ask};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{MetadataRequest, SaslAuthenticateRequest};
 use security::sasl::Mechanism;
+use security::sasl::gssapi::{Context, Service};
+use std::sync::Arc;
 
 const BROKER: i8 = 4;
 const SET: i8 = 0;
@@ -64,12 +66,6 @@ async fn mechanisms_and_passwords_apply_to_the_next_authentication() {
     assert_eq!(deleted, ErrorCode::NONE);
     assert!(accepts(&node, ("ann", "ann-pw")).await);
     assert!(!accepts(&node, ("eve", "eve-pw")).await);
-
-    let rules = "RULE:[1:$1](ann),DEFAULT";
-    assert_eq!(
-        set(&mut admin, &node, "sasl.kerberos.principal.to.local.rules", rules).await,
-        ErrorCode::NONE
-    );
     node.stop().await;
 }
 
@@ -86,6 +82,7 @@ async fn an_unusable_configuration_is_refused() {
         (MECHANISMS, "SCRAM-SHA-256"),
         (JAAS, &module("user_ann=ann-pw")),
         (JAAS, &other_account),
+        ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256"),
         ("config.providers", "file"),
     ] {
         assert_eq!(set(&mut admin, &node, key, value).await, ErrorCode::INVALID_REQUEST, "{key}={value}");
@@ -121,5 +118,59 @@ async fn dynamic_passwords_hold_after_a_restart_also_for_clients_that_connect_ea
     assert_eq!(ask!(peer, Metadata 12, metadata()).brokers.len(), 1);
     assert!(accepts(&node, ("eve", "eve-pw")).await);
     assert!(!accepts(&node, ("ann", "ann-pw")).await);
+    node.stop().await;
+}
+
+/// A Kerberos library whose tickets are the names of their principals.
+#[derive(Debug)]
+struct FakeKerberos;
+
+impl Service for FakeKerberos {
+    fn default_realm(&self) -> &str {
+        "EXAMPLE"
+    }
+
+    fn context(&self) -> Box<dyn Context> {
+        Box::new(FakeKerberos)
+    }
+}
+
+impl Context for FakeKerberos {
+    fn accept(&mut self, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
+        Ok((Vec::new(), String::from_utf8(token.to_vec()).ok()))
+    }
+
+    fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(message.to_vec())
+    }
+
+    fn open(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
+        Ok(message.to_vec())
+    }
+}
+
+#[tokio::test]
+async fn kerberos_rules_apply_to_the_next_authentication() {
+    let kerberos = [
+        (MECHANISMS, "PLAIN,GSSAPI"),
+        ("sasl.jaas.config", "com.sun.security.auth.module.Krb5LoginModule required;"),
+    ];
+    let mut bound = Bound::new(&[FILE, &kerberos].concat()).await;
+    bound.settings.kerberos = Some(|_| Ok(Arc::new(FakeKerberos)));
+    let node = bound.open().await.serve().await;
+    let from_other_realm = async || {
+        let mut client = node.client().await;
+        handshake(&mut client, 1, "GSSAPI").await;
+        let offer = authenticate(&mut client, 2, b"bob@OTHER").await.auth_bytes;
+        authenticate(&mut client, 2, &offer).await.error_code
+    };
+    assert_eq!(from_other_realm().await, ErrorCode::SASL_AUTHENTICATION_FAILED);
+    let mut admin = authenticated(&node, ("ann", "ann-pw")).await;
+    let rules = "RULE:[1:$1](bob),DEFAULT";
+    assert_eq!(
+        set(&mut admin, &node, "sasl.kerberos.principal.to.local.rules", rules).await,
+        ErrorCode::NONE
+    );
+    assert_eq!(from_other_realm().await, ErrorCode::NONE);
     node.stop().await;
 }

@@ -30,7 +30,7 @@ async fn what_only_nodes_ask_is_refused_where_clients_come() {
     let at: Vec<_> = (0..3).map(|listener| bound.address(listener)).collect();
     let node = bound.open().await.serve().await;
     let controller = i32::from(at[2].port());
-    for (listener, takes_of_brokers) in [(at[0], false), (at[1], true)] {
+    for listener in [at[0], at[1]] {
         let mut client = Client::connect(listener).await;
         let described = ask!(client, DescribeQuorum 2, describe());
         assert_eq!(described.topics[0].partitions[0].leader_id, 1, "tools come here");
@@ -51,7 +51,7 @@ async fn what_only_nodes_ask_is_refused_where_clients_come() {
         assert_eq!((partition.current_leader.leader_id, leader.node_id, leader.port), (1, 1, controller));
         let shutdown = ControlledShutdownRequest { broker_id: 77, broker_epoch: 1 };
         let error = ask!(client, ControlledShutdown 3, shutdown).error_code;
-        assert_eq!(error != REFUSED, takes_of_brokers, "{error}");
+        assert_ne!(error, REFUSED, "any listener may be another broker's inter-broker listener");
     }
     let mut other = Client::connect(at[2]).await;
     assert_eq!(ask!(other, Envelope 0, EnvelopeRequest::default()).error_code, ErrorCode::INVALID_REQUEST);

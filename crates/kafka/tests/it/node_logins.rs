@@ -1,8 +1,9 @@
 //! Nodes that log in at each other, and clients at the same listener who are no nodes.
 use crate::cluster::Cluster;
 use crate::logins::log_in;
+use crate::node::Bound;
 use crate::phases::{describe, quorum_fetch};
-use crate::wire::{ask, batch};
+use crate::wire::{Client, ask, batch};
 use kafka_wire::messages::create_topics::CreatableTopic;
 use kafka_wire::messages::{
     BeginQuorumEpochRequest, ControlledShutdownRequest, CreateTopicsRequest, EnvelopeRequest,
@@ -51,7 +52,8 @@ async fn nodes_log_in_and_nobody_else_is_one() {
     assert_eq!(ask!(ann, BeginQuorumEpoch 1, BeginQuorumEpochRequest::default()).error_code, refused);
     assert_eq!(ask!(ann, FetchSnapshot 1, FetchSnapshotRequest::default()).error_code, refused);
     assert!(ask!(ann, Vote 2, VoteRequest::default()).error_code.is_error());
-    assert_eq!(ask!(ann, ControlledShutdown 3, shutdown()).error_code, refused);
+    // Without an authorizer every principal has ClusterAction, which does not extend to the quorum.
+    assert_ne!(ask!(ann, ControlledShutdown 3, shutdown()).error_code, refused);
     let mut fetch = quorum_fetch(&mut ann, 0).await;
     fetch.topics[0].partitions[0].fetch_offset = 0;
     let Response::Fetch(fetched) = ann.call(18, fetch.into()).await else { panic!("a fetch") };
@@ -67,4 +69,46 @@ async fn nodes_log_in_and_nobody_else_is_one() {
         assert_ne!(ask!(node, ControlledShutdown 3, shutdown()).error_code, refused);
     }
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_controller_listeners_own_users_are_nodes() {
+    let own_entry = (
+        "listener.name.controller.plain.sasl.jaas.config",
+        "org.apache.kafka.common.security.plain.PlainLoginModule required username=voter password=pw user_voter=pw user_ann=ann-pw;",
+    );
+    let listeners = [
+        ("listeners", "CONTROLLER://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
+        ("listener.security.protocol.map", "CONTROLLER:SASL_PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT"),
+        ("controller.listener.names", "CONTROLLER"),
+        ("sasl.mechanism.controller.protocol", "PLAIN"),
+    ];
+    let authorizer = crate::rights::AUTHORIZER[0];
+    for (more, account, is_node) in [
+        (&[][..], ("ann", "ann-pw"), false),
+        (&[own_entry], ("ann", "ann-pw"), true),
+        (&[own_entry, authorizer], ("ann", "ann-pw"), false),
+        (&[own_entry, authorizer], ("voter", "pw"), true),
+    ] {
+        let node = Bound::new(&[LOGINS, &listeners, more].concat()).await.open().await;
+        let mut client = Client::connect(node.address).await;
+        assert_eq!(log_in(&mut client, Mechanism::Plain, account).await.error_code, ErrorCode::NONE);
+        let error = ask!(client, Envelope 0, EnvelopeRequest::default()).error_code;
+        assert_eq!(error != ErrorCode::CLUSTER_AUTHORIZATION_FAILED, is_node, "{account:?} with {more:?}");
+        node.stop().await;
+    }
+}
+
+#[test]
+fn a_missing_node_account_names_the_keys_to_set() {
+    for mechanism in ["GSSAPI", "SCRAM-SHA-256"] {
+        let pairs = LOGINS.iter().copied().chain([("sasl.mechanism.inter.broker.protocol", mechanism)]);
+        let (config, _) = controller::config::BrokerConfig::from_file(pairs).unwrap();
+        let error = kafka::node_login(&config, None, "SASL_PLAINTEXT").unwrap_err().to_string();
+        assert!(
+            error.contains("sasl.mechanism.inter.broker.protocol")
+                && error.contains("listener.name.sasl_plaintext."),
+            "{error}"
+        );
+    }
 }

@@ -137,18 +137,23 @@ const OF_LOGINS: &[ApiKey] = &[
 /// Somebody at the door of a node.
 pub(crate) struct Person {
     way: kafka::InProcessConnection,
+    client_id: &'static str,
 }
 
 impl Person {
     pub(crate) fn new(node: &Node, name: &str) -> Person {
         let way = node.node.kafka().in_process();
-        Person { way: way.connect_as(subject(name), ([127, 0, 0, 1], 7).into(), "PLAINTEXT") }
+        Person {
+            client_id: "test",
+            way: way.connect_as(subject(name), ([127, 0, 0, 1], 7).into(), "PLAINTEXT"),
+        }
     }
 
     /// Sends a request; `None` if the door closes the connection.
     pub(crate) async fn ask(&self, version: i16, request: Request) -> Option<Response> {
         let api = request.api();
-        let header = RequestHeader { api, version, correlation_id: 1, client_id: Some("test".into()) };
+        let header =
+            RequestHeader { api, version, correlation_id: 1, client_id: Some(self.client_id.into()) };
         let frame = request.to_frame(&header).unwrap_or_else(|error| panic!("{api} {version}: {error}"));
         let answer = self.way.call(Bytes::from(frame.concat()).slice(4..)).await?.concat();
         let (_, response) = kafka_wire::decode_response(api, version, Bytes::from(answer).slice(4..))
@@ -458,15 +463,14 @@ async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
     let bob = AclCreation { resource_pattern_type: 4, ..allow("bob", (Write, Topic), "pay") };
     let bad = [
         AclCreation { resource_name: Str::default(), ..ann.clone() },
-        AclCreation { resource_name: "a/b".into(), ..ann.clone() },
         AclCreation { principal: "ann".into(), ..ann.clone() },
         AclCreation { operation: 1, ..ann.clone() },
         AclCreation { resource_type: 4, ..ann.clone() },
     ];
     let creations = bad.into_iter().chain([ann.clone(), bob, ann]).collect();
     let errors = admin.errors(3, CreateAclsRequest { creations }.into()).await;
-    assert_eq!(errors[..5], [ErrorCode::INVALID_REQUEST; 5]);
-    assert_eq!(errors[5..], [ErrorCode::NONE; 3]);
+    assert_eq!(errors[..4], [ErrorCode::INVALID_REQUEST; 4]);
+    assert_eq!(errors[4..], [ErrorCode::NONE; 3]);
     let written = data(path).await;
     let expected = r#"{"acls":[{"principal":"User:ann","permissionType":"Allow","host":"*","operation":"Read"}],"version":1}"#;
     assert_eq!(written.as_deref(), Some(expected));
@@ -582,4 +586,97 @@ async fn a_start_keeps_whom_an_administrator_has_named_in_the_acls_of_kafkas_zno
 fn create_node(path: &str, data: &'static str) -> ensemble::Write {
     let data = Some(Bytes::from_static(data.as_bytes()));
     ensemble::Write::Create { path: path.to_owned(), data, mode: tree::CreateMode::Persistent, acl: None }
+}
+
+#[tokio::test]
+async fn acls_protect_names_that_are_not_valid_znode_names() {
+    let may_describe = async |node: &Node, group: &str| {
+        let request =
+            kafka_wire::messages::DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
+        Person::new(node, "ann").errors(5, request.into()).await != [NO_GROUP]
+    };
+    let mut bound = crate::node::Bound::new(AUTHORIZER).await;
+    bound.settings.supported_level = controller::ClusterLevel::TRANSACTIONS;
+    let node = bound.open().await.serve().await;
+    let names = ["shop/billing", ".", "..", "\u{1f600}", "a\nb", "x%2Fy"];
+    let mut creations = names.map(|name| allow("ann", (Describe, Group), name)).to_vec();
+    let request = CreateAclsRequest { creations: creations[4..].to_vec() };
+    let errors = Person::new(&node, "admin").errors(3, request.into()).await;
+    assert_eq!(
+        errors,
+        [ErrorCode::UNSUPPORTED_VERSION, ErrorCode::NONE],
+        "older nodes would ignore the first"
+    );
+
+    let node = node.restart(AUTHORIZER).await;
+    crate::connections::wait_until(|| {
+        node.broker.applied().borrow().level == controller::ClusterLevel::LATEST
+    })
+    .await;
+    creations.push(AclCreation {
+        resource_pattern_type: PatternType::Prefixed.code(),
+        ..allow("ann", (Describe, Group), "team/")
+    });
+    create(&Person::new(&node, "admin"), creations).await;
+    let node = node.restart(AUTHORIZER).await;
+    for name in names.into_iter().chain(["team/a"]) {
+        assert!(may_describe(&node, name).await, "{name}");
+    }
+    for name in ["shop%2Fbilling", "x/y", "team"] {
+        assert!(!may_describe(&node, name).await, "{name}");
+    }
+    let any = DeleteAclsFilter {
+        resource_type_filter: 1,
+        pattern_type_filter: 1,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    };
+    Person::new(&node, "admin").errors(3, DeleteAclsRequest { filters: vec![any] }.into()).await;
+    assert!(!may_describe(&node, names[0]).await && !may_describe(&node, "team/a").await);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn deleting_a_missing_topic_with_describe_reports_that_it_is_missing() {
+    let (node, admin) = furnished().await;
+    create(&admin, [TOPIC, "missing"].map(|name| allow("ann", (Describe, Topic), name)).to_vec()).await;
+    let topic_names = [TOPIC, "missing", "hidden"].map(Str::from).to_vec();
+    let request = kafka_wire::messages::DeleteTopicsRequest { topic_names, ..Default::default() };
+    let errors = Person::new(&node, "ann").errors(5, request.into()).await;
+    assert_eq!(errors, [NO_TOPIC, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, NO_TOPIC]);
+    drop(admin);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
+    let (node, admin) = furnished().await;
+    create(&admin, vec![allow("node", (ClusterAction, Cluster), CLUSTER_NAME)]).await;
+    let fence = kafka_wire::messages::InitProducerIdRequest {
+        transactional_id: Some(TRANSACTION.into()),
+        ..Default::default()
+    };
+    for (version, request, is_covered) in [
+        (9, requests::about(ApiKey::ListOffsets, TOPIC), true),
+        (0, requests::about(ApiKey::DescribeTransactions, TOPIC), true),
+        (4, fence.into(), true),
+        (11, crate::fetching::fetch("__transaction_state", 0).into(), true),
+        (11, crate::fetching::fetch(TOPIC, 0).into(), false),
+    ] {
+        for (user, client_id, is_allowed) in
+            [("node", "broker-2", is_covered), ("node", "test", false), ("ann", "broker-2", false)]
+        {
+            let errors =
+                Person { client_id, ..Person::new(&node, user) }.errors(version, request.clone()).await;
+            assert_ne!(
+                errors.iter().any(is_refusal),
+                is_allowed,
+                "{} of {user} as {client_id}",
+                request.api()
+            );
+        }
+    }
+    drop(admin);
+    node.stop().await;
 }

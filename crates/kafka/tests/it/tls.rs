@@ -68,7 +68,7 @@ impl Office {
     }
 }
 
-async fn call(
+pub(crate) async fn call(
     client: &Tcp,
     to: SocketAddr,
     version: i16,

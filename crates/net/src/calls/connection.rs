@@ -3,6 +3,7 @@
 //! Invariants: a response belongs to the oldest request without one and carries its correlation id, or the connection is given up; records
 //! are not copied on the way out, and on the way in a response is one piece of memory.
 use super::lane::{Calls, Queued};
+use super::rejection::Rejections;
 use super::tcp::RESPONSE_BYTES_MAX;
 use crate::Stream;
 use bytes::{Buf, Bytes};
@@ -70,16 +71,25 @@ pub(crate) async fn converse(
     calls: &mut Calls,
     queue: &mut mpsc::UnboundedReceiver<Queued>,
     idle_max: Duration,
+    rejections: &mut Rejections,
 ) -> (End, u64) {
     let frames = Frames::new(RESPONSE_BYTES_MAX, UPFRONT_BYTES);
-    let mut connection =
-        Connection { stream, frames, outbox: VecDeque::new(), responses: 0, arrived: 0, late: None };
+    let mut connection = Connection {
+        stream,
+        rejections,
+        frames,
+        outbox: VecDeque::new(),
+        responses: 0,
+        arrived: 0,
+        late: None,
+    };
     let end = connection.run(calls, queue, idle_max).await;
     (end, connection.responses)
 }
 
 struct Connection<'a> {
     stream: &'a Stream,
+    rejections: &'a mut Rejections,
     frames: Frames,
     /// What is to be written.
     outbox: VecDeque<Bytes>,
@@ -236,6 +246,7 @@ impl Connection<'_> {
             }
             if let Some(call) = calls.sent.pop_front() {
                 self.responses += 1;
+                self.rejections.answered(&response);
                 // Who no longer waits needs no answer.
                 let _unread = call.answer.send(Ok(response));
             }

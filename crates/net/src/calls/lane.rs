@@ -4,6 +4,7 @@
 //! because nobody knows whether it was executed; a refused connection ends every call that waits, at once.
 use super::connection::{self, End};
 use super::login::log_in;
+use super::rejection::Rejections;
 use super::tcp::{BYTES_MAX, CALLS_MAX};
 use super::{CallError, Lane, NodeLogin, dial};
 use crate::{Address, Stream, TlsClient};
@@ -122,8 +123,8 @@ impl Lanes {
     fn open(self: &Arc<Self>, to: Address, lane: Lane) -> Entrance {
         let (sender, queue) = mpsc::unbounded_channel();
         let (lanes, tls, login) = (Arc::downgrade(self), self.tls.clone(), self.login.clone());
-        let calls = Calls::default();
-        let task = LaneTask { to, lane, lanes, tls, login, is_refused: false, calls, queue };
+        let (calls, rejections) = (Calls::default(), Rejections::new(to.clone()));
+        let task = LaneTask { to, lane, lanes, tls, login, rejections, calls, queue };
         self.runtime.spawn(task.run(self.idle_max));
         Entrance { queue: sender, load: Arc::default() }
     }
@@ -181,8 +182,7 @@ struct LaneTask {
     lanes: Weak<Lanes>,
     tls: Option<Arc<TlsClient>>,
     login: Option<NodeLogin>,
-    /// Whether the other side has refused the login, and this node has said so.
-    is_refused: bool,
+    rejections: Rejections,
     calls: Calls,
     queue: mpsc::UnboundedReceiver<Queued>,
 }
@@ -224,9 +224,19 @@ impl LaneTask {
                 }
                 Err(Interrupted::Dropped) => return,
             };
-            self.is_refused = false;
-            let (end, responses) =
-                connection::converse(&stream, &mut self.calls, &mut self.queue, idle_max).await;
+            let (end, responses) = connection::converse(
+                &stream,
+                &mut self.calls,
+                &mut self.queue,
+                idle_max,
+                &mut self.rejections,
+            )
+            .await;
+            match &end {
+                End::Closed if responses == 0 => self.rejections.unanswered(&"it closes every connection"),
+                End::Broken(reason) if responses == 0 => self.rejections.unanswered(reason),
+                _ => {}
+            }
             pause = if responses > 0 { Duration::ZERO } else { longer(pause) };
             match end {
                 End::Idle if self.retire() => return,
@@ -266,8 +276,14 @@ impl LaneTask {
     }
 
     fn not_connected(&mut self, error: &io::Error) {
-        if error.kind() == io::ErrorKind::PermissionDenied && !std::mem::replace(&mut self.is_refused, true) {
-            tracing::warn!(to = %self.to, %error, "cannot communicate with a peer");
+        match error.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData => {
+                self.rejections.handshake_failed(error)
+            }
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::Other => {
+                self.rejections.unanswered(error)
+            }
+            _ => self.rejections.unreachable(),
         }
         if error.kind() != io::ErrorKind::ConnectionRefused {
             return self.lost(&format!("no connection: {error}"));

@@ -1,7 +1,8 @@
-//! The login at another node, before any call: by SASL PLAIN, because nodes call each other before there is a tree with credentials.
+//! SASL authentication at another node, before any request: PLAIN or SCRAM.
 //!
-//! A listener where nobody logs in says so and is called without; what a node may ask there is the other side's to judge.
+//! With PLAIN, a listener without SASL is used without authentication. With SCRAM the other node must prove that it knows the password.
 use crate::Stream;
+use base::{Random, SystemRandom};
 use kafka_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_wire::{Bytes, ErrorCode, Frames, Request, RequestHeader, Response, Str};
 use security::Secret;
@@ -15,8 +16,10 @@ const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 2;
 
 /// Who a node says that it is to others.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct NodeLogin {
+    /// The SASL mechanism.
+    pub mechanism: Mechanism,
     /// The name.
     pub name: String,
     /// Its password.
@@ -29,31 +32,46 @@ pub struct NodeLogin {
 /// The other side refuses, says what makes no sense, or has gone.
 pub(crate) async fn log_in(stream: &Stream, login: &NodeLogin) -> io::Result<()> {
     let mut talk = Talk { stream, frames: Frames::new(ANSWER_BYTES_MAX, 0), last_id: 0 };
-    let handshake = SaslHandshakeRequest { mechanism: Str::from_static(Mechanism::Plain.name()) };
+    let handshake = SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism.name()) };
     let Response::SaslHandshake(answer) = talk.ask(HANDSHAKE_VERSION, handshake.into()).await? else {
         return Err(strange());
     };
     match answer.error_code {
         ErrorCode::NONE => {}
-        ErrorCode::ILLEGAL_SASL_STATE => return Ok(()),
+        ErrorCode::ILLEGAL_SASL_STATE if login.mechanism == Mechanism::Plain => return Ok(()),
+        ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("its listener has no SASL".to_owned())),
         error => {
             let offered: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
             let offered = offered.join(", ");
             return Err(refused(format!(
-                "{error}; the peer offers {offered}, but nodes authenticate with PLAIN"
+                "{error}; it offers {offered}, and this node uses {}",
+                login.mechanism
             )));
         }
     }
-    // PLAIN needs no random bytes.
-    let (_, token) = SaslClient::new(Mechanism::Plain, &login.name, &login.password, &[0; RANDOM_BYTES]);
-    let request = SaslAuthenticateRequest { auth_bytes: Bytes::from(token) };
-    match talk.ask(AUTHENTICATE_VERSION, request.into()).await? {
-        Response::SaslAuthenticate(answer) if answer.error_code == ErrorCode::NONE => Ok(()),
-        Response::SaslAuthenticate(answer) => Err(refused(
-            answer.error_message.map_or_else(|| answer.error_code.to_string(), |it| it.to_string()),
-        )),
-        _ => Err(strange()),
+    let mut random = [0; RANDOM_BYTES];
+    SystemRandom.fill(&mut random);
+    let (mut client, first) = SaslClient::new(login.mechanism, &login.name, &login.password, &random);
+    let mut next = Some(first);
+    while let Some(token) = next {
+        let request = SaslAuthenticateRequest { auth_bytes: Bytes::from(token) };
+        let Response::SaslAuthenticate(answer) = talk.ask(AUTHENTICATE_VERSION, request.into()).await? else {
+            return Err(strange());
+        };
+        if answer.error_code.is_error() {
+            return Err(refused(
+                answer.error_message.map_or_else(|| answer.error_code.to_string(), |it| it.to_string()),
+            ));
+        }
+        if login.mechanism == Mechanism::Plain {
+            break;
+        }
+        // Hashing the password takes milliseconds, which must not delay the quorum.
+        let step =
+            tokio::task::spawn_blocking(move || client.step(&answer.auth_bytes).map(|next| (client, next)));
+        (client, next) = step.await?.map_err(|error| refused(error.to_string()))?;
     }
+    Ok(())
 }
 
 fn refused(reason: String) -> io::Error {

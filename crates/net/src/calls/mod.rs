@@ -7,6 +7,7 @@ mod connection;
 mod dial;
 mod lane;
 mod login;
+mod rejection;
 mod tcp;
 
 use crate::Address;

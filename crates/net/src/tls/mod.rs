@@ -9,11 +9,14 @@ mod renewal;
 mod session;
 mod store;
 mod stream;
+mod trial;
 mod verify;
 
 pub use options::{ClientAuth, Password, Store, StoreSource, TlsError, TlsOptions};
 pub use stream::TlsStream;
+pub use trial::trial_handshake;
 
+use arc_swap::ArcSwap;
 use renewal::Current;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
@@ -28,13 +31,13 @@ const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(10);
 /// What clients are greeted with.
 #[derive(Debug)]
 pub struct TlsServer {
-    current: Arc<Current<ServerConfig>>,
+    current: ArcSwap<Current<ServerConfig>>,
 }
 
 impl TlsServer {
     /// Greets clients as this says.
     pub fn new(config: Arc<ServerConfig>) -> TlsServer {
-        TlsServer { current: Current::fixed(config) }
+        TlsServer { current: Current::fixed(config).into() }
     }
 
     /// Greets clients as the options say. Files that change are read anew.
@@ -42,12 +45,17 @@ impl TlsServer {
     /// # Errors
     /// A store can't be used, or nothing that is allowed is safe.
     pub fn open(options: &TlsOptions) -> Result<TlsServer, TlsError> {
-        Current::open(options, config::server).map(|current| TlsServer { current })
+        Current::open(options, config::server).map(|current| TlsServer { current: current.into() })
+    }
+
+    /// Uses the configuration of `other` for new connections.
+    pub fn replace_with(&self, other: &TlsServer) {
+        self.current.store(other.current.load_full());
     }
 
     /// Looks at the files now, and not within a minute.
     pub async fn look_at_files(&self) {
-        self.current.look().await;
+        self.current.load_full().look().await;
     }
 
     /// Answers the handshake of a client that has connected.
@@ -55,7 +63,7 @@ impl TlsServer {
     /// # Errors
     /// It took too long, or the client doesn't speak TLS, wants what isn't allowed, proves nothing where it has to, or has gone.
     pub async fn accept(&self, socket: TcpStream) -> io::Result<TlsStream> {
-        let config = self.current.get().await;
+        let config = self.current.load_full().get().await;
         tokio::time::timeout(HANDSHAKE_PATIENCE, TlsStream::accept(socket, config)).await?
     }
 }
@@ -63,13 +71,13 @@ impl TlsServer {
 /// What servers are greeted with.
 #[derive(Debug)]
 pub struct TlsClient {
-    current: Arc<Current<ClientConfig>>,
+    current: ArcSwap<Current<ClientConfig>>,
 }
 
 impl TlsClient {
     /// Greets servers as this says.
     pub fn new(config: Arc<ClientConfig>) -> TlsClient {
-        TlsClient { current: Current::fixed(config) }
+        TlsClient { current: Current::fixed(config).into() }
     }
 
     /// Greets servers as the options say. Files that change are read anew.
@@ -77,12 +85,17 @@ impl TlsClient {
     /// # Errors
     /// A store can't be used, or nothing that is allowed is safe.
     pub fn open(options: &TlsOptions) -> Result<TlsClient, TlsError> {
-        Current::open(options, config::client).map(|current| TlsClient { current })
+        Current::open(options, config::client).map(|current| TlsClient { current: current.into() })
+    }
+
+    /// Uses the configuration of `other` for new connections.
+    pub fn replace_with(&self, other: &TlsClient) {
+        self.current.store(other.current.load_full());
     }
 
     /// Looks at the files now, and not within a minute.
     pub async fn look_at_files(&self) {
-        self.current.look().await;
+        self.current.load_full().look().await;
     }
 
     /// Begins the handshake with a host that it has connected to.
@@ -93,7 +106,7 @@ impl TlsClient {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             io::Error::new(io::ErrorKind::InvalidInput, format!("invalid server name {host}"))
         })?;
-        let config = self.current.get().await;
+        let config = self.current.load_full().get().await;
         tokio::time::timeout(HANDSHAKE_PATIENCE, TlsStream::connect(socket, config, name)).await?
     }
 }

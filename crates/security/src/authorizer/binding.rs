@@ -207,9 +207,6 @@ pub enum BadPattern {
     /// It has no name.
     #[error("the resource name is empty")]
     Empty,
-    /// The name can't be that of a znode.
-    #[error("the resource name {0:?} must not contain /")]
-    Slash(String),
     /// A cluster with another name.
     #[error("the cluster resource must be named kafka-cluster, not {0:?}")]
     Cluster(String),
@@ -223,8 +220,6 @@ impl ResourcePattern {
     pub fn check(&self) -> Result<(), BadPattern> {
         if self.name.is_empty() {
             Err(BadPattern::Empty)
-        } else if self.name.contains('/') {
-            Err(BadPattern::Slash(self.name.clone()))
         } else if self.resource_type == ResourceType::Cluster && self.name != CLUSTER_NAME {
             Err(BadPattern::Cluster(self.name.clone()))
         } else {

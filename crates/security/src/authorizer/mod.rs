@@ -111,13 +111,14 @@ impl Authorizer {
         resource_type: ResourceType,
     ) -> bool {
         let is_allowed = |name: &str| self.is_allowed(subject, host, operation, resource_type, name);
-        // No pattern has a slash in it. So this is a name that only `*` covers, and behind a prefix one that nothing longer covers.
-        if is_allowed("/") {
+        // A noncharacter stands for a name that only `*` covers, and behind a prefix for one that nothing longer covers.
+        const UNUSED: &str = "\u{10ffff}";
+        if is_allowed(UNUSED) {
             return true;
         }
         let Some(patterns) = self.types.get(&resource_type) else { return false };
         patterns.literal.keys().any(|name| &**name != WILDCARD && is_allowed(name))
-            || patterns.prefixed.keys().any(|prefix| is_allowed(&format!("{prefix}/")))
+            || patterns.prefixed.keys().any(|prefix| is_allowed(&format!("{prefix}{UNUSED}")))
     }
 
     /// The operations that somebody may do with a resource, as the bits that Metadata and the Describe requests show.

@@ -212,8 +212,8 @@ fn names_and_numbers_are_kafkas() {
 #[test]
 fn patterns_that_no_znode_can_hold_are_refused() {
     assert_eq!(pattern(Cluster, Literal, "kafka-cluster").check(), Ok(()));
-    assert_eq!(pattern(Group, Prefixed, "ä b").check(), Ok(()));
-    for (resource_type, name) in [(Topic, ""), (Topic, "a/b"), (Cluster, "other")] {
+    assert_eq!(pattern(Group, Prefixed, "ä b/c").check(), Ok(()));
+    for (resource_type, name) in [(Topic, ""), (Cluster, "other")] {
         assert!(pattern(resource_type, Literal, name).check().is_err(), "{name:?}");
     }
 }

@@ -28,7 +28,7 @@ server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
     "principal.builder.class", Class, Some("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"),
         Any, PerBroker,
         "The class that derives a principal from a connection's credentials.",
-        Only(&["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"], NO_JAVA);
+        Differs("Any other class than the default stops the start.");
     "sasl.client.callback.handler.class", Class, None, Any, ReadOnly,
         "The class that supplies credentials when the broker authenticates as a client.";
     "sasl.enabled.mechanisms", List, Some("GSSAPI"), LIST, PerBroker,
@@ -74,10 +74,10 @@ server_rows! { SASL, Kafka, Always, Nothing(OWN_LOGIN);
         "The initial retry backoff for an external identity provider, in milliseconds.";
     "sasl.mechanism.controller.protocol", String, Some("GSSAPI"), Any, ReadOnly,
         "The SASL mechanism between nodes and controllers.",
-        Differs("Nodes authenticate only with PLAIN, because elections run before the credentials in the tree are available.");
+        Differs("It must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.");
     "sasl.mechanism.inter.broker.protocol", String, Some("GSSAPI"), Any, PerBroker,
         "The SASL mechanism between brokers.",
-        Differs("Nodes authenticate only with PLAIN, because elections run before the credentials in the tree are available.");
+        Differs("It must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.");
     "sasl.oauthbearer.assertion.algorithm", String, Some("RS256"),
         OneOfIgnoringCase(&["ES256", "RS256"]), ReadOnly,
         "The algorithm that signs the assertion sent to an OAuth service.";

@@ -22,7 +22,7 @@ server_rows! { SSL, Kafka, Always, Acts;
         "How a server's certificate is matched to its host name; empty turns the check off.";
     "ssl.engine.factory.class", Class, None, Any, PerBroker,
         "The TLS engine factory class.",
-        Nothing(NO_JAVA);
+        Differs("Any other class than Kafka's default stops the start.");
     "ssl.key.password", Password, None, Any, PerBroker,
         "The password of the private key.";
     "ssl.keymanager.algorithm", String, Some("SunX509"), Any, PerBroker,
@@ -52,7 +52,7 @@ server_rows! { SSL, Kafka, Always, Acts;
         Nothing(TLS_INSIDE);
     "ssl.trustmanager.algorithm", String, Some("PKIX"), Any, PerBroker,
         "The algorithm of the trust manager.",
-        Only(&["PKIX", "SunX509"], TLS_INSIDE);
+        Differs("An algorithm that is not part of the JDK stops the start.");
     "ssl.truststore.certificates", Password, None, Any, PerBroker,
         "The trusted certificates, as PEM text.";
     "ssl.truststore.location", String, None, Any, PerBroker,

@@ -141,14 +141,6 @@ fn broker_listeners_that_are_refused() {
         ],
         "share a port",
     );
-    refused(
-        &[
-            ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093,OTHER://:9094"),
-            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL,OTHER:PLAINTEXT"),
-            ("controller.listener.names", "CONTROLLER,OTHER"),
-        ],
-        "must all have TLS, or none of them",
-    );
     refused(&[("listener.security.protocol.map", "PLAINTEXT:WHAT")], "Invalid security protocol `WHAT`");
     refused(&[("listener.security.protocol.map", "PLAINTEXT")], "name:protocol");
     refused(

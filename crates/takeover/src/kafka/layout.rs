@@ -8,7 +8,7 @@ use controller::tokens::DelegationToken;
 use ensemble::{Chroot, ZNODES_TOPIC};
 use history::znodes::{Znode, Znodes, parent_of};
 use log::id::format_id;
-use security::authorizer::{AccessControlEntry, AclBinding, PatternType, ResourcePattern, payload};
+use security::authorizer::{AccessControlEntry, AclBinding, ResourcePattern, payload};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -102,12 +102,6 @@ impl Growing {
             by_pattern.entry(pattern).or_default().push(entry.clone());
         }
         for (pattern, entries) in by_pattern {
-            if pattern.name.contains('/') {
-                return Err(format!(
-                    "the ACL resource name {:?} contains /, which is not allowed in a znode name",
-                    pattern.name
-                ));
-            }
             self.put(&layout::acl_path(pattern), Some(&payload::encode(&entries)), 0)?;
         }
         Ok(())
@@ -252,7 +246,7 @@ impl<'a> Metadata<'a> {
 
     fn acls(&self) -> Decoded<Vec<AclBinding>> {
         let mut bindings = Vec::new();
-        for root in PatternType::VALUES.iter().map(|pattern_type| layout::acl_root(*pattern_type)) {
+        for root in layout::acl_roots() {
             for (rest, node) in self.below(root) {
                 let path = format!("{root}/{rest}");
                 let entries = payload::decode(node.data.as_deref().unwrap_or_default());

@@ -55,7 +55,7 @@ fn cluster() -> Cluster {
     ] {
         cluster.set(entity.to_owned(), key.to_owned(), Some(value.to_owned()));
     }
-    cluster.acls = vec![deny("g")];
+    cluster.acls = vec![deny("g"), deny("shop/billing")];
     let principals = [Principal::user("ann"), Principal::user("bob")];
     cluster.tokens.insert(
         "id".to_owned(),
@@ -280,8 +280,6 @@ fn what_a_node_would_lose_or_serve_wrongly_is_refused() {
     with(Writer::new(21).byte(1).finish()).assert_refused("migrating from ZooKeeper to KRaft");
     let tiered = Writer::new(4).byte(2).bytes("orders").bytes("remote.storage.enable").bytes("true");
     with(tiered.finish()).assert_refused("older records of orders are in remote storage");
-    Broker::with(&encode(&Cluster { acls: vec![deny("a/b")], ..cluster() }).expect("records"))
-        .assert_refused("\"a/b\"");
     let changed = |name: &str, content: &[u8]| {
         let broker = Broker::with(&records());
         broker.write(name, content);

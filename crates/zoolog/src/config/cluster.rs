@@ -332,6 +332,9 @@ impl Said<'_> {
         let Some(own) = resolved.cluster.own.clone() else {
             match (self.secured, resolved.cluster.is_alone) {
                 (None, _) => {}
+                (Some(secured), true) if secured.protocol == SecurityProtocol::SaslPlaintext => resolved
+                    .warnings
+                    .push("quorum.auth.enableSasl has no effect on a standalone server".to_owned()),
                 (Some(_), true) => {
                     resolved.warnings.push("sslQuorum has no effect on a standalone server".to_owned())
                 }
@@ -350,9 +353,9 @@ impl Said<'_> {
         // The port of a server.N is ZooKeeper's, and Kafka's listener for controllers doesn't stand for it.
         let forwarded = broker.listeners.iter().find(for_peers).filter(|_| self.zoo.members.is_empty());
         match at_line.or(forwarded) {
-            Some(listener) if self.secured.is_some() => {
+            Some(listener) if self.secured.is_some_and(|secured| !secured.is_optional) => {
                 return Err(format!(
-                    "sslQuorum and portUnification apply only to a dedicated quorum port, but peers \
+                    "sslQuorum, quorum.auth.* and portUnification apply only to a dedicated quorum port, but peers \
                      connect to the listener {listener}; use another port in server.N, or remove these \
                      keys and secure the listener with Kafka's settings"
                 ));
@@ -375,12 +378,21 @@ impl Said<'_> {
         let Some(name) = given.into_iter().chain(PEER_LISTENERS).find(is_free) else { return Vec::new() };
         // Unless zoo.cfg says more, it is encrypted if that of brokers is.
         let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
-        let protocol = match self.secured.filter(|secured| secured.protocol.is_encrypted()) {
-            Some(secured) => secured.protocol,
-            None if of_brokers.is_some_and(SecurityProtocol::is_encrypted) => SecurityProtocol::Ssl,
-            None => SecurityProtocol::Plaintext,
+        let asked = self.secured.map_or(SecurityProtocol::Plaintext, |secured| secured.protocol);
+        let mut settings = Vec::new();
+        let protocol = match (asked, of_brokers.is_some_and(SecurityProtocol::is_encrypted)) {
+            (SecurityProtocol::Plaintext, true) => SecurityProtocol::Ssl,
+            (SecurityProtocol::SaslPlaintext, true) => {
+                // A SASL_SSL listener ignores the key without its prefix.
+                let key = format!("listener.name.{}.ssl.client.auth", name.to_lowercase());
+                settings.extend(
+                    broker.of_listener(name, "ssl.client.auth").map(|value| (key, value.to_string())),
+                );
+                SecurityProtocol::SaslSsl
+            }
+            _ => asked,
         };
-        let mut settings: Vec<_> = self.secured.iter().flat_map(|secured| secured.settings(name)).collect();
+        settings.extend(self.secured.iter().flat_map(|secured| secured.settings(name)));
         let mut set = |key: &str, value: String| settings.push((key.to_owned(), value));
         if let Some(own) = own {
             // As ZooKeeper does it, only the named address is listened on (quorumListenOnAllIPs).

@@ -1,7 +1,8 @@
 //! TLS and logins between nodes in ZooKeeper's words (`sslQuorum`, `ssl.quorum.*`, `quorum.auth.*`), as the settings of the listener at which the
 //! lines `server.N` meet.
 //!
-//! Invariants: what is asked for holds, or the node doesn't start; a password that ZooKeeper would never send goes over TLS alone.
+//! Invariants: what is asked for holds, or the node doesn't start; without TLS, nodes authenticate with SCRAM, which sends no password.
+//! With TLS they use PLAIN, which older nodes understand.
 use super::logins::jaas_file;
 use super::tls::store;
 use base::Disk;
@@ -26,6 +27,8 @@ pub(crate) struct QuorumSecurity {
     cipher_suites: Option<Vec<String>>,
     has_logins: bool,
     requires_login: bool,
+    /// `quorum.auth.learnerRequireSasl`, which `serverRequireSasl` implies.
+    sends_login: bool,
     /// The sections of the JAAS file for those who are called and for those who call.
     sections: [String; 2],
 }
@@ -35,6 +38,8 @@ pub(crate) struct QuorumSecurity {
 pub(super) struct Secured {
     /// How the others are called. Without TLS the keys are there for those who call with it.
     pub(super) protocol: SecurityProtocol,
+    /// Whether it only prepares for SASL and demands nothing of the others.
+    pub(super) is_optional: bool,
     /// Kafka's keys without the listener's prefix.
     keys: Vec<(String, Secret)>,
 }
@@ -45,7 +50,8 @@ impl Secured {
         let prefix = format!("listener.name.{}.", listener.to_lowercase());
         let own =
             self.keys.iter().map(move |(key, value)| (format!("{prefix}{key}"), value.expose().to_owned()));
-        let mechanism = ("sasl.mechanism.controller.protocol".to_owned(), "PLAIN".to_owned());
+        let mechanism = if self.protocol.is_encrypted() { "PLAIN" } else { "SCRAM-SHA-256" };
+        let mechanism = ("sasl.mechanism.controller.protocol".to_owned(), mechanism.to_owned());
         own.chain(self.protocol.has_logins().then_some(mechanism))
     }
 }
@@ -74,6 +80,7 @@ impl QuorumSecurity {
             cipher_suites: said.quorum_cipher_suites.clone(),
             has_logins: said.quorum_logins,
             requires_login: said.quorum_requires_login,
+            sends_login: said.quorum_requires_login || said.quorum_learner_requires_login,
             sections: [said.quorum_server_section.clone(), said.quorum_learner_section.clone()],
         }
     }
@@ -85,7 +92,8 @@ impl QuorumSecurity {
 
     /// What the user should know.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let idle_logins = "quorum.auth.enableSasl has no effect without quorum.auth.serverRequireSasl=true: servers do not authenticate";
+        let idle_logins =
+            "the quorum port accepts unauthenticated servers until quorum.auth.serverRequireSasl=true is set";
         let keyless = "portUnification has no effect without ssl.quorum.keyStore.location and ssl.quorum.trustStore.location";
         let open = "portUnification allows plaintext connections to the quorum port; remove it once all servers have sslQuorum=true";
         let all = [
@@ -98,29 +106,48 @@ impl QuorumSecurity {
 
     /// The listener that is asked for, if any is. `jaas` is the JAAS file.
     pub(super) fn resolve(&self, disk: &dyn Disk, jaas: Option<&Path>) -> Result<Option<Secured>, String> {
-        if self.requires_login && !self.has_logins {
-            return Err("quorum.auth.serverRequireSasl needs quorum.auth.enableSasl=true".to_owned());
+        if self.sends_login && !self.has_logins {
+            return Err(
+                "quorum.auth.serverRequireSasl and learnerRequireSasl require quorum.auth.enableSasl=true"
+                    .to_owned(),
+            );
         }
-        if self.requires_login && !self.has_tls {
-            return Err("quorum.auth.serverRequireSasl sends the password in plaintext; set \
-                        sslQuorum=true to encrypt it"
-                .to_owned());
-        }
-        if !self.has_tls && !self.unifies_port() {
-            return Ok(None);
-        }
-        let protocol = if self.has_tls { SecurityProtocol::Ssl } else { SecurityProtocol::Plaintext };
-        let mut secured = Secured { protocol, keys: self.tls_keys(disk)? };
-        if self.requires_login {
-            let path = jaas.ok_or(
-                "quorum.auth.serverRequireSasl needs a JAAS file; set java.security.auth.login.config",
-            )?;
-            let file = jaas_file(disk, path).map_err(|reason| format!("the JAAS file {reason}"))?;
-            secured.protocol = SecurityProtocol::SaslSsl;
-            secured.keys.push(("sasl.enabled.mechanisms".to_owned(), "PLAIN".into()));
-            secured.keys.push(("plain.sasl.jaas.config".to_owned(), self.account(&file)?));
-        }
-        Ok(Some(secured))
+        let has_stores = self.has_tls || self.unifies_port();
+        let mut keys = if has_stores { self.tls_keys(disk)? } else { Vec::new() };
+        let sasl = match self.has_logins.then(|| self.sasl_keys(disk, jaas)).transpose() {
+            // Nothing depends on SASL yet, and a warning says that the port is open.
+            Err(_) if !self.sends_login => None,
+            sasl => sasl?,
+        };
+        let protocol = match (self.has_tls, sasl.is_some()) {
+            (true, true) => SecurityProtocol::SaslSsl,
+            (true, false) => SecurityProtocol::Ssl,
+            (false, true) => SecurityProtocol::SaslPlaintext,
+            (false, false) if has_stores => SecurityProtocol::Plaintext,
+            (false, false) => return Ok(None),
+        };
+        keys.extend(sasl.into_iter().flatten());
+        Ok(Some(Secured { protocol, is_optional: !has_stores && !self.sends_login, keys }))
+    }
+
+    /// While an ensemble changes to TLS, its servers use both mechanisms.
+    fn sasl_keys(&self, disk: &dyn Disk, jaas: Option<&Path>) -> Result<Vec<(String, Secret)>, String> {
+        let path =
+            jaas.ok_or("quorum.auth.enableSasl requires a JAAS file; set java.security.auth.login.config")?;
+        let file = jaas_file(disk, path).map_err(|reason| format!("the JAAS file {reason}"))?;
+        let options = self.jaas_options(&file)?;
+        let entry = |class: &str| {
+            Secret::from(
+                format!("org.apache.kafka.common.security.{class} required {};", options.expose()).as_str(),
+            )
+        };
+        let mechanisms =
+            if self.has_tls || self.unifies_port() { "SCRAM-SHA-256,PLAIN" } else { "SCRAM-SHA-256" };
+        Ok(vec![
+            ("sasl.enabled.mechanisms".to_owned(), mechanisms.into()),
+            ("plain.sasl.jaas.config".to_owned(), entry("plain.PlainLoginModule")),
+            ("scram-sha-256.sasl.jaas.config".to_owned(), entry("scram.ScramLoginModule")),
+        ])
     }
 
     /// What isn't said is set to nothing, so that no key or password of Kafka's listeners counts here.
@@ -159,8 +186,8 @@ impl QuorumSecurity {
         Ok(keys)
     }
 
-    /// The one account of all servers, as Kafka's login module has it.
-    fn account(&self, file: &JaasFile) -> Result<Secret, String> {
+    /// The accounts of the servers, as options of a Kafka login module.
+    fn jaas_options(&self, file: &JaasFile) -> Result<Secret, String> {
         let module = |section: &String| {
             let is_digest = |module: &&LoginModule| module.kind() == LoginModuleKind::Digest;
             file.section(section).unwrap_or_default().iter().find(is_digest).ok_or_else(|| {
@@ -173,19 +200,16 @@ impl QuorumSecurity {
         let (name, password) = known.ok_or_else(|| {
             format!("the JAAS file's section {learner} needs the username and password of a user of its section {server}")
         })?;
-        if let Some(other) = users.users().find(|user| *user != name) {
-            return Err(format!(
-                "all servers must authenticate as the same user, {name}; remove {other} from the JAAS section {server}"
-            ));
-        }
         let quoted = |text: &str| {
             text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n").replace('\r', r"\r")
         };
-        let (name, password) = (quoted(name), quoted(password.expose()));
-        let class = "org.apache.kafka.common.security.plain.PlainLoginModule";
-        Ok(format!(r#"{class} required username="{name}" password="{password}" user_{name}="{password}";"#)
-            .as_str()
-            .into())
+        let mut options = vec![
+            format!(r#"username="{}" password="{}""#, quoted(name), quoted(password.expose())),
+            format!("serverRequireSasl={} learnerRequireSasl={}", self.requires_login, self.sends_login),
+        ];
+        let user = |name| Some(format!(r#""user_{}"="{}""#, quoted(name), quoted(users.get(name)?.expose())));
+        options.extend(users.users().filter_map(user));
+        Ok(options.join(" ").as_str().into())
     }
 }
 
@@ -270,7 +294,7 @@ mod tests {
         assert!(
             refusal(&[&LINES, &TLS, &[("listeners", "PLAINTEXT://:2888")]]).contains("PLAINTEXT://:2888")
         );
-        assert!(refusal(&[&LINES, &LOGINS]).contains("sslQuorum=true"));
+        assert!(refusal(&[&LINES, &LOGINS]).contains("JAAS file"));
         assert!(refusal(&[&LINES, &TLS, &LOGINS[1..]]).contains("enableSasl=true"));
         assert!(refusal(&[&LINES, &TLS, &LOGINS]).contains("JAAS file"));
         let both = [("portUnification", "true")];
@@ -283,13 +307,12 @@ mod tests {
         );
         assert!(warnings(&configured(&[&TLS]).expect("it is alone")).contains("sslQuorum has no effect"));
         assert!(
-            warnings(&configured(&[&LINES, &LOGINS[..1]]).expect("good"))
-                .contains("servers do not authenticate")
+            warnings(&configured(&[&LINES, &LOGINS[..1]]).expect("good")).contains("unauthenticated servers")
         );
     }
 
     #[test]
-    fn servers_log_in_by_the_one_account_of_the_jaas_file() {
+    fn servers_authenticate_with_the_accounts_of_the_jaas_file() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("jaas.conf").display().to_string();
         let with = |users: &str| {
@@ -302,9 +325,10 @@ mod tests {
         };
         let config = with(r#"user_zk="a\"\\b""#).expect("good");
         assert_eq!(config.broker.listeners[1].protocol, SecurityProtocol::SaslSsl);
-        let login = kafka::node_login(&config.broker, None).expect("good").expect("they log in");
+        let login =
+            kafka::node_login(&config.broker, None, "CONTROLLER").expect("good").expect("they log in");
         assert_eq!((login.name.as_str(), login.password.expose()), ("zk", r#"a"\b"#));
         assert!(with("user_zk=other").expect_err("it is refused").contains("section QuorumLearner needs"));
-        assert!(with(r#"user_zk="a\"\\b" user_two=x"#).expect_err("it is refused").contains("remove two"));
+        with(r#"user_zk="a\"\\b" user_two=x"#).expect("a second account, for a change of the account");
     }
 }

@@ -187,7 +187,7 @@ impl Transactions {
             memory.warned_ms = Some(now_ms);
             tracing::warn!(
                 partition = %example.partition, producer_id = example.open.producer.id, first_offset = example.open.first_offset, %error,
-                "cannot check whether an open transaction hangs, so it stays open; the partitions of __transaction_state need leaders, and brokers must be super users"
+                "cannot check whether an open transaction hangs, so it stays open; the partitions of __transaction_state need leaders, and brokers need ClusterAction"
             );
         }
     }

@@ -71,7 +71,7 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         Nothing("use world:anyone in an ACL to match all clients");
     "quorum.auth.enableSasl", ZooCfg, Boolean, Some("false"), Any,
         "Whether servers authenticate to each other with SASL.",
-        Differs("It requires quorum.auth.serverRequireSasl=true and sslQuorum=true. All servers use the same username.");
+        Differs("They use the passwords of a DigestLoginModule; Kerberos is not supported.");
     "quorum.auth.kerberos.servicePrincipal", ZooCfg, String, Some("zkquorum/localhost"), Any,
         "The Kerberos principal of the servers.";
     "quorum.auth.learner.saslLoginContext", ZooCfg, String, Some("QuorumLearner"), Any,
@@ -79,7 +79,7 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         Acts;
     "quorum.auth.learnerRequireSasl", ZooCfg, Boolean, Some("false"), Any,
         "Whether outgoing quorum connections require SASL.",
-        Only(&["true"], "a server verifies its peer by the TLS certificate");
+        Acts;
     "quorum.auth.server.saslLoginContext", ZooCfg, String, Some("QuorumServer"), Any,
         "The JAAS section for incoming quorum connections.",
         Acts;
