@@ -10,16 +10,16 @@ from scale import groups, partitions, sessions, znodes
 from scale.step import OPEN_FILES, Step
 
 RESULTS = ROOT / "bench" / "results" / "scale.md"
-METHOD = """# How costs grow
+METHOD = """# Scalability benchmarks
 
 Written by `cargo xtask scale`. Each case runs on new nodes at a tenth of its size, and then at its full size. A cell has
-both figures. Processor time and memory are those of all nodes together; memory is what they hold after the step, less what
-they held when they were empty. `times` divides the full figure by the tenth: 10 is a straight line. Clients are Python
-programs on the same machine, so they often decide the seconds on the clock.
+both figures. CPU time and memory are summed over all nodes; memory is the increase over
+empty nodes. `ratio` divides the second figure by the first: 10 means linear growth. Clients are Python
+programs on the same machine, so they often dominate the elapsed time.
 
-A session takes an open file. Where a process may have too few, sessions are spread over more nodes.
+Each session uses a file descriptor. If the open file limit is too low, sessions are spread over more nodes.
 """
-COLUMNS = ["| step | seconds | processor seconds | times | MiB | times |", "|---|---|---|---|---|---|"]
+COLUMNS = ["| step | seconds | CPU-seconds | ratio | MiB | ratio |", "|---|---|---|---|---|---|"]
 
 CASES: dict[str, tuple[str, int, Callable[[int], Iterator[Step]]]] = {
     "sessions": ("sessions", sessions.FULL, sessions.crowd),
@@ -27,7 +27,7 @@ CASES: dict[str, tuple[str, int, Callable[[int], Iterator[Step]]]] = {
     "children": ("children of one znode", 1_000_000, znodes.children),
     "znodes": ("znodes of 20 bytes", 10_000_000, znodes.tree),
     "groups": ("groups with a member and an offset", 10_000, groups.run),
-    "partitions": ("partitions with three copies on three nodes", 100_000, partitions.run),
+    "partitions": ("partitions with three replicas on three nodes", 100_000, partitions.run),
 }
 
 
@@ -74,7 +74,7 @@ def main() -> None:
         rows = map(row, measure(case, size // 10), measure(case, size))
         tables[f"{size:,} {what}"] = "\n".join([f"{size:,} {what}", "", *COLUMNS, *rows, ""])
         if options.part == 1:
-            machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {OPEN_FILES:,} open files a process.\n"
+            machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {OPEN_FILES:,} open files per process.\n"
             RESULTS.write_text("\n## ".join([f"{METHOD}\n{machine}", *tables.values()]))
 
 

@@ -1,4 +1,4 @@
-"""Many topics of ten partitions with three copies, on three nodes."""
+"""Many topics of ten partitions with three replicas, on three nodes."""
 
 from collections.abc import Callable, Iterator
 

@@ -23,14 +23,14 @@ PARTITIONS = 4
 BEGIN = 1_700_000_000_000
 RUNS = 3
 RESULTS = ROOT / "bench" / "results" / "sql.md"
-METHOD = f"""# What SQL costs
+METHOD = f"""# SQL benchmarks
 
 Written by `cargo xtask sql --measure`: release builds of one node and of `zoolog-sql`, on one machine with their clients.
 
 The topic has {BIDS:,} JSON bids of about 230 bytes in {PARTITIONS} partitions. They have the shape of Nexmark's, and don't come
-from its generator. A rate is records for each second of processor time of the whole `zoolog-sql` process. The aim for jobs
-is twice what Flink publishes for q0. Latencies are those of one request at a time, in turns with a scan that is stopped and
-one that runs.
+from its generator. A rate is records per CPU-second of the whole `zoolog-sql` process. The goal for jobs
+is twice what Flink publishes for q0. Latencies are measured one request at a time, alternating between a paused scan and
+a running one.
 """
 
 # What was measured, how much, and the aim.
@@ -124,7 +124,7 @@ def nexmark(sql: User, node: Node, topic: str) -> Iterator[Figure]:
         own, of_node = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), node.cpu_seconds() - before
         (written,) = sql(f"SELECT count(*) AS n FROM {name}")
         assert [written] == sql(f"SELECT count(*) AS n FROM ({query.format(topic)})")
-        rates = f"{round(BIDS / own, -4):,.0f}; with the node's time {round(BIDS / (own + of_node), -4):,.0f}"
+        rates = f"{round(BIDS / own, -4):,.0f}; including the node's CPU time {round(BIDS / (own + of_node), -4):,.0f}"
         yield f"job: Nexmark's {name}, {written['n']:,} rows", rates, "310,000"
         sql(f"DROP STREAM {name}")
         sql.admin.delete_topics([name])[name].result(PATIENCE)
@@ -161,7 +161,7 @@ def latencies(sql: User, node: Node, topic: str) -> Iterator[Figure]:
         alone, beside = (statistics.quantiles(took[name, scans], n=100) for scans in (False, True))
         pairs = {at: (1000 * alone[at - 1], 1000 * beside[at - 1]) for at in (50, 99)}
         parts = [f"p{at} {one:.2f} to {other:.2f} ms ({other / one - 1:+.0%})" for at, (one, other) in pairs.items()]
-        yield f"{name} beside a scan", ", ".join(parts), "+10%"
+        yield f"{name} during a scan", ", ".join(parts), "+10%"
 
 
 def figures() -> Iterator[Figure]:
@@ -172,7 +172,7 @@ def figures() -> Iterator[Figure]:
         # Batches as large as those of Java's producer.
         topic = sql.topic(bids(), PARTITIONS, batch_size=16384)
         wait_until(lambda: child(node.process.pid, "--attached"))
-        yield from first_rows(sql, topic, "columns guessed")
+        yield from first_rows(sql, topic, "columns inferred")
         sql(
             f"CREATE STREAM {topic} (auction BIGINT, bidder BIGINT, price BIGINT, channel TEXT, url TEXT, "
             "dateTime TIMESTAMP, extra TEXT)"
@@ -186,7 +186,7 @@ def figures() -> Iterator[Figure]:
 def main() -> None:
     """Prints the rows as they come, and writes the page."""
     machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}.\n"
-    lines = [METHOD, machine, "| what | measured | aim |", "|---|---|---|"]
+    lines = [METHOD, machine, "| Workload | Result | Goal |", "|---|---|---|"]
     for figure in figures():
         lines.append(f"| {' | '.join(figure)} |")
         print(lines[-1], flush=True)
