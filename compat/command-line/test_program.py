@@ -93,7 +93,8 @@ def test_a_cluster_for_trying_out_says_and_writes_what_people_read(tmp_path):
 
 
 @pytest.mark.parametrize(("sent", "said"), [
-    (b"GET / HTTP/1.1\r\n\r\n", "an HTTP request"), (b"\x16\x03\x01\x02\x00", "a TLS handshake"), (b"ruok", "a four-letter command"),
+    (b"GET / HTTP/1.1\r\n\r\n", "an HTTP request"), (b"\x16\x03\x01\x02\x00", "a TLS handshake"),
+    (b"ruok", "a four-letter command"),
 ])
 def test_another_protocol_at_the_kafka_port_is_named(node, sent, said):
     host, port = node.kafka.split(":")

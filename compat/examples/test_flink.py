@@ -67,7 +67,8 @@ class Output:
     def wait_for(self, values: list[str]) -> None:
         """Reads until all of these values have arrived."""
         def arrived() -> bool:
-            self.values += [(record.value() or b"").decode() for record in self.consumer.consume(1000, 0.05) if not record.error()]
+            records = self.consumer.consume(1000, 0.05)
+            self.values += [(record.value() or b"").decode() for record in records if not record.error()]
             return set(values) <= set(self.values)
 
         wait_until(arrived, TIMEOUT, f"the counts up to {values[-1]}")

@@ -141,7 +141,7 @@ def test_a_running_zookeeper_is_followed_until_it_stops(owned, kazoo, tmp_path):
     old = owned(ZooKeeperPlace(first, 1, {1: first + 2}))
     old.configure({"standaloneEnabled": "false"})
     new = owned(ZooKeeperPlace(first + 1))
-    assert "no leader accepted an observer connection" in zoolog("import", new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}").stderr
+    assert "no leader accepted an observer" in zoolog("import", new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}").stderr
     old.start_apache()
     client = kazoo(f"{old.address},{new.address}")
     client.create("/app/alive", b"yes", ephemeral=True, makepath=True)
