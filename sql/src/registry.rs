@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base::properties::Properties;
 use client::Access;
 use log::Batch;
-use net::WebAddress;
+use net::{WebAddress, WebError};
 use rows::{Decoded, Decoder, Halt, Schemas, avro};
 use std::ops::Range;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ impl Registry {
         properties.push("security.protocol", if address.is_encrypted() { "SSL" } else { "PLAINTEXT" });
         let answer = match address.get(Access::for_kafka(&properties)?.tls.as_deref(), ANSWER_BYTES_MAX).await
         {
-            Err(error) if error.to_string().contains("status 404") => {
+            Err(WebError::Status { status: 404, .. }) => {
                 return Ok(Err(format!("the registry has no schema {id}")));
             }
             answer => answer.with_context(|| format!("the schema registry request to {address} failed"))?,

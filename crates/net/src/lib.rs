@@ -25,4 +25,4 @@ pub use tls::{
     ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
     trial_handshake,
 };
-pub use web::WebAddress;
+pub use web::{WebAddress, WebError};

@@ -12,6 +12,24 @@ use std::{fmt, io};
 const PATIENCE: Duration = Duration::from_secs(20);
 /// How many headers an answer may have.
 const HEADERS_MAX: usize = 128;
+/// How many interim (1xx) responses may precede the final one.
+const INTERIM_RESPONSES_MAX: usize = 16;
+
+/// Why a document could not be fetched.
+#[derive(Debug, thiserror::Error)]
+pub enum WebError {
+    /// The final status is not 200.
+    #[error("the server returned status {status}{}", .location.as_ref().map(|to| format!("; to follow the redirect, configure {to:?} as the URL")).unwrap_or_default())]
+    Status {
+        /// The HTTP status code.
+        status: u16,
+        /// The `Location` header.
+        location: Option<String>,
+    },
+    /// The connection failed, or the response is malformed or too large.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
 
 /// An address that begins with `http://` or `https://`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,16 +73,16 @@ impl WebAddress {
     ///
     /// # Errors
     /// The server can't be reached or trusted, takes too long, says anything but 200, or more than `bytes_max` in all.
-    pub async fn get(&self, tls: Option<&TlsClient>, bytes_max: usize) -> io::Result<Vec<u8>> {
-        tokio::time::timeout(PATIENCE, self.ask(tls, bytes_max)).await?
+    pub async fn get(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
+        tokio::time::timeout(PATIENCE, self.ask(tls, bytes_max)).await.map_err(io::Error::from)?
     }
 
-    async fn ask(&self, tls: Option<&TlsClient>, bytes_max: usize) -> io::Result<Vec<u8>> {
+    async fn ask(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
         let socket = connect(&self.server).await?;
         let stream = match (self.is_encrypted, tls) {
             (false, _) => Stream::from(socket),
             (true, Some(tls)) => Stream::from(tls.connect(socket, &self.server.host).await?),
-            (true, None) => return Err(io::Error::other("no CA is trusted")),
+            (true, None) => return Err(io::Error::other("no CA is trusted").into()),
         };
         let WebAddress { target, authority, .. } = self;
         let request = format!(
@@ -95,7 +113,8 @@ impl fmt::Display for WebAddress {
 }
 
 /// The document in an answer; `None` if more has to come.
-fn document(answer: &[u8], has_ended: bool) -> io::Result<Option<Vec<u8>>> {
+fn document(answer: &[u8], has_ended: bool) -> Result<Option<Vec<u8>>, WebError> {
+    let answer = skip_interim_responses(answer);
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
     let mut head = httparse::Response::new(&mut headers);
     let parsed = head.parse(answer).map_err(|error| invalid(format!("invalid HTTP response: {error}")))?;
@@ -105,9 +124,7 @@ fn document(answer: &[u8], has_ended: bool) -> io::Result<Option<Vec<u8>>> {
         Some(String::from_utf8_lossy(found.value).trim().to_owned())
     };
     if let Some(status) = head.code.filter(|status| *status != 200) {
-        let moved =
-            header("location").map(|to| format!("; to follow the redirect, configure {to:?} as the URL"));
-        return Err(invalid(format!("the server returned status {status}{}", moved.unwrap_or_default())));
+        return Err(WebError::Status { status, location: header("location") });
     }
     let body = &answer[head_bytes..];
     if header("transfer-encoding").is_some() {
@@ -122,8 +139,21 @@ fn document(answer: &[u8], has_ended: bool) -> io::Result<Option<Vec<u8>>> {
     .map(<[u8]>::to_vec))
 }
 
+/// Skips complete 1xx responses (RFC 9110, 15.2). After 101 the connection no longer carries HTTP.
+fn skip_interim_responses(mut response: &[u8]) -> &[u8] {
+    for _ in 0..INTERIM_RESPONSES_MAX {
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut head = httparse::Response::new(&mut headers);
+        match (head.parse(response), head.code) {
+            (Ok(Status::Complete(length)), Some(100 | 102..=199)) => response = &response[length..],
+            _ => break,
+        }
+    }
+    response
+}
+
 /// A body that comes in chunks; `None` if more has to come.
-fn chunks(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
+fn chunks(mut body: &[u8]) -> Result<Option<Vec<u8>>, WebError> {
     let mut document = Vec::new();
     loop {
         let size =
@@ -141,8 +171,8 @@ fn chunks(mut body: &[u8]) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-fn invalid(reason: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, reason.into())
+fn invalid(reason: impl Into<String>) -> WebError {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into()).into()
 }
 
 #[cfg(test)]
@@ -193,6 +223,16 @@ mod tests {
         assert!(moved.to_string().contains("302") && moved.to_string().contains("/new"), "{moved}");
         let huge = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\nab";
         assert_eq!(document(huge, false).expect("good so far"), None);
+    }
+
+    #[test]
+    fn interim_responses_are_skipped_and_the_final_status_is_typed() {
+        let hints = "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n";
+        let after = |count, rest: &str| document((hints.repeat(count) + rest).as_bytes(), true);
+        assert_eq!(after(2, "HTTP/1.1 200 OK\r\n\r\nhi").expect("valid"), Some(b"hi".to_vec()));
+        assert_eq!(after(1, "HTTP/1.1 2").expect("incomplete"), None);
+        assert!(matches!(after(1, "HTTP/1.1 404 No\r\n\r\n"), Err(WebError::Status { status: 404, .. })));
+        assert!(after(INTERIM_RESPONSES_MAX + 1, "").is_err());
     }
 
     #[tokio::test]
