@@ -1,7 +1,7 @@
 //! From [`TlsOptions`] to what rustls is told.
 use super::options::{ClientAuth, Store, TlsError, TlsOptions};
 use super::store::Contents;
-use super::verify::{Authorities, Clients, Servers, key_of};
+use super::verify::{Authorities, Clients, Servers, key_of, weak_key};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::CertificateDer;
 use rustls::server::danger::ClientCertVerifier;
@@ -23,9 +23,8 @@ pub(super) fn server(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
     let verifier: Arc<dyn ClientCertVerifier> = match options.client_auth {
         ClientAuth::None => Arc::new(rustls::server::NoClientAuth),
         asked => {
-            let (setting, authorities) = authorities(options, &provider)?;
-            let clients = Clients::new(authorities, provider.clone(), asked == ClientAuth::Required);
-            Arc::new(clients.map_err(|error| TlsError::new(setting, error.to_string()))?)
+            let (_, authorities) = authorities(options, &provider)?;
+            Arc::new(Clients { authorities, is_required: asked == ClientAuth::Required })
         }
     };
     let key = SingleCertAndKey::from(certified_key(store, &provider)?);
@@ -49,7 +48,7 @@ pub(super) fn client(options: &TlsOptions) -> Result<ClientConfig, TlsError> {
     })
 }
 
-fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsError> {
+pub(super) fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = aws_lc_rs::default_provider();
     if !options.cipher_suites.is_empty() {
         // rustls tells those of TLS 1.3 from the others by their names; Java doesn't.
@@ -59,7 +58,10 @@ fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsError> {
         let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
         provider.cipher_suites.retain(|suite| options.cipher_suites.contains(&name(suite)));
         if provider.cipher_suites.is_empty() {
-            let reason = format!("none of these cipher suites is supported; use one of {}", known.join(", "));
+            let reason = format!(
+                "no listed cipher suite is supported, because CBC, DHE and RSA key exchange are not; use one of {}",
+                known.join(", ")
+            );
             return Err(TlsError::new(CIPHER_SUITES, reason));
         }
     }
@@ -82,7 +84,7 @@ fn versions(options: &TlsOptions) -> Result<Vec<&'static SupportedProtocolVersio
 }
 
 /// Those whom the trust store names, and the setting that says where it is.
-fn authorities<'a>(
+pub(super) fn authorities<'a>(
     options: &'a TlsOptions,
     provider: &CryptoProvider,
 ) -> Result<(&'a str, Authorities), TlsError> {
@@ -94,14 +96,14 @@ fn authorities<'a>(
     if trusted.is_empty() {
         return Err(TlsError::new(&store.setting, "the trust store contains no CA certificate; add one"));
     }
-    let authorities = Authorities::new(trusted, provider).map_err(|error| {
+    let authorities = Authorities::new(&store.setting, trusted, provider).map_err(|error| {
         TlsError::new(&store.setting, format!("invalid certificate in the trust store: {error}"))
     })?;
     Ok((&store.setting, authorities))
 }
 
 /// The first key of a store that has a certificate there, with those that vouch for it.
-fn certified_key(store: &Store, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
+pub(super) fn certified_key(store: &Store, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
     let refuse = |reason: &str| TlsError::new(&store.setting, reason);
     let Contents { keys, certificates, locked, .. } = store.open()?;
     if keys.is_empty() {
@@ -112,6 +114,7 @@ fn certified_key(store: &Store, provider: &CryptoProvider) -> Result<CertifiedKe
         let key = provider
             .key_provider
             .load_private_key(key)
+            .map_err(|error| certificates.iter().find_map(weak_key).unwrap_or_else(|| error.to_string()))
             .map_err(|error| refuse(&format!("the private key of the key store can't be used: {error}")))?;
         let public = key.public_key();
         let own = certificates.iter().find(|certificate| {

@@ -2,6 +2,7 @@
 //!
 //! [`TlsServer`] and [`TlsClient`] are what connections are made with, by [`TlsOptions`]: `store` reads keys and certificates, `verify` judges those of
 //! the other side, and `renewal` notices when files have changed.
+mod check;
 mod config;
 mod name;
 mod options;

@@ -24,27 +24,50 @@ pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     Some(written(certificate.subject()))
 }
 
-fn written(name: &X509Name<'_>) -> String {
+pub(super) fn written(name: &X509Name<'_>) -> String {
     let parts: Vec<String> =
         name.iter_rdn().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+")).collect();
     parts.into_iter().rev().collect::<Vec<_>>().join(",")
 }
 
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
-    let number = attribute.attr_type().to_id_string();
-    let value = attribute.attr_value();
-    let is_text = matches!(
-        value.tag(),
+/// A distinguished name for comparison: the sorted OIDs and values of each RDN, starting at the root.
+pub(super) type CanonicalName = Vec<Vec<(Vec<u8>, Vec<u8>)>>;
+
+/// Removes differences in string type, case and spacing (RFC 5280, 7.1).
+pub(super) fn canonical(name: &X509Name<'_>) -> CanonicalName {
+    let pair = |attribute: &AttributeTypeAndValue<'_>| {
+        let value = attribute.attr_value();
+        let value = match std::str::from_utf8(value.as_bytes()) {
+            Ok(text) if is_text(value.tag()) => {
+                text.split_ascii_whitespace().collect::<Vec<_>>().join(" ").to_lowercase().into_bytes()
+            }
+            _ => value.as_bytes().to_vec(),
+        };
+        (attribute.attr_type().as_bytes().to_vec(), value)
+    };
+    let mut parts: CanonicalName = name.iter_rdn().map(|part| part.iter().map(pair).collect()).collect();
+    parts.iter_mut().for_each(|part| part.sort());
+    parts
+}
+
+/// The types that Java writes as text. UniversalString is not among them.
+fn is_text(tag: Tag) -> bool {
+    matches!(
+        tag,
         Tag::PrintableString
             | Tag::Utf8String
             | Tag::TeletexString
             | Tag::Ia5String
             | Tag::GeneralString
             | Tag::BmpString
-            | Tag::UniversalString
-    );
+    )
+}
+
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
+    let number = attribute.attr_type().to_id_string();
+    let value = attribute.attr_value();
     match KEYWORDS.iter().find(|(known, _)| *known == number) {
-        Some((_, keyword)) if is_text => {
+        Some((_, keyword)) if is_text(value.tag()) => {
             format!("{keyword}={}", escaped(&String::from_utf8_lossy(value.as_bytes())))
         }
         keyword => {

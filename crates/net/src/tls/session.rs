@@ -21,7 +21,7 @@ const UNREAD_BYTES_MAX: usize = 160 << 10;
 /// Why a session is over.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SessionError {
-    #[error(transparent)]
+    #[error("{}", super::verify::describe(.0))]
     Tls(#[from] rustls::Error),
     #[error("the handshake has more than {UNREAD_BYTES_MAX} bytes")]
     TooLong,

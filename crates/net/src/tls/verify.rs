@@ -1,82 +1,84 @@
-//! Whether a certificate proves what it says, as Java judges it: webpki does the work, and what it refuses and Java takes is judged here. That
-//! is a certificate that is trusted itself, one of version 1 (`openssl x509 -req` makes those), one that could sign for others (`openssl req -x509`
-//! makes those), and a server's name that only its CN says.
+//! Verifies peer certificates for rustls by RFC 5280, as Java does. webpki implements only the profile of the public web: it rejects
+//! chains that company CAs issue, and lets every trusted certificate sign. It is therefore used only for signatures.
 //!
-//! Invariant: such a certificate is the last of its chain. Only webpki says who may sign for others.
+//! Invariant: every certificate, of a client or of a server, passes the one validation in `path`.
+mod certificate;
+mod name_constraints;
+mod path;
+mod policies;
+mod signature;
+
+use certificate::Certificate;
+use path::{Anchor, Validation};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, RootCertStore,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerMisbehaved, SignatureScheme,
 };
-use std::sync::Arc;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
-use x509_parser::x509::X509Version;
+use x509_parser::extensions::GeneralName;
 
-/// Those whose word counts.
+/// A trust store logs at most one warning about rejected certificates in each interval of this length.
+const WARNING_INTERVAL_S: u64 = 10;
+
+/// The certificates of a trust store.
 #[derive(Debug)]
 pub(super) struct Authorities {
-    roots: Arc<RootCertStore>,
-    certificates: Vec<CertificateDer<'static>>,
+    /// The key that names the store.
+    setting: String,
+    anchors: Vec<Anchor>,
+    subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
+    /// The number of the interval with the last warning.
+    warned: AtomicU64,
 }
 
 impl Authorities {
-    /// The holders of these certificates; how many of them make no sense is told as an error.
+    /// Fails if a certificate cannot be parsed.
     pub(super) fn new(
+        setting: &str,
         certificates: Vec<CertificateDer<'static>>,
         provider: &CryptoProvider,
     ) -> Result<Authorities, Error> {
-        let mut roots = RootCertStore::empty();
-        for certificate in &certificates {
-            roots.add(certificate.clone())?;
+        let (mut anchors, mut subjects) = (Vec::new(), Vec::new());
+        for der in certificates {
+            let Certificate { x509, subject, .. } = Certificate::parse(&der)?;
+            subjects.push(x509.subject().as_raw().to_vec().into());
+            anchors.push(Anchor { der, subject });
         }
         let algorithms = provider.signature_verification_algorithms;
-        Ok(Authorities { roots: Arc::new(roots), certificates, algorithms })
-    }
-
-    /// Whether the certificate is one that webpki doesn't take and an authority itself vouches for; else webpki has to judge it.
-    fn vouch_for(&self, certificate: &CertificateDer<'_>, side: Side, now: UnixTime) -> Result<bool, Error> {
-        let parsed = parse(certificate)?;
-        let is_trusted_itself = self.certificates.contains(certificate);
-        let is_odd = parsed.version() == X509Version::V1 || parsed.is_ca();
-        let is_vouched_for = is_trusted_itself || (is_odd && self.have_signed(&parsed));
-        if !is_vouched_for {
-            return Ok(false);
-        }
-        if !is_for(&parsed, side)? {
-            return Err(CertificateError::InvalidPurpose.into());
-        }
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        if now < parsed.validity().not_before.timestamp() {
-            return Err(CertificateError::NotValidYet.into());
-        }
-        if now > parsed.validity().not_after.timestamp() {
-            return Err(CertificateError::Expired.into());
-        }
-        Ok(true)
-    }
-
-    fn have_signed(&self, certificate: &X509Certificate<'_>) -> bool {
-        let mut signers = self.roots.roots.iter().filter(|root| {
-            // An authority for certain names can't vouch for a certificate whose names nobody has checked.
-            root.name_constraints.is_none()
-                && certificate.issuer().as_raw().ends_with(&root.subject)
-                && certificate.issuer().as_raw().len() - root.subject.len() <= size_of::<u32>()
-        });
-        signers.any(|signer| {
-            let key = webpki::spki_for_anchor(signer);
-            let Ok(key) = RawPublicKeyEntity::try_from(&key) else { return false };
-            let (signed, signature) =
-                (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
-            self.algorithms.all.iter().any(|way| key.verify_signature(*way, signed, signature).is_ok())
+        Ok(Authorities {
+            setting: setting.to_owned(),
+            anchors,
+            subjects,
+            algorithms,
+            warned: AtomicU64::new(0),
         })
+    }
+
+    /// Checks that the certificate is trusted itself, or has a valid path to a trusted CA.
+    pub(super) fn validate(
+        &self,
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        role: Role,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        Validation { anchors: &self.anchors, algorithms: self.algorithms.all, role, now }
+            .run(certificate, others)
+    }
+
+    /// Logs why a peer was rejected, because the peer receives only an alert code.
+    fn warn(&self, error: &Error, now: UnixTime) {
+        let interval = now.as_secs() / WARNING_INTERVAL_S;
+        if self.warned.swap(interval, Relaxed) != interval {
+            tracing::warn!("a TLS peer failed verification against {}: {}", self.setting, describe(error));
+        }
     }
 
     /// Whether whoever holds the certificate's key has signed this, in a handshake of TLS 1.2.
@@ -107,31 +109,37 @@ impl Authorities {
     }
 }
 
-/// Whose certificate it is.
+/// Which end of a connection presents a certificate.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Side {
+pub(super) enum Role {
     Client,
     Server,
 }
 
-/// Whether the certificate is for this side, as far as it says; what it says and nobody understands counts as a no.
-fn is_for(certificate: &X509Certificate<'_>, side: Side) -> Result<bool, Error> {
-    let is_strange = |extension: &X509Extension<'_>| {
-        extension.critical
-            && matches!(
-                extension.parsed_extension(),
-                ParsedExtension::UnsupportedExtension { .. } | ParsedExtension::ParseError { .. }
-            )
-    };
-    let uses = certificate.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
-    let is_allowed = uses.is_none_or(|uses| {
-        uses.value.any
-            || match side {
-                Side::Client => uses.value.client_auth,
-                Side::Server => uses.value.server_auth,
-            }
-    });
-    Ok(is_allowed && !certificate.extensions().iter().any(is_strange))
+/// The text of an error. rustls prints most certificate errors in their debug format.
+pub(super) fn describe(error: &Error) -> String {
+    let Error::InvalidCertificate(error) = error else { return error.to_string() };
+    match error {
+        CertificateError::Other(reason) => reason.to_string(),
+        CertificateError::Expired => "a certificate in the chain has expired".to_owned(),
+        CertificateError::NotValidYet => "a certificate in the chain is not valid yet".to_owned(),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            format!("the certificate is not signed by a trusted CA ({error})")
+        }
+        CertificateError::NotValidForNameContext { .. } => error.to_string(),
+        _ => format!("invalid peer certificate: {error}"),
+    }
+}
+
+/// Why the key of a certificate is insecure, if it is.
+pub(super) fn weak_key(der: &CertificateDer<'_>) -> Option<String> {
+    signature::check_key_size(&Certificate::parse(der).ok()?).err().as_ref().map(describe)
+}
+
+/// Why the signature of a certificate is insecure, if it is. The signature of a root is never used.
+pub(super) fn weak_signature(der: &CertificateDer<'_>) -> Option<String> {
+    let certificate = Certificate::parse(der).ok().filter(|it| !it.is_self_issued())?;
+    signature::check_hash(&certificate).err().as_ref().map(describe)
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
@@ -149,21 +157,8 @@ pub(super) fn key_of(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKe
 /// Judges the certificates of clients.
 #[derive(Debug)]
 pub(super) struct Clients {
-    authorities: Authorities,
-    webpki: Arc<dyn ClientCertVerifier>,
-    is_required: bool,
-}
-
-impl Clients {
-    pub(super) fn new(
-        authorities: Authorities,
-        provider: Arc<CryptoProvider>,
-        is_required: bool,
-    ) -> Result<Clients, VerifierBuilderError> {
-        let webpki =
-            WebPkiClientVerifier::builder_with_provider(authorities.roots.clone(), provider).build()?;
-        Ok(Clients { authorities, webpki, is_required })
-    }
+    pub(super) authorities: Authorities,
+    pub(super) is_required: bool,
 }
 
 impl ClientCertVerifier for Clients {
@@ -172,7 +167,7 @@ impl ClientCertVerifier for Clients {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.webpki.root_hint_subjects()
+        &self.authorities.subjects
     }
 
     fn verify_client_cert(
@@ -181,10 +176,10 @@ impl ClientCertVerifier for Clients {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.authorities.vouch_for(certificate, Side::Client, now)? {
-            true => Ok(ClientCertVerified::assertion()),
-            false => self.webpki.verify_client_cert(certificate, others, now),
-        }
+        self.authorities
+            .validate(certificate, others, Role::Client, now)
+            .inspect_err(|error| self.authorities.warn(error, now))?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -227,14 +222,10 @@ impl ServerCertVerifier for Servers {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !self.authorities.vouch_for(certificate, Side::Server, now)? {
-            let parsed = ParsedCertificate::try_from(certificate)?;
-            let Authorities { roots, algorithms, .. } = &self.authorities;
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, others, now, algorithms.all)?;
-        }
-        if self.checks_names {
-            check_name(certificate, name)?;
-        }
+        self.authorities
+            .validate(certificate, others, Role::Server, now)
+            .and_then(|()| if self.checks_names { check_name(certificate, name) } else { Ok(()) })
+            .inspect_err(|error| self.authorities.warn(error, now))?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -262,21 +253,27 @@ impl ServerCertVerifier for Servers {
 }
 
 /// Whether the certificate is that of this host: by its alternative names, and by its CN if those name no host.
-fn check_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-    let parsed = parse(certificate)?;
-    let alternatives = parsed.subject_alternative_name().map_err(|_| CertificateError::BadEncoding)?;
-    let alternatives = alternatives.map_or(&[][..], |names| &names.value.general_names);
-    let names_hosts = alternatives.iter().any(|name| matches!(name, GeneralName::DNSName(_)));
-    // The last CN is the most particular. It never names an address.
-    let common = parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-    match name {
-        _ if names_hosts => verify_server_name(&ParsedCertificate::try_from(certificate)?, name),
-        ServerName::DnsName(host) if common.is_some_and(|common| fits(common, host.as_ref())) => Ok(()),
-        ServerName::IpAddress(_) if !alternatives.is_empty() => {
-            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
+pub(super) fn check_name(der: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+    let certificate = Certificate::parse(der)?;
+    let (mut hosts, mut addresses) = (Vec::from_iter(certificate.fallback_host_name()), Vec::new());
+    for alternative in certificate.alternative_names() {
+        match *alternative {
+            GeneralName::DNSName(host) => hosts.push(host),
+            GeneralName::IPAddress(bytes) => {
+                addresses.extend(<[u8; 4]>::try_from(bytes).map(IpAddr::from));
+                addresses.extend(<[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            }
+            _ => {}
         }
+    }
+    match name {
+        ServerName::DnsName(host) if hosts.iter().any(|it| fits(it, host.as_ref().trim_end_matches('.'))) => {
+            Ok(())
+        }
+        ServerName::IpAddress(address) if addresses.contains(&IpAddr::from(*address)) => Ok(()),
         _ => {
-            let presented = common.map(|common| format!("CN={common}")).into_iter().collect();
+            let hosts = hosts.iter().map(|host| format!("DNS:{}", host.escape_debug()));
+            let presented = hosts.chain(addresses.iter().map(|address| format!("IP:{address}"))).collect();
             Err(CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }.into())
         }
     }

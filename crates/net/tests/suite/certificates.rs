@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A folder with `ca.pem`, `ca.key`, and what that authority has signed.
-struct Folder {
+pub(crate) struct Folder {
     dir: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
 }
@@ -32,13 +32,13 @@ fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
 }
 
 /// What a server of these names shows.
-fn named(names: &[&str]) -> CertificateParams {
+pub(crate) fn named(names: &[&str]) -> CertificateParams {
     CertificateParams::new(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
         .expect("names of hosts")
 }
 
 impl Folder {
-    fn new() -> Folder {
+    pub(crate) fn new() -> Folder {
         let folder =
             Folder { dir: tempfile::tempdir().expect("a folder"), authority: authority("authority") };
         folder.write("ca.pem", &folder.authority.pem());
@@ -59,14 +59,14 @@ impl Folder {
     }
 
     /// Writes a key and its certificate, signed by this folder's authority, into one PEM file.
-    fn sign(&self, name: &str, params: &CertificateParams) {
+    pub(crate) fn sign(&self, name: &str, params: &CertificateParams) {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.authority).expect("a certificate");
         self.write(name, &(key.serialize_pem() + &certificate.pem()));
     }
 
     /// Runs commands in the folder.
-    fn run(&self, script: &str) {
+    pub(crate) fn run(&self, script: &str) {
         let ran = Command::new("bash").args(["-ec", script]).current_dir(self.path()).output();
         let ran = ran.expect("there is a bash");
         assert!(
@@ -76,7 +76,7 @@ impl Folder {
         );
     }
 
-    fn store(&self, name: &str, password: Option<&str>, key_password: Option<&str>) -> Store {
+    pub(crate) fn store(&self, name: &str, password: Option<&str>, key_password: Option<&str>) -> Store {
         let text = |password: &str| Password::Text(password.into());
         Store {
             setting: "ssl.a.location".to_owned(),
@@ -87,7 +87,7 @@ impl Folder {
     }
 
     /// A server with the key of this file, and a client that trusts the folder's authority.
-    fn ends(&self, key: &str) -> (TlsOptions, TlsOptions) {
+    pub(crate) fn ends(&self, key: &str) -> (TlsOptions, TlsOptions) {
         let trust_store = Some(self.store("ca.pem", None, None));
         let client =
             TlsOptions { trust_store: trust_store.clone(), checks_names: true, ..TlsOptions::default() };
@@ -109,7 +109,10 @@ async fn greet(server: &TlsServer, client: &TlsClient, host: &str) -> io::Result
     Ok((served, asked))
 }
 
-async fn meet((server, client): &(TlsOptions, TlsOptions), host: &str) -> io::Result<(TlsStream, TlsStream)> {
+pub(crate) async fn meet(
+    (server, client): &(TlsOptions, TlsOptions),
+    host: &str,
+) -> io::Result<(TlsStream, TlsStream)> {
     let (server, client) =
         (TlsServer::open(server).expect("a server"), TlsClient::open(client).expect("a client"));
     greet(&server, &client, host).await
@@ -127,7 +130,8 @@ async fn stores_of_every_kind_give_the_same_key() {
         "p='-passout pass:store-1'
          openssl pkcs8 -topk8 -in server.pem -out key.pem -passout pass:key-1
          openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in server.pem -out old.pem -passout pass:key-1
-         openssl x509 -in server.pem | tee -a key.pem >> old.pem
+         openssl pkcs8 -topk8 -v2 des3 -in server.pem -out des3.pem -passout pass:key-1
+         openssl x509 -in server.pem | tee -a key.pem des3.pem >> old.pem
          openssl ec -in server.pem -out sec1.pem
          openssl x509 -in server.pem >> sec1.pem
          openssl pkcs12 -export -in server.pem -certfile ca.pem -out new.p12 $p
@@ -160,6 +164,7 @@ async fn stores_of_every_kind_give_the_same_key() {
         folder.store("key.pem", None, Some("key-1")),
         folder.store("key.pem", Some("key-1"), None),
         folder.store("old.pem", None, Some("key-1")),
+        folder.store("des3.pem", None, Some("key-1")),
         folder.store("sec1.pem", None, None),
         folder.store("rsa.pem", None, None),
         folder.store("new.p12", Some("store-1"), None),
@@ -224,6 +229,7 @@ async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
            -destkeystore server.jks -deststoretype JKS -deststorepass secret-1
          openssl pkcs8 -topk8 -in server.pem -out locked.pem -passout pass:secret-1
          openssl ec -aes128 -in server.pem -out ancient.pem -passout pass:secret-1
+         openssl pkcs8 -topk8 -v2 camellia128 -in server.pem -out rare.pem -passout pass:secret-1
          openssl genpkey -algorithm ed25519 -out lone.pem
          cat ca.pem lone.pem > strange.pem
          head -c 300 server.p12 > cut.p12
@@ -248,6 +254,7 @@ async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
         ("locked.pem", Some("guess-1"), "password is incorrect"),
         ("locked.pem", None, "set the key password"),
         ("ancient.pem", Some("secret-1"), "openssl pkcs8 -topk8"),
+        ("rare.pem", Some("secret-1"), "unsupported cipher"),
         ("ca.pem", None, "no private key"),
         ("strange.pem", None, "no certificate for its private key"),
         ("cut.p12", Some("secret-1"), "corrupt"),
@@ -320,7 +327,7 @@ async fn servers_are_who_their_certificates_say() {
         ("expired.pem", "node1.example", "expired"),
         ("client.pem", "node1.example", "does not allow"),
         ("gap.pem", "node1.example", "UnknownIssuer"),
-        ("alone.pem", "node1.example", "CaUsedAsEndEntity"),
+        ("alone.pem", "node1.example", "UnknownIssuer"),
     ] {
         let reason = refusal(&folder.ends(key), host).await;
         assert!(reason.contains(said), "{key} {host}: {reason}");

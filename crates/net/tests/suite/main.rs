@@ -1,4 +1,5 @@
 //! The tests of the crate `net` from the outside, in one binary.
 mod certificates;
+mod chains;
 mod tcp;
 mod tls;

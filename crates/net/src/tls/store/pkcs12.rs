@@ -2,6 +2,8 @@
 use super::Contents;
 use p12_keystore::Pkcs12Archive;
 use p12_keystore::error::Error;
+// Only its feature `3des` is needed, which takes effect inside p12-keystore.
+use pkcs5 as _;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
 /// The types of data and of an encrypted key in a store, as DER.
@@ -38,7 +40,12 @@ pub(super) fn open_key(encrypted: &[u8], password: Option<&str>) -> Result<Priva
     let safe = data(&der(SEQUENCE, &[&bag]));
     let store = der(SEQUENCE, &[&[0x02, 0x01, 0x03], &data(&der(SEQUENCE, &[&safe]))]);
     let archive =
-        Pkcs12Archive::from_pkcs12(&store, password).map_err(|error| explain(&error, Some(password)))?;
+        Pkcs12Archive::from_pkcs12(&store, password).map_err(|error| match error {
+        Error::DerError(_) | Error::UnsupportedEncryptionScheme => {
+            "its key is corrupt, or encrypted with an unsupported cipher such as DES; convert it: openssl pkcs8 -topk8 -v2 aes256 -in OLD -out NEW".to_owned()
+        }
+        _ => explain(&error, Some(password)),
+    })?;
     archive.keys.first().map(|bag| key(&bag.key)).ok_or_else(|| "its key is corrupt".to_owned())
 }
 
