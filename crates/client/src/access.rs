@@ -144,7 +144,9 @@ fn jaas_login(properties: &Properties, section: &str) -> Result<Option<(String, 
     let refuse = |reason: String| Error::Settings(format!("{JAAS_FILE}: {path}: {reason}"));
     let content =
         SystemDisk.read_file(Path::new(path), FILE_BYTES_MAX).map_err(|error| refuse(error.to_string()))?;
-    let file = JaasFile::parse(&text_of(&content)).map_err(|error| refuse(error.to_string()))?;
+    let property = |name: &str| properties.get(name).map(str::to_owned);
+    let file = JaasFile::parse_sections(&text_of(&content), &|name| name == section, &property)
+        .map_err(|error| refuse(error.to_string()))?;
     Ok(file.section(section).and_then(|modules| modules.iter().find_map(login_of)))
 }
 

@@ -43,7 +43,7 @@ impl LoginModule {
     /// A text that isn't exactly one login module.
     pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
         let mut reader = Reader { text, at: 0 };
-        let module = reader.module(Form::Property)?;
+        let module = reader.module(None)?;
         match reader.skip_blanks()? {
             None => Ok(module),
             Some(_) => Err(reader.fault("only one login module is allowed here")),
@@ -93,11 +93,24 @@ impl LoginModule {
 pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
 
 impl JaasFile {
-    /// Reads a file.
+    /// Reads all sections of a file that refers to no properties.
     ///
     /// # Errors
     /// [`JaasError`] with the line.
     pub fn parse(text: &str) -> Result<JaasFile, JaasError> {
+        JaasFile::parse_sections(text, &|_| true, &|_| None)
+    }
+
+    /// Reads the sections that `is_needed` selects. `${name}` in their values is replaced by `property`, as Java does with system
+    /// properties. Of other sections only the syntax is checked.
+    ///
+    /// # Errors
+    /// A syntax error, or a needed section that refers to an unset property.
+    pub fn parse_sections(
+        text: &str,
+        is_needed: &dyn Fn(&str) -> bool,
+        property: PropertyLookup<'_>,
+    ) -> Result<JaasFile, JaasError> {
         let mut reader = Reader { text: text.trim_start_matches('\u{feff}'), at: 0 };
         let mut sections = BTreeMap::new();
         while reader.skip_blanks()?.is_some() {
@@ -105,7 +118,7 @@ impl JaasFile {
             reader.sign('{', "after the section name")?;
             let mut modules = Vec::new();
             while !matches!(reader.skip_blanks()?, Some('}') | None) {
-                modules.push(reader.module(Form::File)?);
+                modules.push(reader.module(is_needed(&name).then_some(property))?);
             }
             reader.sign('}', "at the end of a section")?;
             reader.sign(';', "after the } of a section")?;
@@ -113,6 +126,7 @@ impl JaasFile {
                 return Err(reader.fault(&format!("duplicate section {name}")));
             }
         }
+        sections.retain(|name, _| is_needed(name));
         Ok(JaasFile(sections))
     }
 
@@ -138,10 +152,26 @@ pub struct JaasError {
     pub reason: String,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
-    Property,
-    File,
+/// Returns the value of a Java system property.
+pub type PropertyLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// Replaces each `${name}`; `None` if one is unset. As in Java's `PropertyExpander`, `${/}` is a slash and `${{text}}` is literal.
+fn expand(value: &str, property: PropertyLookup<'_>) -> Option<String> {
+    let (mut expanded, mut rest) = (String::new(), value);
+    while let Some((before, reference)) = rest.split_once("${") {
+        let is_literal = reference.starts_with('{');
+        let Some((name, after)) = reference.split_once(if is_literal { "}}" } else { "}" }) else { break };
+        expanded.push_str(before);
+        match name {
+            _ if is_literal => expanded.extend(["${", name, "}}"]),
+            "/" => expanded.push('/'),
+            _ => expanded.push_str(&property(name)?),
+        }
+        rest = after;
+    }
+    expanded.push_str(rest);
+    // An empty property must not become an empty password.
+    Some(expanded).filter(|expanded| !expanded.is_empty() || value.is_empty())
 }
 
 struct Reader<'a> {
@@ -184,7 +214,7 @@ impl<'a> Reader<'a> {
     }
 
     /// `CLASS required name="value" ...;`
-    fn module(&mut self, form: Form) -> Result<LoginModule, JaasError> {
+    fn module(&mut self, property: Option<PropertyLookup<'_>>) -> Result<LoginModule, JaasError> {
         let class = self.word("a login module class")?;
         let flag = self.word("the control flag (required, requisite, sufficient or optional)")?;
         let flags = ["required", "requisite", "sufficient", "optional"];
@@ -203,13 +233,11 @@ impl<'a> Reader<'a> {
             }
             let key = self.word("an option name")?;
             self.sign('=', &format!("after {key}"))?;
-            let value = self.value(&key)?;
-            // Java puts its system properties there. To take the text itself for a password would be worse than to stop.
-            let names_property = value.split_once("${").is_some_and(|(_, behind)| behind.contains('}'));
-            if form == Form::File && names_property {
-                return Err(self.fault(&format!(
-                    "the value of {key} refers to a Java system property; use a literal value"
-                )));
+            let mut value = self.value(&key)?;
+            if let Some(property) = property {
+                value = expand(&value, property).ok_or_else(|| {
+                    self.fault(&format!("{key} refers to a Java system property that is unset or empty; set it like a configuration key"))
+                })?;
             }
             options.insert(key, Secret::from(value.as_str()));
         }

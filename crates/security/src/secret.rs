@@ -57,6 +57,11 @@ impl Passwords {
         known.unwrap_or(&nobody).is(password) & known.is_some()
     }
 
+    /// Adds users. Their passwords replace earlier ones.
+    pub fn merge(&mut self, other: Passwords) {
+        self.0.extend(other.0);
+    }
+
     /// Who has a password.
     pub fn users(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)

@@ -76,7 +76,20 @@ impl OAuth {
             ))),
             (Some(url), ..) => {
                 let keys = Keys::new(&url, &said, module, sources.disk).map_err(refuse)?;
-                Ok(OAuth { rules: signed_rules(&said), keys: Some(keys) })
+                let rules = signed_rules(&said);
+                if rules.audiences.is_empty() {
+                    tracing::warn!(
+                        listener,
+                        "{PREFIX}expected.audience is not set, so only tokens without an aud claim are accepted"
+                    );
+                }
+                if rules.issuer.is_none() {
+                    tracing::warn!(
+                        listener,
+                        "{PREFIX}expected.issuer is not set, so tokens of any issuer that uses these keys are accepted"
+                    );
+                }
+                Ok(OAuth { rules, keys: Some(keys) })
             }
             (None, Some(UNSECURED_HANDLER), _) | (None, None, Some(_)) => {
                 tracing::warn!(

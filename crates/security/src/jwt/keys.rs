@@ -5,7 +5,7 @@
 use aws_lc_rs::signature::{self as ways, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
 
-use super::{BadToken, decode};
+use super::BadToken;
 
 /// How many keys a set may have. A token without `kid` is tried with each.
 const KEYS_MAX: usize = 64;
@@ -38,6 +38,7 @@ struct Written {
     alg: Option<String>,
     #[serde(rename = "use")]
     purpose: Option<String>,
+    key_ops: Option<Vec<String>>,
     crv: Option<String>,
     n: Option<String>,
     e: Option<String>,
@@ -98,16 +99,18 @@ impl KeySet {
 
 impl Key {
     fn of(written: Written) -> Option<Key> {
-        if written.purpose.is_some_and(|purpose| purpose != "sig") {
+        let verifies = written.key_ops.is_none_or(|operations| operations.iter().any(|it| it == "verify"));
+        if !verifies || written.purpose.is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        // Java's BigInteger writes a nought in front, and some services keep it.
-        let number = |text: &str| Some(decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect());
         let numbers = match written.kty.as_str() {
             "RSA" => Numbers::Rsa { modulus: number(&written.n?)?, exponent: number(&written.e?)? },
             "EC" => {
-                let point = [vec![WHOLE_POINT], decode(&written.x?)?, decode(&written.y?)?].concat();
-                Numbers::Curve { name: written.crv?, point }
+                let name = written.crv?;
+                let point =
+                    [vec![WHOLE_POINT], coordinate(&written.x?, &name)?, coordinate(&written.y?, &name)?]
+                        .concat();
+                Numbers::Curve { name, point }
             }
             "OKP" => Numbers::Curve { name: written.crv?, point: decode(&written.x?)? },
             _ => return None,
@@ -127,6 +130,28 @@ impl Key {
                 .is_some_and(|way| UnparsedPublicKey::new(way, point).verify(message, signature).is_ok()),
         }
     }
+}
+
+/// Accepts both base64 alphabets, as Kafka does.
+fn decode(text: &str) -> Option<Vec<u8>> {
+    super::decode(&text.replace('+', "-").replace('/', "_"))
+}
+
+/// An unsigned integer without leading zeros, which some providers add and others omit.
+fn number(text: &str) -> Option<Vec<u8>> {
+    Some(decode(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
+}
+
+/// A coordinate, padded to the size of its curve.
+fn coordinate(text: &str, curve: &str) -> Option<Vec<u8>> {
+    let size: usize = match curve {
+        "P-256" => 32,
+        "P-384" => 48,
+        "P-521" => 66,
+        _ => return None,
+    };
+    let number = number(text)?;
+    Some([vec![0; size.checked_sub(number.len())?], number].concat())
 }
 
 fn by_rsa(algorithm: &str) -> Option<&'static RsaParameters> {

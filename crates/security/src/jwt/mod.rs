@@ -32,7 +32,7 @@ pub struct TokenRules {
     pub required_scopes: Vec<String>,
     /// Who must have issued it.
     pub issuer: Option<String>,
-    /// The audiences of which it must name one, if there are any.
+    /// The audiences of which it must name one. If there are none, a signed token must have no `aud`.
     pub audiences: Vec<String>,
     /// How far the clock of its issuer may be off.
     pub skew_ms: i64,
@@ -75,7 +75,7 @@ pub enum BadToken {
     #[error("its issuer is not the expected one")]
     Issuer,
     /// `aud`
-    #[error("it is for another audience")]
+    #[error("its audience (aud) does not match sasl.oauthbearer.expected.audience")]
     Audience,
     /// One of [`TokenRules::required_scopes`].
     #[error("it lacks a scope that is required")]
@@ -102,8 +102,8 @@ impl TokenRules {
         if self.issuer.is_some() && text("iss") != self.issuer.as_deref() {
             return Err(BadToken::Issuer);
         }
-        let is_expected = |audience: &str| self.audiences.iter().any(|expected| expected == audience);
-        if !self.audiences.is_empty() && !texts(claims.get("aud")).any(is_expected) {
+        // Kafka's validator of unsecured tokens ignores the audience.
+        if matches!(signer, Signer::Keys(_)) && !self.accepts_audience(claims.get("aud")) {
             return Err(BadToken::Audience);
         }
         let scopes: Vec<&str> =
@@ -113,6 +113,15 @@ impl TokenRules {
         }
         let name = text(&self.subject_claim).map(str::trim).filter(|name| !name.is_empty());
         Ok(Bearer { name: name.ok_or(BadToken::Lacks("subject claim"))?.to_owned(), expires_ms })
+    }
+
+    /// A token that has an audience must name this server (RFC 7519, 4.1.3).
+    fn accepts_audience(&self, claim: Option<&Value>) -> bool {
+        match claim {
+            None | Some(Value::Null) => self.audiences.is_empty(),
+            Some(Value::Array(all)) if !all.iter().all(Value::is_string) => false,
+            _ => texts(claim).any(|audience| self.audiences.iter().any(|expected| expected == audience)),
+        }
     }
 
     /// Until when a token is good, if it is now.
@@ -127,6 +136,8 @@ impl TokenRules {
         if issued_ms.is_none() && matches!(signer, Signer::Keys(_)) {
             return Err(BadToken::Lacks("issued-at claim (iat)"));
         }
+        // Kafka compares `iat` with the clock only in unsecured tokens.
+        let issued_ms = issued_ms.filter(|_| matches!(signer, Signer::Nobody));
         let latest_ms = now_ms.saturating_add(self.skew_ms);
         if issued_ms.into_iter().chain(moment("nbf")?).any(|from_ms| from_ms > latest_ms) {
             return Err(BadToken::Early);

@@ -105,3 +105,19 @@ fn errors_name_the_place_and_no_secret() {
         assert!(error.contains(part) && !error.contains("secret"), "{text}: {error}");
     }
 }
+
+#[test]
+fn properties_are_expanded_in_the_needed_sections() {
+    let text =
+        r#"Server { m.X required a="${p}${/}${p}" b="${{p}} ${p"; }; Client { m.X required a="${unset}"; };"#;
+    let file = JaasFile::parse_sections(text, &|name| name == "Server", &|name| {
+        (name == "p").then(|| "${v}".to_owned())
+    })
+    .expect("it is valid");
+    assert_eq!(
+        options(&file.section("Server").expect("it is needed")[0], &["a", "b"]),
+        ["${v}/${v}", "${{p}} ${p"]
+    );
+    assert!(file.section("Client").is_none());
+    assert!(JaasFile::parse_sections(text, &|_| true, &|_| Some(String::new())).is_err());
+}

@@ -458,3 +458,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn scram_accepts_the_repeated_nonce_of_old_librdkafka_and_no_other() {
+    let (server, mechanism) = (Server::knowing(&[("ann", "pw")]), ScramMechanism::Sha256);
+    for (prefix, password, is_accepted) in
+        [("abc", "pw", true), ("abc", "wrong", false), ("ab", "pw", false), ("abcabc", "pw", false)]
+    {
+        let mut exchange = SaslServer::new(Mechanism::Scram(mechanism), &RANDOM);
+        let (header, bare) = rfc::scram_first("ann", "abc", "");
+        let challenge =
+            continued(server.step(&mut exchange, format!("{header}{bare}").as_bytes()).expect("a challenge"));
+        let talk = rfc::scram_talk_with_nonce_prefix(
+            Hash::of(mechanism),
+            password,
+            &header,
+            &bare,
+            &challenge,
+            prefix,
+        );
+        assert_eq!(server.step(&mut exchange, talk.proof.as_bytes()).is_ok(), is_accepted, "{prefix}");
+    }
+}

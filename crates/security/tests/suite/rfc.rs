@@ -61,13 +61,25 @@ pub(crate) fn scram_first(name: &str, nonce: &str, extensions: &str) -> (String,
 
 /// What follows from the server's first message.
 pub(crate) fn scram_talk(hash: Hash, password: &str, header: &str, bare: &str, challenge: &str) -> ScramTalk {
+    scram_talk_with_nonce_prefix(hash, password, header, bare, challenge, "")
+}
+
+/// The same for a client that puts `prefix` in front of the server's nonce.
+pub(crate) fn scram_talk_with_nonce_prefix(
+    hash: Hash,
+    password: &str,
+    header: &str,
+    bare: &str,
+    challenge: &str,
+    prefix: &str,
+) -> ScramTalk {
     let part = |name: &str| {
         let found = challenge.split(',').find_map(|part| part.strip_prefix(name));
         found.unwrap_or_else(|| panic!("{name} in {challenge}"))
     };
     let salt = STANDARD.decode(part("s=")).expect("a salt");
     let salted = hash.salted(password, &salt, part("i=").parse().expect("a number"));
-    let without_proof = format!("c={},r={}", STANDARD.encode(header), part("r="));
+    let without_proof = format!("c={},r={prefix}{}", STANDARD.encode(header), part("r="));
     let auth_message = format!("{bare},{challenge},{without_proof}");
     let client_key = hash.hmac(&salted, b"Client Key");
     let signature = hash.hmac(&(hash.digest)(&client_key), auth_message.as_bytes());

@@ -169,7 +169,11 @@ fn a_token_is_good_for_its_time_issuer_audience_and_scope() {
         (json!({"exp": "2000"}), Err(BadToken::Unreadable)),
         (json!({"nbf": 1030, "iat": 1030}), Ok(2_000_500)),
         (json!({"nbf": 1031}), Err(BadToken::Early)),
-        (json!({"iat": 1031}), Err(BadToken::Early)),
+        (json!({"iat": 1300}), Ok(2_000_500)),
+        (json!({"aud": "payroll"}), Err(BadToken::Audience)),
+        (json!({"aud": ["payroll"]}), Err(BadToken::Audience)),
+        (json!({"aud": []}), Err(BadToken::Audience)),
+        (json!({"aud": 7}), Err(BadToken::Audience)),
     ] {
         assert_eq!(judge(&rules(), changes.clone()), wanted, "{changes}");
     }
@@ -194,6 +198,7 @@ fn a_token_is_good_for_its_time_issuer_audience_and_scope() {
         (json!("them"), json!("log"), json!("a b"), Some(BadToken::Issuer)),
         (Value::Null, json!("log"), json!("a b"), Some(BadToken::Issuer)),
         (json!("us"), json!(["web"]), json!("a b"), Some(BadToken::Audience)),
+        (json!("us"), json!(["log", 7]), json!("a b"), Some(BadToken::Audience)),
         (json!("us"), Value::Null, json!("a b"), Some(BadToken::Audience)),
         (json!("us"), json!("log"), json!("a"), Some(BadToken::Scope)),
     ] {
@@ -240,5 +245,24 @@ fn a_client_whose_token_is_not_good_is_told_so_and_then_fails() {
     {
         let told = Step::Continue(format!(r#"{{"status":"{status}"}}"#).into_bytes());
         assert_eq!(exchange("", token), [Ok(told), Err(SaslError::Token(why))]);
+    }
+}
+
+#[test]
+fn key_numbers_may_have_any_length_and_either_alphabet() {
+    let with_x = |x: &[u8]| set(&[json!({"kty": "EC", "crv": "P-256", "x": text(x), "y": text([1; 32])})]);
+    let padded = [&[0, 0][..], &[7; 31]].concat();
+    assert_eq!(with_x(&padded[2..]), with_x(&padded[1..]));
+    assert_eq!(with_x(&padded), with_x(&padded[1..]));
+    let with_modulus = |n: &str| set(&[json!({"kty": "RSA", "n": n, "e": "AQAB"})]);
+    assert_eq!(with_modulus("+/+/AQ=="), with_modulus("-_-_AQ"));
+}
+
+#[test]
+fn key_operations_must_include_verify() {
+    let mut key = Service::new().key("k");
+    for (operations, is_used) in [(json!(["encrypt"]), false), (json!(["sign", "verify"]), true)] {
+        key["key_ops"] = operations;
+        assert_eq!(KeySet::parse(json!({"keys": [key]}).to_string().as_bytes()).is_ok(), is_used);
     }
 }

@@ -48,7 +48,7 @@ pub(in crate::sasl) struct ScramServer {
 #[derive(Debug)]
 enum State {
     First { nonce: String },
-    Final(Challenge),
+    Final(Box<Challenge>),
 }
 
 /// What was asked of the client.
@@ -61,6 +61,8 @@ struct Challenge {
     gs2_header: String,
     /// The nonces of both sides.
     nonce: String,
+    /// The length of the client's part of `nonce`.
+    client_nonce_bytes: usize,
     /// What has been said so far and is signed, with a comma behind it.
     transcript: String,
 }
@@ -79,7 +81,7 @@ impl ScramServer {
         match &self.state {
             State::First { nonce } => {
                 let (challenge, answer) = self.challenge(message, nonce, accounts)?;
-                self.state = State::Final(challenge);
+                self.state = State::Final(Box::new(challenge));
                 Ok(Step::Continue(answer))
             }
             State::Final(challenge) => self.check(message, challenge).map(Step::Done),
@@ -114,7 +116,15 @@ impl ScramServer {
         let answer = format!("r={nonce},s={},i={}", STANDARD.encode(&credential.salt), credential.iterations);
         let transcript = format!("{},{answer},", client.bare);
         let gs2_header = client.gs2_header.to_owned();
-        let challenge = Challenge { credential, proof, expires_ms, gs2_header, nonce, transcript };
+        let challenge = Challenge {
+            credential,
+            proof,
+            expires_ms,
+            gs2_header,
+            nonce,
+            client_nonce_bytes: client.nonce.len(),
+            transcript,
+        };
         Ok((challenge, answer.into_bytes()))
     }
 
@@ -129,7 +139,9 @@ impl ScramServer {
         if header.as_deref() != Some(challenge.gs2_header.as_bytes()) {
             return Err(malformed("its header does not match the first message"));
         }
-        if next("r=") != Some(&challenge.nonce) {
+        // librdkafka before 2.6.1 repeats its own nonce in front, which Kafka 3.9.1 accepts. The proof still covers the server's nonce.
+        let prefix = next("r=").and_then(|nonce| nonce.strip_suffix(&challenge.nonce));
+        if prefix != Some("") && prefix != Some(&challenge.nonce[..challenge.client_nonce_bytes]) {
             return Err(malformed("the nonce does not match"));
         }
         let client_proof = STANDARD.decode(client_proof).map_err(|_| malformed("the proof is not base64"))?;
