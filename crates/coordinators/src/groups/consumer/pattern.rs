@@ -14,8 +14,14 @@ const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 /// How many names are matched before other work gets its turn.
 const NAMES_AT_ONCE: usize = 64;
 
-/// Stands for letters beyond ASCII: no topic has them in its name, nor this one.
-const NO_LETTER: &str = r"\x7F";
+/// Replaces every character beyond ASCII. No topic name contains either.
+const NON_ASCII: u32 = 0x7f;
+/// RE2's limit for counted repetitions.
+const REPETITIONS_MAX: u32 = 1000;
+const POSIX_CLASSES: [&str; 14] = [
+    "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
+    "upper", "word", "xdigit",
+];
 
 /// The topics of a regular expression at one moment.
 #[derive(Debug)]
@@ -57,113 +63,203 @@ impl Matched {
 
 fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     let build = |text: &str| RegexBuilder::new(text).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
-    let translated = translate(pattern);
+    let translated = translate(pattern).map_err(|reason| regex::Error::Syntax(reason.to_owned()))?;
     // Alone first, or `a)(b` would pass between the brackets.
     build(&translated)?;
     build(&format!(r"\A(?:{translated})\z"))
 }
 
-/// Says in the syntax of the crate `regex` what RE2 means, for names of ASCII letters.
-fn translate(pattern: &str) -> String {
-    let mut out = String::with_capacity(pattern.len());
-    let mut rest = pattern;
-    // Within a class: where its first item stands in `out`.
-    let mut class: Option<usize> = None;
-    while let Some(letter) = rest.chars().next() {
-        let after = &rest[letter.len_utf8()..];
-        let mut taken = letter.len_utf8();
-        match (letter, class) {
-            ('\\', _) => taken += escape(after, &mut out),
-            ('[', None) => {
-                taken += usize::from(after.starts_with('^'));
-                out.push_str(&rest[..taken]);
-                class = Some(out.len());
-            }
-            ('[', Some(_)) if let Some(length) = named_class(rest) => {
-                taken = length;
-                out.push_str(&rest[..taken]);
-            }
-            (']', Some(first)) if out.len() > first => {
-                out.push(']');
-                class = None;
-            }
-            // The crate has operations on classes, RE2 has not.
-            ('[' | ']' | '&' | '~', Some(_)) => literal(letter, &mut out),
-            ('-', Some(_)) if out.ends_with('-') => literal(letter, &mut out),
-            ('{', None) if !is_count(after) => literal(letter, &mut out),
-            _ if letter.is_ascii() => out.push(letter),
-            _ => out.push_str(NO_LETTER),
+/// Translates RE2 syntax to that of the crate `regex`, for ASCII names.
+fn translate(pattern: &str) -> Result<String, &'static str> {
+    let mut translator = Translator { rest: pattern, out: String::new() };
+    let mut was_repetition = false;
+    while !translator.rest.is_empty() {
+        let is_repetition = translator.repetition()?;
+        match is_repetition {
+            true if was_repetition => return Err("invalid nested repetition operator"),
+            true => {}
+            false => translator.item()?,
         }
-        rest = &rest[taken..];
+        was_repetition = is_repetition;
     }
-    out
+    Ok(translator.out)
 }
 
-/// Translates what follows a backslash; returns how many bytes that was.
-fn escape(text: &str, out: &mut String) -> usize {
-    let mut letters = text.chars();
-    match letters.next() {
-        Some('Q') => {
-            let quoted = letters.as_str().split_once(r"\E").map_or(letters.as_str(), |(quoted, _)| quoted);
-            quoted.chars().for_each(|letter| literal(letter, out));
-            text.len().min(quoted.len() + 3)
+struct Translator<'a> {
+    rest: &'a str,
+    out: String,
+}
+
+impl<'a> Translator<'a> {
+    fn skip(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// Copies the first of these prefixes that the input starts with.
+    fn copy(&mut self, prefixes: &[&str]) -> bool {
+        prefixes.iter().find(|prefix| self.skip(prefix)).map(|prefix| self.out.push_str(prefix)).is_some()
+    }
+
+    fn take(&mut self, length: usize) -> Option<&'a str> {
+        let taken;
+        (taken, self.rest) = self.rest.split_at_checked(length)?;
+        Some(taken)
+    }
+
+    /// Consumes the input up to and including `end`, and returns what precedes `end`.
+    fn until(&mut self, end: &str) -> Option<&'a str> {
+        let taken;
+        (taken, self.rest) = self.rest.split_once(end)?;
+        Some(taken)
+    }
+
+    /// Literals are written as hex escapes, which mean the same inside and outside a class.
+    fn literal(&mut self, code: u32) {
+        self.out.push_str(&format!(r"\x{:02x}", code.min(NON_ASCII)));
+    }
+
+    /// Copies a repetition operator, if one follows.
+    fn repetition(&mut self) -> Result<bool, &'static str> {
+        let is_found = match counted_repetition(self.rest) {
+            Some((_, most)) if most > REPETITIONS_MAX => return Err("invalid repeat count"),
+            Some((text, _)) => self.copy(&[text]),
+            None => self.copy(&["*", "+", "?"]),
+        };
+        if is_found {
+            self.copy(&["?"]);
         }
-        Some(kind @ ('p' | 'P')) if let Some((length, letters)) = category(letters.as_str()) => {
-            out.extend([if kind == 'p' { "[" } else { "[^" }, letters, "]"]);
-            1 + length
-        }
-        Some('x')
-            if let Some((digits, _)) = text.strip_prefix("x{").and_then(|rest| rest.split_once('}')) =>
+        Ok(is_found)
+    }
+
+    fn item(&mut self) -> Result<(), &'static str> {
+        if self.skip(r"\Q") {
+            let quoted = self.until(r"\E").unwrap_or_else(|| std::mem::take(&mut self.rest));
+            quoted.chars().for_each(|letter| self.literal(letter.into()));
+        } else if self.skip("(?P<") || self.skip("(?<") {
+            let is_name = |name: &&str| {
+                !name.is_empty() && name.bytes().all(|it| it == b'_' || it.is_ascii_alphanumeric())
+            };
+            self.until(">").filter(is_name).ok_or("invalid named capture")?;
+            self.out.push('(');
+        } else if self.copy(&["(?"]) {
+            while self.copy(&["i", "m", "s", "U", "-"]) {}
+            if !self.copy(&[":", ")"]) {
+                return Err("invalid or unsupported Perl syntax");
+            }
+        } else if self.copy(&["[^", "["]) {
+            self.class()?;
+        } else if !self.copy(&["(", ")", "|", ".", "^", "$", r"\A", r"\z", r"\b", r"\B"])
+            && !self.class_escape()?
         {
-            out.extend([r"\x{", digits, "}"]);
-            digits.len() + 3
+            let code = self.character()?;
+            self.literal(code);
         }
-        Some(letter) if !letter.is_ascii_alphanumeric() => {
-            literal(letter, out);
-            letter.len_utf8()
+        Ok(())
+    }
+
+    /// The rest of a class. A `]` at its start and a `-` that forms no range are literals, and there are no set operations.
+    fn class(&mut self) -> Result<(), &'static str> {
+        loop {
+            if !self.posix_class()? && !self.class_escape()? {
+                let low = self.character()?;
+                self.literal(low);
+                if !self.rest.starts_with("-]") && self.copy(&["-"]) {
+                    let high = Some(self.character()?)
+                        .filter(|high| *high >= low)
+                        .ok_or("invalid character class range")?;
+                    self.literal(high);
+                }
+            }
+            if self.copy(&["]"]) {
+                return Ok(());
+            }
         }
-        other => {
-            out.push('\\');
-            out.extend(other);
-            other.map_or(0, char::len_utf8)
+    }
+
+    fn posix_class(&mut self) -> Result<bool, &'static str> {
+        let Some(inner) = self.rest.strip_prefix("[:") else { return Ok(false) };
+        let name = inner.strip_prefix('^').unwrap_or(inner);
+        let length = name.bytes().take_while(u8::is_ascii_alphabetic).count();
+        match name[length..].strip_prefix(":]") {
+            Some(after) if POSIX_CLASSES.contains(&&name[..length]) => {
+                Ok(self.copy(&[&self.rest[..self.rest.len() - after.len()]]))
+            }
+            Some(_) => Err("invalid character class range"),
+            None => Ok(false),
         }
+    }
+
+    /// Translates a Perl class or a Unicode category, if one follows.
+    fn class_escape(&mut self) -> Result<bool, &'static str> {
+        let is_negated = self.skip(r"\P");
+        if !is_negated && !self.skip(r"\p") {
+            return Ok(self.copy(&[r"\d", r"\D", r"\s", r"\S", r"\w", r"\W"]));
+        }
+        let name = if self.skip("{") { self.until("}") } else { self.take(1) }.unwrap_or_default();
+        // The members that a topic name can contain.
+        let members = match name.strip_prefix('^').unwrap_or(name) {
+            "Any" => r"\x00-\x7f",
+            "L" | "Latin" => "A-Za-z",
+            "Lu" => "A-Z",
+            "Ll" => "a-z",
+            "N" | "Nd" => "0-9",
+            "P" => r"._\-",
+            "Pc" => "_",
+            "Pd" => r"\-",
+            "Po" => ".",
+            "C" | "M" | "S" | "Z" => r"\x7f",
+            _ => return Err("unsupported Unicode class"),
+        };
+        self.out.extend([if is_negated != name.starts_with('^') { "[^" } else { "[" }, members, "]"]);
+        Ok(true)
+    }
+
+    /// The code point of the next character, which can be escaped.
+    fn character(&mut self) -> Result<u32, &'static str> {
+        let is_escaped = self.skip(r"\");
+        let octal_digits = self.rest.bytes().take(3).take_while(|it| matches!(it, b'0'..=b'7')).count();
+        // A single digit other than 0 would be a backreference.
+        let code = if is_escaped && (octal_digits > 1 || self.rest.starts_with('0')) {
+            self.take(octal_digits).and_then(|digits| u32::from_str_radix(digits, 8).ok())
+        } else if is_escaped && self.skip("x") {
+            let digits = if self.skip("{") { self.until("}") } else { self.take(2) };
+            digits
+                .filter(|digits| !digits.starts_with('+'))
+                .and_then(|digits| u32::from_str_radix(digits, 16).ok())
+        } else {
+            let letter = self.rest.chars().next().ok_or(if is_escaped {
+                "trailing backslash at end of expression"
+            } else {
+                "missing closing ]"
+            })?;
+            self.take(letter.len_utf8());
+            match is_escaped && letter.is_ascii_alphanumeric() {
+                true => [('a', 7), ('t', 9), ('n', 10), ('v', 11), ('f', 12), ('r', 13)]
+                    .iter()
+                    .find(|(name, _)| *name == letter)
+                    .map(|(_, code)| *code),
+                false => Some(letter.into()),
+            }
+        };
+        code.ok_or("invalid escape sequence")
     }
 }
 
-fn literal(letter: char, out: &mut String) {
-    match letter.is_ascii() {
-        true => out.push_str(&regex::escape(letter.encode_utf8(&mut [0; 4]))),
-        false => out.push_str(NO_LETTER),
-    }
-}
-
-/// The length of the name of a Unicode category at the start of a text, and those of its letters that topics can have.
-fn category(text: &str) -> Option<(usize, &'static str)> {
-    const CATEGORIES: [(&str, &str); 8] = [
-        ("L", "A-Za-z"),
-        ("{L}", "A-Za-z"),
-        ("{Latin}", "A-Za-z"),
-        ("{Lu}", "A-Z"),
-        ("{Ll}", "a-z"),
-        ("N", "0-9"),
-        ("{N}", "0-9"),
-        ("{Nd}", "0-9"),
-    ];
-    CATEGORIES.iter().find(|(name, _)| text.starts_with(name)).map(|(name, letters)| (name.len(), *letters))
-}
-
-/// The length of a class such as `[:alpha:]` at the start of a text.
-fn named_class(text: &str) -> Option<usize> {
-    let rest = text.strip_prefix("[:")?.trim_start_matches(|it: char| it == '^' || it.is_ascii_lowercase());
-    rest.strip_prefix(":]").map(|rest| text.len() - rest.len())
-}
-
-/// Whether a text goes on as `3}`, `3,}` or `3,5}`. Any other brace is a letter.
-fn is_count(text: &str) -> bool {
-    let is_digit = |letter: char| letter.is_ascii_digit();
-    let rest = text.trim_start_matches(is_digit);
-    let end = rest.strip_prefix(',').map_or(rest, |most| most.trim_start_matches(is_digit));
-    rest.len() < text.len() && end.starts_with('}')
+/// The `{3}`, `{3,}` or `{3,5}` at the start of a text, and its largest number. Any other brace is a literal.
+fn counted_repetition(text: &str) -> Option<(&str, u32)> {
+    let after = text
+        .strip_prefix('{')?
+        .trim_start_matches(|it: char| it == ',' || it.is_ascii_digit())
+        .strip_prefix('}')?;
+    let whole = &text[..text.len() - after.len()];
+    let inner = &whole[1..whole.len() - 1];
+    let (least, most) = inner.split_once(',').unwrap_or((inner, ""));
+    let number = |digits: &str| {
+        let is_number =
+            digits == "0" || !(digits.is_empty() || digits.starts_with('0') || digits.contains(','));
+        is_number.then(|| digits.parse().unwrap_or(u32::MAX))
+    };
+    Some((whole, number(least)?.max(if most.is_empty() { 0 } else { number(most)? })))
 }
 
 #[cfg(test)]
@@ -184,6 +280,12 @@ mod tests {
             ("[a&&b]", "a", "c"),
             ("[^[a]", "b", "a"),
             ("[]a]", "a", "b"),
+            (r"[\w-.]+", "a-b.c", "a+"),
+            (r"[\d-_a]+", "1-_", "A"),
+            (r"[a-c-e]+", "b-e", "d"),
+            (r"[--9]", ".", "a"),
+            (r"[\---]", "-", "."),
+            (r"[a-\x{100}]\055\p{^L}\pP", "z-1_", "z-a_"),
             ("[+--]", "-", "a"),
             ("a{,2}|b", "b", "aa"),
             ("[aü]x|ö", "ax", "ux"),
@@ -192,7 +294,21 @@ mod tests {
             let regex = compile(pattern).unwrap_or_else(|error| panic!("{pattern}: {error}"));
             assert!(regex.is_match(yes.as_bytes()) && !regex.is_match(no.as_bytes()), "{pattern}");
         }
-        for bad in ["[", "a)(b", "*a", r"(a)\1", "(?=a)", "a\\", "((a{1000}){1000}){1000}"] {
+        for bad in [
+            "[",
+            r"[a-\d]",
+            "[b-a]",
+            "a**",
+            "a{1001}",
+            "[[:no:]]",
+            "(?x)a",
+            "a)(b",
+            "*a",
+            r"(a)\1",
+            "(?=a)",
+            "a\\",
+            "((a{1000}){1000}){1000}",
+        ] {
             assert!(compile(bad).is_err(), "{bad}");
         }
     }
