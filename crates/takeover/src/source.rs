@@ -155,6 +155,20 @@ impl Folders {
         Ok(report)
     }
 
+    /// Like [`rehearse`], for a node's own directories and chroot. `more` can add the ZooKeeper data that a broker depends on.
+    ///
+    /// # Errors
+    /// What would stop the start, or directories without any data.
+    pub fn dry_run(&self, disk: &dyn Disk, more: &[PathBuf]) -> Result<Report> {
+        // A start creates missing directories.
+        let mut dirs: Vec<PathBuf> = self.all().into_iter().filter(|dir| disk.exists(dir)).collect();
+        dirs.extend_from_slice(more);
+        if dirs.is_empty() {
+            dirs = self.all();
+        }
+        dry_run(disk, &dirs, Some(&self.chroot))
+    }
+
     /// Makes sure that Apache's server has not written to its files since they were taken over.
     ///
     /// # Errors
@@ -214,6 +228,10 @@ impl Folders {
 /// # Errors
 /// What would refuse the start.
 pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
+    dry_run(disk, dirs, None)
+}
+
+fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result<Report> {
     let above = |dir: &PathBuf| match absolute(dir) {
         inner if inner.ends_with(zookeeper::FOLDER) => inner.with_file_name(""),
         dir => dir,
@@ -228,7 +246,7 @@ pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
     }
     let partitions = Partitions::read(disk, &dirs)?;
     let mut report = match Source::find(disk, &dirs)? {
-        Some(source) => source.survey(disk, &partitions, None)?.report,
+        Some(source) => source.survey(disk, &partitions, chroot)?.report,
         None if partitions.is_empty() => {
             let first = dirs.first().map_or(Path::new("."), PathBuf::as_path);
             let what = "it contains no Apache ZooKeeper or Apache Kafka data";

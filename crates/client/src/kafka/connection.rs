@@ -51,9 +51,11 @@ calls! {
     DescribeClientQuotas 1 DescribeClientQuotasRequest DescribeClientQuotasResponse;
     DescribeCluster 0 DescribeClusterRequest DescribeClusterResponse;
     DescribeConfigs 4 DescribeConfigsRequest DescribeConfigsResponse;
+    DescribeDelegationToken 3 DescribeDelegationTokenRequest DescribeDelegationTokenResponse;
     DescribeGroups 5 DescribeGroupsRequest DescribeGroupsResponse;
     DescribeLogDirs 4 DescribeLogDirsRequest DescribeLogDirsResponse;
     DescribeQuorum 2 DescribeQuorumRequest DescribeQuorumResponse;
+    DescribeUserScramCredentials 0 DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse;
     EndTxn 3 EndTxnRequest EndTxnResponse;
     Fetch 12 FetchRequest FetchResponse;
     FindCoordinator 3 FindCoordinatorRequest FindCoordinatorResponse;
@@ -62,6 +64,7 @@ calls! {
     InitProducerId 4 InitProducerIdRequest InitProducerIdResponse;
     JoinGroup 7 JoinGroupRequest JoinGroupResponse;
     LeaveGroup 4 LeaveGroupRequest LeaveGroupResponse;
+    ListConfigResources 1 ListConfigResourcesRequest ListConfigResourcesResponse;
     ListGroups 5 ListGroupsRequest ListGroupsResponse;
     ListOffsets 7 ListOffsetsRequest ListOffsetsResponse;
     Metadata 12 MetadataRequest MetadataResponse;

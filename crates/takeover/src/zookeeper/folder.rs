@@ -75,6 +75,10 @@ struct History {
     /// The latest transaction that a file knows of.
     known: (Zxid, PathBuf),
     read: Vec<String>,
+    /// The zxid of the newest damaged snapshot, until the logs prove that they contain its history.
+    unproven: Option<Zxid>,
+    /// Damage in a log, until the next transaction proves that it hides nothing.
+    log_damage: Option<TakeoverError>,
 }
 
 impl Folder {
@@ -149,7 +153,14 @@ impl Folder {
             let advice = "Snapshots are snapshot.<zxid>, also with .gz or .snappy, and logs are log.<zxid>. Move other files away.";
             return Err(refused(path, "it is not a recognized Apache ZooKeeper file", advice));
         }
-        let mut history = self.newest_snapshot(disk)?;
+        let mut damage = None;
+        let converted =
+            self.newest_snapshot(disk, &mut damage).and_then(|history| self.replay(disk, history));
+        // If the older files cannot replace a damaged snapshot, that snapshot is the cause.
+        converted.map_err(|error| damage.unwrap_or(error))
+    }
+
+    fn replay(&self, disk: &dyn Disk, mut history: History) -> Result<Converted> {
         let begun = history.last;
         let first = self.logs.iter().rposition(|(zxid, _)| zxid.0 - 1 <= begun.0).unwrap_or(0);
         let mut count = 0;
@@ -177,16 +188,22 @@ impl Folder {
         Ok(Converted { znodes, position: self.position(disk, last)?, report })
     }
 
-    /// Begins with the newest snapshot that its writer completed.
-    fn newest_snapshot(&self, disk: &dyn Disk) -> Result<History> {
+    /// Begins with the newest snapshot that is intact. `damage` receives the error of the newest damaged one.
+    fn newest_snapshot(&self, disk: &dyn Disk, damage: &mut Option<TakeoverError>) -> Result<History> {
         let mut known = (Zxid(0), self.path.clone());
-        let mut read = Vec::new();
+        let (mut read, mut unproven) = (Vec::new(), None);
         for (zxid, path) in self.snapshots.iter().rev() {
             let snapshot = match open_snapshot(disk, path) {
                 Ok(snapshot) => snapshot,
                 Err(FormatError::Cut) => {
                     known = known.max((*zxid, path.clone()));
                     read.push(format!("not {}, which is truncated", name_of(path)));
+                    continue;
+                }
+                Err(error @ FormatError::Damaged(_)) => {
+                    unproven.get_or_insert(*zxid);
+                    damage.get_or_insert(unreadable(path, error));
+                    read.push(format!("not {}, which is damaged", name_of(path)));
                     continue;
                 }
                 Err(error) => return Err(unreadable(path, error)),
@@ -203,6 +220,8 @@ impl Folder {
                 known: known.max((completed, path.clone())),
                 replay: Replay::new(snapshot.znodes),
                 read,
+                unproven,
+                log_damage: None,
             });
         }
         // A server of 3.4 that is alone writes no snapshot at first; the very first transaction shows that none is needed.
@@ -221,7 +240,15 @@ impl Folder {
             });
         }
         read.insert(0, "no snapshot".to_owned());
-        Ok(History { replay: Replay::new(Znodes::new_tree()), last: Zxid(0), digest: None, known, read })
+        Ok(History {
+            replay: Replay::new(Znodes::new_tree()),
+            last: Zxid(0),
+            digest: None,
+            known,
+            read,
+            unproven,
+            log_damage: None,
+        })
     }
 
     /// Servers are ranked as ZAB does it: by the last epoch that they were in step with, then by their last transaction. Clients may have seen
@@ -250,10 +277,26 @@ impl History {
             return Ok(0);
         };
         let mut count = 0;
-        while let Some(txn) = log.next().map_err(|error| unreadable(path, error))? {
+        loop {
+            let txn = match log.next() {
+                Ok(Some(txn)) => txn,
+                Ok(None) => break,
+                Err(error @ FormatError::Damaged(_)) => {
+                    self.read.push(format!("not the damaged end of {}", name_of(path)));
+                    self.log_damage.get_or_insert(unreadable(path, error));
+                    break;
+                }
+                Err(error) => return Err(unreadable(path, error)),
+            };
             if txn.zxid <= self.last {
                 continue;
             }
+            if let Some(damage) = self.log_damage.take().filter(|_| txn.zxid.0 - 1 != self.last.0) {
+                return Err(damage);
+            }
+            // A server that received a snapshot from its leader has a gap in its logs, which a new epoch can hide.
+            self.unproven
+                .take_if(|snapshot| txn.zxid == *snapshot || (txn.zxid > *snapshot && txn.digest.is_some()));
             if !txn.follows(self.last) {
                 let what = format!("the transactions between {} and {} are missing", self.last, txn.zxid);
                 return Err(refused(path, what, INCOMPLETE));
@@ -272,7 +315,13 @@ impl History {
 
     /// The tree, unless something shows that it isn't Apache's; and how it is known.
     fn prove(self, folder: &Path) -> Result<(Znodes, String)> {
-        let History { replay, last, digest, known: (known, witness), read } = self;
+        let History { replay, last, digest, known: (known, witness), read, unproven, log_damage } = self;
+        if let Some(damage) = log_damage {
+            return Err(damage);
+        }
+        if let Some(zxid) = unproven {
+            return Err(refused(folder, format!("the logs lack transaction {zxid}"), INCOMPLETE));
+        }
         let znodes = replay.finish();
         let shown = znodes.highest_zxid();
         for (zxid, path) in [(known, witness.as_path()), (shown, folder)] {

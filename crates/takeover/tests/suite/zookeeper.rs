@@ -282,3 +282,23 @@ fn quotas_are_counted_anew_and_only_ephemerals_with_a_session_stay() {
     let password = 0x0f4e_c4eb_f0e7_1f85_052d_38f2_b9f1_9b06_u128.to_be_bytes();
     assert_eq!(tree.session(SESSION).expect("it is open").password_sha256[..], Sha256::digest(password)[..]);
 }
+
+#[test]
+fn damage_is_accepted_only_if_other_files_prove_the_whole_history() {
+    let mut server = Server::new(false);
+    server.serve(&[(3, 0, 1); 4]);
+    server.snapshot(&[], 0);
+    server.serve(&[(3, 1, 1); 2]);
+    let mut files = server.files();
+    files.get_mut("snapshot.4").expect("the snapshot")[0] ^= 1;
+    assert_eq!(Home::with(&files).take_over(), Ok(server.state.clone()));
+    files.get_mut("log.1").expect("the log").extend([0xff; 40]);
+    assert_eq!(Home::with(&files).take_over(), Ok(server.state.clone()));
+    let mut last_log_damaged = server.files();
+    last_log_damaged.get_mut("log.5").expect("the log").extend([0xff; 40]);
+    assert!(refusal(&last_log_damaged).contains("log.5:"));
+    files.get_mut("log.1").expect("the log")[30] ^= 1;
+    assert!(refusal(&files).contains("snapshot.4:"));
+    files.retain(|name, _| !name.starts_with("log."));
+    assert!(refusal(&files).contains("snapshot.4:"));
+}

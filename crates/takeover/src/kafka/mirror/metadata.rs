@@ -2,6 +2,7 @@
 //!
 //! Invariant: what the source doesn't tell, or what has no place here, is named; and no topic keeps its records for a shorter time than it did.
 use super::check;
+use super::resources::ResourceImport;
 use crate::error::{Result, TakeoverError};
 use crate::kafka::cluster::{Cluster, acl_binding, quota_entity};
 use crate::report::examples;
@@ -51,13 +52,16 @@ pub(super) async fn ask(
     left.extend(
         (!unfit.is_empty()).then(|| format!("these topic settings: {}", Vec::from_iter(unfit).join(", "))),
     );
-    for (what, asked) in [("ACLs", acls(kafka, cluster).await), ("quotas", quotas(kafka, cluster).await)] {
+    for (what, asked) in
+        [("ACLs", acls(kafka, cluster, left).await), ("quotas", quotas(kafka, cluster).await)]
+    {
         match asked {
             Err(error) if error.may_pass() => return Err(error.into()),
             Err(error) => left.push(format!("{what}: {error}")),
             Ok(()) => {}
         }
     }
+    ResourceImport { kafka, broker, cluster, left }.run().await?;
     let users: BTreeSet<String> = cluster.acls.iter().map(|acl| acl.entry.principal.to_string()).collect();
     left.extend(
         (!users.is_empty()).then(|| {
@@ -68,7 +72,11 @@ pub(super) async fn ask(
 }
 
 /// All or none: one that is left out may be one that denies.
-async fn acls(kafka: &Kafka, cluster: &mut Cluster) -> std::result::Result<(), Error> {
+async fn acls(
+    kafka: &Kafka,
+    cluster: &mut Cluster,
+    left: &mut Vec<String>,
+) -> std::result::Result<(), Error> {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,
         resource_name_filter: None,
@@ -80,6 +88,10 @@ async fn acls(kafka: &Kafka, cluster: &mut Cluster) -> std::result::Result<(), E
     };
     let answer = kafka.call_any(&request).await?;
     if answer.error_code != ErrorCode::SECURITY_DISABLED {
+        left.push(
+            "any topics and groups that the source's authorizer hides from this user; a super user sees all"
+                .to_owned(),
+        );
         check(answer.error_code, "the source")?;
     }
     let bindings = answer.resources.iter().flat_map(|of| {

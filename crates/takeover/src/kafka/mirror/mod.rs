@@ -1,11 +1,12 @@
 //! A copy of a running Kafka in the folders of a new node, made through the protocol of clients alone.
 //!
-//! `copy` is one partition, `metadata` asks for everything else, `groups` writes committed offsets. Invariants: batches keep their offsets and their
+//! `copy` is one partition, `metadata` and `resources` ask for everything else, `groups` writes committed offsets. Invariants: batches keep their offsets and their
 //! bytes. Only folders that an import has begun are written to. The log of znodes appears last, once both ends are equal and the source is quiet;
 //! until then no node starts on the folders, and an import goes on where they end.
 mod copy;
 mod groups;
 mod metadata;
+mod resources;
 
 use super::cluster::{Cluster, Partition, Topic};
 use super::partitions::Partitions;

@@ -35,5 +35,5 @@ const CLEAR_ELR: usize = 28;
 /// What settings are of.
 const OF_TOPIC: i8 = 2;
 const OF_BROKER: i8 = 4;
-const OF_CLIENT_METRICS: i8 = 16;
-const OF_GROUP: i8 = 32;
+pub(super) const OF_CLIENT_METRICS: i8 = 16;
+pub(super) const OF_GROUP: i8 = 32;
