@@ -31,7 +31,7 @@ def test_dynamic_configuration_is_copied_or_listed(owned: Callable[[Any], Any], 
         old = node.kafka
         expected["client-metrics/all"] = {"interval.ms": "7000"}
         subscription = json.dumps({"version": 1, "config": expected["client-metrics/all"]})
-        succeeded("create", "-p", "/config/client-metrics/all", subscription, "--zookeeper", node.zk)
+        succeeded("create", "--parents", "/config/client-metrics/all", subscription, "--zookeeper", node.zk)
     else:
         (place,) = map(owned, kraft_places(ports.block(2), 1))
         place.configure({})

@@ -17,6 +17,8 @@ pub struct EnsembleConfig {
     pub begins_empty: bool,
     /// `tickTime`: the unit of session expiry.
     pub tick_ms: u64,
+    /// `fsync.warningthresholdms`: a slower fsync of the log is counted and logged.
+    pub fsync_warning_ms: u64,
     /// `minSessionTimeout`, two ticks by default.
     pub session_timeout_min_ms: i32,
     /// `maxSessionTimeout`, twenty ticks by default.
@@ -136,6 +138,7 @@ impl EnsembleConfig {
             is_transplanted: false,
             begins_empty: true,
             tick_ms: 2_000,
+            fsync_warning_ms: 1_000,
             session_timeout_min_ms: 4_000,
             session_timeout_max_ms: 40_000,
             local_sessions: false,

@@ -89,6 +89,22 @@ impl Core {
         done
     }
 
+    /// Measures an fsync of the log, and warns if it is slow.
+    pub(crate) fn timed_fsync<T>(&self, fsync: impl FnOnce() -> T) -> T {
+        let begun_ms = self.world.clock.monotonic_ms();
+        let done = fsync();
+        let took_ms = self.world.clock.monotonic_ms().saturating_sub(begun_ms);
+        self.measures().flush_ms.add(took_ms);
+        if took_ms > self.config.fsync_warning_ms {
+            self.measures().slow_fsyncs.add(1);
+            tracing::warn!(
+                took_ms,
+                "an fsync of the znode log exceeded fsync.warningthresholdms and delayed writes; check the disk"
+            );
+        }
+        done
+    }
+
     pub(crate) fn stopped(&self) -> bool {
         *self.stopping.borrow()
     }

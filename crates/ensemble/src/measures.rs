@@ -17,6 +17,10 @@ pub struct Measures {
     pub searches: Counter,
     /// Transactions that were committed while it led others (`commit_count`).
     pub commits: Counter,
+    /// Transactions that it proposed to other nodes (`proposal_count`).
+    pub proposals: Counter,
+    /// Fsyncs that took longer than `fsync.warningthresholdms`.
+    pub slow_fsyncs: Counter,
     /// Sessions that it checked as the leader, because their clients came back to other nodes (`revalidate_count`).
     pub revalidations: Counter,
     /// Nodes that caught up with this leader from its log (`diff_count`).
@@ -74,6 +78,8 @@ impl Measures {
         for counter in [
             &self.searches,
             &self.commits,
+            &self.proposals,
+            &self.slow_fsyncs,
             &self.revalidations,
             &self.caught_up_by_log,
             &self.caught_up_by_snapshot,

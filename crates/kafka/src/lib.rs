@@ -54,3 +54,4 @@ pub use inter_node::{InterNode, NodeListener, node_login};
 pub use logins::{Logins, LoginsError, Sources as LoginSources};
 pub use meters::{QUANTILES, RequestNumbers};
 pub use ports::{BindError, BoundListener, bind};
+pub use tls::options as tls_options;

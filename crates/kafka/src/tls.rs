@@ -64,7 +64,8 @@ pub(crate) fn client_auth(config: &BrokerConfig, listener: &str) -> ClientAuth {
     text.and_then(|text| ClientAuth::from_name(&text)).unwrap_or_default()
 }
 
-pub(crate) fn options(config: &BrokerConfig, listener: &str) -> TlsOptions {
+/// The TLS options of a listener.
+pub fn options(config: &BrokerConfig, listener: &str) -> TlsOptions {
     let list = |key: &str| match find(config, listener, key) {
         Some((_, text)) => text.split(',').map(|one| one.trim().to_owned()).collect(),
         None => Vec::new(),

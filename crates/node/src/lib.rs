@@ -6,6 +6,7 @@
 //! Invariant: this crate reads no configuration file and no command line, and knows nothing of signals or exit codes.
 mod bind_retry;
 mod calling;
+mod check;
 mod disk_space;
 mod folders;
 mod hung_io;
@@ -21,6 +22,7 @@ mod settings;
 mod strangers;
 mod waiting;
 
+pub use check::check_authentication;
 pub use controller::ClusterLevel;
 pub use ensemble::Remains;
 pub use folders::{FolderError, number_in};

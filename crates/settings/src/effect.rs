@@ -15,6 +15,8 @@ pub enum Effect {
     Only(&'static [&'static str], &'static str),
     /// `true`, or any text for a key that is no Boolean, stops the start: the server would not keep what it promises.
     Refused(&'static str),
+    /// Any value except these stops the start, because ignoring it would change who may connect.
+    RefusedUnless(&'static [&'static str], &'static str),
 }
 
 impl Effect {
@@ -22,7 +24,7 @@ impl Effect {
     pub fn idle_reason(self, value: &str) -> Option<&'static str> {
         let value = value.trim();
         match self {
-            Effect::Acts | Effect::Differs(_) | Effect::Refused(_) => None,
+            Effect::Acts | Effect::Differs(_) | Effect::Refused(_) | Effect::RefusedUnless(..) => None,
             Effect::Nothing(_) if value.is_empty() => None,
             Effect::Nothing(reason) => Some(reason),
             Effect::Only(values, reason) => {

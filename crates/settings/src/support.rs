@@ -141,7 +141,11 @@ impl ConfigWarning {
 
 /// The refusal of a value, if this server refuses it.
 pub(super) fn refusal(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigError> {
-    let Effect::Refused(reason) = def.effect else { return access_refusal(def, key, value) };
+    let reason = match def.effect {
+        Effect::Refused(reason) => reason,
+        Effect::RefusedUnless(values, reason) => Effect::Only(values, reason).idle_reason(value)?,
+        _ => return access_refusal(def, key, value),
+    };
     let value = value.trim();
     let asks_for_it = match def.config_type {
         ConfigType::Boolean => value.eq_ignore_ascii_case("true"),

@@ -56,6 +56,8 @@ pub struct ZooKeeperConfig {
     pub super_digest: Option<String>,
     /// `zookeeper.DigestAuthenticationProvider.enabled`.
     pub digest_enabled: bool,
+    /// `ensembleAuthName`. `None` disables the scheme `ensemble`, and an empty list accepts every name.
+    pub ensemble_names: Option<Vec<String>>,
     /// Who may log in with a password: the section `Server` of the JAAS file. `None` if nobody can.
     pub logins: Option<Passwords>,
     /// How clients log in by Kerberos, if that section names a keytab.
@@ -119,6 +121,7 @@ impl Default for ZooKeeperConfig {
             four_letter_words: Whitelist::default(),
             super_digest: None,
             digest_enabled: true,
+            ensemble_names: None,
             logins: None,
             kerberos: None,
             keeps_failed_logins: false,

@@ -11,6 +11,7 @@ use security::Proof;
 use security::sasl::gssapi::GssapiServer;
 use security::sasl::{DigestMd5Server, RANDOM_BYTES, SaslError, Step};
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The scheme of those who log in by SASL.
 pub(crate) const SASL: &str = "sasl";
@@ -86,6 +87,11 @@ impl Gate {
 
     /// What an auth packet proves.
     pub(crate) fn prove(&mut self, packet: &AuthPacket, remote: SocketAddr, door: &Door) -> Read {
+        if let Some(names) =
+            door.config.ensemble_names.as_ref().filter(|_| packet.scheme.as_str() == "ensemble")
+        {
+            return Gate::check_ensemble(names, packet.auth.as_deref().unwrap_or_default(), remote, door);
+        }
         match auth::prove(packet, remote.ip(), &door.config) {
             Some(identities) => {
                 self.note(door, &packet.scheme);
@@ -95,12 +101,27 @@ impl Gate {
         }
     }
 
+    /// A client that expects another ensemble is disconnected without an error, so that it tries its next server.
+    fn check_ensemble(names: &[String], expected: &[u8], remote: SocketAddr, door: &Door) -> Read {
+        if names.is_empty() || expected.is_empty() {
+            door.stats.ensemble_auth_skipped.fetch_add(1, Relaxed);
+        } else if names.iter().any(|name| name.as_bytes() == expected) {
+            door.stats.ensemble_auth_succeeded.fetch_add(1, Relaxed);
+        } else {
+            door.stats.ensemble_auth_failed.fetch_add(1, Relaxed);
+            tracing::info!(%remote, "disconnecting a client that expects an ensemble name that is not in ensembleAuthName");
+            return Read::Disconnect;
+        }
+        Read::Auth { identities: Vec::new(), body: Body::None }
+    }
+
     /// Takes the next message of a login by SASL.
     pub(crate) fn log_in(&mut self, message: Option<&[u8]>, remote: SocketAddr, door: &Door) -> Read {
         let message = message.unwrap_or_default();
         let Some(mut login) = self.login.take().or_else(|| Login::begin(message, door).map(Box::new)) else {
             tracing::info!(%remote, "a client attempted SASL authentication, but no JAAS file is configured (java.security.auth.login.config)");
-            return self.failed(door);
+            // As in ZooKeeper, the session continues unauthenticated.
+            return Read::Auth { identities: Vec::new(), body: Body::Token(None) };
         };
         match login.step(message, door) {
             Ok(Step::Continue(challenge)) => {

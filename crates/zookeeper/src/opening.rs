@@ -38,6 +38,7 @@ pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: 
     match greeted {
         Ok(Ok(stream)) => Some(stream),
         Ok(Err(error)) => {
+            door.stats.failed_handshakes.fetch_add(1, Relaxed);
             tracing::info!(remote = %connection.remote(), %error, "a TLS handshake failed");
             None
         }
@@ -52,6 +53,11 @@ pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: 
 pub(crate) fn identify(connection: &Connection, stream: &Stream) -> Option<Gate> {
     let door = connection.door();
     connection.secure.store(stream.tls().is_some(), Relaxed);
+    if stream.tls().is_none() {
+        let is_local = connection.remote().ip().is_loopback();
+        let count = if is_local { &door.stats.plaintext_local } else { &door.stats.plaintext_remote };
+        count.fetch_add(1, Relaxed);
+    }
     let Some(subject) = stream.tls().and_then(TlsStream::subject) else {
         return Some(Gate::new(door, &["ip"]));
     };

@@ -86,6 +86,11 @@ impl<'a> Reader<'a> {
                 }
                 Ok(())
             }
+            Read::Disconnect => {
+                self.connection.abandoned(asked);
+                self.connection.finish();
+                Ok(())
+            }
             Read::Refused(refused) => {
                 self.refuse(asked, &refused);
                 Ok(())

@@ -103,6 +103,8 @@ pub(crate) enum Read {
     },
     /// An error without a look at the tree.
     Refused(Refused),
+    /// Closes the connection without a response.
+    Disconnect,
 }
 
 /// What follows the header of an answer that is known without a look at the tree.
@@ -175,6 +177,7 @@ impl Call {
         match &self.action {
             Action::Write(Write::Close) => true,
             Action::Read(Read::Refused(refused)) => refused.then_close,
+            Action::Read(Read::Disconnect) => true,
             _ => false,
         }
     }

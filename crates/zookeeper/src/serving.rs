@@ -475,6 +475,7 @@ impl Serving {
             return false;
         }
         if !ends_session && door.is_overdue(asked.arrived_ms) {
+            door.stats.throttled.fetch_add(1, Relaxed);
             if let Some(call) = self.calls.front_mut() {
                 call.action = Action::Read(Refused::with(ErrorCode::ThrottledOp));
             }

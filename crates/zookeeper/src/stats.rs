@@ -112,6 +112,13 @@ pub(crate) struct ServerStats {
     pub(crate) connections_dropped: AtomicU64,
     pub(crate) sessionless_expired: AtomicU64,
     pub(crate) auth_failed: AtomicU64,
+    pub(crate) ensemble_auth_succeeded: AtomicU64,
+    pub(crate) ensemble_auth_failed: AtomicU64,
+    pub(crate) ensemble_auth_skipped: AtomicU64,
+    pub(crate) failed_handshakes: AtomicU64,
+    pub(crate) throttled: AtomicU64,
+    pub(crate) plaintext_local: AtomicU64,
+    pub(crate) plaintext_remote: AtomicU64,
     pub(crate) response_size: Sizes,
     operations: OperationCounts,
     quota_refusals: Mutex<BTreeMap<String, u64>>,
@@ -181,6 +188,11 @@ impl ServerStats {
             &self.connections_rejected,
             &self.connections_dropped,
             &self.sessionless_expired,
+            &self.ensemble_auth_succeeded,
+            &self.ensemble_auth_failed,
+            &self.ensemble_auth_skipped,
+            &self.failed_handshakes,
+            &self.throttled,
         ]) {
             counter.store(0, Relaxed);
         }

@@ -2,16 +2,19 @@
 //!
 //! Invariants: a [`NodeConfig`] is complete and consistent; every mistake is reported at once and says where it stands; a key that
 //! nobody knows is warned about once. Which world a file belongs to follows from its keys, never from its name or place.
+mod certificates;
 mod cluster;
 mod doors;
 mod dynamic;
 mod given;
 mod http;
+mod jaas;
 mod logins;
 mod number;
 mod providers;
 mod quorum;
 mod tls;
+mod variables;
 mod zoo;
 
 pub(crate) use doors::{Door, Doors};
@@ -19,6 +22,7 @@ pub(crate) use dynamic::{MemberFiles, with_suffix};
 pub(crate) use given::{Given, LONE_PEER_PORT, Variable};
 pub(crate) use logins::KERBEROS;
 pub(crate) use net::{is_loopback, is_unspecified, parse_address};
+pub(crate) use variables::is_unknown_security_setting;
 
 use base::Disk;
 use base::properties::{FILE_BYTES_MAX, Properties, text_of};
@@ -27,7 +31,7 @@ use ensemble::Chroot;
 use net::Address;
 use security::jaas::JaasFile;
 use settings::{BrokerConfig, ConfigWarning, broker_config_or_listener_override};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -116,6 +120,7 @@ impl NodeConfig {
         config.snapshots_kept = self.zoo.snapshots_kept;
         config.container_check_ms = self.zoo.container_check_ms;
         config.containers_per_minute = self.zoo.containers_per_minute;
+        config.fsync_warning_ms = self.zoo.fsync_warning_ms;
         config.tree = self.zoo.tree.clone();
         config.begins_empty = self.zoo.makes_trees || !self.permissions.is_empty();
         config.membership = Some(ensemble::Membership {
@@ -247,6 +252,7 @@ pub(crate) fn load_given(disk: &dyn Disk, given: &Given) -> Result<NodeConfig, V
         join: given.join.clone(),
         has_files: !given.files.is_empty() || !given.variables.is_empty(),
         is_no_broker: given.is_no_broker,
+        java_properties: given.java_properties.clone(),
         ..Loading::default()
     };
     for (key, value) in &given.defaults {
@@ -267,6 +273,7 @@ pub(crate) fn load_given(disk: &dyn Disk, given: &Given) -> Result<NodeConfig, V
 #[derive(Default)]
 struct Loading {
     entries: Vec<Entry>,
+    java_properties: BTreeMap<String, security::Secret>,
     has_files: bool,
     is_no_broker: bool,
     join: Vec<Address>,
@@ -327,10 +334,14 @@ impl Loading {
         let is_configured = self.has_files || !self.entries.is_empty() || !self.join.is_empty();
         self.keep_last_of_each();
         self.read_dynamic_file(disk);
+        self.drop_referenced_variables();
         self.resolve_variables(disk);
+        let jaas = self.take_jaas(disk);
+        self.refuse_unknown_security_variables();
         let mut doors = Doors::take(&mut self.entries);
         let mut zoo = self.zookeeper();
         self.read_pending_reconfig(disk, &mut zoo);
+        zoo.proofs.jaas_file = jaas;
         let mut pairs = self.kafka_pairs();
         if self.is_no_broker {
             doors.keep_kafka_for_nodes(zoo.members.len() <= 1 && zoo.may_be_standalone, &mut pairs);
@@ -357,11 +368,12 @@ impl Loading {
         }
         let broker = self.broker(pairs.clone());
         let Some(broker) = broker.filter(|_| self.errors.is_empty()) else { return Err(self.errors) };
+        self.check_quorum_host_name(&mut zoo, id);
         let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
         self.https(&admin);
-        self.logins(disk, &zoo, &broker, &mut zookeeper);
-        let jaas = self.kafka_logins(disk, &zoo, &broker);
+        self.logins(&zoo, &broker, &mut zookeeper);
+        let jaas = self.kafka_logins(&zoo, &broker);
         let chroot = self.chroot(&zoo, &broker, zookeeper.client_port);
         let znodes_dir = self.znodes_dir(&zoo, &broker);
         let log_dirs = self.log_dirs(&broker);
@@ -527,7 +539,7 @@ impl Loading {
         id: Option<i32>,
         client_port: u16,
     ) -> (BrokerConfig, Cluster) {
-        let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_deref());
+        let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_ref());
         let secured = secured.map_err(|error| self.refuse(error)).unwrap_or_default();
         let said = Said {
             zoo,
@@ -641,6 +653,10 @@ impl Loading {
 /// A path from the root, without touching the disk; a path that has none stays as it is.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+fn is_known(key: &str) -> bool {
+    knows_kafka(key) || zoo::knows(key)
 }
 
 fn knows_kafka(key: &str) -> bool {

@@ -1,6 +1,6 @@
 //! `zoolog import`: the rehearsal of a takeover, and the copy of a running cluster into a new node's folders.
 //!
-//! Invariants: `--check` writes nothing and locks nothing, and ends with 1 if a start would refuse the data. Nothing is ever written to a source.
+//! Invariants: `--check` writes nothing and locks nothing, and ends with 1 if a start would refuse the data or the configuration. Nothing is ever written to a source.
 use crate::cli::parse_override;
 use crate::signals::Signals;
 use crate::{configured, fail, wiring};
@@ -30,6 +30,7 @@ configuration files and overrides that it will run with. Both replicate continuo
 they have caught up.
 
 Examples:
+  zoolog import --check zoo.cfg server.properties
   zoolog import --check /var/lib/zookeeper /var/lib/kafka
   zoolog import server.properties --from-kafka old1:9092            replicates until Ctrl-C
   zoolog import server.properties --from-kafka old1:9092 --finish   after stopping the source's clients
@@ -46,8 +47,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Args, Clone, Debug)]
 #[command(long_about = HELP, group = ArgGroup::new("what").required(true))]
 pub(crate) struct Import {
-    /// Does a dry run on one server's directories: dataDir and dataLogDir, or metadata.log.dir and all of log.dirs
-    #[arg(long, value_name = "DIR", num_args = 1.., value_delimiter = ',', group = "what", conflicts_with_all = ["files", "overrides"])]
+    /// Does a dry run on one server's configuration files and its data, or only on its data directories
+    #[arg(long, value_name = "FILE|DIR", num_args = 0.., value_delimiter = ',', group = "what")]
     check: Vec<PathBuf>,
 
     /// The bootstrap servers of a running Kafka-compatible cluster
@@ -82,7 +83,7 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
     let world = crate::machine::world();
     let settings = || configured(&world, &import.files, &import.overrides, &[]).map(wiring::settings);
     let outcome = match (&import.from_kafka, &import.from_zookeeper) {
-        (None, None) => rehearse(&world, &import.check),
+        (None, None) => rehearse(&world, import),
         (Some(servers), _) => match settings() {
             Ok(settings) => from_kafka(&world, servers, settings, import, &mut Signals::listen()?).await,
             Err(code) => Ok(code),
@@ -95,13 +96,31 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
     Ok(outcome.unwrap_or_else(|error| fail(&error.to_string())))
 }
 
-fn rehearse(world: &World, dirs: &[PathBuf]) -> Outcome {
+fn rehearse(world: &World, import: &Import) -> Outcome {
+    let (mut files, dirs): (Vec<PathBuf>, Vec<PathBuf>) =
+        import.check.iter().cloned().partition(|path| path.exists() && !path.is_dir());
+    files.extend_from_slice(&import.files);
+    let (mut code, mut folders) = (ExitCode::SUCCESS, None);
+    if !files.is_empty() || !import.overrides.is_empty() {
+        let (verdict, settings) = crate::check::run(&files, &import.overrides);
+        verdict.warnings.iter().for_each(|warning| eprintln!("zoolog: warning: {warning}"));
+        verdict.errors.iter().for_each(|error| code = fail(error));
+        let Some(settings) = settings else { return Ok(code) };
+        folders = Some(node::folders_of(&settings));
+    } else if dirs.is_empty() {
+        eprintln!("zoolog: --check needs configuration files or data directories");
+        return Ok(ExitCode::from(crate::USAGE));
+    }
     let begun_ms = world.clock.monotonic_ms();
-    print(&takeover::rehearse(&*world.disk, dirs)?, "would migrate", "would skip");
+    let report = match folders {
+        Some(folders) => folders.dry_run(&*world.disk, &dirs)?,
+        None => takeover::rehearse(&*world.disk, &dirs)?,
+    };
+    print(&report, "would take over", "would not take");
     // A takeover reads as this did, and writes and loads the result.
     let seconds = (2 * (world.clock.monotonic_ms() - begun_ms)).div_ceil(1_000).max(1);
     println!("the migration would take about {seconds} s");
-    Ok(ExitCode::SUCCESS)
+    Ok(code)
 }
 
 async fn from_kafka(

@@ -7,6 +7,7 @@
 mod advertised;
 mod banner;
 mod bare;
+mod check;
 mod cli;
 mod config;
 mod dev;
@@ -126,11 +127,7 @@ fn told(loaded: Result<NodeConfig, Vec<config::Remark>>) -> Result<NodeConfig, E
 
 /// `config check`.
 fn check(given: &commands::Check) -> commands::Verdict {
-    let texts = |remarks: &[config::Remark]| remarks.iter().map(ToString::to_string).collect();
-    match config::load(&base::SystemDisk, &given.files, &given.overrides, &[]) {
-        Ok(config) => commands::Verdict { errors: Vec::new(), warnings: texts(&config.warnings) },
-        Err(errors) => commands::Verdict { errors: texts(&errors), warnings: Vec::new() },
-    }
+    check::run(&given.files, &given.overrides).0
 }
 
 /// What the node is to be, once the process is the user that it is to run as.
@@ -147,7 +144,10 @@ async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> 
         image::run_as(user, &config).map_err(|reason| fail(&reason))?;
     }
     config.check_empty_start(&*world.disk).map_err(|reason| fail(&reason))?;
-    Ok(config)
+    match &check::texts(&config.check_tls())[..] {
+        [] => Ok(config),
+        errors => Err(fail(&errors.join("\nzoolog: "))),
+    }
 }
 
 fn not_ready(request: &signals::StopRequest) -> ExitCode {

@@ -121,6 +121,9 @@ fn effect_of(row: &ConfigDef, of_brokers: bool) -> String {
             let values = values.iter().map(|value| format!("`{value}`")).collect::<Vec<_>>().join(" or ");
             format!("**No effect**, always behaves as {values}: {reason}.")
         }
+        Effect::RefusedUnless(values, reason) => {
+            format!("**Refused** unless `{}`: {reason}.", values.join("` or `"))
+        }
         Effect::Refused(reason) => format!("**Rejected**: {reason}."),
     };
     let internal = if row.listing == Listing::WhenSet && of_brokers && row.effect.acts() {

@@ -5,7 +5,7 @@ use ensemble::{Ensemble, Mode};
 use std::collections::BTreeMap;
 
 /// What only grows. The provider gives these no `_total`.
-const COUNTERS: [&str; 9] = [
+const COUNTERS: [&str; 15] = [
     "bytes_received_count",
     "commit_count",
     "connection_drop_count",
@@ -15,9 +15,22 @@ const COUNTERS: [&str; 9] = [
     "looking_count",
     "sessionless_connections_expired",
     "auth_failed_count",
+    "proposal_count",
+    "ensemble_auth_success",
+    "ensemble_auth_fail",
+    "ensemble_auth_skip",
+    "unsuccessful_handshake",
+    "throttled_ops",
 ];
-/// What `mntr` shows as percentiles, with count and sum.
-const SUMMARIES: [&str; 2] = ["readlatency", "updatelatency"];
+/// What `mntr` shows with count and sum, and in part with percentiles.
+const SUMMARIES: [&str; 6] = [
+    "readlatency",
+    "updatelatency",
+    "node_created_watch_count",
+    "node_deleted_watch_count",
+    "node_changed_watch_count",
+    "node_children_watch_count",
+];
 /// How `mntr` calls quantiles.
 const QUANTILES: [(&str, &str); 4] = [("p50", "0.5"), ("p95", "0.95"), ("p99", "0.99"), ("p999", "0.999")];
 /// Names by which boards know some of them from JMX.

@@ -144,6 +144,7 @@ impl Order {
 
     fn note_proposals(&self, queued: &Option<(i32, Vec<Batch>)>) {
         for batch in queued.iter().flat_map(|(_, batches)| batches) {
+            self.measures.proposals.add(1);
             self.measures.proposal_bytes.note(batch.size() as u64);
         }
     }

@@ -6,6 +6,7 @@ use super::audience::Audience;
 use super::sieve::Sieve;
 use super::watched::Watched;
 use crate::state::subscriber::{Subscriber, WatchEvent};
+use base::Tally;
 use hashbrown::{HashMap, HashSet};
 use std::sync::Arc;
 use tree::{DenseMap, EventKind, Zxid};
@@ -100,6 +101,8 @@ pub struct Watches {
     count: usize,
     /// Watchers that are no clients, of which there are a few at most.
     disregarded: Vec<WatcherId>,
+    /// How many clients each event notified, by event type.
+    notified: [Tally; 4],
 }
 
 /// What `wchs` says of the watches of clients.
@@ -205,6 +208,10 @@ impl Watches {
         targets.sort_unstable();
         targets.dedup();
         let event = WatchEvent { kind, path: path.into(), zxid: Some(zxid) };
+        let clients = targets.iter().filter(|id| !self.disregarded.contains(id)).count();
+        if clients > 0 {
+            self.notified[kind as usize - 1].add(clients as u64);
+        }
         for id in targets {
             if let Some(watcher) = self.by_watcher.get(&id)
                 && may_read(watcher.subscriber.as_ref())
@@ -212,6 +219,18 @@ impl Watches {
                 watcher.subscriber.event(&event);
             }
         }
+    }
+
+    /// The number of client watches that each event triggered, under the names of ZooKeeper's metrics.
+    pub fn triggered(&self) -> impl Iterator<Item = (&'static str, &Tally)> {
+        [
+            "node_created_watch_count",
+            "node_deleted_watch_count",
+            "node_changed_watch_count",
+            "node_children_watch_count",
+        ]
+        .into_iter()
+        .zip(&self.notified)
     }
 
     /// How many watches clients have set, as ZooKeeper counts them: a persistent one is two, because it also hears of children.

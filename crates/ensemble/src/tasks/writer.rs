@@ -24,7 +24,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// Writes and flushes groups until nobody can do anything with what is left.
 fn write_all(core: &Arc<Core>) -> Result<(), String> {
     while append_awaited(core)? {
-        core.timed(&core.measures().flush_ms, || core.log.flush()).map_err(|error| error.to_string())?;
+        core.timed_fsync(|| core.log.flush()).map_err(|error| error.to_string())?;
         core.wakes.seeing_to(|| core.step(Event::Flushed))?;
         core.apply_if_calm()?;
     }

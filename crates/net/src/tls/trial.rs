@@ -1,5 +1,6 @@
 //! A TLS handshake in memory, which shows whether two configurations accept each other before either is used.
 use super::options::TlsOptions;
+use super::verify::describe;
 use super::{config, name};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, Connection, ServerConnection};
@@ -43,7 +44,7 @@ fn transfer(from: &mut Connection, to: &mut Connection) -> io::Result<()> {
     }
     let mut rest = &bytes[..];
     while !rest.is_empty() && to.read_tls(&mut rest)? > 0 {
-        to.process_new_packets().map_err(io::Error::other)?;
+        to.process_new_packets().map_err(|error| io::Error::other(describe(&error)))?;
     }
     Ok(())
 }

@@ -31,8 +31,7 @@ pub(super) const HANDSHAKES: &str =
 /// What a server needs to log in somewhere by Kerberos or OAuth.
 pub(super) const OWN_LOGIN: &str = "a node validates tickets and tokens but never obtains them; nodes authenticate with a password or certificates";
 /// Certificates that are no longer good.
-pub(super) const NO_REVOCATION: &str =
-    "certificate revocation is not checked; restrict access with ACLs and authentication";
+pub(super) const NO_REVOCATION: &str = "certificate revocation is not supported; deny revoked certificates with ACLs or replace the CA, and remove this key";
 /// Waiting lists.
 pub(super) const NO_PURGATORY: &str = "a delayed request is removed as soon as it completes";
 /// Snapshots of the metadata.

@@ -127,7 +127,10 @@ fn every_row_is_sound() {
             let reason = match row.effect {
                 Effect::Acts => "acts",
                 Effect::Differs(text) => text.strip_suffix('.').expect("a difference is a sentence"),
-                Effect::Nothing(reason) | Effect::Only(_, reason) | Effect::Refused(reason) => reason,
+                Effect::Nothing(reason)
+                | Effect::Only(_, reason)
+                | Effect::Refused(reason)
+                | Effect::RefusedUnless(_, reason) => reason,
             };
             assert!(!row.documentation.contains("  ") && !reason.contains("  "), "the texts of {}", row.name);
             assert!(!reason.ends_with('.') && !reason.contains('|'), "the effect of {}", row.name);

@@ -2,6 +2,7 @@
 use super::{Fields, of};
 use crate::door::{Door, Role};
 use ensemble::Mode;
+use net::Address;
 use serde_json::{Map, Value, json};
 
 /// `leader`.
@@ -56,12 +57,46 @@ fn voter(line: &str) -> Option<(String, Value)> {
 
 /// `zabstate`.
 pub(super) async fn state(door: &Door) -> Fields {
-    let state = match door.role().await {
-        Role::Leader(_) | Role::Follower | Role::Observer => "broadcast",
-        Role::Standalone | Role::ReadOnly => "",
-    };
-    let votes = door.ensemble.standing().0 != Mode::Observer;
-    of([("voting", votes.into()), ("zabstate", state.into())])
+    let role = door.role().await;
+    if matches!(role, Role::Standalone | Role::ReadOnly) {
+        return of([("voting", false.into()), ("zabstate", "".into())]);
+    }
+    let (id, status) = (door.ensemble.config().node_id, door.ensemble.status());
+    let own = door.ensemble.address_of(id);
+    let election = own.clone().map(|own| Address {
+        port: door.config.quorum.as_ref().map_or(own.port, |it| it.election_port),
+        ..own
+    });
+    of([
+        ("myid", id.into()),
+        ("is_leader", matches!(role, Role::Leader(_)).into()),
+        ("quorum_address", multiple_addresses(own)),
+        ("election_address", multiple_addresses(election)),
+        ("client_address", door.addresses().client.map(|address| address.to_string()).into()),
+        ("voting", (status.mode != Mode::Observer).into()),
+        ("last_zxid", format!("0x{:x}", status.last_zxid.0).into()),
+        // A zxid is a log offset and does not contain the epoch.
+        ("zab_epoch", status.epoch.into()),
+        ("zab_counter", (status.last_zxid.0 & 0xffff_ffff).into()),
+        ("zabstate", "broadcast".into()),
+    ])
+}
+
+/// An address in the JSON form of ZooKeeper's `MultipleAddresses`.
+fn multiple_addresses(address: Option<Address>) -> Value {
+    let Some(address) = address else { return Value::Null };
+    let text = address.to_string();
+    json!({
+        "all_addresses": [text],
+        "all_host_strings": [address.host],
+        "all_ports": [address.port],
+        "all_reachable_addresses": [text],
+        "all_reachable_addresses_or_all": [text],
+        "reachable_address": text,
+        "reachable_or_one": text,
+        "one": text,
+        "empty": false,
+    })
 }
 
 #[cfg(test)]

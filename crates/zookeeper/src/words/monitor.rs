@@ -28,6 +28,9 @@ pub(crate) async fn metrics(door: &Arc<Door>) -> String {
     put_histogram(&mut text, "readlatency", &door.stats.read_latency);
     put_histogram(&mut text, "updatelatency", &door.stats.update_latency);
     put_measures(&mut text, door.ensemble.measures());
+    door.ensemble.with_watches(|watches| {
+        watches.triggered().for_each(|(name, tally)| put_tally(&mut text, name, tally))
+    });
     put_quotas(&mut text, door);
     text
 }
@@ -60,6 +63,7 @@ fn put_ensemble(text: &mut String, door: &Door, role: Role, voters: usize) {
 /// What the node measures of its part in the ensemble, and of its disk.
 fn put_measures(text: &mut String, measures: &Measures) {
     put_line(text, "commit_count", measures.commits.count());
+    put_line(text, "proposal_count", measures.proposals.count());
     put_line(text, "diff_count", measures.caught_up_by_log.count());
     put_line(text, "snap_count", measures.caught_up_by_snapshot.count());
     put_line(text, "looking_count", measures.searches.count());
@@ -116,6 +120,13 @@ fn put_counters(text: &mut String, door: &Door) {
     put_line(text, "connection_drop_probability", java_double(door.throttle.drop_probability()));
     put_line(text, "connection_drop_count", stats.connections_dropped.load(Relaxed));
     put_line(text, "sessionless_connections_expired", stats.sessionless_expired.load(Relaxed));
+    put_line(text, "ensemble_auth_success", stats.ensemble_auth_succeeded.load(Relaxed));
+    put_line(text, "ensemble_auth_fail", stats.ensemble_auth_failed.load(Relaxed));
+    put_line(text, "ensemble_auth_skip", stats.ensemble_auth_skipped.load(Relaxed));
+    put_line(text, "unsuccessful_handshake", stats.failed_handshakes.load(Relaxed));
+    put_line(text, "throttled_ops", stats.throttled.load(Relaxed));
+    put_line(text, "non_mtls_local_conn_count", stats.plaintext_local.load(Relaxed));
+    put_line(text, "non_mtls_remote_conn_count", stats.plaintext_remote.load(Relaxed));
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     for (operation, count) in stats.operation_counts() {
         if let Some(name) = metric_name(operation) {

@@ -52,6 +52,7 @@ pub(super) fn reset_connections(door: &Door) -> String {
 pub(super) fn reset(door: &Door) -> String {
     door.stats.reset();
     door.ensemble.measures().reset();
+    door.ensemble.with_watches(|watches| watches.triggered().for_each(|(_, tally)| tally.reset()));
     String::from("Server stats reset.\n")
 }
 

@@ -108,11 +108,36 @@ async fn a_login_that_fails_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_server_without_logins_refuses_at_once() {
-    let node = node().await;
+async fn sasl_without_a_jaas_file_leaves_the_session_unauthenticated() {
+    for (required, outcome) in [(vec![], 0), (vec!["sasl".to_owned()], REQUIRES_SASL)] {
+        let node = node_with(|config, _| config.required_schemes = required).await;
+        let mut client = node.client().await;
+        assert_eq!(token_in(client.call(token(b"")).await.expect_ok()), None);
+        assert_eq!(client.call(exists("/", false)).await.header.err, outcome);
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_client_of_another_ensemble_is_disconnected_before_it_writes() {
+    let node =
+        node_with(|config, _| config.ensemble_names = Some(vec!["a".to_owned(), "b".to_owned()])).await;
+    let mut other = node.client().await;
+    let name =
+        jute::AuthPacket { auth_type: 0, scheme: "ensemble".into(), auth: Some(Bytes::from_static(b"c")) };
+    other.send_as(jute::xid::AUTH, &Request::Auth(name)).await;
+    other.send(&create("/a", b"", 0)).await;
+    other.expect_end().await;
     let mut client = node.client().await;
-    assert_eq!(client.call(token(b"")).await.header.err, AUTH_FAILED);
-    client.expect_end().await;
+    for name in ["b", ""] {
+        client.auth("ensemble", name).await.expect_ok();
+    }
+    assert_eq!(who_am_i(&mut client).await, ["ip:127.0.0.1"]);
+    client.create("/a", 0).await;
+    let metrics = ask(node.address, b"mntr").await;
+    for outcome in ["success", "fail", "skip"] {
+        assert!(metrics.contains(&format!("zk_ensemble_auth_{outcome}\t1\n")), "{metrics}");
+    }
     node.stop().await;
 }
 

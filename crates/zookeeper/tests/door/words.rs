@@ -299,3 +299,26 @@ async fn zk_3_44_mntr_has_the_quotas_of_each_namespace() {
     assert!(mntr.contains("\nzk_app_quota_bytes_usage_per_namespace\t8\n"), "twice `data`: {mntr}");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn triggered_watches_and_plaintext_connections_are_counted() {
+    let node = node().await;
+    let (mut one, mut two, mut writer) = (node.client().await, node.client().await, node.client().await);
+    writer.create("/a", 0).await;
+    for client in [&mut one, &mut two] {
+        client.call(crate::harness::get_data("/a", true)).await.expect_ok();
+    }
+    writer.set("/a", b"new").await;
+    let stats = node.door.commands().answer("srvr", "").await.expect("a response");
+    assert_eq!(stats["server_stats"]["non_mtlslocal_conn_count"], 3);
+    assert_eq!(stats["server_stats"]["non_mtlsremote_conn_count"], 0);
+    let metrics = ask(node.address, b"mntr").await;
+    for line in [
+        "cnt_node_changed_watch_count\t1",
+        "sum_node_changed_watch_count\t2",
+        "cnt_node_created_watch_count\t0",
+    ] {
+        assert!(metrics.contains(line), "{metrics}");
+    }
+    node.stop().await;
+}

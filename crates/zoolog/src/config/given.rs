@@ -1,5 +1,7 @@
 //! All that a node is told from outside, from what counts least to what counts most.
 use net::Address;
+use security::Secret;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Where other nodes reach a lone node that is no broker, if it may be joined: the port that ZooKeeper's servers have for each other.
@@ -12,6 +14,8 @@ pub(crate) struct Given {
     pub(crate) defaults: Vec<(String, String)>,
     pub(crate) files: Vec<PathBuf>,
     pub(crate) variables: Vec<Variable>,
+    /// The `-D` options of a container, which the JAAS file can refer to.
+    pub(crate) java_properties: BTreeMap<String, Secret>,
     pub(crate) overrides: Vec<(String, String)>,
     pub(crate) join: Vec<Address>,
     /// Whether the node serves no Kafka clients, whatever listeners it has for other nodes.

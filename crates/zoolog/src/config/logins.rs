@@ -1,21 +1,17 @@
 //! How clients of both doors prove who they are, from the settings and the JAAS file.
 //!
-//! Invariant: what clients have to prove they can prove; else the node doesn't start.
+//! Invariant: a JAAS section that cannot be used stops the start, and a configuration under which no client can authenticate gets a warning.
+use super::jaas::JAAS_KEY;
 use super::zoo::{Proofs, ZooSettings};
 use super::{Loading, Remark};
-use base::Disk;
-use base::properties::{FILE_BYTES_MAX, text_of};
-use security::SubjectRules;
 use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
 use security::kerberos::Naming;
 use security::sasl::gssapi::{self, Kerberos, OpenService};
+use security::{Passwords, SubjectRules};
 use settings::BrokerConfig;
-use std::path::Path;
 use std::sync::Arc;
 use zookeeper::ZooKeeperConfig;
 
-/// The key that names the JAAS file.
-const JAAS_KEY: &str = "java.security.auth.login.config";
 /// The key by which logins are asked for.
 const SCHEMES_KEY: &str = "enforce.auth.schemes";
 
@@ -28,25 +24,11 @@ pub(crate) const KERBEROS: Option<OpenService> = None;
 
 impl Loading {
     /// Tells the door what its clients can and must prove, and what follows from that.
-    pub(super) fn logins(
-        &mut self,
-        disk: &dyn Disk,
-        zoo: &ZooSettings,
-        broker: &BrokerConfig,
-        door: &mut ZooKeeperConfig,
-    ) {
+    pub(super) fn logins(&mut self, zoo: &ZooSettings, broker: &BrokerConfig, door: &mut ZooKeeperConfig) {
         let proofs = &zoo.proofs;
-        // Servers that nobody logs in to have started with a file that is of no use.
-        let origin = self.origin_of(JAAS_KEY);
-        let mut warn = |how: &str, reason: String| {
-            let text = format!("ZooKeeper clients cannot authenticate with {how}: {reason}");
-            self.warnings.push(Remark { origin: origin.clone(), text });
-        };
-        let modules = modules(disk, proofs).map_err(|reason| warn("SASL", reason)).unwrap_or_default();
-        let module = |kind| modules.iter().find(|module| module.kind() == kind);
-        door.logins = module(LoginModuleKind::Digest).map(LoginModule::users);
-        door.kerberos = module(LoginModuleKind::Kerberos)
-            .and_then(|module| kerberos(module, proofs).map_err(|reason| warn("Kerberos", reason)).ok());
+        if let Err(reason) = self.zookeeper_sasl(proofs, door) {
+            self.refuse(reason);
+        }
         door.subjects = subject_rules(proofs, broker);
         let Some(required) = &proofs.required else { return };
         if required.is_empty() {
@@ -56,6 +38,13 @@ impl Loading {
             ));
         }
         for scheme in required {
+            if scheme == "sasl" && door.logins.is_none() && door.kerberos.is_none() {
+                // ZooKeeper also starts, and rejects these clients.
+                let text = format!(
+                    "SASL is required ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but no ZooKeeper client can use it; list the users in the file that {JAAS_KEY} names"
+                );
+                self.warnings.push(Remark { origin: None, text });
+            }
             if let Some(reason) = missing(scheme, door) {
                 self.refuse(format!(
                     "clients must authenticate with the scheme {scheme} ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but {reason}"
@@ -66,53 +55,54 @@ impl Loading {
     }
 
     /// What the JAAS file says, if there are listeners at which Kafka clients log in.
-    pub(super) fn kafka_logins(
-        &mut self,
-        disk: &dyn Disk,
-        zoo: &ZooSettings,
-        broker: &BrokerConfig,
-    ) -> Option<JaasFile> {
-        let path = zoo.proofs.jaas_file.as_deref().filter(|_| broker.has_logins())?;
-        jaas_file(disk, path).map_err(|reason| self.refuse(format!("the JAAS file {reason}"))).ok()
+    pub(super) fn kafka_logins(&mut self, zoo: &ZooSettings, broker: &BrokerConfig) -> Option<JaasFile> {
+        let source = zoo.proofs.jaas_file.as_ref().filter(|_| broker.has_logins())?;
+        let file = source.sections(&|name| name.ends_with("KafkaServer"));
+        // The section for ZooKeeper clients has reported errors that concern the whole file.
+        file.map_err(|reason| {
+            if self.errors.iter().all(|error| error.text != reason) {
+                self.refuse(reason)
+            }
+        })
+        .ok()
     }
-}
 
-pub(super) fn jaas_file(disk: &dyn Disk, path: &Path) -> Result<JaasFile, String> {
-    let shown = path.display();
-    let content =
-        disk.read_file(path, FILE_BYTES_MAX).map_err(|error| format!("{shown} cannot be read: {error}"))?;
-    JaasFile::parse(&text_of(&content)).map_err(|error| format!("{shown}: {error}"))
+    /// Reads the JAAS section for ZooKeeper clients. As in `ServerCnxnFactory`, the users of all its modules count, whatever their classes.
+    fn zookeeper_sasl(&mut self, proofs: &Proofs, door: &mut ZooKeeperConfig) -> Result<(), String> {
+        let Some(source) = &proofs.jaas_file else { return Ok(()) };
+        let section = &proofs.jaas_section;
+        let file = source.sections(&|name| name == section)?;
+        let modules = file.section(section).unwrap_or_default();
+        let mut users = Passwords::default();
+        modules.iter().for_each(|module| users.merge(module.users()));
+        users.merge(proofs.super_password.iter().map(|password| ("super", password.clone())).collect());
+        let has_users = users.users().next().is_some();
+        if let Some(module) = modules.iter().find(|module| module.kind() == LoginModuleKind::Kerberos) {
+            door.kerberos = Some(
+                kerberos(module, proofs)
+                    .map_err(|reason| format!("{JAAS_KEY}: section {section} uses Kerberos: {reason}"))?,
+            );
+        } else if !has_users && (proofs.wants_sasl || !modules.is_empty()) {
+            let text = format!(
+                "no ZooKeeper client can authenticate with SASL: {} has no section {section} with user_NAME options or a Krb5LoginModule",
+                source.path.display()
+            );
+            self.warnings.push(Remark { origin: self.origin_of(JAAS_KEY), text });
+        }
+        door.logins = (has_users || (!modules.is_empty() && door.kerberos.is_none())).then_some(users);
+        Ok(())
+    }
 }
 
 /// Why nobody can prove anything by a scheme.
 fn missing(scheme: &str, door: &ZooKeeperConfig) -> Option<String> {
     match scheme {
-        "ip" => None,
+        "ip" | "sasl" => None,
         "digest" if door.digest_enabled => None,
         "digest" => Some("DigestAuthenticationProvider.enabled is false".to_owned()),
-        "sasl" if door.logins.is_some() || door.kerberos.is_some() => None,
-        "sasl" => Some(format!("no JAAS file is configured; set {JAAS_KEY}")),
         "x509" if door.tls.is_some() => None,
         "x509" => Some("client certificates require secureClientPort or client.portUnification".to_owned()),
         _ => Some("the scheme is unknown; use digest, ip, sasl or x509".to_owned()),
-    }
-}
-
-/// The login modules of the JAAS file for ZooKeeper clients; none if it isn't about them.
-fn modules(disk: &dyn Disk, proofs: &Proofs) -> Result<Vec<LoginModule>, String> {
-    let Some(path) = &proofs.jaas_file else { return Ok(Vec::new()) };
-    let (shown, section) = (path.display(), &proofs.jaas_section);
-    let file = jaas_file(disk, path)?;
-    let is_known =
-        |module: &LoginModule| matches!(module.kind(), LoginModuleKind::Digest | LoginModuleKind::Kerberos);
-    match file.section(section) {
-        Some(modules) if modules.iter().any(is_known) => Ok(modules.to_vec()),
-        Some(_) => Err(format!(
-            "the section {section} of {shown} has neither org.apache.zookeeper.server.auth.DigestLoginModule nor \
-             com.sun.security.auth.module.Krb5LoginModule"
-        )),
-        None if proofs.wants_sasl => Err(format!("{shown} has no section {section}, which lists the users")),
-        None => Ok(Vec::new()),
     }
 }
 
@@ -174,6 +164,26 @@ mod tests {
     }
 
     #[test]
+    fn users_come_from_every_module_and_from_properties() {
+        let jaas = r#"Server {
+            org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="s" user_super="old";
+            org.apache.zookeeper.server.auth.DigestLoginModule required user_ann="${ann.password}" user_bob="${zookeeper.bob}";
+        };
+        Client { m.X required keyTab="${unset}"; };"#;
+        let pairs = [
+            ("ann.password", "hidden-a"),
+            ("bob", "hidden-b"),
+            ("SASLAuthenticationProvider.superPassword", "new"),
+        ];
+        let config = configured(jaas, &pairs).expect("it starts");
+        assert!(config.warnings.is_empty() && !format!("{config:?}").contains("hidden-"));
+        let users = config.zookeeper.logins.expect("users");
+        for (user, password) in [("admin", "s"), ("ann", "hidden-a"), ("bob", "hidden-b"), ("super", "new")] {
+            assert!(users.fit(user, password), "{user}");
+        }
+    }
+
+    #[test]
     fn what_must_be_proven_can_be() {
         let jaas = format!(r#"Server {{ {MODULE} user_bob="secret"; }};"#);
         let required = |pairs| configured(&jaas, pairs).expect("good").zookeeper.required_schemes;
@@ -181,9 +191,9 @@ mod tests {
         let both = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "sasl, digest")];
         assert_eq!(required(&both), ["sasl", "digest"]);
         assert!(required(&both[1..]).is_empty());
-        assert!(
-            refusal("", &[("sessionRequireClientSASLAuth", "true")]).contains("no JAAS file is configured")
-        );
+        let closed = configured("", &[("sessionRequireClientSASLAuth", "true")]).expect("it starts");
+        assert_eq!(closed.zookeeper.required_schemes, ["sasl"]);
+        assert!(closed.warnings[0].to_string().contains("SASL is required"));
         assert!(refusal(&jaas, &both[..1]).contains("enforce.auth.schemes"));
         let unknown = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "kerberos")];
         assert!(refusal(&jaas, &unknown).contains("the scheme is unknown"));
@@ -193,16 +203,17 @@ mod tests {
     fn a_jaas_file_that_lets_nobody_in_is_told_of() {
         let wants = [("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")];
         let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required keyTab=x; };";
-        for (jaas, said) in [
-            ("", "no section Server"),
+        for (jaas, reason) in [
             ("Server {", "line 1"),
-            ("Server { our.Module required; };", "DigestLoginModule"),
-            (kerberos, "with Kerberos"),
+            (kerberos, "Kerberos"),
+            (r#"Server { m.X required user_a="${a}"; };"#, "user_a"),
         ] {
+            assert!(refusal(jaas, &[]).contains(reason), "{jaas}");
+        }
+        for jaas in ["", "Server { our.Module required; };"] {
             let config = configured(jaas, &wants).expect("it starts");
-            let warnings: Vec<_> = config.warnings.iter().map(ToString::to_string).collect();
-            assert!(warnings.iter().any(|line| line.contains(said)), "{warnings:?}");
-            assert!(config.zookeeper.logins.is_none() && config.zoo.tree.sasl);
+            assert!(config.warnings[0].to_string().contains("no section Server with user_NAME"));
+            assert!(config.zoo.tree.sasl);
         }
         // A file for Kafka alone is nobody's mistake.
         let config = configured("KafkaServer { };", &[]).expect("it starts");

@@ -3,9 +3,10 @@
 //! Kafka calls them configuration providers (KIP-297): `config.providers` names them, and a class says what each reads. They serve the keys of both
 //! worlds. Invariants: a value that names one of them is replaced, or the node doesn't start; other text stays as it is; no message repeats what was
 //! read.
-use super::{Entry, FILE_BYTES_MAX, Loading};
+use super::{Entry, FILE_BYTES_MAX, Loading, Remark};
 use base::Disk;
 use base::properties::Properties;
+use security::JavaPattern;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,8 @@ const KEY: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
 /// Names of folders, with commas between them, that files are read from.
 const ALLOWED_PATHS: &str = "param.allowed.paths";
+/// A regular expression for the environment variables that may be read.
+const ALLOWLIST: &str = "param.allowlist.pattern";
 
 /// What a provider reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +41,9 @@ impl Source {
 }
 
 struct Provider {
-    source: Source,
+    /// None for a class that is not built in. That is an error only if a value uses it.
+    source: Option<Source>,
+    allowlist: Option<JavaPattern>,
     /// Folders that files may be in; any if there are none.
     allowed: Vec<PathBuf>,
 }
@@ -68,15 +73,21 @@ impl Loading {
         let mut providers = BTreeMap::new();
         for name in named.value.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let own = |key: &str| about.iter().find(|entry| entry.key == format!("{KEY}.{name}.{key}"));
-            let Some(source) = own("class").and_then(|entry| Source::of_class(entry.value.trim())) else {
-                let text = format!(
-                    "{KEY}.{name}.class must be {PACKAGE}FileConfigProvider, EnvVarConfigProvider or DirectoryConfigProvider"
-                );
-                self.refuse_at(&named.origin, text);
-                continue;
-            };
+            let source = own("class").and_then(|entry| Source::of_class(entry.value.trim()));
+            if source.is_none() {
+                let text =
+                    format!("{KEY}.{name}.class is not a built-in provider, so values cannot use {name}");
+                self.warnings.push(Remark { origin: Some(named.origin.clone()), text });
+            }
+            let allowlist = own(ALLOWLIST).and_then(|entry| {
+                JavaPattern::new(entry.value.trim())
+                    .map_err(|reason| self.refuse_at(&entry.origin, format!("{}: {reason}", entry.key)))
+                    .ok()
+            });
             let limits = about.iter().filter(|entry| {
-                entry.key.starts_with(&format!("{KEY}.{name}.param.")) && !entry.key.ends_with(ALLOWED_PATHS)
+                entry.key.starts_with(&format!("{KEY}.{name}.param."))
+                    && source.is_some()
+                    && ![ALLOWED_PATHS, ALLOWLIST].iter().any(|known| entry.key.ends_with(known))
             });
             for limit in limits {
                 self.refuse_at(&limit.origin, format!("{} is not supported; remove it", limit.key));
@@ -84,7 +95,7 @@ impl Loading {
             let allowed =
                 own(ALLOWED_PATHS).map(|entry| entry.value.split(',').map(str::trim).map(PathBuf::from));
             let allowed = allowed.into_iter().flatten().filter(|path| !path.as_os_str().is_empty()).collect();
-            providers.insert(name.to_owned(), Provider { source, allowed });
+            providers.insert(name.to_owned(), Provider { source, allowlist, allowed });
         }
         providers
     }
@@ -120,11 +131,15 @@ fn resolved(text: &str, providers: &BTreeMap<String, Provider>, disk: &dyn Disk)
 impl Provider {
     fn read(&self, place: &str, disk: &dyn Disk) -> Result<String, String> {
         let unset = || "refers to a value that is not set".to_owned();
-        if self.source == Source::Environment {
+        let source = self.source.ok_or_else(|| format!("needs a provider whose class is {PACKAGE}FileConfigProvider, EnvVarConfigProvider or DirectoryConfigProvider"))?;
+        if source == Source::Environment {
+            if self.allowlist.as_ref().is_some_and(|pattern| !pattern.matches(place)) {
+                return Err(format!("does not match {ALLOWLIST}"));
+            }
             return std::env::var(place).map_err(|_| unset());
         }
         let (path, key) = place.rsplit_once(':').ok_or("must have the form ${NAME:PATH:KEY}")?;
-        let path = match self.source {
+        let path = match source {
             Source::Folder => Path::new(path).join(key),
             _ => PathBuf::from(path),
         };
@@ -135,7 +150,7 @@ impl Provider {
         }
         let content =
             disk.read_file(&path, FILE_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
-        if self.source == Source::Folder {
+        if source == Source::Folder {
             let text = String::from_utf8(content).map_err(|_| "is not valid UTF-8")?;
             // Editors end a file with a line.
             return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
@@ -190,14 +205,22 @@ mod tests {
         ] {
             assert_eq!(rack(&value, &[]), Ok(Some(wanted.to_owned())), "{value}");
         }
+        let allowlist = "config.providers.env.param.allowlist.pattern";
+        assert_eq!(rack("${env:PATH}", &[(allowlist, ".*")]), Ok(Some(path)));
         let allowed = ("config.providers.file.param.allowed.paths", "/nowhere");
         for (value, more, reason) in [
             (format!("${{file:{shown}/secrets:missing}}"), &[][..], "is not set"),
             (format!("${{file:{shown}/missing:x}}"), &[], "cannot be read"),
             ("${env:ZOOLOG_HAS_NO_SUCH_VARIABLE}".to_owned(), &[], "is not set"),
             (format!("${{file:{shown}/secrets:password}}"), &[allowed], "allowed.paths"),
-            ("x".to_owned(), &[("config.providers.env.class", "com.example.Vault")], "EnvVarConfigProvider"),
-            ("x".to_owned(), &[("config.providers.env.param.allowlist.pattern", "A.*")], "not supported"),
+            (
+                "${env:PATH}".to_owned(),
+                &[("config.providers.env.class", "com.example.Vault")],
+                "EnvVarConfigProvider",
+            ),
+            ("${env:PATH}".to_owned(), &[(allowlist, "A.*")], "does not match"),
+            ("x".to_owned(), &[(allowlist, "(")], "allowlist.pattern"),
+            ("x".to_owned(), &[("config.providers.env.param.other", "1")], "not supported"),
         ] {
             let error = rack(&value, more).expect_err(reason);
             assert!(error.contains(reason) && !error.contains("secret-1"), "{error}");

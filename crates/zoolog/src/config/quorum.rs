@@ -3,15 +3,16 @@
 //!
 //! Invariants: what is asked for holds, or the node doesn't start; without TLS, nodes authenticate with SCRAM, which sends no password.
 //! With TLS they use PLAIN, which older nodes understand.
-use super::logins::jaas_file;
+use super::jaas::JaasSource;
 use super::tls::store;
+use super::zoo::ZooSettings;
+use super::{Loading, Remark, is_unspecified};
 use base::Disk;
 use base::properties::{FILE_BYTES_MAX, text_of};
-use net::{ClientAuth, Password, Store, StoreSource};
+use net::{ClientAuth, Password, Store, StoreSource, TlsOptions};
 use security::Secret;
 use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
 use settings::{SecurityProtocol, ServerSettings};
-use std::path::Path;
 
 /// What zoo.cfg says.
 #[derive(Clone, Debug)]
@@ -23,6 +24,7 @@ pub(crate) struct QuorumSecurity {
     stores: [Option<Store>; 2],
     client_auth: String,
     checks_names: bool,
+    fips_mode: bool,
     protocols: Option<Vec<String>>,
     cipher_suites: Option<Vec<String>>,
     has_logins: bool,
@@ -76,6 +78,7 @@ impl QuorumSecurity {
             stores: [key_store, trust_store],
             client_auth: said.quorum_client_auth.clone(),
             checks_names: said.quorum_checks_names,
+            fips_mode: said.fips_mode,
             protocols: said.quorum_protocols.clone(),
             cipher_suites: said.quorum_cipher_suites.clone(),
             has_logins: said.quorum_logins,
@@ -88,6 +91,19 @@ impl QuorumSecurity {
     /// Whether the port of the own line takes connections with and without TLS.
     pub(super) fn unifies_port(&self) -> bool {
         self.takes_both && self.stores.iter().all(Option::is_some)
+    }
+
+    /// The TLS options of the quorum port under ZooKeeper's keys, if it accepts TLS.
+    pub(super) fn tls_options(&self) -> Option<TlsOptions> {
+        let [key_store, trust_store] = self.stores.clone();
+        (self.has_tls || self.unifies_port()).then(|| TlsOptions {
+            key_store,
+            trust_store,
+            client_auth: ClientAuth::from_name(&self.client_auth).unwrap_or_default(),
+            protocols: self.protocols.clone().unwrap_or_default(),
+            cipher_suites: self.cipher_suites.clone().unwrap_or_default(),
+            checks_names: self.checks_names,
+        })
     }
 
     /// What the user should know.
@@ -105,7 +121,11 @@ impl QuorumSecurity {
     }
 
     /// The listener that is asked for, if any is. `jaas` is the JAAS file.
-    pub(super) fn resolve(&self, disk: &dyn Disk, jaas: Option<&Path>) -> Result<Option<Secured>, String> {
+    pub(super) fn resolve(
+        &self,
+        disk: &dyn Disk,
+        jaas: Option<&JaasSource>,
+    ) -> Result<Option<Secured>, String> {
         if self.sends_login && !self.has_logins {
             return Err(
                 "quorum.auth.serverRequireSasl and learnerRequireSasl require quorum.auth.enableSasl=true"
@@ -114,7 +134,7 @@ impl QuorumSecurity {
         }
         let has_stores = self.has_tls || self.unifies_port();
         let mut keys = if has_stores { self.tls_keys(disk)? } else { Vec::new() };
-        let sasl = match self.has_logins.then(|| self.sasl_keys(disk, jaas)).transpose() {
+        let sasl = match self.has_logins.then(|| self.sasl_keys(jaas)).transpose() {
             // Nothing depends on SASL yet, and a warning says that the port is open.
             Err(_) if !self.sends_login => None,
             sasl => sasl?,
@@ -131,10 +151,10 @@ impl QuorumSecurity {
     }
 
     /// While an ensemble changes to TLS, its servers use both mechanisms.
-    fn sasl_keys(&self, disk: &dyn Disk, jaas: Option<&Path>) -> Result<Vec<(String, Secret)>, String> {
-        let path =
+    fn sasl_keys(&self, jaas: Option<&JaasSource>) -> Result<Vec<(String, Secret)>, String> {
+        let source =
             jaas.ok_or("quorum.auth.enableSasl requires a JAAS file; set java.security.auth.login.config")?;
-        let file = jaas_file(disk, path).map_err(|reason| format!("the JAAS file {reason}"))?;
+        let file = source.sections(&|name| self.sections.iter().any(|it| it == name))?;
         let options = self.jaas_options(&file)?;
         let entry = |class: &str| {
             Secret::from(
@@ -210,6 +230,34 @@ impl QuorumSecurity {
         let user = |name| Some(format!(r#""user_{}"="{}""#, quoted(name), quoted(users.get(name)?.expose())));
         options.extend(users.users().filter_map(user));
         Ok(options.join(" ").as_str().into())
+    }
+}
+
+impl Loading {
+    /// Handles a certificate that does not match this node's `server.N` entry, with which no peer that verifies host names would connect.
+    ///
+    /// ZooKeeper's default `fips-mode=true` skips that verification (`X509Util`), so such ensembles exist. They keep that behavior, with a
+    /// warning, unless the configuration asks for verification.
+    pub(super) fn check_quorum_host_name(&mut self, zoo: &mut ZooSettings, id: Option<i32>) {
+        const KEY: &str = "ssl.quorum.hostnameVerification";
+        let quorum = &mut zoo.quorum;
+        let own = id
+            .and_then(|id| zoo.members.get(&id))
+            .filter(|_| zoo.members.len() > 1 && quorum.has_tls && quorum.checks_names);
+        let host = own.map(|own| &own.address.host).filter(|host| !is_unspecified(host));
+        let Some(error) = host.and_then(|host| quorum.tls_options()?.own_name_error(host)) else { return };
+        let advice = format!(
+            "Use a name from the certificate in server.N, reissue the certificate, or set {KEY}=false on all nodes"
+        );
+        if quorum.fips_mode && !self.entries.iter().any(|entry| entry.key.ends_with(KEY)) {
+            quorum.checks_names = false;
+            let text = format!(
+                "{error}. Like ZooKeeper with fips-mode=true, this node does not verify the host names of its peers. {advice}"
+            );
+            self.warnings.push(Remark { origin: None, text });
+        } else {
+            self.refuse(format!("{error}, so the other nodes would reject this node. {advice}"));
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! What zoo.cfg and the system properties of a ZooKeeper server say, in the shape in which the parts of a node take it. The keys themselves
 //! are rows of the crate `settings`.
+use super::jaas::JaasSource;
 use super::quorum::QuorumSecurity;
 use super::tls::Tls;
 use super::{http, is_unspecified};
@@ -27,6 +28,8 @@ pub(crate) struct ZooSettings {
     pub(crate) makes_folders: bool,
     /// `db.autocreate`
     pub(crate) makes_trees: bool,
+    /// `fsync.warningthresholdms`
+    pub(crate) fsync_warning_ms: u64,
     /// `tickTime`
     pub(crate) tick_ms: u32,
     /// `minSessionTimeout`
@@ -81,7 +84,9 @@ pub(crate) struct ZooSettings {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Proofs {
     /// `java.security.auth.login.config`
-    pub(crate) jaas_file: Option<PathBuf>,
+    pub(crate) jaas_file: Option<JaasSource>,
+    /// `SASLAuthenticationProvider.superPassword`
+    pub(crate) super_password: Option<security::Secret>,
     /// `sasl.serverconfig`
     pub(crate) jaas_section: String,
     /// Whether `authProvider.N` asks for logins by SASL.
@@ -108,7 +113,8 @@ impl Proofs {
             (false, false) => None,
         };
         Proofs {
-            jaas_file: said.jaas_file.as_ref().map(PathBuf::from),
+            jaas_file: None,
+            super_password: said.sasl_super_password.clone(),
             jaas_section: said.jaas_section.clone(),
             wants_sasl,
             required,
@@ -169,6 +175,10 @@ impl Reading {
         let timeout = |ms: i32| Some(ms).filter(|ms| *ms > 0);
         let has_provider = |name: &str| self.providers.values().any(|class| class.ends_with(name));
         let wants_sasl = has_provider(".SASLAuthenticationProvider");
+        let ensemble_names = said
+            .ensemble_names
+            .clone()
+            .or_else(|| has_provider(".EnsembleAuthenticationProvider").then(Vec::new));
         let super_users = self.super_users.into_values().filter(|user| !user.is_empty()).collect();
         ZooSettings {
             admin: http::ports(&said, self.cfg.is_set("admin.serverPort")),
@@ -177,6 +187,7 @@ impl Reading {
             data_log_dir: said.data_log_dir.as_ref().map(PathBuf::from),
             makes_folders: said.makes_folders,
             makes_trees: said.makes_trees,
+            fsync_warning_ms: u64::try_from(said.fsync_warning_ms).unwrap_or(0),
             tick_ms: said.tick_ms.unsigned_abs(),
             session_timeout_min_ms: timeout(said.session_timeout_min_ms),
             session_timeout_max_ms: timeout(said.session_timeout_max_ms),
@@ -214,7 +225,7 @@ impl Reading {
             tls: Tls::of(&said),
             quorum: QuorumSecurity::of(&said),
             proofs: Proofs::of(&said, super_users, wants_sasl),
-            door: door(&said),
+            door: ZooKeeperConfig { ensemble_names, ..door(&said) },
         }
     }
 }
@@ -422,6 +433,28 @@ mod tests {
     }
 
     #[test]
+    fn an_unsupported_key_that_decides_who_may_connect_is_refused() {
+        for (key, refused, accepted) in [
+            ("ssl.crl", "true", "false"),
+            ("ssl.quorum.ocsp", "true", "false"),
+            ("ssl.clientHostnameVerification", "true", "false"),
+            ("ssl.context.supplier.class", "our.Supplier", ""),
+            ("ssl.authProvider", "ours", "x509"),
+            (
+                "authProvider.1",
+                "our.Provider",
+                "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider",
+            ),
+            ("DigestAuthenticationProvider.digestAlg", "SHA3-256", "SHA1"),
+            ("IPAuthenticationProvider.usexforwardedfor", "true", "false"),
+            ("letAnySaslUserDoX", "anyone", ""),
+        ] {
+            assert!(refusal(key, refused).contains(key));
+            assert_eq!(told(key, accepted), "");
+        }
+    }
+
+    #[test]
     fn an_empty_value_is_no_value() {
         assert_eq!(told("secureClientPort", ""), "");
         assert_eq!(read(&[("tickTime", "5"), ("tickTime", " ")]).tick_ms, 3_000);
@@ -433,7 +466,6 @@ mod tests {
         assert!(told("preAllocSize", "64").contains("__znodes"));
         let provider =
             |name: &str| told("authProvider.1", &format!("org.apache.zookeeper.server.auth.{name}"));
-        assert!(provider("KeyAuthenticationProvider").contains("ACLs with other schemes are rejected"));
         assert_eq!(provider("SASLAuthenticationProvider"), "");
         assert_eq!(
             (told("admin.enableServer", "false"), told("initLimit", "10")),

@@ -46,6 +46,8 @@ pub(super) fn read(container: &Container<'_>, given: &mut Given) -> Result<bool,
         given.files.push(container.path(FILE).into());
     }
     if let Some(advertised) = container.get("KAFKA_ADVERTISED_LISTENERS") {
+        // An invalid escape is reported for the variable itself.
+        let advertised = &super::unescape(advertised).unwrap_or_default();
         given.defaults.push(("listeners".to_owned(), on_every_address(advertised)));
     }
     let roles = container.get("KAFKA_PROCESS_ROLES");

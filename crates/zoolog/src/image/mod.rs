@@ -12,6 +12,7 @@ pub(crate) use owner::run_as;
 
 use crate::cli::Serve;
 use crate::config::{Given, Variable};
+use base::properties::{Properties, PropertiesError};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -60,6 +61,9 @@ impl<'a> Container<'a> {
         let given = &mut reading.given;
         let is_zookeeper = zookeeper::read(self, given)?;
         let is_kafka = kafka::read(self, given)?;
+        for Variable { name, value, .. } in &mut given.variables {
+            *value = unescape(value).map_err(|error| format!("{name} {error}"))?;
+        }
         self.read_java_options(given);
         if !is_zookeeper || is_kafka {
             given.defaults.push(("log.dir".to_owned(), self.path(VOLUME)));
@@ -82,14 +86,17 @@ impl<'a> Container<'a> {
         Ok(reading)
     }
 
-    /// The system properties among the options for Java that are keys here.
+    /// The system properties among the options for Java that are keys here, and all of them for the JAAS file.
     fn read_java_options(&self, given: &mut Given) {
         for name in ["KAFKA_OPTS", "JVMFLAGS", "SERVER_JVMFLAGS"] {
             let options = self.get(name).unwrap_or_default().split_whitespace();
             let properties = options
                 .filter_map(|option| option.trim_matches(['"', '\'']).strip_prefix("-D")?.split_once('='));
-            for (key, value) in properties.filter(|(key, _)| settings::zookeeper_config(key).is_some()) {
-                given.variables.push(Variable::new(name, key, value));
+            for (key, value) in properties {
+                given.java_properties.insert(key.to_owned(), value.into());
+                if settings::zookeeper_config(key).is_some() {
+                    given.variables.push(Variable::new(name, key, value));
+                }
             }
         }
     }
@@ -113,6 +120,23 @@ impl<'a> Container<'a> {
     fn has(&self, path: &str) -> bool {
         Path::new(&self.path(path)).exists()
     }
+}
+
+/// Applies the escapes and line continuations of a properties file, into which the other images write their variables. A line break without
+/// a backslash is kept, so that PEM text works.
+fn unescape(value: &str) -> Result<String, PropertiesError> {
+    if !value.contains('\\') {
+        return Ok(value.to_owned());
+    }
+    let mut text = "value=".to_owned();
+    for (index, line) in value.lines().enumerate() {
+        if index > 0 {
+            let continues = text.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
+            text.push_str(if continues { "\n" } else { r"\n" });
+        }
+        text.push_str(line);
+    }
+    Ok(Properties::parse(text.as_bytes())?.get("value").unwrap_or_default().to_owned())
 }
 
 /// Whether Kubernetes has set it, as it does in every pod beside a service that is called kafka or zookeeper.

@@ -135,3 +135,49 @@ fn a_secured_broker_keeps_its_tree_to_itself() {
         Some("localhost")
     );
 }
+
+#[test]
+fn values_have_the_escapes_of_a_properties_file() {
+    for (value, expected) in [
+        ("a \\\n  b \\\r\n c;", "a b c;"),
+        (r#"a=\"b\" \ c"#, r#"a="b"  c"#),
+        (r"\\d\n\u00e4ö", "\\d\näö"),
+        ("a\\\\\n#b", "a\\\n#b"),
+    ] {
+        assert_eq!(unescape(value).expect("it is valid"), expected);
+    }
+    assert_eq!(node(&[], r"KAFKA_BROKER_RACK=a\:b").1.broker.rack.as_deref(), Some("a:b"));
+    assert!(
+        reading(&[], r"KAFKA_BROKER_RACK=\u1").1.expect_err("it is invalid").contains("KAFKA_BROKER_RACK")
+    );
+}
+
+#[test]
+fn an_unknown_security_variable_stops_the_start() {
+    let refused = "ZOO_ENABLE_AUTH=yes ZOO_SERVER_USERS=ann ZOO_SERVER_PASSWORDS=hidden ZOO_TLS_CLIENT_ENABLE=true \
+        KAFKA_CFG_AUTHORIZER_CLASS_NAME=x KAFKA_CFG_LISTENERS=SASL_SSL://:1 KAFKA_SSL_CLIENTAUTH=required";
+    for files in [&[][..], &[("conf/zoo.cfg", "clientPort=1")]] {
+        let (_root, read) = reading(files, refused);
+        let errors =
+            load_given(&base::SystemDisk, &read.expect("it is read").given).expect_err("it is refused");
+        assert_eq!(errors.len(), refused.split_whitespace().count(), "{errors:?}");
+        assert!(!format!("{errors:?}").contains("hidden"));
+    }
+    let harmless = "ZOO_ENABLE_AUTH=no ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl KAFKA_CONFLUENT_METRICS_REPORTER_SASL_MECHANISM=PLAIN";
+    assert_eq!(node(&[], harmless).1.warnings.len(), 3);
+    assert!(
+        node(&[], "KAFKA_MY_PASSWORD=a KAFKA_SSL_KEY_PASSWORD=${env:KAFKA_MY_PASSWORD}")
+            .1
+            .warnings
+            .is_empty()
+    );
+    assert!(reading(&[], "ZOO_SERVERS=a:2888:3888::1").1.expect_err("it is refused").contains("Bitnami"));
+}
+
+#[test]
+fn the_jaas_file_can_refer_to_java_options() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, r#"Server { m.X required user_ann="${pw}"; };"#).expect("it is written");
+    let options = format!("JVMFLAGS=-Dpw=a~-Djava.security.auth.login.config={}", file.path().display());
+    assert!(node(&[], &options).1.zookeeper.logins.expect("users").fit("ann", "a"));
+}

@@ -1,6 +1,6 @@
 //! The variables `ZOO_*` of the image zookeeper, and `ZOOKEEPER_*` of confluentinc/cp-zookeeper.
 use super::{Container, VOLUME};
-use crate::config::{Given, Variable};
+use crate::config::{Given, Variable, is_unknown_security_setting};
 use std::path::Path;
 
 /// With this file, `ZOO_*` say nothing but the number.
@@ -26,14 +26,18 @@ pub(super) fn read(container: &Container<'_>, given: &mut Given) -> Result<bool,
     if !(has_file || prefixed().next().is_some() || (is_bare && mounted.is_some())) {
         return Ok(false);
     }
+    for (name, rest, value) in
+        prefixed().filter(|(_, rest, _)| !NO_KEYS.iter().any(|it| rest.starts_with(it)))
+    {
+        let key = key_of(rest);
+        // An unknown security variable stops the start also if the file replaces the variables.
+        if !has_file || is_unknown_security_setting(&key, value) {
+            given.variables.push(Variable::new(name, &key, value));
+        }
+    }
     if has_file {
         given.files.push(container.path(FILE).into());
     } else {
-        for (name, rest, value) in
-            prefixed().filter(|(_, rest, _)| !NO_KEYS.iter().any(|it| rest.starts_with(it)))
-        {
-            given.variables.push(Variable::new(name, &key_of(rest), value));
-        }
         read_lines(container, given)?;
     }
     let data = container.path(mounted.map_or(VOLUME, |(_, data, _)| data));
@@ -63,7 +67,7 @@ fn read_lines(container: &Container<'_>, given: &mut Given) -> Result<(), String
     for name in ["ZOO_SERVERS", "ZOO_CFG_EXTRA"] {
         for line in container.get(name).unwrap_or_default().split_whitespace() {
             let (key, value) =
-                line.split_once('=').ok_or_else(|| format!("{name}: {line} should be key=value"))?;
+                line.split_once('=').ok_or_else(|| format!("{name}: {line} should be key=value, such as server.1=host:2888:3888;2181. The format of Bitnami's image is not supported"))?;
             given.variables.push(Variable::new(name, key, value));
         }
     }

@@ -6,7 +6,7 @@ use super::zookeeper_rows;
 zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
     "DigestAuthenticationProvider.digestAlg", ZooKeeperProperty, String, Some("SHA1"), Any,
         "The hash algorithm of the `digest` scheme.",
-        Only(&["SHA1", "SHA-1"], "the digest scheme uses SHA-1; IDs hashed with another algorithm match no client");
+        RefusedUnless(&["SHA1", "SHA-1"], "digest IDs always use SHA-1, so ACLs with other digests would match no client");
     "DigestAuthenticationProvider.enabled", ZooKeeperProperty, Boolean, Some("true"), Any,
         "Whether `digest` authentication is enabled.",
         Acts;
@@ -15,10 +15,10 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         Acts;
     "IPAuthenticationProvider.usexforwardedfor", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether the AdminServer takes a client's address from the header X-Forwarded-For.",
-        Only(&["false"], "a client is identified by its connection's source address");
+        Refused("ip ACLs apply to the address of the connection, which would be the proxy's; remove this key");
     "SASLAuthenticationProvider.superPassword", ZooKeeperProperty, Password, None, Any,
         "The password of the SASL user `super`.",
-        Nothing("the SASL user super has no special status; list it in superUser and set its password in the JAAS file");
+        Differs("That user has special permissions only with superUser=super.");
     "X509AuthenticationProvider.superUser", ZooKeeperProperty, String, None, Any,
         "The certificate subject of the super user.",
         Acts;
@@ -33,14 +33,15 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         Nothing(NO_JAVA);
     "authProvider.N", ZooKeeperProperty, String, None, Any,
         "An authentication provider class.",
-        Only(
+        RefusedUnless(
             &[
                 "org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
+                "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider",
                 "org.apache.zookeeper.server.auth.IPAuthenticationProvider",
                 "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
                 "org.apache.zookeeper.server.auth.X509AuthenticationProvider",
             ],
-            "the built-in schemes are digest, ip, sasl and x509, and ACLs with other schemes are rejected"
+            "Java classes cannot be loaded; the built-in schemes are digest, ensemble, ip, sasl and x509"
         );
     "enforce.auth.enabled", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether clients must authenticate before sending requests.",
@@ -50,7 +51,7 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         Acts;
     "ensembleAuthName", ZooKeeperProperty, List, None, LIST,
         "The ensemble names that the `ensemble` authentication scheme accepts.",
-        Nothing("the scheme ensemble is not available");
+        Acts;
     "java.security.auth.login.config", ZooKeeperProperty, String, None, Any,
         "The JAAS file. Its Server section lists SASL users as user_NAME=\"password\" or specifies a keytab; its KafkaServer section configures Kafka listeners.",
         Acts;
@@ -68,7 +69,7 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         "The path of the kinit command.";
     "letAnySaslUserDoX", ZooKeeperProperty, String, None, Any,
         "An ACL ID that matches every SASL user.",
-        Nothing("use world:anyone in an ACL to match all clients");
+        Refused("it is not supported; name the users in the ACL, and remove this key");
     "quorum.auth.enableSasl", ZooCfg, Boolean, Some("false"), Any,
         "Whether servers authenticate to each other with SASL.",
         Differs("They use the passwords of a DigestLoginModule; Kerberos is not supported.");
@@ -117,8 +118,8 @@ zookeeper_rows! { TLS, Acts;
         "Whether clientPort also accepts TLS connections.",
         Acts;
     "fips-mode", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether TLS runs in FIPS mode.",
-        Nothing("the built-in TLS library has no FIPS mode");
+        "Whether quorum TLS may run without host name verification, as it does in ZooKeeper's FIPS mode.",
+        Differs("It does so only if ssl.quorum.hostnameVerification is unset and the node's certificate does not match its server.N entry. Algorithms are not affected.");
     "portUnification", ZooCfg, Boolean, Some("false"), Any,
         "Whether the quorum port accepts both TLS and plaintext connections.",
         Acts;
@@ -130,7 +131,7 @@ zookeeper_rows! { TLS, Acts;
         Acts;
     "ssl.authProvider", ZooKeeperProperty, String, Some("x509"), Any,
         "The scheme that turns a client's certificate into an id.",
-        Only(&["x509"], "certificates always map to the x509 scheme");
+        RefusedUnless(&["x509"], "custom certificate authentication providers cannot be loaded");
     "ssl.sslProvider", ZooKeeperProperty, String, Some("JDK"), Any,
         "The TLS provider for client connections.",
         Nothing(NO_JAVA);
@@ -154,13 +155,13 @@ macro_rules! tls_rows {
                 "Whether a client certificate (mTLS) is required (`need`), optional (`want`) or not used (`none`).";
             concat!($prefix, "clientHostnameVerification"), ZooKeeperProperty, Boolean, None, Any,
                 "Whether a client's certificate must match its host name.",
-                Only(&["false"], "a client is identified by its certificate, regardless of its address");
+                Refused("client certificates are not compared with the client's address; remove this key");
             concat!($prefix, "context.supplier.class"), ZooKeeperProperty, String, None, Any,
                 "A class that supplies the TLS context.",
-                Nothing(NO_JAVA);
+                Refused("Java classes cannot be loaded; configure a key store and a trust store");
             concat!($prefix, "crl"), ZooKeeperProperty, Boolean, Some("false"), Any,
                 "Whether certificate revocation lists (CRLs) are checked.",
-                Only(&["false"], NO_REVOCATION);
+                Refused(NO_REVOCATION);
             concat!($prefix, "enabledProtocols"), ZooKeeperProperty, List, None, LIST,
                 "The versions of TLS that may be used.";
             concat!($prefix, "handshakeDetectionTimeoutMillis"), ZooKeeperProperty, Int, Some("5000"), Any,
@@ -180,7 +181,7 @@ macro_rules! tls_rows {
                 Only(&["JKS", "PEM", "PKCS12"], "the format (JKS, PEM or PKCS12) is detected from the content");
             concat!($prefix, "ocsp"), ZooKeeperProperty, Boolean, Some("false"), Any,
                 "Whether OCSP is enabled.",
-                Only(&["false"], NO_REVOCATION);
+                Refused(NO_REVOCATION);
             concat!($prefix, "protocol"), ZooKeeperProperty, String, None, Any,
                 "The newest version of TLS.",
                 Nothing("enabledProtocols selects the TLS versions");

@@ -30,7 +30,8 @@ zookeeper_rows! { STORAGE, Nothing(OWN_LOG);
         "Whether a transaction is flushed with fsync before it is acknowledged; `no` leaves that to the operating system.",
         Only(&["yes"], "every write is flushed before it is acknowledged");
     "fsync.warningthresholdms", ZooKeeperProperty, Long, Some("1000"), Any,
-        "An fsync that takes longer than this is logged, in milliseconds.";
+        "An fsync that takes longer than this is logged, in milliseconds.",
+        Acts;
     "maxBatchSize", ZooKeeperProperty, Int, Some("1000"), Any,
         "How many transactions are flushed together at most.",
         Nothing("each flush includes all queued transactions");
