@@ -153,8 +153,8 @@ async fn a_cold_fetch_of_a_follower_does_not_hold_up_its_other_partitions() {
     cluster.stop().await;
 }
 
-/// With one producer, the watchdog has to end the broker's session. With many, all of the broker's threads are blocked.
-async fn hang_writes_of_the_quorum_leader(producers: usize) {
+/// Hanging writes block all of the broker's threads. A follower's hanging read blocks none, so only the watchdog can end the leadership.
+async fn hang_a_file_of_the_quorum_leader(stall: Stall) {
     let disks = <[Stalls; 3]>::default();
     let cluster = cluster_on(&disks, &[("broker.session.timeout.ms", "4000")]).await;
     let node = cluster.nodes.iter().find(|node| node.leads_quorum()).unwrap();
@@ -163,8 +163,8 @@ async fn hang_writes_of_the_quorum_leader(producers: usize) {
     assert_eq!(node.client().await.produce("t", 0, large()).await.error_code, ErrorCode::NONE);
     let session = EmbeddedClient::connect(node.node.ensemble(), 4_000).await.unwrap();
     let epoch = node.node.ensemble().status().epoch;
-    disk.stall(Stall::Writes, "t-0");
-    let mut clients: Vec<Client> = join_all((0..producers).map(|_| node.client())).await;
+    disk.stall(stall, "t-0");
+    let mut clients: Vec<Client> = join_all((0..8).map(|_| node.client())).await;
     for client in &mut clients {
         client.send(9, &produce_request("t", 0, -1, large()).into()).await;
     }
@@ -182,14 +182,14 @@ async fn hang_writes_of_the_quorum_leader(producers: usize) {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_hanging_write_costs_the_leadership_but_no_session_or_election() {
-    hang_writes_of_the_quorum_leader(1).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hanging_read_costs_the_leadership_but_no_session_or_election() {
+    hang_a_file_of_the_quorum_leader(Stall::Reads).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn coordination_and_monitoring_go_on_while_all_broker_threads_hang() {
-    hang_writes_of_the_quorum_leader(8).await;
+    hang_a_file_of_the_quorum_leader(Stall::Writes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
