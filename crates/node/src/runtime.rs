@@ -28,8 +28,12 @@ impl DedicatedRuntime {
         if threads == 0 || current.runtime_flavor() != RuntimeFlavor::MultiThread {
             return Ok(DedicatedRuntime { handle: current, own: None });
         }
-        let own =
-            Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
+        let own = Builder::new_multi_thread()
+            .worker_threads(threads)
+            .thread_name(name)
+            .on_thread_start(crate::scheduling::use_default_time_slice)
+            .enable_all()
+            .build()?;
         Ok(DedicatedRuntime { handle: own.handle().clone(), own: Some(own) })
     }
 

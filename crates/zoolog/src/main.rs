@@ -66,6 +66,7 @@ fn with_diagnostics(task: Task, log_level: Option<&str>) -> ExitCode {
         }
     };
     diagnostics::start(filter);
+    node::use_coordination_time_slice();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&format!("the threads of the node cannot be started: {error}")),
