@@ -3,6 +3,8 @@
 //! The rules look for names in code. Blanking keeps every newline, so a line number found in the masked text is the line
 //! number in the file. Only what the rules need is understood; the compiler checks the rest.
 
+use std::ops::Range;
+
 use super::File;
 
 /// `text` with comments, strings and character literals replaced by spaces.
@@ -39,6 +41,36 @@ pub(super) fn code_outside_tests(file: &File) -> String {
         code.replace_range(start..end, &blank);
     }
     code
+}
+
+/// The string literals of more than one word outside tests, and the doc comments from which clap generates `--help`.
+pub(super) fn messages_and_help(file: &File) -> Vec<Range<usize>> {
+    let code = code(&file.text);
+    if is_test_file(&file.path) || code.contains("#![cfg(test)]") {
+        return Vec::new();
+    }
+    let items = |attribute| code.match_indices(attribute).map(|(at, _)| at..item_end(code.as_bytes(), at));
+    let derives_clap = |item: &Range<usize>| {
+        let traits = code[item.clone()].split(')').next().unwrap_or_default();
+        ["Parser", "Args", "Subcommand", "ValueEnum"].iter().any(|name| traits.contains(name))
+    };
+    let tests: Vec<_> = items("#[cfg(test)]").collect();
+    let commands: Vec<_> = items("#[derive(").filter(derives_clap).collect();
+    let mut found = Vec::new();
+    let mut at = 0;
+    while at < file.text.len() {
+        let end = literal_or_comment(file.text.as_bytes(), at);
+        if end > at {
+            let token = &file.text[at..end];
+            let is_in = |items: &[Range<usize>]| items.iter().any(|item| item.contains(&at));
+            let is_message = !token.starts_with('/') && token.contains(' ');
+            if (is_message || token.starts_with("///") && is_in(&commands)) && !is_in(&tests) {
+                found.push(at..end);
+            }
+        }
+        at = end.max(at + 1);
+    }
+    found
 }
 
 /// True for files that hold nothing but tests: `tests.rs`, and everything below a folder `tests` or `benches`.

@@ -8,6 +8,7 @@ mod pages;
 mod rows;
 mod source;
 mod text;
+mod vocabulary;
 
 use std::fmt;
 use std::fs;
@@ -47,6 +48,7 @@ fn check(files: &[File]) -> Vec<Violation> {
     violations.extend(pages::check(files));
     violations.extend(source::check(files));
     violations.extend(text::check(files));
+    violations.extend(vocabulary::check(files));
     violations
 }
 
