@@ -116,7 +116,7 @@ fn rehearse(world: &World, import: &Import) -> Outcome {
         Some(folders) => folders.dry_run(&*world.disk, &dirs)?,
         None => takeover::rehearse(&*world.disk, &dirs)?,
     };
-    print(&report, "would take over", "would not take");
+    print(&report, "would migrate", "would skip");
     // A takeover reads as this did, and writes and loads the result.
     let seconds = (2 * (world.clock.monotonic_ms() - begun_ms)).div_ceil(1_000).max(1);
     println!("the migration would take about {seconds} s");
