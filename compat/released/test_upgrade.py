@@ -13,15 +13,15 @@ import pytest
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.exceptions import NoNodeError, UnimplementedError
+from members import dynamic
+from members.ensemble import Ensemble
+from members.test_reconfig import grow
 
 from harness import raw, topics
 from harness.cluster import Cluster
 from harness.command import Zoolog, environment
 from harness.paths import server_binary
 from harness.waiting import wait_until
-from members import dynamic
-from members.ensemble import Ensemble
-from members.test_reconfig import grow
 from released import contents, load
 from released.load import SECONDS
 
