@@ -43,7 +43,8 @@ fn set_slice(nanoseconds: u64) {
 #[cfg(not(target_os = "linux"))]
 fn set_slice(_: u64) {}
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(target_os = "linux")]
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::runtime::DedicatedRuntime;
