@@ -45,6 +45,9 @@ pub(crate) struct Arguments {
     /// Whether the nodes have a broker [default: derived from the seed]
     #[arg(long, requires = "nodes")]
     brokers: Option<bool>,
+    /// The kind of run, such as full-stop or slow-disks; by the seed unless told
+    #[arg(long, requires = "nodes", value_name = "NAME")]
+    scenario: Option<String>,
 }
 
 /// Runs what the arguments say; an error if a seed breaks a promise or a planted bug is not found.
@@ -106,6 +109,9 @@ fn nodes(root: &Path, arguments: &Arguments) -> Result<()> {
         ("--tour", arguments.tour.map(|nodes| nodes as u64)),
     ];
     pass_on(arguments, &numbers, &mut command);
+    if let Some(scenario) = &arguments.scenario {
+        command.args(["--scenario", scenario]);
+    }
     if let Some(brokers) = arguments.brokers {
         command.args(["--brokers", &brokers.to_string()]);
     }

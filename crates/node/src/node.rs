@@ -173,7 +173,11 @@ impl Node {
         let reserves = disk_space::reserves(&world, &settings);
         let threads =
             if settings.is_broker { tokio::runtime::Handle::current().metrics().num_workers() } else { 0 };
-        let (broker_runtime, fence) = (DedicatedRuntime::start("broker", threads)?, Arc::<Fence>::default());
+        let broker_runtime = match settings.broker_runtime.clone() {
+            Some(handle) => DedicatedRuntime::external(handle),
+            None => DedicatedRuntime::start("broker", threads)?,
+        };
+        let fence = Arc::<Fence>::default();
         let watchdog = broker_runtime.separate().map(|_| {
             // No other broker can take over from a single node.
             let fence = Some(fence.clone()).filter(|_| !settings.is_alone());

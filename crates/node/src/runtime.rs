@@ -4,7 +4,7 @@
 //! requests, replication, coordinators, the controller, the console) therefore runs on the broker's runtime. Health checks and metrics have a
 //! thread of their own: a failed liveness probe would get a working voter killed. The runtime that opened the node keeps coordination.
 //!
-//! Invariant: on a single-threaded runtime, such as the simulator's, no thread is started and everything shares that runtime.
+//! Invariant: on a single-threaded runtime, such as the simulator's, no thread is started.
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -17,7 +17,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A runtime beside that of coordination. Dropping it cancels its tasks without waiting for them.
 pub(crate) struct DedicatedRuntime {
     handle: Handle,
-    /// None if it shares the runtime of coordination.
+    /// False if it shares the runtime of coordination.
+    is_separate: bool,
+    /// The runtime, if this node has started it.
     own: Option<Runtime>,
 }
 
@@ -26,7 +28,7 @@ impl DedicatedRuntime {
     pub(crate) fn start(name: &str, threads: usize) -> io::Result<DedicatedRuntime> {
         let current = Handle::current();
         if threads == 0 || current.runtime_flavor() != RuntimeFlavor::MultiThread {
-            return Ok(DedicatedRuntime { handle: current, own: None });
+            return Ok(DedicatedRuntime { handle: current, is_separate: false, own: None });
         }
         let own = Builder::new_multi_thread()
             .worker_threads(threads)
@@ -34,7 +36,12 @@ impl DedicatedRuntime {
             .on_thread_start(crate::scheduling::use_default_time_slice)
             .enable_all()
             .build()?;
-        Ok(DedicatedRuntime { handle: own.handle().clone(), own: Some(own) })
+        Ok(DedicatedRuntime { handle: own.handle().clone(), is_separate: true, own: Some(own) })
+    }
+
+    /// A runtime that the simulator drives.
+    pub(crate) fn external(handle: Handle) -> DedicatedRuntime {
+        DedicatedRuntime { handle, is_separate: true, own: None }
     }
 
     /// Where its tasks run.
@@ -44,7 +51,7 @@ impl DedicatedRuntime {
 
     /// The same if that is not the runtime of coordination.
     pub(crate) fn separate(&self) -> Option<Handle> {
-        self.own.as_ref().map(|own| own.handle().clone())
+        self.is_separate.then(|| self.handle.clone())
     }
 
     /// Cancels the remaining tasks and waits until they have released their files.

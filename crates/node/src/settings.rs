@@ -55,6 +55,8 @@ pub struct Settings {
     pub cluster_size: usize,
     /// [`ClusterLevel::LATEST`], unless a test or the simulator lets the node stand in for an older version. No setting changes it.
     pub supported_level: ClusterLevel,
+    /// A runtime for the broker that the simulator drives. Without one the node starts the broker's threads itself.
+    pub broker_runtime: Option<tokio::runtime::Handle>,
 }
 
 impl Settings {
@@ -83,6 +85,7 @@ impl Settings {
             kerberos: None,
             cluster_size: 1,
             supported_level: ClusterLevel::LATEST,
+            broker_runtime: None,
             broker,
         }
     }

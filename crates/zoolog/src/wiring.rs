@@ -50,6 +50,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
         kerberos: KERBEROS,
         cluster_size: config.cluster.size,
         supported_level: node::ClusterLevel::LATEST,
+        broker_runtime: None,
         broker: config.broker,
     }
 }

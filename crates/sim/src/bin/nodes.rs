@@ -4,8 +4,8 @@
 //! Every seed runs in a process of its own, because hash tables take their order from random keys and runtimes theirs from counters of the
 //! process; this binary answers for the machine's randomness itself (see [`getrandom`]), so that a seed always runs the same.
 #![allow(unsafe_code, reason = "replaces getrandom of the C library")]
-use clap::Parser;
-use sim::nodes::{Leg, Mutant, Options, panics, run, tour};
+use clap::{Parser, ValueEnum};
+use sim::nodes::{Leg, Mutant, Options, Scenario, panics, run, tour};
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::panic::UnwindSafe;
@@ -31,6 +31,9 @@ struct Arguments {
     /// Whether the nodes have a broker; by the seed unless told
     #[arg(long)]
     brokers: Option<bool>,
+    /// The kind of run; by the seed unless told
+    #[arg(long)]
+    scenario: Option<Scenario>,
     /// Plant this bug, and demand that it is caught
     #[arg(long, value_parser = mutant)]
     mutant: Option<Mutant>,
@@ -177,6 +180,9 @@ fn replay(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> String {
 /// What makes a run what it is.
 fn words(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> Vec<String> {
     let mut words = vec!["--seed".to_owned(), seed.to_string()];
+    if let Some(scenario) = arguments.scenario.and_then(|scenario| scenario.to_possible_value()) {
+        words.extend(["--scenario".to_owned(), scenario.get_name().to_owned()]);
+    }
     if let Some(count) = arguments.count {
         words.extend(["--count".to_owned(), count.to_string()]);
     }
@@ -200,6 +206,7 @@ fn with_seed<T>(seed: u64, simulate: impl FnOnce() -> Result<T, String> + Unwind
 fn run_here(arguments: &Arguments) -> ExitCode {
     let seed = arguments.seed.unwrap_or_default();
     let options = Options {
+        scenario: arguments.scenario,
         nodes: arguments.count,
         brokers: arguments.brokers,
         mutant: arguments.mutant,

@@ -2,25 +2,33 @@
 //!
 //! Invariant: readings are taken inside the node's runtime, or the machine's clock would show through.
 use base::Clock;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use tokio::time::Instant;
 
 /// The clock of one run of a node.
 pub(super) struct SimClock {
     origin: Instant,
+    /// The time of a process with two runtimes. Their own clocks differ while one is blocked.
+    shared_ms: Option<AtomicU64>,
     /// What the wall clock showed at the origin; faults move it.
     wall_ms: AtomicI64,
 }
 
 impl SimClock {
     /// A clock that starts now. Must be called inside the node's runtime.
-    pub(super) fn start(wall_ms: i64) -> SimClock {
-        SimClock { origin: Instant::now(), wall_ms: AtomicI64::new(wall_ms) }
+    pub(super) fn start(wall_ms: i64, is_shared: bool) -> SimClock {
+        SimClock {
+            origin: Instant::now(),
+            shared_ms: is_shared.then(AtomicU64::default),
+            wall_ms: AtomicI64::new(wall_ms),
+        }
     }
 
-    /// When the node's monotonic clock shows so many milliseconds.
-    pub(super) fn at(&self, ms: u64) -> Instant {
-        self.origin + std::time::Duration::from_millis(ms)
+    /// Sets the time that two runtimes share.
+    pub(super) fn set_shared(&self, ms: u64) {
+        if let Some(shared_ms) = &self.shared_ms {
+            shared_ms.store(ms, Ordering::Relaxed);
+        }
     }
 
     /// Sets the wall clock forwards or back.
@@ -35,10 +43,13 @@ impl Clock for SimClock {
     }
 
     fn monotonic_ms(&self) -> u64 {
-        (Instant::now() - self.origin).as_millis() as u64
+        self.monotonic_us() / 1_000
     }
 
     fn monotonic_us(&self) -> u64 {
-        (Instant::now() - self.origin).as_micros() as u64
+        match &self.shared_ms {
+            Some(ms) => ms.load(Ordering::Relaxed) * 1_000,
+            None => (Instant::now() - self.origin).as_micros() as u64,
+        }
     }
 }

@@ -1,7 +1,4 @@
-//! What becomes of bytes that were flushed: a disk that loses bits by itself.
-//!
-//! Invariant: only bytes are changed that the checksum of a batch covers, or its length and the checksum itself: a batch's offset and its
-//! leader's epoch are outside of the checksum in Kafka's format, and nobody can tell whether they are right.
+//! Flipped bits in the batches of the znode log and its snapshots, and what a disk holds of that log.
 use super::dice::Dice;
 use super::disk::Medium;
 use super::node::DATA;
@@ -17,18 +14,14 @@ pub(super) const ZNODES: &str = "__znodes-0";
 const FLUSHED_MARK: &str = ".zoolog_flushed";
 /// That a node lost what it had flushed.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
-/// That a broker was stopped properly.
-const CLEAN_MARK: &str = ".kafka_cleanshutdown";
-/// A batch's length, and everything from its version on.
-const CHECKED: [Range<usize>; 2] = [8..12, 16..usize::MAX];
-/// What comes behind a batch's header.
-const BODY: Range<usize> = 61..usize::MAX;
+/// The parts of a batch: base offset, its lowest byte, length, leader epoch, the rest of the header, records. The CRC omits the first four.
+pub(super) const BATCH_FIELDS: [Range<usize>; 6] = [0..8, 7..8, 8..12, 12..16, 16..61, 61..usize::MAX];
 
 /// A batch in a file.
-struct Place {
+pub(super) struct Place {
     path: PathBuf,
-    at: usize,
-    size: usize,
+    pub(super) at: usize,
+    pub(super) size: usize,
     end_offset: i64,
 }
 
@@ -39,7 +32,7 @@ fn files<'a>(medium: &'a Medium, folder: &str, ending: &str) -> Vec<(PathBuf, &'
 }
 
 /// The whole batches of a file, and whether there is something else behind them than zeros that were written ahead.
-fn batches(path: &Path, content: &[u8]) -> (Vec<Place>, bool) {
+pub(super) fn batches(path: &Path, content: &[u8]) -> (Vec<Place>, bool) {
     let (mut places, mut at) = (Vec::new(), 0);
     for batch in Batch::iter(Bytes::copy_from_slice(content)).map_while(Result::ok) {
         if !batch.crc_is_valid() {
@@ -62,11 +55,6 @@ pub(super) fn noted(medium: &Medium) -> i64 {
 pub(super) fn is_noted(medium: &Medium) -> bool {
     let mark = Path::new(DATA).join(ZNODES).join(DAMAGE_MARK);
     !medium.list(&mark).is_empty()
-}
-
-/// Whether the broker was stopped properly, so that its next start does not look at the records of its partitions.
-pub(super) fn was_stopped(medium: &Medium) -> bool {
-    !medium.list(&Path::new(DATA).join(CLEAN_MARK)).is_empty()
 }
 
 /// Where the log in a folder would end if the power went now.
@@ -96,18 +84,6 @@ fn flushed_batches(medium: &Medium, folder: &str) -> BTreeMap<i64, Batch> {
     batches.map(|batch| (batch.header().base_offset, batch)).collect()
 }
 
-/// The folders of partitions of a topic.
-pub(super) fn folders(medium: &Medium, topic: &str) -> Vec<String> {
-    let prefix = format!("{topic}-");
-    let names = medium.list(Path::new(DATA)).into_iter().filter_map(|(path, _)| {
-        let folder = path.parent()?.file_name()?.to_str()?.to_owned();
-        (folder.starts_with(&prefix) && !folder.contains('.')).then_some(folder)
-    });
-    let mut found: Vec<String> = names.collect();
-    found.dedup();
-    found
-}
-
 /// Where the newest snapshot ends.
 pub(super) fn snapshot_end(medium: &Medium) -> i64 {
     let ends = files(medium, ZNODES, "checkpoint")
@@ -118,7 +94,7 @@ pub(super) fn snapshot_end(medium: &Medium) -> i64 {
 
 /// Damages a batch of the znode log that ends within these offsets. What it did, if there was something to damage.
 pub(super) fn rot_znodes(medium: &mut Medium, dice: &mut Dice, ends: RangeInclusive<i64>) -> Option<String> {
-    rot(medium, dice, ZNODES, "log", ends, &CHECKED)
+    rot(medium, dice, "log", ends)
 }
 
 /// Damages a batch of a segment that the newest snapshot covers, so that no start reads it.
@@ -132,28 +108,11 @@ pub(super) fn rot_old_znodes(medium: &mut Medium, dice: &mut Dice) -> Option<Str
 
 /// Damages a snapshot.
 pub(super) fn rot_snapshot(medium: &mut Medium, dice: &mut Dice) -> Option<String> {
-    rot(medium, dice, ZNODES, "checkpoint", 0..=i64::MAX, &CHECKED)
+    rot(medium, dice, "checkpoint", 0..=i64::MAX)
 }
 
-/// Damages the records of a batch of a partition that ends at or below an offset.
-pub(super) fn rot_partition(
-    medium: &mut Medium,
-    dice: &mut Dice,
-    folder: &str,
-    below: i64,
-) -> Option<String> {
-    rot(medium, dice, folder, "log", 0..=below, &[BODY])
-}
-
-fn rot(
-    medium: &mut Medium,
-    dice: &mut Dice,
-    folder: &str,
-    ending: &str,
-    ends: RangeInclusive<i64>,
-    parts: &[Range<usize>],
-) -> Option<String> {
-    let found = files(medium, folder, ending).into_iter();
+fn rot(medium: &mut Medium, dice: &mut Dice, ending: &str, ends: RangeInclusive<i64>) -> Option<String> {
+    let found = files(medium, ZNODES, ending).into_iter();
     let found: Vec<Place> = found
         .flat_map(|(path, content)| batches(&path, content).0)
         .filter(|place| ends.contains(&place.end_offset))
@@ -162,22 +121,20 @@ fn rot(
         return None;
     }
     let place = dice.pick(&found);
-    let part = dice.pick(parts);
+    let part = dice.pick(&BATCH_FIELDS);
     let within = part.start + dice.index(part.end.min(place.size).saturating_sub(part.start));
     let bits = 1 << dice.below(8);
     let name = place.path.file_name()?.to_string_lossy().into_owned();
     medium
         .rot(&place.path, place.at + within, bits)
-        .then(|| format!("byte {within} of the batch before {} in {folder}/{name}", place.end_offset))
+        .then(|| format!("byte {within} of the batch before {} in {ZNODES}/{name}", place.end_offset))
 }
 
-/// Whether something of the znode log, its snapshots or the partitions of a topic is damaged.
-pub(super) fn is_rotten(medium: &Medium, topic: &str) -> bool {
-    let logs = folders(medium, topic).into_iter().chain([ZNODES.to_owned()]);
-    let mut files = logs
-        .flat_map(|folder| [files(medium, &folder, "log"), files(medium, &folder, "checkpoint")])
-        .flatten();
-    files.any(|(path, content)| batches(&path, content).1)
+/// Whether the znode log or one of its snapshots has a flipped bit.
+pub(super) fn is_rotten(medium: &Medium) -> bool {
+    let mut files =
+        medium.flipped_files().filter(|path| path.parent().is_some_and(|dir| dir.ends_with(ZNODES)));
+    files.any(|path| path.extension().is_some_and(|kind| kind == "log" || kind == "checkpoint"))
 }
 
 /// The state of a node's znode log on its disk, for people.

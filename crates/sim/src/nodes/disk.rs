@@ -3,7 +3,10 @@
 //! Invariants: a write is visible at once and durable only after `sync_data`; the entry of a created, renamed or removed file is durable
 //! only after `sync_dir` of its folder; a killed process loses nothing, a machine without power loses what was not durable, in whole or
 //! in part, down to single sectors. A [`SimDisk`] belongs to one run of a node and refuses everything once that run is over.
+use super::damage::ZNODES;
 use super::dice::Dice;
+use super::executor::block_for;
+use super::node::DATA;
 use base::{
     Disk, File, Mutex, OpenMode,
     disk::{Entry, Space},
@@ -15,6 +18,8 @@ use std::sync::Arc;
 
 /// What a medium writes at once; a torn write ends at such a boundary.
 const SECTOR: usize = 512;
+/// The size of the file system.
+const TOTAL_BYTES: u64 = 1 << 40;
 
 /// Where files lie, and what becomes of them.
 #[derive(Clone, Default)]
@@ -32,6 +37,19 @@ pub(super) struct Medium {
     /// The run that may use the disk.
     run: u64,
     trouble: Trouble,
+    /// The space that another program leaves for all files together.
+    capacity: Option<u64>,
+    /// Counts changes, so that results computed from the files can be reused.
+    version: u64,
+}
+
+/// How long reads, writes and flushes of partition files take, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Latency {
+    /// Every call.
+    Slow(u64),
+    /// The next call.
+    HangsOnce(u64),
 }
 
 /// What is about to go wrong.
@@ -45,17 +63,13 @@ pub(super) struct Trouble {
     pub(super) full: bool,
     /// The process ends in the middle of the operation that comes after so many.
     pub(super) dies_after: Option<u64>,
+    pub(super) latency: Option<Latency>,
 }
 
 impl Trouble {
     /// Whether an operation may fail because of it.
     pub(super) fn is_planted(&self) -> bool {
         self.write_fails || self.sync_fails || self.full
-    }
-
-    /// Whether anything at all is about to go wrong.
-    pub(super) fn is_any(&self) -> bool {
-        self.is_planted() || self.dies_after.is_some()
     }
 }
 
@@ -67,6 +81,8 @@ struct Content {
     durable: Vec<u8>,
     /// Writes since the last flush, oldest first.
     dirty: Vec<Dirty>,
+    /// The positions and values of bytes with a flipped bit.
+    flips: Vec<(usize, u8)>,
 }
 
 #[derive(Clone)]
@@ -132,9 +148,10 @@ fn within(names: &BTreeMap<PathBuf, u64>, top: &Path) -> Vec<PathBuf> {
 impl Content {
     fn write(&mut self, at: usize, bytes: &[u8]) {
         if self.cached.len() < at + bytes.len() {
-            self.cached.resize(at + bytes.len(), 0);
+            resize(&mut self.cached, at + bytes.len());
         }
         self.cached[at..at + bytes.len()].copy_from_slice(bytes);
+        self.flips.retain(|(flipped, _)| !(at..at + bytes.len()).contains(flipped));
         self.dirty.push(Dirty::Write { at, length: bytes.len() });
     }
 
@@ -164,10 +181,16 @@ impl Content {
     }
 }
 
+/// As `Vec::resize`, which is slow in a debug build.
+fn resize(bytes: &mut Vec<u8>, length: usize) {
+    bytes.truncate(length);
+    bytes.extend_from_slice(&vec![0; length - bytes.len()]);
+}
+
 /// Brings one change to the medium, no more than its first `limit` bytes up to a sector's end.
 fn persist(durable: &mut Vec<u8>, cached: &[u8], change: &Dirty, limit: usize) {
     match *change {
-        Dirty::Length(length) => durable.resize(length, 0),
+        Dirty::Length(length) => resize(durable, length),
         Dirty::Write { at, length } => {
             let mut end = at + length;
             if limit < length {
@@ -177,7 +200,7 @@ fn persist(durable: &mut Vec<u8>, cached: &[u8], change: &Dirty, limit: usize) {
             let end = end.min(cached.len());
             if end > at {
                 if durable.len() < end {
-                    durable.resize(end, 0);
+                    resize(durable, end);
                 }
                 durable[at..end].copy_from_slice(&cached[at..end]);
             }
@@ -189,6 +212,7 @@ impl Medium {
     /// The process is gone; its locks with it. Nothing that it wrote is lost.
     pub(super) fn process_ended(&mut self) {
         self.run += 1;
+        self.version += 1;
         self.locked.clear();
         self.trouble = Trouble::default();
     }
@@ -202,9 +226,14 @@ impl Medium {
         }
         self.pending_names.clear();
         self.names = self.durable_names.clone();
+        self.folders.extend(self.names.keys().filter_map(|path| path.parent().map(Path::to_owned)));
+        let loses_all = dice.chance(300);
         let named: BTreeSet<u64> = self.names.values().copied().collect();
         self.files.retain(|file, _| named.contains(file));
         for content in self.files.values_mut() {
+            if loses_all {
+                content.dirty.clear();
+            }
             content.lose_power(dice);
         }
     }
@@ -216,7 +245,51 @@ impl Medium {
 
     /// The disk as it was once.
     pub(super) fn become_again(&mut self, before: Medium) {
-        *self = Medium { run: self.run + 1, ..before };
+        *self = Medium { run: self.run, version: self.version, capacity: None, ..before };
+        self.process_ended();
+    }
+
+    /// Replaces a directory with that of another disk.
+    pub(super) fn copy_directory(&mut self, from: &Medium, dir: &Path) {
+        NameChange::RemoveAll(dir.to_owned()).apply(&mut self.names);
+        for path in within(&from.names, dir) {
+            self.next_file += 1;
+            self.files.insert(self.next_file, from.files[&from.names[&path]].clone());
+            self.names.insert(path, self.next_file);
+        }
+        self.pending_names.clear();
+        self.durable_names = self.names.clone();
+    }
+
+    /// Another program takes all space except this much, or frees what it took.
+    pub(super) fn set_usable(&mut self, bytes: Option<u64>) {
+        self.capacity = bytes.map(|bytes| self.used() + bytes);
+    }
+
+    fn used(&self) -> u64 {
+        self.names.values().map(|file| self.files[file].cached.len() as u64).sum()
+    }
+
+    fn usable(&self) -> u64 {
+        self.capacity.map_or(TOTAL_BYTES / 2, |capacity| capacity.saturating_sub(self.used()))
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// The kernel writes a file's dirty pages.
+    pub(super) fn write_back(&mut self, path: &Path) {
+        if let Some(content) = self.names.get(path).and_then(|file| self.files.get_mut(file)) {
+            content.flush();
+        }
+    }
+
+    /// The files that still have a flipped bit.
+    pub(super) fn flipped_files(&self) -> impl Iterator<Item = &Path> {
+        let has_flip =
+            |content: &Content| content.flips.iter().any(|(at, byte)| content.cached.get(*at) == Some(byte));
+        self.names.iter().filter(move |(_, file)| has_flip(&self.files[file])).map(|(path, _)| path.as_path())
     }
 
     /// Changes bits of a byte that is on the medium; a cache that holds it as it was is dropped. False if a write of it is still to
@@ -233,6 +306,8 @@ impl Medium {
             (Some(durable), Some(cached)) if !is_dirty => {
                 *durable ^= bits;
                 *cached = *durable;
+                content.flips.push((at, *cached));
+                self.version += 1;
                 true
             }
             _ => false,
@@ -280,6 +355,11 @@ impl SimDisk {
         self.medium.lock().run != self.run
     }
 
+    /// Whether a call may block its thread.
+    pub(super) fn is_slow(&self) -> bool {
+        self.medium.lock().trouble.latency.is_some()
+    }
+
     /// Does something with the medium, unless this run is over.
     fn with<R>(&self, work: impl FnOnce(&mut Medium) -> io::Result<R>) -> io::Result<R> {
         let mut medium = self.medium.lock();
@@ -300,6 +380,7 @@ impl SimDisk {
                 Some(left) => *left -= 1,
                 None => {}
             }
+            medium.version += 1;
             work(medium)
         })
     }
@@ -308,24 +389,40 @@ impl SimDisk {
 struct SimFile {
     disk: SimDisk,
     file: u64,
+    is_of_partition: bool,
 }
 
 impl SimFile {
+    /// Blocks for as long as a call on this file takes.
+    fn delay(&self) {
+        let mut medium = self.disk.medium.lock();
+        let latency = medium.trouble.latency.filter(|_| self.is_of_partition);
+        let Some(Latency::Slow(ms) | Latency::HangsOnce(ms)) = latency else { return };
+        medium.trouble.latency.take_if(|latency| matches!(latency, Latency::HangsOnce(_)));
+        drop(medium);
+        block_for(ms);
+    }
+
     fn write(&self, offset: u64, pieces: &[&[u8]]) -> io::Result<()> {
+        self.delay();
         self.disk.change(|medium| {
             if std::mem::take(&mut medium.trouble.write_fails) {
                 return Err(io::Error::other("the medium refused a write"));
             }
-            let full = medium.trouble.full;
+            let usable = if medium.trouble.full { 0 } else { medium.usable() as usize };
             let content = content_of(medium, self.file)?;
             let mut at = offset as usize;
-            let length: usize = pieces.iter().map(|piece| piece.len()).sum();
-            if full && at + length > content.cached.len() {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
+            let end = content.cached.len().saturating_add(usable);
             for piece in pieces {
-                content.write(at, piece);
-                at += piece.len();
+                // As on a real file system, the part that fits is written.
+                let fits = piece.len().min(end.saturating_sub(at));
+                if fits > 0 {
+                    content.write(at, &piece[..fits]);
+                }
+                if fits < piece.len() {
+                    return Err(io::ErrorKind::StorageFull.into());
+                }
+                at += fits;
             }
             Ok(())
         })
@@ -338,6 +435,7 @@ fn content_of(medium: &mut Medium, file: u64) -> io::Result<&mut Content> {
 
 impl File for SimFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.delay();
         self.disk.with(|medium| {
             let content = content_of(medium, self.file)?;
             let rest = content.cached.get(offset as usize..).unwrap_or_default();
@@ -357,6 +455,7 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.delay();
         self.disk.change(|medium| {
             let fails = std::mem::take(&mut medium.trouble.sync_fails);
             let content = content_of(medium, self.file)?;
@@ -374,7 +473,7 @@ impl File for SimFile {
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.disk.change(|medium| {
             let content = content_of(medium, self.file)?;
-            content.cached.resize(length as usize, 0);
+            resize(&mut content.cached, length as usize);
             content.dirty.push(Dirty::Length(length as usize));
             Ok(())
         })
@@ -408,7 +507,9 @@ impl Disk for SimDisk {
             medium.rename_now(NameChange::Set(path.to_owned(), file));
             Ok(file)
         })?;
-        Ok(Arc::new(SimFile { disk: self.clone(), file }))
+        let is_of_partition =
+            path.parent().is_some_and(|dir| dir != Path::new(DATA) && !dir.ends_with(ZNODES));
+        Ok(Arc::new(SimFile { disk: self.clone(), file, is_of_partition }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -426,7 +527,8 @@ impl Disk for SimDisk {
                 return Err(io::ErrorKind::NotFound.into());
             }
             let is_child = |child: &Path| child.parent() == Some(path);
-            let files = medium.names.keys().filter(|file| is_child(file));
+            let files = medium.names.range(path.to_owned()..).map(|(file, _)| file);
+            let files = files.take_while(|file| file.starts_with(path)).filter(|file| is_child(file));
             let folders = medium.folders.iter().filter(|folder| is_child(folder));
             let mut entries: Vec<Entry> = files
                 .map(|path| Entry { path: path.clone(), is_dir: false })
@@ -512,7 +614,7 @@ impl Disk for SimDisk {
     }
 
     fn space(&self, _path: &Path) -> io::Result<Space> {
-        Ok(Space { total: 1 << 40, usable: 1 << 39 })
+        self.with(|medium| Ok(Space { total: TOTAL_BYTES, usable: medium.usable() }))
     }
 }
 

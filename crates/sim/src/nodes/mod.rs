@@ -3,10 +3,12 @@
 //! [`run`] plays a seed: nodes and clients under faults, then peace in which everything has to come back, then the laws. Whoever runs it
 //! must do so in a process of its own whose random keys are the seed's, or the orders of hash tables differ from run to run; the binary
 //! `nodes` does.
+mod bit_flips;
 mod clock;
 mod damage;
 mod dice;
 mod disk;
+mod executor;
 mod kafka;
 mod mutant;
 mod network;
@@ -16,8 +18,10 @@ pub mod panics;
 mod plan;
 mod process;
 mod run;
+mod scenario;
 mod trace;
 mod zk;
 
 pub use mutant::Mutant;
 pub use run::{Clean, Leg, Options, run, tour};
+pub use scenario::Scenario;

@@ -4,11 +4,12 @@
 //! [`Mutant::twist_response`], [`Tamper`]).
 use super::kafka::{ACCEPT, RELEASE, twist_verdicts};
 use super::network::Parcel;
+use super::scenario::Scenario;
 use super::zk::{Body, Said};
 use base::Mutex;
-use controller::{Controller, IsrChange};
+use controller::{ClusterLevel, Controller, IsrChange, Lease};
 use ensemble::{Ensemble, ZNODES_TOPIC};
-use kafka_wire::{Request, Response};
+use kafka_wire::{ErrorCode, Request, Response};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -46,11 +47,25 @@ pub enum Mutant {
     PartitionGivenTwice,
     /// A member of a streams group is given tasks that others run.
     TaskGivenTwice,
+    /// After all ISR members were down, the first one to return leads, as at level 2.
+    ElectionWithoutEvidence,
+    /// A broker that is cut off keeps answering from its view.
+    LeaseNeverEnds,
+    /// A broker that no longer leads answers fetches with OFFSET_OUT_OF_RANGE.
+    OutOfRangeWhenDeposed,
+    /// A node has no space to release when its disk is full.
+    NoBallast,
+    /// Corruption that no consumer reads is never found.
+    NoScrub,
+    /// Features are enabled although a node does not support them.
+    LevelIgnored,
+    /// Partition I/O runs on the thread of the quorum and the ZooKeeper port.
+    BrokerOnCoordinationThread,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 14] = [
+    pub const ALL: [Mutant; 21] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -65,6 +80,13 @@ impl Mutant {
         Mutant::TransactionNeverTimesOut,
         Mutant::PartitionGivenTwice,
         Mutant::TaskGivenTwice,
+        Mutant::ElectionWithoutEvidence,
+        Mutant::LeaseNeverEnds,
+        Mutant::OutOfRangeWhenDeposed,
+        Mutant::NoBallast,
+        Mutant::NoScrub,
+        Mutant::LevelIgnored,
+        Mutant::BrokerOnCoordinationThread,
     ];
 
     /// Its name on the command line.
@@ -84,6 +106,13 @@ impl Mutant {
             Mutant::TransactionNeverTimesOut => "transaction-never-times-out",
             Mutant::PartitionGivenTwice => "partition-given-twice",
             Mutant::TaskGivenTwice => "task-given-twice",
+            Mutant::ElectionWithoutEvidence => "election-without-evidence",
+            Mutant::LeaseNeverEnds => "lease-never-ends",
+            Mutant::OutOfRangeWhenDeposed => "out-of-range-when-deposed",
+            Mutant::NoBallast => "no-ballast",
+            Mutant::NoScrub => "no-scrub",
+            Mutant::LevelIgnored => "level-ignored",
+            Mutant::BrokerOnCoordinationThread => "broker-on-coordination-thread",
         }
     }
 
@@ -103,6 +132,29 @@ impl Mutant {
         )
     }
 
+    /// The scenario that shows it.
+    pub(super) fn scenario(self) -> Scenario {
+        match self {
+            Mutant::ElectionWithoutEvidence => Scenario::FullStop,
+            Mutant::LeaseNeverEnds => Scenario::CutOff,
+            Mutant::OutOfRangeWhenDeposed => Scenario::CutOff,
+            Mutant::NoBallast => Scenario::FullDisk,
+            Mutant::NoScrub => Scenario::BitFlips,
+            Mutant::LevelIgnored => Scenario::Upgrade,
+            Mutant::BrokerOnCoordinationThread => Scenario::SlowDisks,
+            _ => Scenario::Mixed,
+        }
+    }
+
+    /// The level at which nodes run instead of the one that the simulator expects.
+    pub(super) fn level(self) -> Option<ClusterLevel> {
+        match self {
+            Mutant::ElectionWithoutEvidence => Some(ClusterLevel::TRANSACTIONS),
+            Mutant::LevelIgnored => Some(ClusterLevel::LATEST),
+            _ => None,
+        }
+    }
+
     /// Plants what acts beside the ensemble of a node. Must be called inside the node's runtime.
     pub(super) fn haunt(self, node: i32, ensemble: &Ensemble) {
         if self == Mutant::ExpireOnFollowerClock {
@@ -111,7 +163,17 @@ impl Mutant {
     }
 
     /// Plants what acts beside the broker of a node. Must be called inside the node's runtime.
-    pub(super) fn haunt_broker(self, controller: &Controller) {
+    pub(super) fn haunt_broker(self, node: &node::Node) {
+        let Some((controller, broker)) = node.controller().zip(node.broker()) else { return };
+        if self == Mutant::LeaseNeverEnds {
+            let (renewals, leases) = tokio::sync::watch::channel(Lease::Unlimited);
+            broker.require_lease(leases);
+            drop(tokio::spawn(async move {
+                while renewals.send(Lease::Unlimited).is_ok() {
+                    tokio::time::sleep(PACE).await;
+                }
+            }));
+        }
         if self == Mutant::IsrBeforeCatchUp {
             drop(tokio::spawn(widen_in_sync_replicas(controller.clone())));
         }
@@ -151,6 +213,11 @@ impl Mutant {
         let Response::Fetch(fetched) = response else { return };
         for partition in fetched.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
             match self {
+                Mutant::OutOfRangeWhenDeposed
+                    if partition.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER =>
+                {
+                    partition.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
+                }
                 Mutant::AbortedListEmpty => partition.aborted_transactions = None,
                 Mutant::StableAtHighWatermark => partition.last_stable_offset = partition.high_watermark,
                 _ => {}

@@ -3,19 +3,24 @@ use super::mutant::Mutant;
 use super::network::address;
 use super::plan::Settings;
 use base::{Mutex, World};
-use controller::Controller;
 use controller::config::BrokerConfig;
+use controller::{ClusterLevel, Controller};
 use ensemble::{ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig};
 use kafka::InProcess;
 use net::Peers;
 use node::{Network, Node};
 use std::path::PathBuf;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 /// Where nodes keep their data.
 pub(super) const DATA: &str = "/data";
+/// The timeout of a broker's session.
+pub(super) const SESSION_TIMEOUT_MS: u64 = 1_200;
+/// The size of a disk's reserve.
+pub(super) const RESERVE_BYTES: u64 = 8 << 20;
 
 /// What a node is started with.
 pub(super) struct Parts {
@@ -27,6 +32,8 @@ pub(super) struct Parts {
     pub(super) peers: Option<Peers>,
     /// Whether the node has a broker.
     pub(super) has_broker: bool,
+    pub(super) level: ClusterLevel,
+    pub(super) broker_runtime: Option<Handle>,
     /// The bug that is planted.
     pub(super) mutant: Option<Mutant>,
 }
@@ -73,8 +80,8 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
     }
     let living = async {
         node.serve().await.map_err(|error| error.to_string())?;
-        if let (Some(mutant), Some(controller)) = (mutant, node.controller()) {
-            mutant.haunt_broker(controller);
+        if let Some(mutant) = mutant {
+            mutant.haunt_broker(&node);
         }
         report.lock().controller = node.controller().cloned();
         report.lock().serving = true;
@@ -89,7 +96,7 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
 }
 
 fn settings(parts: &Parts) -> node::Settings {
-    let broker = broker_config(parts.node, parts.nodes, parts.settings.durable);
+    let broker = broker_config(parts);
     let told = (parts.nodes > 1).then(|| broker.listeners.first().cloned()).flatten();
     node::Settings {
         ensemble: ensemble_config(parts.node, parts.nodes, &parts.settings),
@@ -97,12 +104,16 @@ fn settings(parts: &Parts) -> node::Settings {
         is_broker: parts.has_broker,
         for_peers: told,
         cluster_size: parts.nodes,
+        supported_level: parts.mutant.and_then(Mutant::level).unwrap_or(parts.level),
+        broker_runtime: parts.broker_runtime.clone(),
         ..node::Settings::new(broker)
     }
 }
 
 /// Settings of Kafka that make things happen within seconds.
-fn broker_config(node: usize, nodes: usize, durable: bool) -> BrokerConfig {
+fn broker_config(parts: &Parts) -> BrokerConfig {
+    let (node, nodes, durable) = (parts.node, parts.nodes, parts.settings.durable);
+    let (session_timeout_ms, reserve_bytes) = (SESSION_TIMEOUT_MS.to_string(), RESERVE_BYTES.to_string());
     let at = address(node);
     let listener = format!("PLAINTEXT://{at}");
     let id = node.to_string();
@@ -111,7 +122,11 @@ fn broker_config(node: usize, nodes: usize, durable: bool) -> BrokerConfig {
         ("node.id", id.as_str()),
         ("listeners", listener.as_str()),
         ("log.dirs", DATA),
-        ("zookeeper.session.timeout.ms", "1200"),
+        ("zookeeper.session.timeout.ms", session_timeout_ms.as_str()),
+        ("log.dir.reserved.bytes", reserve_bytes.as_str()),
+        ("log.dir.ballast.bytes", if parts.mutant == Some(Mutant::NoBallast) { "0" } else { "2097152" }),
+        ("log.scrub.interval.ms", if parts.mutant == Some(Mutant::NoScrub) { "86400000" } else { "2000" }),
+        ("log.index.interval.bytes", "512"),
         ("replica.lag.time.max.ms", "800"),
         ("replica.fetch.wait.max.ms", "100"),
         ("replica.fetch.backoff.ms", "50"),

@@ -1,6 +1,8 @@
 //! What a seed stands for: how many nodes and clients, their settings, which faults there are and how often.
 use super::dice::Dice;
 use super::network::Weather;
+use super::scenario::{Scenario, old_levels};
+use controller::ClusterLevel;
 
 /// The least and the most time that faults go on for.
 const TROUBLE_MS: (u64, u64) = (2_500, 6_000);
@@ -8,6 +10,13 @@ const TROUBLE_MS: (u64, u64) = (2_500, 6_000);
 /// The plan of one run.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
+    pub(super) scenario: Scenario,
+    /// The level that each node supports at its first start.
+    pub(super) levels: Vec<ClusterLevel>,
+    /// Whether a consumer group, a streams group and a share group run.
+    pub(super) has_groups: bool,
+    /// The longest additional pause of a client between two requests.
+    pub(super) think_ms: u64,
     pub(super) nodes: usize,
     pub(super) clients: usize,
     /// Producers and consumers of Kafka; none means that the nodes have no broker.
@@ -34,8 +43,12 @@ pub(super) struct Settings {
     pub(super) drift_per_mille: Vec<i64>,
     /// How wrong each node's wall clock is.
     pub(super) wall_skew_ms: Vec<i64>,
-    /// Whether partitions flush every append, because the machines may lose what they have not flushed.
+    /// Whether all partitions flush every append, so that any number of nodes may lose their power.
     pub(super) durable: bool,
+    /// Whether the workload's topic flushes every append.
+    pub(super) flushes_topic: bool,
+    /// Whether the broker has a runtime of its own, as in production.
+    pub(super) separates_broker: bool,
 }
 
 /// What can go wrong.
@@ -59,9 +72,9 @@ pub(super) enum Fault {
     WriteFails,
     /// A flush fails.
     SyncFails,
-    /// The disk is full for a while.
+    /// No file can grow for a while, whatever the node frees.
     DiskFull,
-    /// Bits of a disk change that were flushed: in the znode log, in a snapshot, in a partition.
+    /// Bits of a disk change that were flushed: in the znode log or in a snapshot.
     BitRot,
     /// A node gets another disk, an empty one.
     EmptyDisk,
@@ -73,9 +86,27 @@ pub(super) enum Fault {
     ClientMoves,
     /// A client is never heard of again.
     ClientDies,
+    /// Bits flip in any other file.
+    BitFlip,
+    /// A node gets an older copy of its disk.
+    StaleDisk,
+    /// A node of an older version is restarted with the latest one.
+    Upgrade,
+    /// All nodes stop, a minority loses data, and they return in any order.
+    FullStop,
+    /// A partition leader is cut off from its peers until its session has expired.
+    CutOff,
+    /// The same with SIGSTOP.
+    Freeze,
+    /// Another program fills disks, and frees them later.
+    DiskFills,
+    /// Partition files are slow or hang. Not in mixed runs.
+    DiskStalls,
+    /// All nodes lose their unflushed pages. Not in mixed runs.
+    PowerOutage,
 }
 
-const ALL: [Fault; 16] = [
+const ALL: [Fault; 23] = [
     Fault::Kill,
     Fault::Power,
     Fault::DieWriting,
@@ -92,11 +123,14 @@ const ALL: [Fault; 16] = [
     Fault::WallJumps,
     Fault::ClientMoves,
     Fault::ClientDies,
+    Fault::BitFlip,
+    Fault::StaleDisk,
+    Fault::Upgrade,
+    Fault::FullStop,
+    Fault::CutOff,
+    Fault::Freeze,
+    Fault::DiskFills,
 ];
-
-/// Those that take away what was not flushed, or may.
-const HARSH: [Fault; 6] =
-    [Fault::Power, Fault::DieWriting, Fault::WriteFails, Fault::SyncFails, Fault::DiskFull, Fault::BitRot];
 
 impl Plan {
     /// A cluster as an operator would set it up, to which nothing happens by chance.
@@ -111,9 +145,15 @@ impl Plan {
             drift_per_mille: vec![0; nodes],
             wall_skew_ms: vec![0; nodes],
             durable: false,
+            flushes_topic: false,
+            separates_broker: false,
         };
         let (clients, agents, faults) = (2, Some((1, 1)), Vec::new());
         Plan {
+            scenario: Scenario::Mixed,
+            levels: vec![ClusterLevel::LATEST; nodes],
+            has_groups: true,
+            think_ms: 0,
             nodes,
             clients,
             agents,
@@ -144,6 +184,8 @@ impl Plan {
         if dice.chance(500) {
             foul.again_per_mille = dice.between(1, 200);
         }
+        let durable = nodes == 1 || dice.chance(400);
+        let is_old = faults.contains(&Fault::Upgrade) && dice.chance(250);
         let drifts = dice.chance(400);
         let skews = dice.chance(500);
         let signed = |dice: &mut Dice, most: u64| dice.between(0, 2 * most) as i64 - most as i64;
@@ -155,10 +197,16 @@ impl Plan {
             segment_bytes: dice.between(8, 128) as u32 * 1024,
             election_ms: dice.between(100, 300),
             drift_per_mille: (0..nodes).map(|_| if drifts { signed(dice, 30) } else { 0 }).collect(),
-            durable: faults.iter().any(|fault| HARSH.contains(fault)),
+            durable,
+            flushes_topic: durable,
+            separates_broker: false,
             wall_skew_ms: (0..nodes).map(|_| if skews { signed(dice, 100_000) } else { 0 }).collect(),
         };
         Plan {
+            scenario: Scenario::Mixed,
+            levels: if is_old { old_levels(dice, nodes) } else { vec![ClusterLevel::LATEST; nodes] },
+            has_groups: true,
+            think_ms: 0,
             nodes,
             clients: dice.between(2, 5) as usize,
             agents: brokers

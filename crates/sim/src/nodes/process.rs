@@ -5,6 +5,7 @@
 use super::clock::SimClock;
 use super::dice::{Dice, SimRandom};
 use super::disk::{Medium, SimDisk};
+use super::executor::Executor;
 use super::mutant::{Mutant, Tamper};
 use super::network::{Line, Network, Parcel, Run, SimPeers};
 use super::node::{self, Parts, Report};
@@ -12,13 +13,13 @@ use super::plan::Settings;
 use super::zk::{Connection, Said, Sent};
 use base::{Mutex, Workers, World};
 use bytes::Bytes;
+use controller::ClusterLevel;
 use ensemble::{Ensemble, ZnodeTopic};
-use net::Peers;
+use net::{Lane, Peers};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Notify, mpsc};
 use uuid::Uuid;
 
@@ -30,7 +31,8 @@ const LISTENER: &str = "PLAINTEXT";
 
 /// A running process.
 pub(super) struct Process {
-    runtime: Option<Runtime>,
+    /// That of coordination, then the broker's if it has its own. Empty once the process is killed.
+    executors: Vec<Executor>,
     run: u64,
     clock: Arc<SimClock>,
     disk: SimDisk,
@@ -43,9 +45,8 @@ pub(super) struct Process {
     connections: BTreeMap<(usize, u64), Connection>,
     tamper: Arc<Tamper>,
     kafka_connections: BTreeMap<(usize, u64), mpsc::UnboundedSender<Bytes>>,
-    /// The simulator's time at the start, and the node's own time now.
+    /// The simulator's time at the start.
     started_ms: u64,
-    own_ms: u64,
     drift_per_mille: i64,
     /// How far the ledger has followed this process' log.
     pub(super) followed: Option<i64>,
@@ -60,6 +61,7 @@ pub(super) struct Start<'a> {
     pub(super) network: &'a Arc<Network>,
     pub(super) medium: &'a Arc<Mutex<Medium>>,
     pub(super) has_broker: bool,
+    pub(super) level: ClusterLevel,
     pub(super) mutant: Option<Mutant>,
     pub(super) dice: Dice,
     pub(super) now_ms: u64,
@@ -68,14 +70,12 @@ pub(super) struct Start<'a> {
 impl Process {
     /// Starts the node's code; it runs with the next [`Process::advance`].
     pub(super) fn start(start: Start<'_>) -> Process {
-        let runtime = Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build()
-            .expect("a runtime without I/O needs nothing of the machine");
-        let entered = runtime.enter();
+        let is_separate =
+            start.settings.separates_broker && start.mutant != Some(Mutant::BrokerOnCoordinationThread);
+        let executors: Vec<Executor> = (0..=usize::from(is_separate)).map(|_| Executor::new()).collect();
+        let entered = executors[0].handle().enter();
         let skew = start.settings.wall_skew_ms[start.node];
-        let clock = Arc::new(SimClock::start(WALL_MS + start.now_ms as i64 + skew));
+        let clock = Arc::new(SimClock::start(WALL_MS + start.now_ms as i64 + skew, is_separate));
         let disk = SimDisk::mount(start.medium);
         let run = Run { node: start.node, number: start.number };
         let world = World {
@@ -93,6 +93,8 @@ impl Process {
             settings: start.settings.clone(),
             peers,
             has_broker: start.has_broker,
+            level: start.level,
+            broker_runtime: executors.get(1).map(|executor| executor.handle().clone()),
             mutant: start.mutant,
         };
         let report = Arc::new(Mutex::new(Report::default()));
@@ -100,7 +102,7 @@ impl Process {
         drop(tokio::spawn(node::live(parts, report.clone(), stop.clone())));
         drop(entered);
         Process {
-            runtime: Some(runtime),
+            executors,
             run: start.number,
             clock,
             disk,
@@ -113,7 +115,6 @@ impl Process {
             tamper: Arc::new(Tamper::new(start.mutant)),
             kafka_connections: BTreeMap::new(),
             started_ms: start.now_ms,
-            own_ms: 0,
             drift_per_mille: start.settings.drift_per_mille[start.node],
             followed: None,
         }
@@ -121,20 +122,27 @@ impl Process {
 
     /// Lets the node run until its clock shows what it has to show at the simulator's time.
     pub(super) fn advance(&mut self, now_ms: u64) {
-        let elapsed = (now_ms - self.started_ms) as i64;
-        self.own_ms = (elapsed + elapsed * self.drift_per_mille / 1000) as u64;
-        let Some(runtime) = &self.runtime else { return };
-        let until = self.clock.at(self.own_ms);
-        runtime.block_on(async { tokio::time::sleep_until(until).await });
+        let own_ms = self.own_ms(now_ms);
+        self.clock.set_shared(own_ms);
+        for executor in &mut self.executors {
+            executor.run_until(own_ms, self.disk.is_slow());
+        }
     }
 
     /// Moves the node's clock on at once: it was stopped meanwhile, and finds all its timers due.
     pub(super) fn wake(&mut self, now_ms: u64) {
+        let own_ms = self.own_ms(now_ms).saturating_sub(1);
+        self.executors.iter().for_each(|executor| executor.skip_to(own_ms));
+    }
+
+    fn own_ms(&self, now_ms: u64) -> u64 {
         let elapsed = (now_ms - self.started_ms) as i64;
-        let own_ms = (elapsed + elapsed * self.drift_per_mille / 1000) as u64;
-        let by = std::time::Duration::from_millis(own_ms.saturating_sub(self.own_ms + 1));
-        let Some(runtime) = &self.runtime else { return };
-        runtime.block_on(async { tokio::time::advance(by).await });
+        (elapsed + elapsed * self.drift_per_mille / 1000) as u64
+    }
+
+    /// Whether one of its threads is in a disk call.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.executors.iter().any(Executor::is_blocked)
     }
 
     /// Ends the process as kill -9 does.
@@ -143,13 +151,15 @@ impl Process {
         self.lines.clear();
         self.connections.clear();
         self.kafka_connections.clear();
-        let runtime = self.runtime.take();
+        let mut executors = std::mem::take(&mut self.executors);
+        // A blocked thread holds locks that destructors need.
+        executors.iter_mut().for_each(Executor::unblock);
         // Destructors may start tasks; they end with the runtime.
-        let entered = runtime.as_ref().map(Runtime::enter);
+        let entered = executors.first().map(|executor| executor.handle().enter());
         let report = std::mem::take(&mut *self.report.lock());
         drop(report);
         drop(entered);
-        drop(runtime);
+        drop(executors);
     }
 
     /// Asks the node to stop, as SIGTERM does.
@@ -197,8 +207,15 @@ impl Process {
 
     /// Something arrived for the node.
     pub(super) fn deliver(&mut self, parcel: Parcel) {
-        let Some(runtime) = &self.runtime else { return };
-        let entered = runtime.enter();
+        let is_for_broker = match &parcel {
+            Parcel::Call { line, .. } => {
+                !matches!(line.lane, Lane::Quorum | Lane::ZnodeFetch | Lane::Forward)
+            }
+            parcel => matches!(parcel, Parcel::KafkaRequest { .. }),
+        };
+        let executor = if is_for_broker { self.executors.last() } else { self.executors.first() };
+        let Some(executor) = executor else { return };
+        let entered = executor.handle().enter();
         match parcel {
             Parcel::Call { line, call, frame, again } => {
                 let line_of = self.lines.entry(line).or_insert_with(|| {
@@ -275,7 +292,7 @@ impl Process {
 
     /// Looks at the node from inside its runtime, where its clock is the right one.
     pub(super) fn look<R>(&self, look: impl FnOnce() -> R) -> R {
-        let _entered = self.runtime.as_ref().map(Runtime::enter);
+        let _entered = self.executors.first().map(|executor| executor.handle().enter());
         look()
     }
 

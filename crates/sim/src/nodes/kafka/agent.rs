@@ -7,10 +7,13 @@ use super::member::{Member, Protocol};
 use super::producer::Producer;
 use super::sharer::Sharer;
 use super::transactor::Transactor;
-use super::{PARTITIONS, TOPIC, Tally};
+use super::{PARTITIONS, SHARERS, TOPIC, Tally};
 use crate::nodes::dice::Dice;
 use crate::nodes::network::{Network, Parcel};
+use crate::nodes::plan::Plan;
+use crate::nodes::scenario::Scenario;
 use bytes::Bytes;
+use controller::ClusterLevel;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use kafka_wire::messages::metadata::MetadataRequestTopic;
 use kafka_wire::messages::{CreateTopicsRequest, MetadataRequest, MetadataResponse};
@@ -55,6 +58,7 @@ pub(in crate::nodes) struct Agent {
     dice: Dice,
     nodes: usize,
     durable: bool,
+    think_ms: u64,
     connection: u64,
     node: usize,
     flight: Option<Flight>,
@@ -67,67 +71,42 @@ pub(in crate::nodes) struct Agent {
 }
 
 impl Agent {
-    /// A producer. `durable` asks the topic to flush every append, because the machines may lose their power.
-    pub(in crate::nodes) fn producer(
-        id: usize,
-        network: Arc<Network>,
-        dice: Dice,
-        nodes: usize,
-        durable: bool,
-    ) -> Agent {
-        Agent::new(id, network, dice, nodes, durable, Role::Producer(Producer::new(id)))
+    /// The Kafka clients of a run.
+    pub(in crate::nodes) fn all(plan: &Plan, network: &Arc<Network>, dice: &mut Dice) -> Vec<Agent> {
+        let Some((producers, consumers)) = plan.agents else { return Vec::new() };
+        let mut roles: Vec<Role> = (0..producers).map(|id| Role::Producer(Producer::new(id))).collect();
+        roles.extend((0..=consumers).map(|index| Role::Consumer(Consumer::new(index == consumers))));
+        roles.push(Role::Committer(Committer::new(roles.len())));
+        for is_v2 in [false, true] {
+            roles.push(Role::Transactor(Transactor::new(
+                roles.len(),
+                is_v2,
+                plan.scenario == Scenario::PowerOutage,
+            )));
+        }
+        if plan.has_groups {
+            for protocol in Protocol::ALL.repeat(PARTITIONS as usize) {
+                roles.push(Role::Member(Member::new(roles.len(), protocol)));
+            }
+            for _ in 0..SHARERS {
+                roles.push(Role::Sharer(Sharer::new(roles.len())));
+            }
+        }
+        roles
+            .into_iter()
+            .enumerate()
+            .map(|(id, role)| Agent::new(id, network.clone(), dice.fork(), plan, role))
+            .collect()
     }
 
-    /// A consumer from the beginning: of all records, or of the committed ones.
-    pub(in crate::nodes) fn consumer(
-        id: usize,
-        network: Arc<Network>,
-        dice: Dice,
-        nodes: usize,
-        reads_committed: bool,
-    ) -> Agent {
-        Agent::new(id, network, dice, nodes, false, Role::Consumer(Consumer::new(reads_committed)))
-    }
-
-    /// A transactional producer, of version 1 or 2.
-    pub(in crate::nodes) fn transactor(
-        id: usize,
-        network: Arc<Network>,
-        dice: Dice,
-        nodes: usize,
-        is_v2: bool,
-    ) -> Agent {
-        Agent::new(id, network, dice, nodes, false, Role::Transactor(Transactor::new(id, is_v2)))
-    }
-
-    /// A consumer group's commits.
-    pub(in crate::nodes) fn committer(id: usize, network: Arc<Network>, dice: Dice, nodes: usize) -> Agent {
-        Agent::new(id, network, dice, nodes, false, Role::Committer(Committer::new(id)))
-    }
-
-    /// A member of the share group.
-    pub(in crate::nodes) fn sharer(id: usize, network: Arc<Network>, dice: Dice, nodes: usize) -> Agent {
-        Agent::new(id, network, dice, nodes, false, Role::Sharer(Sharer::new(id)))
-    }
-
-    /// A member of a group of KIP-848, or of a streams group.
-    pub(in crate::nodes) fn member(
-        id: usize,
-        network: Arc<Network>,
-        dice: Dice,
-        nodes: usize,
-        protocol: Protocol,
-    ) -> Agent {
-        Agent::new(id, network, dice, nodes, false, Role::Member(Member::new(id, protocol)))
-    }
-
-    fn new(id: usize, network: Arc<Network>, dice: Dice, nodes: usize, durable: bool, role: Role) -> Agent {
+    fn new(id: usize, network: Arc<Network>, dice: Dice, plan: &Plan, role: Role) -> Agent {
         Agent {
             id: FIRST_CLIENT + id,
             network,
             dice,
-            nodes,
-            durable,
+            nodes: plan.nodes,
+            durable: plan.settings.flushes_topic,
+            think_ms: plan.think_ms,
             connection: 0,
             node: 0,
             flight: None,
@@ -135,6 +114,41 @@ impl Agent {
             leaders: BTreeMap::new(),
             epochs: BTreeMap::new(),
             role,
+        }
+    }
+
+    pub(in crate::nodes) fn is_consumer(&self) -> bool {
+        matches!(self.role, Role::Consumer(_))
+    }
+
+    pub(in crate::nodes) fn is_committer(&self) -> bool {
+        matches!(self.role, Role::Committer(_))
+    }
+
+    /// The cluster level from which it can work.
+    pub(in crate::nodes) fn level(&self) -> ClusterLevel {
+        match self.role {
+            Role::Producer(_) | Role::Consumer(_) | Role::Committer(_) => ClusterLevel::BASE,
+            Role::Sharer(_) | Role::Member(_) | Role::Transactor(_) => ClusterLevel::TRANSACTIONS,
+        }
+    }
+
+    /// A consumer reads everything again, which shows whether it has changed.
+    pub(in crate::nodes) fn rewind(&mut self) {
+        if let Role::Consumer(consumer) = &mut self.role {
+            consumer.rewind();
+            self.lose(0);
+        }
+    }
+
+    /// All replicas have lost their unflushed records. Transactional producers and group members continue unaware of it.
+    pub(in crate::nodes) fn forget_unflushed(&mut self) {
+        self.lose(0);
+        match &mut self.role {
+            Role::Producer(producer) if !self.durable => *producer = Producer::new(self.id - FIRST_CLIENT),
+            Role::Consumer(consumer) => consumer.rewind(),
+            Role::Committer(committer) => committer.change_group(),
+            _ => {}
         }
     }
 
@@ -146,7 +160,7 @@ impl Agent {
             Role::Committer(committer) => committer.rest(),
             Role::Member(member) => member.rest(),
             Role::Transactor(transactor) => transactor.rest(),
-            Role::Consumer(_) => {}
+            Role::Consumer(_) => self.rewind(),
         }
     }
 
@@ -242,6 +256,8 @@ impl Agent {
                 Role::Transactor(transactor) => transactor.hear(response, tally)?,
             },
         };
+        self.wait_until_ms =
+            self.wait_until_ms.max(now_ms + self.dice.below(self.think_ms * if went_well { 1 } else { 4 }));
         if !went_well {
             self.leaders.clear();
             self.wait_until_ms = self.wait_until_ms.max(now_ms + BACKOFF_MS);
@@ -312,7 +328,7 @@ impl Agent {
             Role::Sharer(sharer) => sharer.forget_nodes(),
             Role::Producer(_) | Role::Consumer(_) => {}
         }
-        self.wait_until_ms = now_ms + BACKOFF_MS;
+        self.wait_until_ms = now_ms + BACKOFF_MS + self.think_ms;
     }
 }
 
@@ -339,11 +355,15 @@ fn shown(response: &Response) -> String {
             });
             format!("shared {:?} {:?}", fetch.error_code, shown.collect::<Vec<_>>())
         }
+        Response::Metadata(metadata) => {
+            let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+            format!("leaders {:?}", partitions.map(|it| (it.leader_id, it.leader_epoch)).collect::<Vec<_>>())
+        }
         response => format!("{response:?}"),
     }
 }
 
-fn metadata() -> Ask {
+pub(super) fn metadata() -> Ask {
     let topic = MetadataRequestTopic { name: Some(Str::from(TOPIC)), ..Default::default() };
     let request =
         MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
@@ -357,6 +377,8 @@ fn create(nodes: usize, durable: bool) -> Ask {
         value: Some(Str::from(value)),
     };
     let mut configs = vec![config("min.insync.replicas", if replicas > 1 { "2" } else { "1" })];
+    // Small segments, so that there are index files and producer snapshots.
+    configs.push(config("internal.segment.bytes", "4096"));
     if durable {
         configs.push(config("flush.messages", "1"));
     }

@@ -63,6 +63,12 @@ impl Committer {
         }
     }
 
+    /// Continues in a group without offsets.
+    pub(super) fn change_group(&mut self) {
+        self.group.push('+');
+        self.committed.clear();
+    }
+
     pub(super) fn rest(&mut self) {
         self.rests = true;
     }

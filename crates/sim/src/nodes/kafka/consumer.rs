@@ -1,6 +1,6 @@
 //! A consumer that reads every partition from its beginning, at the leader: all records, or the committed ones.
 //!
-//! Invariants: its position never goes back, and no leader says that it is out of range; what it was shown stays as it was. It says which
+//! Invariants: no offset is skipped, and no leader says that its position is out of range; what it was shown stays as it was. It says which
 //! epoch it takes the leader to be of (KIP-320): one that was deposed and has not heard of it yet may lack what its successor has shown.
 use super::agent::Ask;
 use super::{PARTITIONS, TOPIC, Tally};
@@ -17,8 +17,6 @@ const WAIT_MS: i32 = 50;
 const MAX_BYTES: i32 = 1 << 16;
 /// The epoch that says that there is no fetch session.
 const NO_SESSION: i32 = -1;
-/// A position beyond what anybody consumed means this.
-const FAULTS: [ErrorCode; 2] = [ErrorCode::OFFSET_OUT_OF_RANGE, ErrorCode::CORRUPT_MESSAGE];
 
 /// The consumer.
 #[derive(Default)]
@@ -35,6 +33,10 @@ pub(super) struct Consumer {
 impl Consumer {
     pub(super) fn new(reads_committed: bool) -> Consumer {
         Consumer { reads_committed, ..Consumer::default() }
+    }
+
+    pub(super) fn rewind(&mut self) {
+        self.positions.clear();
     }
 
     pub(super) fn consumed(&self) -> u64 {
@@ -91,7 +93,8 @@ impl Consumer {
         let mut went_well = fetched.error_code == ErrorCode::NONE;
         for partition in fetched.responses.into_iter().flat_map(|topic| topic.partitions) {
             went_well &= partition.error_code == ErrorCode::NONE;
-            if FAULTS.contains(&partition.error_code) {
+            let is_corrupt = partition.error_code == ErrorCode::CORRUPT_MESSAGE && !tally.expects_corruption;
+            if is_corrupt || partition.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
                 return Err(format!(
                     "a consumer at {}/{} is refused with {:?}, high watermark {}",
                     partition.partition_index,
@@ -130,6 +133,19 @@ impl Consumer {
         // The last batch may be cut off.
         for batch in Batch::iter(bytes).map_while(Result::ok) {
             let header = batch.header();
+            if !batch.crc_is_valid() {
+                // A real consumer reports the error, so this is not a silent wrong answer.
+                if tally.expects_corruption {
+                    break;
+                }
+                return Err(format!("the batch at {partition}/{position} has a wrong CRC"));
+            }
+            if header.base_offset != position {
+                return Err(format!(
+                    "a consumer at {partition}/{position} got a batch at {}",
+                    header.base_offset
+                ));
+            }
             if header.last_offset() >= until {
                 return Err(format!(
                     "{partition}/{} was shown, but its reader's part ends at {until}",
@@ -141,8 +157,12 @@ impl Consumer {
             if Verdict::of(&batch).is_some_and(|verdict| !verdict.commits) {
                 aborting.remove(&header.producer_id);
             }
-            if !header.is_control() && !aborting.contains(&header.producer_id) {
-                self.take(partition, &batch, position, tally)?;
+            let is_aborted = aborting.contains(&header.producer_id);
+            if header.is_control() || is_aborted {
+                tally.skip(partition, position, header.is_control())?;
+            }
+            if !header.is_control() {
+                self.take(partition, &batch, is_aborted, tally)?;
             }
             position = position.max(header.next_offset());
         }
@@ -150,24 +170,21 @@ impl Consumer {
         Ok(())
     }
 
-    /// Takes the records of a batch from `position` on.
+    /// Takes the records of a batch.
     fn take(
         &mut self,
         partition: i32,
         batch: &Batch,
-        position: i64,
+        is_aborted: bool,
         tally: &mut Tally,
     ) -> Result<(), String> {
         let mut scratch = Scratch::new();
         for record in batch.records(&mut scratch).map_err(|error| format!("a consumed batch: {error}"))? {
             let record = record.map_err(|error| format!("a consumed record: {error}"))?;
-            if record.offset < position {
-                continue;
-            }
             self.consumed += 1;
             let data = Bytes::copy_from_slice(record.value.unwrap_or_default());
             tally.show(partition, record.offset, data.clone())?;
-            if self.reads_committed {
+            if self.reads_committed && !is_aborted {
                 tally.transactions.show(data)?;
             }
         }

@@ -4,8 +4,10 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// Judges the books once every consumer has read everything.
-pub(in crate::nodes) fn judge(tally: &Tally) -> Result<(), String> {
-    tally.shares.judge(tally.shown.keys())?;
+pub(in crate::nodes) fn judge(tally: &Tally, has_groups: bool) -> Result<(), String> {
+    if has_groups {
+        tally.shares.judge(tally.shown.keys())?;
+    }
     let mut places: BTreeMap<&Bytes, (i32, i64)> = BTreeMap::new();
     for ((partition, offset), data) in &tally.shown {
         if let Some((first, at)) = places.insert(data, (*partition, *offset)) {

@@ -64,6 +64,11 @@ impl Owners {
         all.into_iter().eq(0..PARTITIONS) && self.owned.values().all(|owned| !owned.is_empty())
     }
 
+    /// The coordinator has lost records, and may use epochs again.
+    pub(super) fn forget_epochs(&mut self) {
+        self.told.clear();
+    }
+
     /// Whether somebody else has got a partition in a later epoch.
     fn is_overtaken(&self, partition: i32, epoch: i32, member: &Str) -> bool {
         self.told.range((partition, epoch + 1)..(partition + 1, 0)).any(|(_, other)| other != member)

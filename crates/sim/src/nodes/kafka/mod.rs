@@ -5,6 +5,7 @@ mod committer;
 mod consumer;
 mod judge;
 mod member;
+mod prober;
 mod producer;
 mod sharer;
 mod shares;
@@ -14,7 +15,7 @@ mod transactor;
 
 pub(super) use agent::{Agent, FIRST_CLIENT};
 pub(super) use judge::judge;
-pub(super) use member::Protocol;
+pub(super) use prober::{PROBER, Prober};
 pub(super) use sharer::{ACCEPT, RELEASE, twist_verdicts};
 pub(super) use tally::Tally;
 
@@ -23,4 +24,4 @@ pub(super) const TOPIC: &str = "sim";
 /// How many partitions it has.
 pub(super) const PARTITIONS: i32 = 2;
 /// How many members the share group has.
-pub(super) const SHARERS: usize = 2;
+const SHARERS: usize = 2;

@@ -21,6 +21,10 @@ impl Shares {
         self.confirmed.len()
     }
 
+    pub(super) fn forget_confirmations(&mut self) {
+        self.confirmed.values_mut().for_each(|moment| *moment = usize::MAX);
+    }
+
     pub(super) fn accept(&mut self, place: Place) {
         self.accepted.insert(place);
     }

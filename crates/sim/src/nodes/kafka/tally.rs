@@ -18,6 +18,8 @@ pub(in crate::nodes) struct Tally {
     pub(super) shown: BTreeMap<(i32, i64), Bytes>,
     pub(super) transactions: Transactions,
     pub(super) owners: [Owners; Protocol::ALL.len()],
+    /// Whether bits have flipped, so that a fetch may fail with a checksum error.
+    pub(in crate::nodes) expects_corruption: bool,
     /// The next number of a record.
     unique: u64,
 }
@@ -26,6 +28,37 @@ impl Tally {
     /// Whether the members of each group share all partitions.
     pub(in crate::nodes) fn is_settled(&self) -> bool {
         self.owners.iter().all(Owners::is_settled)
+    }
+
+    /// The offset after the last batch that was acknowledged in a partition.
+    pub(super) fn acknowledged_end(&self, partition: i32) -> i64 {
+        let mut batches = self.acknowledged.iter().rev().filter(|(other, ..)| *other == partition);
+        batches.find_map(|(_, base, records)| Some((*base)? + records.len() as i64)).unwrap_or(0)
+    }
+
+    /// All replicas have lost their unflushed records, so earlier guarantees that rest on such records no longer apply.
+    pub(in crate::nodes) fn forget_unflushed(&mut self, is_topic_flushed: bool) {
+        if !is_topic_flushed {
+            self.acknowledged.clear();
+            self.shown.clear();
+        }
+        self.transactions.forget_unflushed(is_topic_flushed);
+        self.shares.forget_confirmations();
+        self.owners.iter_mut().for_each(Owners::forget_epochs);
+    }
+
+    /// A consumer skipped a marker or an aborted batch.
+    pub(super) fn skip(&self, partition: i32, offset: i64, is_marker: bool) -> Result<(), String> {
+        match self
+            .shown
+            .get(&(partition, offset))
+            .filter(|data| is_marker || self.transactions.was_shown(data))
+        {
+            Some(data) => {
+                Err(format!("{partition}/{offset} showed {data:?} before, and is a marker or aborted now"))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Data that no other record has.

@@ -31,6 +31,8 @@ pub(super) struct Transactions {
     told: BTreeSet<usize>,
     /// The offset that each producer's group had in the end.
     last_offsets: BTreeMap<usize, i64>,
+    /// Transactions below this number began before all replicas lost records, so committed ones may be incomplete.
+    first_intact: usize,
 }
 
 impl Transactions {
@@ -47,6 +49,17 @@ impl Transactions {
 
     pub(super) fn decide(&mut self, number: usize, fate: Fate) {
         self.all[number].fate = fate;
+    }
+
+    pub(super) fn forget_unflushed(&mut self, is_topic_flushed: bool) {
+        self.first_intact = self.all.len();
+        if !is_topic_flushed {
+            self.shown.clear();
+        }
+    }
+
+    pub(super) fn was_shown(&self, record: &Bytes) -> bool {
+        self.shown.contains(record)
     }
 
     /// The reader of committed data was shown a record.
@@ -92,7 +105,7 @@ impl Transactions {
             ));
         }
         let mut newest = BTreeMap::new();
-        for (number, one) in self.all.iter().enumerate() {
+        for (number, one) in self.all.iter().enumerate().skip(self.first_intact) {
             let shown = one.records.iter().filter(|record| self.shown.contains(*record)).count();
             if one.fate != Fate::Committed && shown == 0 && !self.told.contains(&number) {
                 continue;
@@ -109,7 +122,7 @@ impl Transactions {
         }
         for (producer, told) in &self.last_offsets {
             let committed = newest.get(producer).copied().unwrap_or(-1);
-            if *told != committed {
+            if *told != committed && committed.max(*told) >= self.first_intact as i64 {
                 return Err(format!(
                     "producer {producer} has committed the offset {committed} last, but is told {told}"
                 ));

@@ -3,6 +3,7 @@
 //!
 //! Invariants: a request is sent again until it is answered or the transaction is lost; after a loss the producer gets a new epoch. In
 //! version 1 it does so after every transaction, because there a marker or an EndTxn that comes twice would end the next one (KIP-890).
+//! Only where no request is delayed does it keep its epoch, as real producers do.
 use super::agent::Ask;
 use super::transactions::Fate;
 use super::{PARTITIONS, TOPIC, Tally};
@@ -91,6 +92,10 @@ struct Batch {
 pub(super) struct Transactor {
     name: usize,
     is_v2: bool,
+    /// Whether transactions of version 1 share an epoch.
+    keeps_epoch: bool,
+    /// The next sequence number in each partition.
+    sequences: BTreeMap<i32, i32>,
     /// How many transactional ids it has left behind.
     lives: u32,
     coordinators: BTreeMap<Coordinator, usize>,
@@ -107,10 +112,12 @@ pub(super) struct Transactor {
 }
 
 impl Transactor {
-    pub(super) fn new(name: usize, is_v2: bool) -> Transactor {
+    pub(super) fn new(name: usize, is_v2: bool, keeps_epoch: bool) -> Transactor {
         Transactor {
             name,
             is_v2,
+            keeps_epoch,
+            sequences: BTreeMap::new(),
             lives: 0,
             coordinators: BTreeMap::new(),
             looks_for: None,
@@ -196,13 +203,11 @@ impl Transactor {
         let has_offset = dice.chance(500);
         self.number = tally.transactions.begin(self.name, has_offset);
         let mut steps = VecDeque::new();
-        // Every transaction has an epoch of its own, so its sequences begin with 0.
-        let mut sequences = BTreeMap::new();
         let mut batch = |dice: &mut Dice| {
             let partition = dice.index(PARTITIONS as usize) as i32;
             let records: Vec<Bytes> = (0..dice.between(1, 2)).map(|_| tally.data()).collect();
             records.iter().for_each(|record| tally.transactions.add(self.number, record.clone()));
-            let sequence: &mut i32 = sequences.entry(partition).or_default();
+            let sequence: &mut i32 = self.sequences.entry(partition).or_default();
             let bytes = build(self.identity, *sequence, &records);
             *sequence += records.len() as i32;
             Batch { partition, records, bytes }
@@ -223,11 +228,12 @@ impl Transactor {
         }
         let commits = dice.chance(700);
         steps.push_back(Step::End { commits });
-        if !commits && dice.chance(500) {
+        let is_late = !commits && dice.chance(500);
+        if is_late {
             steps.push_back(Step::Late(batch(dice)));
         }
         steps.extend(dice.chance(200).then_some(Step::Look { is_last: false }));
-        steps.extend((!self.is_v2).then_some(INIT));
+        steps.extend((!self.is_v2 && (is_late || !self.keeps_epoch)).then_some(INIT));
         steps
     }
 
@@ -316,6 +322,7 @@ impl Transactor {
                 return Err(format!("transactor {} asked {step:?} and is refused with {error:?}", self.name));
             }
             (Step::Init { .. }, Response::InitProducerId(given)) => {
+                self.sequences.clear();
                 self.identity = (given.producer_id, given.producer_epoch)
             }
             (Step::Produce(batch), _) => {
@@ -323,6 +330,7 @@ impl Transactor {
             }
             (Step::End { commits }, Response::EndTxn(ended)) => {
                 if self.is_v2 {
+                    self.sequences.clear();
                     self.identity = (ended.producer_id, ended.producer_epoch);
                 }
                 if commits {

@@ -10,13 +10,13 @@ impl Simulation {
             return;
         }
         let fault = *self.dice.pick(&self.plan.faults);
-        if self.is_exposed() && !matches!(fault, Fault::WallJumps | Fault::ClientMoves | Fault::ClientDies) {
-            return;
-        }
         let node = self.dice.index(self.machines.len());
         let span = self.dice.between(50, 1_500);
         let until = self.now_ms + span;
         self.network.note(format_args!("fault {fault:?} at node {node} for {span}"));
+        if fault == Fault::SyncFails && !self.permit_page_loss(node) {
+            return;
+        }
         let machine = &mut self.machines[node];
         match fault {
             Fault::Kill => self.end(node, false),
@@ -30,20 +30,22 @@ impl Simulation {
                     process.stop();
                 }
             }
-            Fault::Pause => {
-                if machine.process.is_some() {
-                    machine.paused_until_ms = Some(until);
-                }
-            }
+            Fault::Pause => self.pause(node, until),
             Fault::CutOneWay => {
                 let other = self.dice.index(self.machines.len());
                 self.cut(until, node, other);
             }
-            Fault::Isolate => {
-                for other in 0..self.machines.len() {
-                    self.cut(until, node, other);
-                    self.cut(until, other, node);
-                }
+            Fault::Isolate => self.isolate(node, until),
+            Fault::Upgrade => self.upgrade(node),
+            Fault::BitFlip => self.harm = Some((Harm::Flip, self.frail.unwrap_or(node))),
+            Fault::StaleDisk => self.harm = Some((Harm::Stale, node)),
+            Fault::FullStop
+            | Fault::PowerOutage
+            | Fault::CutOff
+            | Fault::Freeze
+            | Fault::DiskFills
+            | Fault::DiskStalls => {
+                self.episode.get_or_insert((fault, node));
             }
             Fault::WriteFails => {
                 machine.disk_failed = true;
@@ -81,6 +83,18 @@ impl Simulation {
         }
     }
 
+    pub(super) fn pause(&mut self, node: usize, until: u64) {
+        let machine = &mut self.machines[node];
+        machine.paused_until_ms = machine.process.as_ref().map(|_| until);
+    }
+
+    pub(super) fn isolate(&mut self, node: usize, until: u64) {
+        for other in 0..self.machines.len() {
+            self.cut(until, node, other);
+            self.cut(until, other, node);
+        }
+    }
+
     fn cut(&mut self, until: u64, from: usize, to: usize) {
         if from != to {
             self.network.cut(from, to, true);
@@ -91,13 +105,10 @@ impl Simulation {
     /// Ends those that last no longer.
     pub(super) fn end_of_faults(&mut self) {
         let (now_ms, network) = (self.now_ms, &self.network);
-        self.cuts.retain(|(until, from, to)| {
-            let lasts = now_ms < *until;
-            if !lasts {
-                network.cut(*from, *to, false);
-            }
-            lasts
-        });
+        let ended: Vec<_> = self.cuts.extract_if(.., |(until, ..)| now_ms >= *until).collect();
+        for (_, from, to) in ended {
+            network.cut(from, to, self.cuts.iter().any(|cut| (cut.1, cut.2) == (from, to)));
+        }
         for machine in &mut self.machines {
             if machine.disk_full_until_ms.is_some_and(|until| now_ms >= until) {
                 machine.disk_full_until_ms = None;

@@ -2,6 +2,8 @@
 //!
 //! Invariant: time moves in steps of [`STEP_MS`]; within a step parcels are delivered, then nodes run one after another, then clients
 //! act. Nothing that one of them does in a step reaches another one in the same step, so that their order decides nothing.
+mod data_loss;
+mod episodes;
 mod faults;
 mod repair;
 mod tour;
@@ -9,21 +11,24 @@ mod tour;
 use super::damage;
 use super::dice::Dice;
 use super::disk::Medium;
-use super::kafka::{self, Agent, FIRST_CLIENT, SHARERS, TOPIC, Tally};
+use super::kafka::{self, Agent, FIRST_CLIENT, PROBER, Prober, TOPIC, Tally};
 use super::mutant::Mutant;
 use super::network::{Network, Parcel};
 use super::node::DATA;
 use super::operator::{OPERATOR, Operator};
-use super::plan::Plan;
+use super::plan::{Fault, Plan};
 use super::process::{Process, Start};
+use super::scenario::Scenario;
 use super::trace::Trace;
 use super::zk::{Client, Ledger, Life, Said, judge};
 use base::Mutex;
 use bytes::Bytes;
+use controller::ClusterLevel;
 use log::Batch;
-use repair::{Frail, Harm};
+use repair::Harm;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tour::Traffic;
 use tree::Digest;
@@ -43,6 +48,8 @@ const PROGRESS: u64 = 5;
 /// How a run is made.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
+    /// The kind of run; by the planted bug or the seed unless told.
+    pub scenario: Option<Scenario>,
     /// How many nodes; by the seed unless told.
     pub nodes: Option<usize>,
     /// Whether nodes have a broker; by the seed unless told.
@@ -65,6 +72,7 @@ pub struct Clean {
 }
 
 /// A machine with its process.
+#[derive(Default)]
 struct Machine {
     medium: Arc<Mutex<Medium>>,
     process: Option<Process>,
@@ -84,8 +92,32 @@ struct Machine {
     disk_full_until_ms: Option<u64>,
     /// The id of the disk, once a process has looked.
     directory: Option<Uuid>,
-    /// Whether bits of the disk are lost once the process has ended.
-    rots_at_end: bool,
+    /// What happens to the disk once the process has ended.
+    harm_at_end: Option<Harm>,
+    /// Whether no process starts, whatever `starts_at_ms` says.
+    stays_down: bool,
+    /// Whether a process has served clients from this disk.
+    has_served: bool,
+    /// The last high watermark of its znode log.
+    committed_end: i64,
+    /// The run during or after which it lost records that it does not have again yet.
+    degraded_in_run: Option<u64>,
+    /// An older copy of the disk.
+    backup: Option<Medium>,
+    /// Whether bits of this disk have flipped, and whether any have since the last start.
+    has_flipped_bits: bool,
+    has_unread_flips: bool,
+    /// Whether it refused to start on a corrupt file.
+    needs_disk: bool,
+    /// The level that the last process supports, and the level of the next one.
+    level: ClusterLevel,
+    next_level: ClusterLevel,
+}
+
+impl Machine {
+    fn is_blocked(&self) -> bool {
+        self.process.as_ref().is_some_and(Process::is_blocked)
+    }
 }
 
 struct Simulation {
@@ -112,7 +144,12 @@ struct Simulation {
     /// What is to be done to a disk as soon as the others can do without it.
     harm: Option<(Harm, usize)>,
     /// The node that lacks what it had flushed.
-    frail: Option<Frail>,
+    frail: Option<usize>,
+    /// The fault of several steps that is due or under way, and its node.
+    episode: Option<(Fault, usize)>,
+    /// The node that has been cut off for longer than its session lasts.
+    expired: Option<usize>,
+    prober: Prober,
     next_fault_ms: u64,
     trouble: bool,
 }
@@ -124,7 +161,9 @@ struct Simulation {
 pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let mut dice = Dice::new(seed);
     let brokers = options.mutant.map(Mutant::needs_brokers).or(options.brokers);
-    let plan = Plan::of(&mut dice.fork(), options.nodes, brokers);
+    let without_brokers = (brokers == Some(false)).then_some(Scenario::Mixed);
+    let scenario = options.scenario.or(options.mutant.map(Mutant::scenario)).or(without_brokers);
+    let plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut dice.fork(), options.nodes, brokers);
     let network = Network::new(dice.fork(), plan.foul.clone(), options.mutant, Trace::new(options.loud));
     network.note(format_args!("{plan:?}"));
     let mut simulation = Simulation::new(plan, options.mutant, dice, network.clone());
@@ -137,51 +176,18 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
 
 impl Simulation {
     fn new(plan: Plan, mutant: Option<Mutant>, mut dice: Dice, network: Arc<Network>) -> Simulation {
-        let machines = (0..plan.nodes)
-            .map(|_| Machine {
-                medium: Arc::default(),
-                process: None,
-                runs: 0,
-                started_at_zxid: 0,
-                starts_at_ms: 0,
-                paused_until_ms: None,
-                waiting: Vec::new(),
-                disk_failed: false,
-                dies_with_power: false,
-                disk_full_until_ms: None,
-                directory: None,
-                rots_at_end: false,
-            })
-            .collect();
+        let machine = |&level: &ClusterLevel| Machine { level, next_level: level, ..Machine::default() };
+        let machines = plan.levels.iter().map(machine).collect();
         let clients = (0..plan.clients)
-            .map(|client| Client::new(client, network.clone(), dice.fork(), plan.nodes))
+            .map(|client| Client::new(client, network.clone(), dice.fork(), plan.nodes, plan.think_ms))
             .collect();
-        let (producers, consumers) = plan.agents.unwrap_or_default();
-        let durable = plan.settings.durable;
-        let mut agents = Vec::new();
-        for id in 0..producers {
-            agents.push(Agent::producer(id, network.clone(), dice.fork(), plan.nodes, durable));
-        }
-        for id in producers..producers + consumers {
-            agents.push(Agent::consumer(id, network.clone(), dice.fork(), plan.nodes, false));
-        }
-        if plan.agents.is_some() {
-            let id = producers + consumers;
-            agents.push(Agent::committer(id, network.clone(), dice.fork(), plan.nodes));
-            agents.push(Agent::consumer(id + 1, network.clone(), dice.fork(), plan.nodes, true));
-            for is_v2 in [false, true] {
-                agents.push(Agent::transactor(agents.len(), network.clone(), dice.fork(), plan.nodes, is_v2));
-            }
-            for protocol in kafka::Protocol::ALL.repeat(kafka::PARTITIONS as usize) {
-                agents.push(Agent::member(agents.len(), network.clone(), dice.fork(), plan.nodes, protocol));
-            }
-        }
-        for _ in 0..if plan.agents.is_some() { SHARERS } else { 0 } {
-            agents.push(Agent::sharer(agents.len(), network.clone(), dice.fork(), plan.nodes));
-        }
+        let agents = Agent::all(&plan, &network, &mut dice);
         let operator = Operator::new(network.clone(), dice.fork(), plan.nodes);
         Simulation {
             operator,
+            prober: Prober::new(network.clone(), dice.fork(), plan.nodes),
+            episode: None,
+            expired: None,
             next_fault_ms: 500 + dice.below(plan.fault_every_ms),
             plan,
             mutant,
@@ -208,10 +214,35 @@ impl Simulation {
 
     /// Faults, until their time is over.
     fn trouble(&mut self) -> Result<(), String> {
-        while self.now_ms < self.plan.trouble_ms {
+        if self.plan.scenario != Scenario::Mixed {
+            self.next_fault_ms = u64::MAX;
+            let level = self.lowest_level();
+            self.until(0, "all clients have begun", |simulation| {
+                simulation.agents.iter().all(|agent| agent.level() > level || agent.progress() > 0)
+            })?;
+            (0..self.machines.len()).for_each(|node| self.take_backup(node));
+            self.schedule_fault();
+        }
+        let end_ms = self.now_ms + self.plan.trouble_ms;
+        while self.now_ms < end_ms {
             self.step()?;
+            if let Some((fault, node)) = self.episode {
+                self.run_episode(fault, node)?;
+                self.episode = None;
+                self.schedule_fault();
+            }
         }
         Ok(())
+    }
+
+    fn schedule_fault(&mut self) {
+        self.next_fault_ms = self.now_ms + self.dice.between(1, 2 * self.plan.fault_every_ms);
+    }
+
+    fn until_in_sync(&mut self, begun: u64) -> Result<(), String> {
+        self.until(begun, "all replicas are intact and in sync", |simulation| {
+            (0..simulation.machines.len()).all(|node| simulation.is_in_sync(node))
+        })
     }
 
     /// No more faults: every node comes back, every client makes progress, all nodes get to the same tree, and sessions that fell
@@ -229,10 +260,11 @@ impl Simulation {
             machine.disk_full_until_ms = None;
         }
         let begun = self.now_ms;
-        self.until(begun, "no replica is in sync by name only", |simulation| !simulation.is_exposed())?;
         for node in 0..self.machines.len() {
-            // Whoever had a bad disk is started anew, as an operator would do it.
-            if self.machines[node].disk_failed {
+            // Whoever had a bad disk or an old version is started anew, as an operator would do it.
+            let machine = &mut self.machines[node];
+            machine.next_level = ClusterLevel::LATEST;
+            if machine.disk_failed || machine.level < machine.next_level {
                 self.end(node, false);
             }
         }
@@ -240,14 +272,17 @@ impl Simulation {
             client.done = 0;
         }
         self.until(begun, "damaged disks are replaced", |simulation| simulation.frail.is_none())?;
+        self.until_in_sync(begun)?;
+        let begun = self.now_ms;
+        let wanted = if self.plan.scenario == Scenario::Mixed { PROGRESS } else { 1 };
         let before: Vec<u64> = self.agents.iter().map(Agent::progress).collect();
         self.until(begun, "every client makes progress", |simulation| {
             let mut clients = simulation.clients.iter();
-            clients.all(|client| client.is_silent() || client.done >= PROGRESS)
+            clients.all(|client| client.is_silent() || client.done >= wanted)
         })?;
         self.until(begun, "every client of Kafka makes progress", |simulation| {
             let mut agents = simulation.agents.iter().zip(&before);
-            agents.all(|(agent, before)| agent.progress() >= before + PROGRESS)
+            agents.all(|(agent, before)| agent.progress() >= before + wanted)
         })?;
         for client in &mut self.clients {
             client.works = false;
@@ -264,16 +299,22 @@ impl Simulation {
             let mut silent = silent.filter_map(Client::session);
             silent.all(|id| ensemble.read(|view| view.tree().session(tree::SessionId(id)).is_none()))
         })?;
+        let known = RefCell::new((0, None));
         self.until(
             begun,
             "all batches are acknowledged and read, no transaction hangs, and the replicas are equal",
             |simulation| {
-                let Some(ends) = simulation.ends_of_partitions() else { return simulation.agents.is_empty() };
-                simulation.agents.iter().all(|agent| agent.is_done(&ends))
+                let version: u64 =
+                    simulation.machines.iter().map(|machine| machine.medium.lock().version()).sum();
+                if known.borrow().0 != version {
+                    known.replace((version, simulation.ends_of_partitions()));
+                }
+                let Some(ends) = &known.borrow().1 else { return simulation.agents.is_empty() };
+                simulation.agents.iter().all(|agent| agent.is_done(ends))
             },
         )?;
         self.until(begun, "the members of each group share its partitions", |simulation| {
-            simulation.agents.is_empty() || simulation.tally.is_settled()
+            simulation.agents.is_empty() || !simulation.plan.has_groups || simulation.tally.is_settled()
         })?;
         self.until(begun, "all nodes have the same tree", Simulation::is_level)
     }
@@ -346,7 +387,18 @@ impl Simulation {
             .collect();
         let disks: Vec<String> =
             self.machines.iter().map(|machine| damage::shown(&machine.medium.lock())).collect();
-        let kafka = format!("kafka clients: {agents:?}, logs: {logs:?}, disks: {}", disks.join("; "));
+        let is_waiting =
+            |it: &&super::zk::PartitionEntry| it.state.leader < 0 || it.state.isr.len() < it.replicas.len();
+        let waiting: Vec<_> = self.ledger.partitions().filter(is_waiting).collect();
+        let flipped: Vec<Vec<_>> = self
+            .machines
+            .iter()
+            .map(|machine| machine.medium.lock().flipped_files().map(Path::to_owned).collect())
+            .collect();
+        let kafka = format!(
+            "kafka clients: {agents:?}, logs: {logs:?}, flipped bits: {flipped:?}, not in sync: {waiting:?}, disks: {}",
+            disks.join("; ")
+        );
         format!(
             "{}; clients: {}; ledger to {}; {kafka}",
             nodes.join(", "),
@@ -370,9 +422,10 @@ impl Simulation {
     fn step(&mut self) -> Result<(), String> {
         self.now_ms += STEP_MS;
         self.network.at(self.now_ms);
-        if self.trouble && self.now_ms >= self.next_fault_ms {
+        let is_exclusive = self.episode.is_some() && self.plan.scenario != Scenario::Mixed;
+        if self.trouble && !is_exclusive && self.now_ms >= self.next_fault_ms {
             self.fault();
-            self.next_fault_ms = self.now_ms + self.dice.between(1, 2 * self.plan.fault_every_ms);
+            self.schedule_fault();
         }
         self.end_of_faults();
         self.look_after_disks();
@@ -392,10 +445,18 @@ impl Simulation {
         for agent in &mut self.agents {
             agent.tick(self.now_ms, &mut self.tally);
         }
+        if self.trouble && !self.agents.is_empty() {
+            self.prober.tick(self.now_ms, &self.tally, self.expired);
+        }
+        self.check_levels()?;
         self.operate();
         self.note_leader();
         if self.now_ms.is_multiple_of(COMPARE_MS) {
             self.compare_trees()?;
+            if self.trouble && self.dice.chance(300) {
+                let node = self.dice.index(self.machines.len());
+                self.take_backup(node);
+            }
         }
         Ok(())
     }
@@ -412,6 +473,9 @@ impl Simulation {
         };
         if let Parcel::KafkaResponse { client: OPERATOR, connection, frame, .. } = parcel {
             return self.operator.hear(connection, frame, self.now_ms);
+        }
+        if let Parcel::KafkaResponse { client: PROBER, connection, frame, .. } = parcel {
+            return self.prober.hear(connection, frame, self.expired);
         }
         if let Parcel::KafkaResponse { client, connection, run, frame } = parcel {
             let agent = &mut self.agents[client - FIRST_CLIENT];
@@ -471,7 +535,7 @@ impl Simulation {
     fn run_node(&mut self, node: usize) -> Result<(), String> {
         let machine = &mut self.machines[node];
         if machine.process.is_none() {
-            if self.now_ms >= machine.starts_at_ms {
+            if self.now_ms >= machine.starts_at_ms && !machine.stays_down {
                 self.start(node);
             } else {
                 return Ok(());
@@ -482,7 +546,10 @@ impl Simulation {
             return Ok(());
         }
         let Some(process) = &mut machine.process else { return Ok(()) };
+        super::trace::set_running(self.now_ms, node);
         process.advance(self.now_ms);
+        let serves = process.serves();
+        machine.has_served |= serves;
         machine.directory = process.directory().or(machine.directory);
         if let Some(panic) = super::panics::taken() {
             return Err(format!("node {node} panicked: {panic}"));
@@ -491,12 +558,14 @@ impl Simulation {
             self.follow(node)?;
             let machine = &mut self.machines[node];
             self.network.note(format_args!("node {node} ended: {reason:?}"));
-            if let Some(reason) = reason.filter(|_| !machine.disk_failed) {
+            // Refusing to start is a correct reaction to a corrupt file.
+            machine.needs_disk =
+                reason.is_some() && !serves && machine.medium.lock().flipped_files().next().is_some();
+            if let Some(reason) = reason.filter(|_| !machine.disk_failed && !machine.needs_disk) {
                 return Err(format!("node {node} gave up without a reason of ours: {reason}"));
             }
             let power = machine.dies_with_power;
             self.end(node, power);
-            self.gave_up(node);
             return Ok(());
         }
         self.follow(node)
@@ -513,8 +582,10 @@ impl Simulation {
         let medium = machine.medium.lock();
         let from = process.followed.unwrap_or(0);
         let end = topic.high_watermark();
+        machine.committed_end = end;
         let known = self.ledger.end();
-        let (segments, removed) = (segments(&medium, ".log"), segments(&medium, ".log.deleted"));
+        let listed = medium.list(&Path::new(DATA).join(damage::ZNODES));
+        let (segments, removed) = (segments(&listed, ".log"), segments(&listed, ".log.deleted"));
         let followed = self.ledger.follow(node, &segments, &removed, from, end, self.now_ms);
         for (zxid, path, data) in self.ledger.kafka_changes(known) {
             self.network.note(format_args!("{zxid} {path} = {}", String::from_utf8_lossy(data)));
@@ -571,7 +642,8 @@ impl Simulation {
         machine.runs += 1;
         machine.started_at_zxid = self.ledger.end();
         machine.disk_failed = machine.medium.lock().trouble().is_planted();
-        machine.disk_failed |= self.frail.as_ref().is_some_and(|frail| frail.is_rotten_at(node, machine));
+        machine.disk_failed |= damage::is_rotten(&machine.medium.lock());
+        (machine.level, machine.has_unread_flips) = (machine.next_level, false);
         machine.dies_with_power = false;
         self.network.note(format_args!("node {node} starts, run {}", machine.runs));
         machine.process = Some(Process::start(Start {
@@ -582,6 +654,7 @@ impl Simulation {
             network: &self.network,
             medium: &machine.medium,
             has_broker: self.plan.agents.is_some(),
+            level: machine.level,
             mutant: self.mutant,
             dice: self.dice.fork(),
             now_ms: self.now_ms - STEP_MS,
@@ -595,14 +668,8 @@ impl Simulation {
         let Some(mut process) = machine.process.take() else { return };
         self.network.listens(node, None);
         let farewells = process.farewells();
+        machine.medium.lock().process_ended();
         process.kill();
-        {
-            let mut medium = machine.medium.lock();
-            medium.process_ended();
-            if power {
-                medium.lose_power(&mut self.dice);
-            }
-        }
         machine.paused_until_ms = None;
         machine.waiting.clear();
         machine.disk_full_until_ms = None;
@@ -611,9 +678,13 @@ impl Simulation {
         for farewell in farewells {
             self.network.carry(farewell);
         }
-        if std::mem::take(&mut self.machines[node].rots_at_end) {
-            self.rot_znodes(node, true);
+        if self.dice.chance(200) {
+            self.take_backup(node);
         }
+        if power {
+            self.lose_pages(node);
+        }
+        self.harm_stopped(node);
     }
 
     fn judge(&mut self) -> Result<(), String> {
@@ -621,7 +692,7 @@ impl Simulation {
         let lives: Vec<&Life> = self.clients.iter().flat_map(|client| &client.lives).collect();
         judge(&lives, &self.ledger, &self.reigns)?;
         self.operator.judge(self.ledger.voter_sets())?;
-        kafka::judge(&self.tally)
+        kafka::judge(&self.tally, self.plan.has_groups)
     }
 }
 
@@ -644,13 +715,12 @@ fn files(medium: &Medium) -> String {
 }
 
 /// The files of a node's znode log by base offset.
-fn segments<'a>(medium: &'a Medium, suffix: &str) -> BTreeMap<i64, &'a [u8]> {
-    let folder = Path::new(DATA).join("__znodes-0");
-    let files = medium.list(&folder).into_iter();
+fn segments<'a>(files: &[(PathBuf, &'a [u8])], suffix: &str) -> BTreeMap<i64, &'a [u8]> {
     files
+        .iter()
         .filter_map(|(path, content)| {
             let base = path.file_name()?.to_str()?.strip_suffix(suffix)?.parse().ok()?;
-            Some((base, content))
+            Some((base, *content))
         })
         .collect()
 }

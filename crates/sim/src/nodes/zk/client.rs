@@ -3,7 +3,7 @@
 //! Invariants: every write carries data that no other write has; what was sent and heard is kept in order, for the judge; the client
 //! never asks a question whose answer the judge could not check.
 use super::connection::NO_SESSION;
-use super::{Body, Change, Deed, Said, Sent, Waits};
+use super::{Body, Change, Deed, Ledger, Said, Sent, Waits};
 use crate::nodes::dice::Dice;
 use crate::nodes::network::{Network, Parcel};
 use bytes::Bytes;
@@ -76,6 +76,19 @@ pub(in crate::nodes) struct Life {
     pub(super) told_expired: bool,
 }
 
+impl Life {
+    /// Whether the session has expired or lost its connection since this time, other than by closing itself.
+    pub(in crate::nodes) fn was_interrupted_since(&self, since_ms: u64, ledger: &Ledger) -> bool {
+        let closed = ledger.sessions.get(&self.id).and_then(|span| span.closed);
+        let closed_ms = closed.map_or(u64::MAX, |(_, at_ms, _)| at_ms);
+        closed.is_some_and(|(_, at_ms, by)| at_ms >= since_ms && by != Some(self.id))
+            || self
+                .seen
+                .iter()
+                .any(|seen| matches!(seen, Seen::Lost { at_ms } if (since_ms..closed_ms).contains(at_ms)))
+    }
+}
+
 enum State {
     Away {
         until_ms: u64,
@@ -119,9 +132,15 @@ pub(in crate::nodes) struct Client {
 }
 
 impl Client {
-    pub(in crate::nodes) fn new(id: usize, network: Arc<Network>, mut dice: Dice, nodes: usize) -> Client {
+    pub(in crate::nodes) fn new(
+        id: usize,
+        network: Arc<Network>,
+        mut dice: Dice,
+        nodes: usize,
+        think_ms: u64,
+    ) -> Client {
         let timeout_ms = dice.between(600, 2_000) as i32;
-        let (pace_ms, depth) = (dice.between(5, 60), dice.between(1, 6) as usize);
+        let (pace_ms, depth) = (dice.between(5, 60) + think_ms, dice.between(1, 6) as usize);
         Client {
             id,
             network,

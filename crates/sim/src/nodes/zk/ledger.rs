@@ -2,6 +2,7 @@
 //!
 //! Invariant: what any node ever showed as committed stays as it is: every node that shows the same offset later must show the same bytes.
 use bytes::Bytes;
+use controller::layout::{self, PartitionState, TopicAssignment};
 use kafka_wire::messages::control_records::VotersRecord;
 use kafka_wire::{Decoder, Message};
 use log::{Batch, BatchHeader, RecordView, Scratch};
@@ -45,6 +46,15 @@ pub(super) struct Transaction {
     pub(super) changes: Vec<(String, Option<Bytes>)>,
 }
 
+/// The latest state of a partition that brokers replicate.
+#[derive(Debug)]
+pub(in crate::nodes) struct PartitionEntry {
+    pub(in crate::nodes) topic: String,
+    pub(in crate::nodes) replicas: Vec<i32>,
+    pub(in crate::nodes) state: PartitionState,
+    pub(in crate::nodes) zxid: i64,
+}
+
 /// The history.
 #[derive(Default)]
 pub(in crate::nodes) struct Ledger {
@@ -59,6 +69,10 @@ pub(in crate::nodes) struct Ledger {
     voter_sets: Vec<BTreeMap<i32, Uuid>>,
     /// The end of the last of these records.
     voters_end: i64,
+    /// By the path of the state.
+    partitions: BTreeMap<String, PartitionEntry>,
+    /// For each node: the segment and the offset that it was followed to, and the position there.
+    cursors: BTreeMap<usize, ((i64, i64), usize)>,
 }
 
 impl Ledger {
@@ -89,15 +103,24 @@ impl Ledger {
         &self.voter_sets
     }
 
-    /// The partitions that brokers replicate: the path of each one's state, and who is in sync.
-    pub(in crate::nodes) fn in_sync(&self) -> impl Iterator<Item = (&str, Vec<i32>)> {
-        let below = self.paths.range(TOPICS.to_owned()..).take_while(|(path, _)| path.starts_with(TOPICS));
-        let states = below.filter(|(path, _)| path.ends_with("/state") && !path.starts_with(ZNODES));
-        states.filter_map(|(path, history)| {
-            let state = text(&history.last()?.1.as_ref()?.data);
-            let isr = state.split_once("\"isr\":[")?.1.split_once(']')?.0;
-            Some((path.as_str(), isr.split(',').filter_map(|id| id.trim().parse().ok()).collect()))
-        })
+    /// The partitions that brokers replicate.
+    pub(in crate::nodes) fn partitions(&self) -> impl Iterator<Item = &PartitionEntry> {
+        self.partitions.values()
+    }
+
+    /// The partition whose state was written to this path.
+    fn partition_at(&self, path: &str, zxid: i64) -> Option<PartitionEntry> {
+        let (topic, index) = path.strip_prefix(TOPICS)?.strip_suffix("/state")?.split_once("/partitions/")?;
+        let assignment = &self.at(&layout::topic_path(topic), zxid)?.data;
+        let mut assignment: TopicAssignment = layout::decode("assignment", path, assignment).ok()?;
+        let replicas = assignment.partitions.remove(&index.parse().ok()?)?;
+        let state = layout::decode("partition state", path, &self.at(path, zxid)?.data).ok()?;
+        (!path.starts_with(ZNODES)).then(|| PartitionEntry { topic: topic.to_owned(), replicas, state, zxid })
+    }
+
+    /// The zxid that created a znode, if it exists.
+    pub(in crate::nodes) fn created_at(&self, path: &str) -> Option<i64> {
+        self.at(path, i64::MAX).map(|node| node.czxid)
     }
 
     /// The end of what is known to be committed.
@@ -129,7 +152,8 @@ impl Ledger {
                 return Ok(from);
             }
             let before = from;
-            let mut at = 0;
+            let cursor = self.cursors.get(&node).filter(|(place, _)| *place == (*base, from));
+            let mut at = cursor.map_or(0, |(_, at)| *at);
             while let Some(header) = content.get(at..at + HEADER_SIZE) {
                 // Zeros were written ahead of what will be appended.
                 if header.iter().all(|byte| *byte == 0) {
@@ -143,6 +167,7 @@ impl Ledger {
                     let bytes = bytes.ok_or_else(|| format!("node {node} has half of a committed batch"))?;
                     from = header.next_offset();
                     self.compare(node, bytes, now_ms)?;
+                    self.cursors.insert(node, ((*base, from), at + size));
                 }
                 at += size;
             }
@@ -241,6 +266,9 @@ impl Ledger {
             let record = record.map_err(|error| format!("at {zxid}: {error}"))?;
             transaction.session = transaction.session.or(header(&record, "session").and_then(id_of));
             self.change(zxid, &record, &mut transaction, now_ms)?;
+        }
+        for (path, _) in &transaction.changes {
+            self.partitions.extend(self.partition_at(path, zxid).map(|entry| (path.clone(), entry)));
         }
         self.transactions.insert(zxid, transaction);
         Ok(())

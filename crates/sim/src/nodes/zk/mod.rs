@@ -9,7 +9,7 @@ mod wire;
 pub(super) use client::{Client, Life};
 pub(super) use connection::Connection;
 pub(super) use judge::judge;
-pub(super) use ledger::Ledger;
+pub(super) use ledger::{Ledger, PartitionEntry};
 
 use bytes::Bytes;
 use ensemble::{ConnectError, OpResult, WatchEvent};

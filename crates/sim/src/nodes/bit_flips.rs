@@ -1,0 +1,51 @@
+//! Flips a bit in any kind of file. The batches of the znode log need conditions of their own: see `damage`.
+use super::damage::{BATCH_FIELDS, ZNODES, batches};
+use super::dice::Dice;
+use super::disk::Medium;
+use super::node::DATA;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// Flips one bit and describes it. The kind of file is drawn first, so that rare files are hit as often as common ones.
+pub(super) fn flip_any(medium: &mut Medium, dice: &mut Dice) -> Option<String> {
+    let mut kinds: BTreeMap<(bool, String), Vec<(PathBuf, &[u8])>> = BTreeMap::new();
+    for (path, content) in medium.list(Path::new(DATA)) {
+        let is_of_znodes = path.parent()?.ends_with(ZNODES);
+        let kind = path.extension().or(path.file_name())?.to_string_lossy().into_owned();
+        let has_znodes = is_of_znodes && matches!(&*kind, "log" | "checkpoint");
+        if !content.is_empty() && !has_znodes {
+            kinds.entry((is_of_znodes, kind)).or_default().push((path, content));
+        }
+    }
+    let weight = |kind: &str| match kind {
+        "log" => 6,
+        "txnindex" => 2,
+        _ => 1,
+    };
+    let kinds: Vec<_> =
+        kinds.iter().flat_map(|((_, kind), files)| vec![(kind, files); weight(kind)]).collect();
+    let (kind, files) = *kinds.get(dice.index(kinds.len()))?;
+    let (path, content) = dice.pick(files).clone();
+    let (start, within) = match kind == "log" {
+        true => {
+            let (batches, _) = batches(&path, content);
+            let (batch, field) = (batches.get(dice.index(batches.len()))?, dice.pick(&BATCH_FIELDS));
+            (batch.at, field.start + dice.index(field.end.min(batch.size) - field.start))
+        }
+        false => (0, dice.index(content.len())),
+    };
+    let (before, bit) = (content[start + within], 1 << dice.below(8));
+    medium.write_back(&path);
+    let is_flipped = medium.rot(&path, start + within, bit);
+    is_flipped.then(|| {
+        format!("byte {start}+{within} of {}: {before:#04x} to {:#04x}", path.display(), before ^ bit)
+    })
+}
+
+/// A segment of a partition that still has a flipped bit.
+pub(super) fn corrupt_segment(medium: &Medium) -> Option<&Path> {
+    let is_segment = |path: &&Path| path.extension().is_some_and(|extension| extension == "log");
+    // The name of a directory that was deleted or set aside has a dot.
+    let is_live = |dir: &Path| !dir.ends_with(ZNODES) && dir.extension().is_none();
+    medium.flipped_files().filter(is_segment).find(|path| path.parent().is_some_and(is_live))
+}

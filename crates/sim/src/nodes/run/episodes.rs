@@ -1,0 +1,274 @@
+//! Faults that take several steps, with the invariants that hold while they last.
+//!
+//! Invariant: one episode runs at a time. In a mixed run the short faults continue during it, and nothing is required of its availability.
+use super::super::disk::Latency;
+use super::super::kafka::{Agent, TOPIC};
+use super::super::node::{RESERVE_BYTES, SESSION_TIMEOUT_MS};
+use super::super::plan::Fault;
+use super::super::process::Process;
+use super::super::scenario::Scenario;
+use super::repair::Harm;
+use super::{PROGRESS, Simulation};
+use controller::ClusterLevel;
+
+/// How long a clean shutdown may take before the process is killed.
+const SHUTDOWN_TIMEOUT_MS: u64 = 8_000;
+/// How soon the partitions of an unresponsive leader must accept writes again.
+const FAILOVER_MS: u64 = SESSION_TIMEOUT_MS + 2_000;
+/// How long a call on a hanging file takes: the watchdog needs up to two more of its rounds.
+const HANG_MS: u64 = FAILOVER_MS + 1_000;
+
+impl Simulation {
+    /// Runs the episode of a fault to its end.
+    pub(super) fn run_episode(&mut self, fault: Fault, node: usize) -> Result<(), String> {
+        match fault {
+            Fault::FullStop => self.full_stop(),
+            Fault::PowerOutage => self.power_outage(),
+            Fault::CutOff | Fault::Freeze => self.silence_leader(node, fault == Fault::Freeze),
+            Fault::DiskFills => self.fill_disks(node),
+            Fault::DiskStalls => self.stall_disks(node),
+            _ => unreachable!("{fault:?} takes one step"),
+        }
+    }
+
+    /// Steps for at most this long, until `is_done`; whether it is.
+    fn wait(&mut self, ms: u64, is_done: impl Fn(&Simulation) -> bool) -> Result<bool, String> {
+        let end_ms = self.now_ms + ms;
+        while self.now_ms < end_ms && !is_done(self) {
+            self.step()?;
+        }
+        Ok(is_done(self))
+    }
+
+    /// Steps for a random time up to one of these limits.
+    fn pass_time(&mut self, limits_ms: &[u64]) -> Result<(), String> {
+        let limit_ms = *self.dice.pick(limits_ms);
+        let ms = self.dice.between(limit_ms / 2, limit_ms);
+        self.wait(ms, |_| false).map(drop)
+    }
+
+    fn shuffled_nodes(&mut self) -> Vec<usize> {
+        let mut nodes: Vec<usize> = (0..self.machines.len()).collect();
+        nodes.sort_by_cached_key(|_| self.dice.next());
+        nodes
+    }
+
+    /// All nodes stop, together or one by one, cleanly or not. A minority loses data while all are down.
+    fn full_stop(&mut self) -> Result<(), String> {
+        let mut order = self.shuffled_nodes();
+        let (is_at_once, clean_per_mille) = (self.dice.chance(400), *self.dice.pick(&[0, 0, 500, 1_000]));
+        for &node in &order {
+            self.machines[node].stays_down = true;
+            match self.dice.chance(clean_per_mille) {
+                true => self.machines[node].process.iter().for_each(Process::stop),
+                false => self.end(node, false),
+            }
+            if !is_at_once {
+                self.pass_time(&[30, 300, 800])?;
+            }
+        }
+        self.wait(SHUTDOWN_TIMEOUT_MS, |it| it.machines.iter().all(|machine| machine.process.is_none()))?;
+        order.iter().for_each(|node| self.end(*node, false));
+        // The last nodes to stop have the newest records.
+        if self.dice.chance(300) {
+            order = self.shuffled_nodes();
+        }
+        for &node in order.iter().rev().take((order.len() - 1) / 2) {
+            let harm = *self.dice.pick(&[None, None, Some(Harm::Empty), Some(Harm::Stale)]);
+            if !harm.is_some_and(|harm| self.try_harm(harm, node)) {
+                self.lose_pages(node);
+            }
+        }
+        self.start_in_any_order()
+    }
+
+    fn start_in_any_order(&mut self) -> Result<(), String> {
+        let mut order = self.shuffled_nodes();
+        if self.dice.chance(500) {
+            order.sort_by_key(|node| self.machines[*node].degraded_in_run.is_none());
+        }
+        for node in order {
+            self.machines[node].stays_down = false;
+            self.machines[node].starts_at_ms = self.now_ms;
+            self.pass_time(&[10, 400, 2_000])?;
+        }
+        Ok(())
+    }
+
+    /// All nodes lose their unflushed pages. That loses acknowledged records, and leaves the logs in disagreement with each other.
+    fn power_outage(&mut self) -> Result<(), String> {
+        for node in 0..self.machines.len() {
+            self.end(node, false);
+            self.machines[node].stays_down = true;
+            self.machines[node].medium.lock().lose_power(&mut self.dice);
+        }
+        // Responses that are on their way still arrive.
+        self.pass_time(&[100])?;
+        self.tally.forget_unflushed(self.plan.settings.flushes_topic);
+        self.agents.iter_mut().for_each(Agent::forget_unflushed);
+        self.prober.disconnect();
+        self.start_in_any_order()
+    }
+
+    /// Whether the episode is the only fault, and others can take over from a node. If so, waits until all replicas are in sync.
+    fn prepare_failover(&mut self) -> Result<bool, String> {
+        let is_required = self.plan.scenario != Scenario::Mixed && self.machines.len() >= 3;
+        if is_required {
+            self.until_in_sync(self.now_ms)?;
+        }
+        Ok(is_required)
+    }
+
+    fn any_partition_leader(&mut self) -> Option<usize> {
+        let of_topic = self.ledger.partitions().filter(|it| it.topic == TOPIC);
+        let leaders: Vec<usize> = of_topic.filter_map(|it| it.state.leader.try_into().ok()).collect();
+        leaders.get(self.dice.index(leaders.len())).copied()
+    }
+
+    /// Requires that within this time all partitions accept writes without the node.
+    fn require_failover(&mut self, node: usize, within_ms: u64) -> Result<(), String> {
+        let has_failed_over = self.wait(within_ms, |simulation| {
+            simulation.ledger.partitions().map(|it| &it.state).all(|state| {
+                let is_writable = state.leader >= 0 && state.isr.len() >= 2 && state.evidence.elr.is_empty();
+                is_writable && !state.isr.contains(&(node as i32))
+            })
+        })?;
+        match has_failed_over {
+            true => Ok(()),
+            false => {
+                Err(format!("partitions still wait for node {node} after {within_ms} ms: {}", self.state()))
+            }
+        }
+    }
+
+    /// A partition leader is frozen, or cut off from its peers but not from clients, until its session has expired.
+    fn silence_leader(&mut self, fallback: usize, freezes: bool) -> Result<(), String> {
+        let is_required = self.prepare_failover()?;
+        let node = self.any_partition_leader().unwrap_or(fallback);
+        self.network.note(format_args!("node {node} stops responding to its peers"));
+        match freezes {
+            true => self.pause(node, u64::MAX),
+            false => self.isolate(node, u64::MAX),
+        }
+        // Responses of its peers may still be on their way.
+        let expiry_ms = SESSION_TIMEOUT_MS + self.plan.foul.late_ms;
+        self.wait(expiry_ms, |_| false)?;
+        self.expired =
+            Some(node).filter(|_| !freezes && self.ledger.partitions().any(|it| it.replicas.len() > 1));
+        if is_required {
+            self.require_failover(node, FAILOVER_MS - expiry_ms)?;
+        }
+        self.pass_time(&[1_200])?;
+        self.expired = None;
+        let cuts = self.cuts.iter_mut().map(|(until_ms, ..)| until_ms);
+        let ends = cuts.chain(&mut self.machines[node].paused_until_ms);
+        ends.filter(|until_ms| **until_ms == u64::MAX).for_each(|until_ms| *until_ms = self.now_ms);
+        Ok(())
+    }
+
+    /// Another program fills one disk or all, completely or into the reserve. No node may exit, and none is restarted afterwards.
+    fn fill_disks(&mut self, node: usize) -> Result<(), String> {
+        let (fills_all, usable) = (self.dice.chance(600), *self.dice.pick(&[0, 0, RESERVE_BYTES / 2]));
+        self.network.note(format_args!("{usable} bytes are left; on all nodes: {fills_all}"));
+        for (other, machine) in self.machines.iter().enumerate() {
+            // A node needs space for its very first start.
+            if machine.has_served && (fills_all || other == node) {
+                machine.medium.lock().set_usable(Some(usable));
+            }
+        }
+        self.pass_time(&[300, 2_000])?;
+        match self.dice.below(3) {
+            0 => self.end(node, false),
+            1 => self.machines[node].process.iter().for_each(Process::stop),
+            _ => {}
+        }
+        self.pass_time(&[600])?;
+        if self.plan.scenario != Scenario::Mixed {
+            self.agents.iter_mut().for_each(Agent::rewind);
+            let (writes, before) = (self.writes, self.agents.iter().map(Agent::progress).collect::<Vec<_>>());
+            self.until(
+                self.now_ms,
+                "starts, znode writes, reads and offset commits work on a full disk",
+                |it| {
+                    let must_work =
+                        |agent: &Agent| agent.is_consumer() || (agent.is_committer() && usable > 0);
+                    let mut agents = it.agents.iter().zip(&before).filter(|(agent, _)| must_work(agent));
+                    it.machines.iter().all(|machine| machine.process.as_ref().is_some_and(Process::serves))
+                        && it.writes >= writes + PROGRESS
+                        && agents.all(|(agent, before)| agent.progress() > *before)
+                },
+            )?;
+        }
+        self.machines.iter().for_each(|machine| machine.medium.lock().set_usable(None));
+        Ok(())
+    }
+
+    /// The partition files of all nodes are slow, and then those of one leader hang. Coordination must not notice.
+    fn stall_disks(&mut self, fallback: usize) -> Result<(), String> {
+        let (begun_ms, epoch) = (self.now_ms, self.newest_reign);
+        for machine in &self.machines {
+            machine.medium.lock().trouble().latency = Some(Latency::Slow(self.dice.between(10, 120)));
+        }
+        self.pass_time(&[1_000])?;
+        self.machines.iter().for_each(|machine| machine.medium.lock().trouble().latency = None);
+        self.until_unblocked()?;
+        let is_required = self.prepare_failover()?;
+        let node = self.any_partition_leader().unwrap_or(fallback);
+        self.machines[node].medium.lock().trouble().latency = Some(Latency::HangsOnce(HANG_MS));
+        self.until(self.now_ms, "a partition file hangs", |it| it.machines[node].is_blocked())?;
+        if is_required {
+            self.require_failover(node, HANG_MS)?;
+        }
+        self.until_unblocked()?;
+        self.pass_time(&[200])?;
+        if self.newest_reign != epoch {
+            return Err(format!("slow partition files caused a quorum election after epoch {epoch}"));
+        }
+        let mut sessions = self.clients.iter().flat_map(|client| &client.lives);
+        match sessions.find(|session| session.was_interrupted_since(begun_ms, &self.ledger)) {
+            Some(session) => {
+                Err(format!("slow partition files disconnected or expired session {:#x}", session.id))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn until_unblocked(&mut self) -> Result<(), String> {
+        self.until(self.now_ms, "all disk calls have returned", |it| {
+            !it.machines.iter().any(|machine| machine.is_blocked())
+        })
+    }
+
+    /// Restarts a node of an older version with the latest one.
+    pub(super) fn upgrade(&mut self, first: usize) {
+        let mut nodes = (first..self.machines.len()).chain(0..first);
+        let old = nodes.find(|node| self.machines[*node].next_level < ClusterLevel::LATEST);
+        // A node that has never registered is not a member, and does not hold the level down.
+        let Some(node) = old.filter(|_| self.machines.iter().all(|machine| machine.has_served)) else {
+            return;
+        };
+        self.machines[node].next_level = ClusterLevel::LATEST;
+        self.machines[node].process.iter().for_each(Process::stop);
+    }
+
+    /// Checks that nothing is in use that one of the nodes does not support.
+    pub(super) fn check_levels(&self) -> Result<(), String> {
+        let level = self.lowest_level();
+        if level == ClusterLevel::LATEST {
+            return Ok(());
+        }
+        if let Some(client) =
+            self.agents.iter().position(|agent| agent.level() > level && agent.progress() > 0)
+        {
+            return Err(format!("Kafka client {client} uses a feature that a node of level {level} lacks"));
+        }
+        match self.ledger.partitions().find(|it| it.state.leader >= 0 && !it.state.evidence.elr.is_empty()) {
+            Some(partition) => Err(format!("a node has level {level}, but there is an ELR: {partition:?}")),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn lowest_level(&self) -> ClusterLevel {
+        self.machines.iter().map(|machine| machine.level).min().unwrap_or_default()
+    }
+}

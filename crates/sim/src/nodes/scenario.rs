@@ -1,0 +1,89 @@
+//! Scenarios: plans that concentrate on one kind of fault, so that few seeds reach its rare states and stricter invariants apply.
+use super::dice::Dice;
+use super::plan::{Fault, Plan};
+use controller::ClusterLevel;
+
+/// The kind of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Scenario {
+    /// A random subset of the faults, from the first start on
+    Mixed,
+    /// All nodes stop, a minority loses data, and they return in any order
+    FullStop,
+    /// A partition leader is cut off from its peers, or frozen, for longer than its session lasts
+    CutOff,
+    /// Disks fill up and are freed
+    FullDisk,
+    /// Bits flip in all kinds of files
+    BitFlips,
+    /// Nodes start at older cluster levels and are upgraded one by one
+    Upgrade,
+    /// Disks are slow, and partition files hang
+    SlowDisks,
+    /// All nodes lose their unflushed pages at once
+    PowerOutage,
+}
+
+impl Scenario {
+    /// Consecutive seeds take turns. Seeds 0 to 7 cover every scenario.
+    pub(super) fn of_seed(seed: u64) -> Scenario {
+        match seed % 16 {
+            1 | 9 => Scenario::FullStop,
+            2 => Scenario::CutOff,
+            3 => Scenario::FullDisk,
+            4 | 12 => Scenario::BitFlips,
+            5 => Scenario::Upgrade,
+            6 => Scenario::SlowDisks,
+            7 => Scenario::PowerOutage,
+            _ => Scenario::Mixed,
+        }
+    }
+
+    /// The plan of a run. `nodes` overrides the number of nodes; `brokers` applies only to [`Scenario::Mixed`].
+    pub(super) fn plan(self, dice: &mut Dice, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
+        let (faults, trouble_ms): (&[Fault], u64) = match self {
+            Scenario::Mixed => return Plan::of(dice, nodes, brokers),
+            Scenario::FullStop => (&[Fault::FullStop], 5_000),
+            Scenario::CutOff => (&[Fault::CutOff, Fault::CutOff, Fault::Freeze], 2_000),
+            Scenario::FullDisk => (&[Fault::DiskFills], 2_000),
+            Scenario::BitFlips => (&[Fault::BitFlip], 4_000),
+            Scenario::Upgrade => (&[Fault::Upgrade, Fault::Upgrade, Fault::Kill, Fault::FullStop], 3_000),
+            Scenario::SlowDisks => (&[Fault::DiskStalls], 2_000),
+            Scenario::PowerOutage => (&[Fault::PowerOutage], 3_000),
+        };
+        let sizes: &[usize] =
+            if self == Scenario::PowerOutage { &[1, 1, 3] } else { &[3, 3, 3, 3, 3, 3, 4, 5] };
+        let nodes = nodes.unwrap_or_else(|| *dice.pick(sizes));
+        let mut plan = Plan {
+            scenario: self,
+            clients: 1,
+            agents: Some((1, 0)),
+            has_groups: self == Scenario::Upgrade || dice.chance(250),
+            think_ms: 60,
+            faults: faults.to_vec(),
+            trouble_ms,
+            fault_every_ms: 400,
+            ..Plan::of(dice, Some(nodes), Some(true))
+        };
+        plan.foul = plan.fair.clone();
+        plan.settings.durable = false;
+        plan.settings.flushes_topic = false;
+        plan.levels = vec![ClusterLevel::LATEST; nodes];
+        match self {
+            Scenario::Upgrade => plan.levels = old_levels(dice, nodes),
+            Scenario::SlowDisks => {
+                plan.clients = 3;
+                plan.settings.separates_broker = true;
+                plan.settings.election_ms = 300;
+            }
+            Scenario::PowerOutage => plan.settings.flushes_topic = dice.chance(500),
+            _ => {}
+        }
+        plan
+    }
+}
+
+/// The levels of a cluster that runs one of the older releases.
+pub(super) fn old_levels(dice: &mut Dice, nodes: usize) -> Vec<ClusterLevel> {
+    vec![*dice.pick(&[ClusterLevel::BASE, ClusterLevel::TRANSACTIONS]); nodes]
+}
