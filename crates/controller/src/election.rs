@@ -146,8 +146,9 @@ impl Electorate<'_> {
 
     /// The state with the leader that the reports have led to.
     fn recovered(&self, topic: &TopicView, partition: &PartitionView, choice: Choice) -> PartitionState {
-        let Choice { leader, isr, is_proven } = choice;
-        match is_proven {
+        let Choice { leader, isr, is_compared } = choice;
+        match is_compared {
+            // The other candidates stay on record: the leader may lose its disk before they have rejoined the ISR.
             true => self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr),
             false => self.unproven(partition, leader, isr, partition.recovering),
         }

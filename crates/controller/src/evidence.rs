@@ -12,6 +12,9 @@ pub struct Evidence {
     /// The eligible leader replicas. While logs are compared, they include the last ISR.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub elr: Vec<i32>,
+    /// The members of the ELR whose brokers have crashed. They are elected only by comparing logs.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub last_known_elr: Vec<i32>,
     /// The replicas that have left the ISR, each with the zxid of the last state that had it there.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub former_isr: BTreeMap<i32, i64>,
@@ -98,7 +101,9 @@ impl Evidence {
     /// Whether a replica is in the ELR and has not reported that it may have lost records.
     pub fn is_eligible(&self, broker: i32) -> bool {
         let report = self.log_reports.as_ref().and_then(|reports| reports.get(&broker));
-        self.elr.contains(&broker) && report.is_none_or(|report| report.is_complete)
+        self.elr.contains(&broker)
+            && !self.last_known_elr.contains(&broker)
+            && report.is_none_or(|report| report.is_complete)
     }
 
     /// The record of a partition that has lost its last ISR member. `zxid` is that of the state with this ISR.
@@ -120,9 +125,14 @@ impl Evidence {
     ) -> Evidence {
         let all = self.awaiting_reports(transition.from, transition.zxid);
         let is_outside = |id: &i32| !transition.to.contains(id);
-        let is_eligible = |id: &i32| is_outside(id) && all.is_eligible(*id) && stays_eligible(*id);
+        let is_damaged = |id: &i32| {
+            all.log_reports.as_ref().and_then(|reports| reports.get(id)).is_some_and(|it| it.is_damaged)
+        };
+        let stays = |id: &i32| is_outside(id) && !is_damaged(id) && stays_eligible(*id);
+        let elr: Vec<i32> = all.elr.iter().copied().filter(stays).collect();
         Evidence {
-            elr: all.elr.iter().copied().filter(is_eligible).collect(),
+            last_known_elr: elr.iter().copied().filter(|id| !all.is_eligible(*id)).collect(),
+            elr,
             former_isr: all.former_isr.into_iter().filter(|(id, _)| is_outside(id)).collect(),
             log_reports: None,
         }
@@ -131,6 +141,7 @@ impl Evidence {
     /// Removes the replicas that `keeps` rejects from the record.
     pub(crate) fn retain(&mut self, keeps: impl Fn(i32) -> bool) {
         self.elr.retain(|id| keeps(*id));
+        self.last_known_elr.retain(|id| keeps(*id));
         self.former_isr.retain(|id, _| keeps(*id));
         if let Some(reports) = &mut self.log_reports {
             reports.retain(|id, _| keeps(*id));

@@ -22,8 +22,8 @@ pub(crate) struct Choice {
     pub(crate) leader: i32,
     /// The leader and the replicas that are known to have its committed records.
     pub(crate) isr: Vec<i32>,
-    /// Whether the leader is known to have every committed record.
-    pub(crate) is_proven: bool,
+    /// Whether the leader is known to be complete, or was compared with every candidate that can open its log.
+    pub(crate) is_compared: bool,
 }
 
 /// What keeps a partition from electing a leader.
@@ -50,7 +50,7 @@ impl<'a> Recovery<'a> {
     pub(crate) fn choose(&self) -> Result<Choice, Obstacle> {
         let complete = || self.eligible().filter(|(_, report)| report.is_complete);
         if let Some((leader, _)) = longest(complete()) {
-            return Ok(Choice { leader, isr: complete().map(|(id, _)| id).collect(), is_proven: true });
+            return Ok(Choice { leader, isr: complete().map(|(id, _)| id).collect(), is_compared: true });
         }
         let pending: Vec<i32> = self.silent().filter(|id| self.can_report(*id)).collect();
         if !pending.is_empty() {
@@ -71,7 +71,7 @@ impl<'a> Recovery<'a> {
         let best = self.best_among(self.eligible()).filter(|_| !is_last_resort);
         let (leader, best) = best.ok_or(Obstacle::Logs(unread))?;
         let equals = self.reports.iter().filter(|(_, report)| report.log.position() == best.log.position());
-        Ok(Choice { leader, isr: equals.map(|(id, _)| *id).collect(), is_proven: false })
+        Ok(Choice { leader, isr: equals.map(|(id, _)| *id).collect(), is_compared: true })
     }
 
     /// The replica with the longest log of those that have reported, for an unclean election.
@@ -95,7 +95,7 @@ impl<'a> Recovery<'a> {
         let is_usable =
             |id: &i32| self.is_live(*id) && self.report(*id).is_none_or(|report| !report.is_damaged);
         let isr: Vec<i32> = holders(self.partition).filter(is_member).filter(is_usable).collect();
-        Some(Choice { leader: *isr.first()?, isr, is_proven: false })
+        Some(Choice { leader: *isr.first()?, isr, is_compared: false })
     }
 
     /// Whether a replica can hold committed records that none of the reported logs has.

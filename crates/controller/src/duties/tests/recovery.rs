@@ -21,7 +21,7 @@ fn complete(epochs: &[(i32, i64)]) -> LogReport {
 /// A partition of three replicas without a leader. Those outside `isr` left it earlier, and those in `elr` are eligible.
 fn without_leader(isr: &[i32], elr: &[i32], reports: &[(i32, LogReport)]) -> PartitionView {
     let former_isr = ALL.into_iter().filter(|id| !isr.contains(id)).map(|id| (id, BEFORE)).collect();
-    let evidence = Evidence { elr: elr.to_vec(), former_isr, log_reports: None };
+    let evidence = Evidence { elr: elr.to_vec(), former_isr, ..Evidence::default() };
     let mut partition = awaiting(PartitionView { evidence, ..led(isr[0], isr, &ALL) });
     partition.evidence.log_reports = Some(reports.iter().cloned().collect());
     partition
@@ -58,7 +58,11 @@ fn a_replica_that_is_known_to_be_complete_is_elected_at_once() {
     let reports = [(0, crashed(&[(3, 50)])), (1, complete(&[(3, 100)]))];
     let state = next(&restarted(&[0, 1], without_leader(&[0], &[1, 2], &reports))).expect("an election");
     assert_eq!((state.leader, state.isr, state.leader_recovery_state), (1, vec![1], 0));
-    assert_eq!(state.evidence.elr, [2], "0 has crashed, and 2 has not been heard");
+    assert_eq!(
+        ALL.map(|id| state.evidence.is_eligible(id)),
+        [false, false, true],
+        "0 has crashed, and 2 has not been heard"
+    );
     assert!(!state.evidence.awaits_reports());
 }
 
@@ -69,6 +73,18 @@ fn after_a_crash_of_all_the_longest_log_wins_once_all_have_reported() {
     assert_eq!(elected(&[0, 1], without_leader(&ALL, &[], &reports[..2])), None, "2 may have more");
     assert_eq!(elected(&ALL, without_leader(&ALL, &[], &reports[..2])), None, "2 is about to report");
     assert_eq!(elected(&ALL, without_leader(&ALL, &[], &reports)), Some((1, vec![1, 2])));
+}
+
+#[test]
+fn the_other_candidates_take_over_if_the_elected_replica_loses_its_disk_before_they_rejoin() {
+    let others = [(1, crashed(&[(3, 20)])), (2, crashed(&[(3, 21)]))];
+    for winner in [crashed(&[(3, 22)]), complete(&[(3, 22)])] {
+        let reports = [&[(0, winner)][..], &others].concat();
+        let state = next(&restarted(&ALL, without_leader(&ALL, &[], &reports))).expect("an election");
+        assert_eq!((state.isr, state.evidence.last_known_elr), (vec![0], vec![1, 2]));
+        let lost = PartitionView { offline: vec![0], ..without_leader(&[0], &state.evidence.elr, &others) };
+        assert_eq!(elected(&ALL, lost), Some((2, vec![2])));
+    }
 }
 
 #[test]
