@@ -39,6 +39,7 @@ pub mod producer;
 mod producer_snapshot;
 pub mod read;
 pub mod records;
+mod repetition;
 mod replay;
 mod retention;
 mod scan;

@@ -22,6 +22,8 @@ pub struct Marker {
     pub commits: bool,
     /// Whether it is of transaction version 2, in which every marker raises the producer's epoch (KIP-890).
     pub is_v2: bool,
+    /// When the coordinator decided, by its own clock. It is the batch's timestamp, and tells apart the transactions of one producer epoch.
+    pub decision_time_ms: Option<i64>,
 }
 
 impl Marker {
@@ -32,7 +34,12 @@ impl Marker {
         value[2..].copy_from_slice(&self.coordinator_epoch.to_be_bytes());
         let builder = BatchBuilder::new(0).producer(self.producer_id, self.producer_epoch, NO_SEQUENCE);
         let mut builder = builder.transactional().control();
-        let added = builder.append(now_ms, Some(&[0, 0, high, low]), Some(&value), &[]);
+        let added = builder.append(
+            self.decision_time_ms.unwrap_or(now_ms),
+            Some(&[0, 0, high, low]),
+            Some(&value),
+            &[],
+        );
         added.and_then(|()| builder.build()).expect("one small record fits a batch")
     }
 }

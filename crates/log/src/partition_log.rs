@@ -427,6 +427,10 @@ impl Log {
         let start = self.log_end_offset();
         let Some(first) = batches.first_mut() else { return Ok(self.info(&[], NO_TIMESTAMP, false)) };
         if let Some(original) = writer.producers.check(first.header(), start, &claim)? {
+            if first.header().is_transactional() {
+                drop(writer);
+                self.check_repetition(first, original.first_offset(), leader_epoch)?;
+            }
             first.set_base_offset(original.first_offset());
             let log_append_time = match config.timestamp_type {
                 TimestampType::LogAppendTime => original.timestamp,

@@ -402,7 +402,7 @@ impl Partition {
     }
 
     /// Tells waiters of a failure that has taken the log offline, and leaves the lead to others.
-    pub(crate) fn note_failure(&self, error: &LogError) {
+    pub fn note_failure(&self, error: &LogError) {
         if error.is_out_of_space() && self.log.offline_reason().is_none() {
             return;
         }

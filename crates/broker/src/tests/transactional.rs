@@ -27,7 +27,14 @@ fn begin(partition: &Partition, producer_id: i64) -> i64 {
 }
 
 fn marker(producer_id: i64, commits: bool) -> Marker {
-    Marker { producer_id, producer_epoch: 1, coordinator_epoch: 3, commits, is_v2: true }
+    Marker {
+        producer_id,
+        producer_epoch: 1,
+        coordinator_epoch: 3,
+        commits,
+        is_v2: true,
+        decision_time_ms: None,
+    }
 }
 
 fn committed_fetch() -> FetchRequest {

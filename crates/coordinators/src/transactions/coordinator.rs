@@ -47,7 +47,8 @@ impl Transactions {
         brokers: Brokers,
         producer_ids: Arc<ProducerIds>,
     ) -> Arc<Transactions> {
-        let markers = Arc::new(Markers { partitions: partitions.clone(), groups, brokers });
+        let markers =
+            Arc::new(Markers { partitions: partitions.clone(), groups, brokers, workers: world.workers });
         let carrier = markers.clone();
         let errands: Errands<Transaction> =
             Arc::new(move |shard, id, decision| Box::pin(carrier.clone().deliver(shard, id, decision)));

@@ -3,14 +3,17 @@
 //! Invariant: a transaction is complete only when every partition that still exists has committed its marker. Until then the coordinator goes on
 //! trying, wherever the leaders move; if it loses its own lead, the next one begins again. A partition takes the same marker twice.
 use super::api::PartitionName;
+use super::hanging::last_marker_before;
 use super::transaction::{COMMIT_TIMEOUT, Decision, Transaction};
 use crate::brokers::Brokers;
 use crate::groups::{Groups, OFFSETS_TOPIC};
 use crate::shard::Shard;
+use base::Workers;
 use broker::Partitions;
 use broker::Source;
 use broker::TopicKey;
 use broker::{Appended, Marker, Partition};
+use controller::ClusterLevel;
 use futures_util::future::join_all;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::WriteTxnMarkersRequest;
@@ -34,6 +37,7 @@ pub(super) struct Markers {
     pub(super) partitions: Arc<Partitions>,
     pub(super) groups: Arc<Groups>,
     pub(super) brokers: Brokers,
+    pub(super) workers: Workers,
 }
 
 impl Markers {
@@ -44,7 +48,7 @@ impl Markers {
         id: Arc<str>,
         decision: Decision,
     ) {
-        let Decision { producer, commits, is_v2, topics } = decision;
+        let Decision { producer, commits, is_v2, time_ms, topics } = decision;
         let coordinator_epoch = shard.epoch();
         let marker = Marker {
             producer_id: producer.id,
@@ -52,6 +56,8 @@ impl Markers {
             coordinator_epoch,
             commits,
             is_v2,
+            decision_time_ms: (!is_v2 && self.partitions.view().level >= ClusterLevel::ELIGIBLE_LEADERS)
+                .then_some(time_ms),
         };
         let named = topics.iter().flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index)));
         let mut left: Vec<PartitionName> = named.collect();
@@ -126,6 +132,7 @@ impl Markers {
             topics: topics.collect(),
             coordinator_epoch: marker.coordinator_epoch,
             transaction_version: if marker.is_v2 { 2 } else { 0 },
+            decision_time_ms: marker.decision_time_ms.unwrap_or(0),
         };
         let request = WriteTxnMarkersRequest { markers: vec![marker] };
         let Ok(Response::WriteTxnMarkers(response)) =
@@ -148,18 +155,56 @@ impl Markers {
 
     /// Writes a marker into partitions that this node leads and waits for their replicas; a result for each, in order.
     pub(super) async fn write(&self, marker: Marker, names: &[PartitionName]) -> Vec<ErrorCode> {
-        let appended: Vec<_> = names.iter().map(|name| self.append(marker, name)).collect();
+        let mut appended = Vec::with_capacity(names.len());
+        for name in names {
+            appended.push(
+                self.is_outdated(marker, name)
+                    .await
+                    .and_then(|is_outdated| (!is_outdated).then(|| self.append(marker, name)).transpose()),
+            );
+        }
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         let mut errors = Vec::with_capacity(names.len());
         for appended in appended {
             let committed = async {
-                let (partition, Appended { last_offset, leader_epoch, .. }) = appended?;
+                let Some((partition, Appended { last_offset, leader_epoch, .. })) = appended? else {
+                    return Ok(());
+                };
+                if !marker.commits && !marker.is_v2 {
+                    // Without this marker, the next commit of the same epoch would include the aborted records.
+                    let flushed = partition.clone();
+                    let flush =
+                        move || flushed.log().flush().inspect_err(|error| flushed.note_failure(error)).ok();
+                    self.workers
+                        .blocking(flush)
+                        .await
+                        .ok()
+                        .flatten()
+                        .ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
+                }
                 let patience = deadline.saturating_duration_since(Instant::now());
                 partition.wait_for_commit(last_offset, leader_epoch, patience).await
             };
             errors.push(committed.await.err().unwrap_or(ErrorCode::NONE));
         }
         errors
+    }
+
+    /// Whether the partition has this marker of version 1 already, and it would now end a later transaction. A coordinator repeats such a
+    /// marker if it has lost the end of its log, so the search is needed only after both the coordinator and the leader epoch have changed.
+    async fn is_outdated(&self, marker: Marker, (topic, index): &PartitionName) -> Result<bool, ErrorCode> {
+        let search = marker.decision_time_ms.and_then(|time_ms| {
+            let log = self.partitions.get(topic, *index)?.log().clone();
+            let entry = log.producer(marker.producer_id)?;
+            let first_offset = entry.transaction_first_offset?;
+            let is_due = (0..marker.coordinator_epoch).contains(&entry.coordinator_epoch)
+                && log.epoch_at(first_offset) != log.latest_epoch();
+            is_due.then_some(move || last_marker_before(&log, marker.producer_id, first_offset, time_ms).ok())
+        });
+        let Some(search) = search else { return Ok(false) };
+        let found =
+            self.workers.blocking(search).await.ok().flatten().ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
+        Ok(found == marker.decision_time_ms)
     }
 
     fn append(

@@ -48,6 +48,7 @@ pub(crate) struct Decision {
     pub(super) producer: Producer,
     pub(super) commits: bool,
     pub(super) is_v2: bool,
+    pub(super) time_ms: i64,
     pub(super) topics: Topics,
 }
 
@@ -328,11 +329,17 @@ impl Transaction {
 
     /// Asks for the record of a new status, and for the markers if it is a decision.
     fn record(&self, status: Status, context: &Context<'_>, effects: &mut Effects<Transaction>) {
+        // Only their times tell apart the decisions of one epoch, so these increase even if the clock does not.
+        let previous = self.status.as_ref().filter(|it| !status.is_v2 && it.producer == status.producer);
+        let is_decision =
+            matches!(status.state, TransactionState::PrepareCommit | TransactionState::PrepareAbort);
+        let earliest = previous.map_or(i64::MIN, |it| it.updated_at.saturating_add(is_decision.into()));
+        let status = Status { updated_at: context.now.wall.max(earliest), ..status };
         effects.errands.extend(decision(&status));
         // The plain form has no place for what version 2 has to remember.
         let is_flexible = status.is_v2 || context.view.features.transaction_version >= 1;
         let previous_id = status.previous_id.filter(|_| is_flexible);
-        let status = Some(Status { updated_at: context.now.wall, previous_id, ..status });
+        let status = Some(Status { previous_id, ..status });
         effects.records.push(TransactionRecord { id: self.id.clone(), status, is_flexible });
     }
 
@@ -370,6 +377,7 @@ fn decision(status: &Status) -> Option<Decision> {
         producer,
         commits,
         is_v2,
+        time_ms: status.updated_at,
         topics: status.topics.clone(),
     })
 }

@@ -1,4 +1,6 @@
 //! WriteTxnMarkers, key 27: the tables of its request and its response.
+//!
+//! Kafka lacks `decision_time_ms`, which becomes the marker's timestamp.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};
@@ -15,6 +17,7 @@ messages! {
         topics: Vec<WritableTxnMarkerTopic> [0+];
         coordinator_epoch: i32 [0+];
         transaction_version: i8 [2+], ignorable;
+        decision_time_ms: i64 [1+] tag 10000 [1+], ignorable;
     }
 
     WritableTxnMarkerTopic {

@@ -38,6 +38,7 @@ fn to_domain(marker: &WritableTxnMarker) -> Marker {
         coordinator_epoch: marker.coordinator_epoch,
         commits: marker.transaction_result,
         is_v2: marker.transaction_version >= 2,
+        decision_time_ms: Some(marker.decision_time_ms).filter(|ms| *ms > 0),
     }
 }
 

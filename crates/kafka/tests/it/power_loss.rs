@@ -56,13 +56,6 @@ async fn after_one_commit(settings: &[(&str, &str)], is_v2: bool) -> (Node, Clie
     (node, client, writer)
 }
 
-/// Transactions of version 1 are told apart by their times in milliseconds.
-async fn next_millisecond() {
-    let clock = base::World::system().clock;
-    let now = clock.wall_ms();
-    wait_until(|| clock.wall_ms() > now).await;
-}
-
 #[tokio::test]
 async fn a_forgotten_transaction_is_aborted_with_its_offsets_and_its_producer_cannot_commit() {
     // The coordinator keeps everything before the transaction, only the producer id, or nothing.
@@ -92,10 +85,19 @@ async fn a_forgotten_transaction_is_aborted_with_its_offsets_and_its_producer_ca
 }
 
 #[tokio::test]
+async fn a_repeated_commit_marker_does_not_commit_the_next_transaction() {
+    let (node, mut client, mut writer) = after_one_commit(SETTINGS, false).await;
+    writer.write(&mut client, "t").await;
+    // The last record that the coordinator keeps is the first transaction's PrepareCommit.
+    let node = lose_power(node, SETTINGS, &[(STATE, 3)]).await;
+    assert_eq!(aborted_below(&mut node.client().await, 4).await, [2]);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_lost_marker_is_written_again_as_the_coordinator_had_decided() {
     for (is_v2, commits) in [(false, true), (false, false), (true, true), (true, false)] {
         let (node, mut client, mut writer) = after_one_commit(SETTINGS, is_v2).await;
-        next_millisecond().await;
         writer.write(&mut client, "t").await;
         assert_eq!(writer.stage_offset(&mut client, 7).await, ErrorCode::NONE);
         assert_eq!(writer.end(commits).await, ErrorCode::NONE);

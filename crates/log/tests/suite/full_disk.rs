@@ -117,8 +117,14 @@ fn within_the_reserve_only_markers_and_coordinator_records_are_appended() {
     set_usable(&bench, 7 * MIB);
     assert!(log.append(batch(&["rejected"]), 0, Origin::Client).unwrap_err().is_out_of_space());
     assert!(log.append(sequenced(7, 0, 0, 1), 0, Origin::Client).unwrap().duplicate);
-    let marker =
-        Marker { producer_id: 8, producer_epoch: 0, coordinator_epoch: 0, commits: true, is_v2: false };
+    let marker = Marker {
+        producer_id: 8,
+        producer_epoch: 0,
+        coordinator_epoch: 0,
+        commits: true,
+        is_v2: false,
+        decision_time_ms: None,
+    };
     log.append_marker(marker, 0).unwrap();
     log.append(batch(&["offset"]), 0, Origin::Coordinator).unwrap();
     set_usable(&bench, MIB);

@@ -43,7 +43,7 @@ pub(crate) fn write_plain(log: &Log, key: u8) -> i64 {
 }
 
 fn marker(producer_id: i64, producer_epoch: i16, commits: bool, is_v2: bool) -> Marker {
-    Marker { producer_id, producer_epoch, coordinator_epoch: 5, commits, is_v2 }
+    Marker { producer_id, producer_epoch, coordinator_epoch: 5, commits, is_v2, decision_time_ms: None }
 }
 
 /// Ends the producer's transaction; the marker's offset.

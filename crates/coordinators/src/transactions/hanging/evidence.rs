@@ -65,21 +65,33 @@ pub(super) struct Evidence {
     latest: Option<(Arc<str>, Status)>,
     /// Whether a producer has called InitProducerId since the transaction's batches were written.
     is_reinitialized: bool,
+    /// The leader epoch of the first record with the transaction's producer epoch.
+    granted_in: Option<i32>,
     decision: Option<Resolution>,
 }
 
 impl Evidence {
     pub(super) fn new(open: OpenTransaction, previous_marker_ms: Option<i64>) -> Evidence {
-        Evidence { open, previous_marker_ms, latest: None, is_reinitialized: false, decision: None }
+        Evidence {
+            open,
+            previous_marker_ms,
+            latest: None,
+            is_reinitialized: false,
+            granted_in: None,
+            decision: None,
+        }
     }
 
     /// Takes in the next record.
-    pub(super) fn note(&mut self, record: &TransactionRecord) {
+    pub(super) fn note(&mut self, record: &TransactionRecord, leader_epoch: i32) {
         let Some(status) = record.status.as_ref().filter(|it| it.producer.id == self.open.producer.id) else {
             self.latest.take_if(|(id, _)| *id == record.id);
             return;
         };
         self.latest = Some((record.id.clone(), status.clone()));
+        if status.producer == self.open.producer {
+            self.granted_in.get_or_insert(leader_epoch);
+        }
         let commits = match status.state {
             TransactionState::PrepareCommit | TransactionState::CompleteCommit => true,
             TransactionState::PrepareAbort | TransactionState::CompleteAbort => false,
@@ -90,25 +102,25 @@ impl Evidence {
             }
             _ => return,
         };
-        if self.decision.is_none() && self.is_about_it(status) {
+        if self.decision.is_none() && self.is_about_it(status, leader_epoch) {
             self.decision = Some(Resolution::Decided { commits, raises_epoch: status.is_v2 });
         }
     }
 
     /// Whether a decision is about this transaction and not about another one of the producer.
-    fn is_about_it(&self, status: &Status) -> bool {
+    fn is_about_it(&self, status: &Status, leader_epoch: i32) -> bool {
         let open = &self.open;
         if status.is_v2 {
             // Each transaction has its own epoch. The decision lacks the partition if it is compacted, or if the coordinator forgot the
             // partition and the producer went on. But a coordinator that lost records gives the same epochs again to the next producer.
-            return open.is_next_epoch(status) && (open.is_named_by(status) || !self.is_reinitialized);
+            // Within one leader epoch it forgets nothing.
+            let may_lack_it = !self.is_reinitialized && self.granted_in != Some(leader_epoch);
+            return open.is_next_epoch(status) && (open.is_named_by(status) || may_lack_it);
         }
-        // In version 1 many transactions share an epoch, and only times tell them apart. A marker follows its decision and precedes the start
-        // of the next transaction, so comparing with the middle of the transaction allows for the most skew between the brokers' clocks.
-        let middle_twice = status.started_at.saturating_add(status.updated_at);
+        // In version 1 many transactions share an epoch, and only times tell them apart. A marker has the time of its decision.
         status.producer == open.producer
             && open.is_named_by(status)
-            && self.previous_marker_ms.is_none_or(|marker_ms| marker_ms.saturating_mul(2) < middle_twice)
+            && self.previous_marker_ms.is_none_or(|marker_ms| marker_ms < status.updated_at)
             && open.last_timestamp <= status.updated_at.saturating_add(CLIENT_CLOCK_SKEW_MS)
     }
 
@@ -175,7 +187,7 @@ mod tests {
             .to_vec()
     }
 
-    /// For a transaction of epoch 3 in `t-0` with a batch of time 1,000.
+    /// For a transaction of epoch 3 in `t-0` with a batch of time 1,000. The coordinator changes after time 2,000.
     fn resolution(previous_marker_ms: Option<i64>, records: &[TransactionRecord]) -> Resolution {
         let open = OpenTransaction {
             partition: ("t".into(), 0),
@@ -184,7 +196,9 @@ mod tests {
             last_timestamp: 1_000,
         };
         let mut evidence = Evidence::new(open, previous_marker_ms);
-        records.iter().for_each(|record| evidence.note(record));
+        records.iter().for_each(|record| {
+            evidence.note(record, i32::from(record.status.as_ref().is_some_and(|it| it.updated_at > 2_000)))
+        });
         evidence.resolution()
     }
 
@@ -254,7 +268,13 @@ mod tests {
     #[test]
     fn a_commit_without_the_partition_counts_only_for_the_same_producer_instance() {
         let commit = ended(true, 3, V2, "other", (2_010, 2_020));
-        assert_eq!(resolution(None, &commit), Resolution::Decided { commits: true, raises_epoch: true });
+        assert_eq!(
+            resolution(None, &commit),
+            Resolution::Forgotten,
+            "this coordinator has granted the epoch again"
+        );
+        let continued = [ended(true, 2, V2, "t", (880, 890)), commit.clone()].concat();
+        assert_eq!(resolution(None, &continued), Resolution::Decided { commits: true, raises_epoch: true });
         let restarted = [vec![record(Empty, 3, V1, "", (-1, 2_000))], commit].concat();
         assert_eq!(resolution(None, &restarted), Resolution::Forgotten);
     }

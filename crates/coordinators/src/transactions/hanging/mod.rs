@@ -206,12 +206,12 @@ impl Transactions {
         }
         let producers: BTreeSet<i64> = suspects.iter().map(|it| it.open.producer.id).collect();
         let mut ids = BTreeSet::new();
-        self.read_records(shard, |record| {
+        self.read_records(shard, |record, leader_epoch| {
             if record.status.as_ref().is_some_and(|status| producers.contains(&status.producer.id)) {
                 ids.insert(record.id.clone());
             }
             if ids.contains(&record.id) {
-                all_evidence.iter_mut().for_each(|evidence| evidence.note(record));
+                all_evidence.iter_mut().for_each(|evidence| evidence.note(record, leader_epoch));
             }
         })
         .await?;
@@ -229,6 +229,10 @@ impl Transactions {
         memory: &mut Memory,
     ) -> Result<(), ErrorCode> {
         let Suspect { partition, open, entry } = suspect;
+        if !self.partitions.lease().holds() {
+            // The marker may be missing only because another broker leads by now.
+            return Ok(());
+        }
         let (producer_id, producer_epoch, first_offset) =
             (open.producer.id, open.producer.epoch, open.first_offset);
         let (commits, raises_epoch, reason) = match resolution {
@@ -260,6 +264,7 @@ impl Transactions {
             coordinator_epoch: entry.coordinator_epoch.max(0),
             commits,
             is_v2: raises_epoch,
+            decision_time_ms: None,
         };
         let appended = match &**partition.topic() {
             OFFSETS_TOPIC => self.markers.groups.append_marker_if(partition.index(), marker, entry)?,
@@ -279,13 +284,13 @@ impl Transactions {
         Ok(())
     }
 
-    /// When the producer's previous transaction ended in the partition, by the clock of its leader.
+    /// When the producer's previous transaction ended in the partition.
     async fn previous_marker_ms(&self, suspect: &Suspect) -> Result<Option<i64>, ErrorCode> {
         if suspect.entry.coordinator_epoch < 0 {
             return Ok(None);
         }
         let (log, open) = (suspect.partition.log().clone(), suspect.open.clone());
-        let search = move || last_marker_before(&log, open.producer.id, open.first_offset);
+        let search = move || last_marker_before(&log, open.producer.id, open.first_offset, i64::MAX);
         match self.world.workers.blocking(search).await {
             Ok(Ok(found)) => Ok(found),
             _ => Err(ErrorCode::KAFKA_STORAGE_ERROR),
@@ -293,8 +298,13 @@ impl Transactions {
     }
 }
 
-/// The timestamp of the producer's last marker below the offset `until`.
-fn last_marker_before(log: &Log, producer_id: i64, mut until: i64) -> Result<Option<i64>, LogError> {
+/// The timestamp of the producer's last marker below the offset `until`, of those with a timestamp up to `latest_ms`.
+pub(super) fn last_marker_before(
+    log: &Log,
+    producer_id: i64,
+    mut until: i64,
+    latest_ms: i64,
+) -> Result<Option<i64>, LogError> {
     let mut range = SEARCH_OFFSETS;
     while until > log.log_start_offset() {
         let from = until.saturating_sub(range).max(log.log_start_offset());
@@ -304,7 +314,10 @@ fn last_marker_before(log: &Log, producer_id: i64, mut until: i64) -> Result<Opt
             let before = offset;
             for batch in Batch::iter(data.into_bytes()).map_while(Result::ok) {
                 let header = batch.header();
-                if header.is_control() && header.producer_id == producer_id {
+                if header.is_control()
+                    && header.producer_id == producer_id
+                    && header.max_timestamp <= latest_ms
+                {
                     found = Some(header.max_timestamp);
                 }
                 offset = header.next_offset();

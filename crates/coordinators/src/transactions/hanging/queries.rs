@@ -120,11 +120,11 @@ impl Transactions {
         }
     }
 
-    /// Shows `visit` the records of one partition of `__transaction_state`, or of all, each partition's in order.
+    /// Shows `visit` the records of one partition of `__transaction_state`, or of all, each partition's in order, with their leader epochs.
     pub(super) async fn read_records(
         &self,
         only: Option<i32>,
-        mut visit: impl FnMut(&TransactionRecord),
+        mut visit: impl FnMut(&TransactionRecord, i32),
     ) -> Result<(), ErrorCode> {
         let view = self.partitions.view();
         let Some(topic) = view.topic(TRANSACTIONS_TOPIC) else {
@@ -149,7 +149,7 @@ impl Transactions {
     async fn read_partition(
         &self,
         source: Source,
-        visit: &mut impl FnMut(&TransactionRecord),
+        visit: &mut impl FnMut(&TransactionRecord, i32),
     ) -> Result<(), ErrorCode> {
         // The log end and not the high watermark, which may be behind committed records after a leader change.
         let mut end = self.log_end(source).await?;
@@ -238,7 +238,10 @@ fn succeeded(error: ErrorCode) -> Result<(), ErrorCode> {
 }
 
 /// Decodes the records of whole batches; the offset behind the last batch.
-fn visit_records(bytes: Bytes, visit: &mut impl FnMut(&TransactionRecord)) -> Result<Option<i64>, ErrorCode> {
+fn visit_records(
+    bytes: Bytes,
+    visit: &mut impl FnMut(&TransactionRecord, i32),
+) -> Result<Option<i64>, ErrorCode> {
     let (mut scratch, mut next) = (Scratch::new(), None);
     // The last batch may be cut off; it is read again as the first of the next piece.
     for batch in Batch::iter(bytes).map_while(Result::ok) {
@@ -253,7 +256,7 @@ fn visit_records(bytes: Bytes, visit: &mut impl FnMut(&TransactionRecord)) -> Re
             if let Some(record) =
                 TransactionRecord::decode(key, record.value).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?
             {
-                visit(&record);
+                visit(&record, batch.header().partition_leader_epoch);
             }
         }
     }

@@ -141,13 +141,14 @@ impl Agent {
         }
     }
 
-    /// All replicas have lost their unflushed records. Transactional producers and group members continue unaware of it.
+    /// All replicas have lost their unflushed records. Producers of transaction version 2 and group members continue unaware of it.
     pub(in crate::nodes) fn forget_unflushed(&mut self) {
         self.lose(0);
         match &mut self.role {
             Role::Producer(producer) if !self.durable => *producer = Producer::new(self.id - FIRST_CLIENT),
             Role::Consumer(consumer) => consumer.rewind(),
             Role::Committer(committer) => committer.change_group(),
+            Role::Transactor(transactor) => transactor.restart_if_v1(),
             _ => {}
         }
     }

@@ -135,6 +135,13 @@ impl Transactor {
         self.rests = true;
     }
 
+    /// The coordinator may have lost records. In version 1 only a new epoch separates the next transaction from one that it has forgotten.
+    pub(super) fn restart_if_v1(&mut self) {
+        if !self.is_v2 {
+            self.steps = VecDeque::from([INIT]);
+        }
+    }
+
     /// Whether it rests, and has seen its group's offset since.
     pub(super) fn is_done(&self) -> bool {
         self.is_done
