@@ -11,7 +11,7 @@ fn nodes(arguments: &[&str]) -> Output {
 #[test]
 fn a_seed_runs_the_same_twice() {
     let run = || {
-        let output = nodes(&["--seed", "1", "--brokers", "true", "--loud"]);
+        let output = nodes(&["--seed", "6", "--scenario", "slow-disks", "--loud"]);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
         output.stdout
     };

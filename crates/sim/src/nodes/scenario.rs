@@ -44,7 +44,7 @@ impl Scenario {
         let (faults, trouble_ms): (&[Fault], u64) = match self {
             Scenario::Mixed => return Plan::of(dice, nodes, brokers),
             Scenario::FullStop => (&[Fault::FullStop], 5_000),
-            Scenario::CutOff => (&[Fault::CutOff, Fault::CutOff, Fault::Freeze], 2_000),
+            Scenario::CutOff => (&[Fault::CutOff, Fault::CutOff, Fault::Freeze], 4_000),
             Scenario::FullDisk => (&[Fault::DiskFills], 2_000),
             Scenario::BitFlips => (&[Fault::BitFlip], 4_000),
             Scenario::Upgrade => (&[Fault::Upgrade, Fault::Upgrade, Fault::Kill, Fault::FullStop], 3_000),

@@ -1,10 +1,11 @@
 //! Disks that lose what they had flushed, and what an operator does about it.
 //!
 //! Invariants: one node at a time lacks entries of the znode log that it had flushed, until it has them again; `data_loss` has the rule for
-//! partitions. A node whose znode log stays corrupt, or that refuses to start on a corrupt file, gets an empty disk.
+//! partitions. A node whose znode log stays corrupt, or that refuses to start or to open a replica because of a corrupt file, gets an empty disk.
 use super::super::damage::{self, ZNODES};
 use super::super::process::Process;
 use super::Simulation;
+use std::path::Path;
 
 /// How many voters there must be, so that a majority can do without one.
 const VOTERS_MIN: usize = 3;
@@ -34,13 +35,30 @@ impl Simulation {
         self.note_recoveries();
         for node in 0..self.machines.len() {
             let is_rotten = self.frail == Some(node) && damage::is_rotten(&self.machines[node].medium.lock());
-            if self.machines[node].needs_disk || (is_rotten && !self.trouble) {
+            if self.machines[node].needs_disk
+                || (!self.trouble && (is_rotten || self.has_unreadable_epochs(node)))
+            {
                 self.try_harm(Harm::Empty, node);
             } else if self.frail == Some(node) && !is_rotten && self.is_whole(node) {
                 self.network.note(format_args!("node {node} has the whole znode log again"));
                 self.frail = None;
             }
         }
+    }
+
+    /// Whether a node reports a replica as offline whose leader epoch checkpoint is corrupt.
+    fn has_unreadable_epochs(&self, node: usize) -> bool {
+        let machine = &self.machines[node];
+        let Some(controller) = machine.process.as_ref().and_then(Process::controller) else { return false };
+        let is_offline = |path: &Path| {
+            let (topic, index) = path.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
+            Some(controller.view().partition(topic, index.parse().ok()?)?.offline.contains(&(node as i32)))
+        };
+        machine
+            .medium
+            .lock()
+            .flipped_files()
+            .any(|path| path.ends_with("leader-epoch-checkpoint") && is_offline(path) == Some(true))
     }
 
     /// Harms a disk if the others can do without it; whether they can.
