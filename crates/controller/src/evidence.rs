@@ -36,6 +36,9 @@ pub struct LogReport {
     pub is_flushed: bool,
     /// The replica is known to have lost records.
     pub is_damaged: bool,
+    /// The log is known to be corrupt, so its epochs and offsets may be wrong.
+    #[serde(default)]
+    pub is_corrupt: bool,
 }
 
 /// The offsets and leader epochs that a log covers.

@@ -25,6 +25,8 @@ pub struct ReplicaLog {
     pub log: LogExtent,
     /// Whether the replica is known to have lost records since it was last in the ISR.
     pub is_damaged: bool,
+    /// Whether the log is known to be corrupt.
+    pub is_corrupt: bool,
     /// The zxid of the last state under which the replica ran fsync as leader, or -1.
     pub flushed_zxid: i64,
 }
@@ -59,7 +61,12 @@ impl Controller {
             let path = layout::state_path(&replica.topic, replica.partition);
             // A state that is missing or unreadable is written again in a new epoch, to which the replica reports again.
             let Ok(Some((mut state, stat))) = read_state(coordinator, &path).await else { continue };
-            let left_at = state.evidence.former_isr.get(&own).copied().filter(|_| !replica.is_damaged);
+            let left_at = state
+                .evidence
+                .former_isr
+                .get(&own)
+                .copied()
+                .filter(|_| !replica.is_damaged && !replica.is_corrupt);
             let report = LogReport {
                 broker_epoch,
                 log: replica.log.clone(),
@@ -67,6 +74,7 @@ impl Controller {
                     && left_at.is_some_and(|zxid| intact_since < zxid),
                 is_flushed: left_at == Some(replica.flushed_zxid),
                 is_damaged: replica.is_damaged,
+                is_corrupt: replica.is_corrupt,
             };
             let reports =
                 state.evidence.log_reports.as_mut().filter(|_| state.leader_epoch == replica.leader_epoch);

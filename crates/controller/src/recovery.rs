@@ -83,9 +83,11 @@ impl<'a> Recovery<'a> {
     /// The longest of these logs, or a log of any replica that continues it. A former leader can have a higher last epoch than the ISR
     /// although its records of that epoch were never committed, so the position alone does not let it win.
     fn best_among(&self, first: impl Iterator<Item = (i32, &'a LogReport)>) -> Option<(i32, &'a LogReport)> {
-        let (id, report) = longest(first)?;
+        let has_intact = self.eligible().any(|(_, report)| !report.is_corrupt && !report.is_damaged);
+        let is_usable = |(_, report): &(i32, &LogReport)| !(report.is_corrupt && has_intact);
+        let (id, report) = longest(first.filter(is_usable))?;
         let longer = self.reports.iter().copied().filter(|(_, other)| other.log.extends(&report.log));
-        longest(longer).or(Some((id, report)))
+        longest(longer.filter(is_usable)).or(Some((id, report)))
     }
 
     /// During a rolling upgrade: an ISR member of an older version never reports, so the first live member leads, as in that version.

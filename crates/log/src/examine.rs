@@ -4,6 +4,7 @@
 //! point is set aside under the ending `.damaged`, never destroyed. (A compaction whose result was whole when the process stopped is
 //! put in place first: before that nothing can be read.)
 use crate::batch::Batch;
+use crate::epoch_check::EpochComparison;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::integrity::GAPS_FILE;
@@ -76,6 +77,8 @@ pub struct Examined {
     pub(crate) epochs: LeaderEpochs,
     /// As the file says it.
     pub(crate) stored_epochs: LeaderEpochs,
+    epoch_comparison: EpochComparison,
+    wrong_epoch_at: Option<i64>,
     /// Offsets of the producers' snapshots.
     pub(crate) snapshots: BTreeSet<i64>,
     /// The first offset behind damage that nobody needs.
@@ -96,6 +99,25 @@ pub struct Examined {
 impl Log {
     /// Looks through a partition's folder, which must exist.
     pub fn examine(options: LogOptions, trust: Trust) -> Result<Examined, LogError> {
+        let mut examined = Log::examine_once(options, trust, None)?;
+        if let Some(offset) = examined.epoch_comparison.corrupt_batch() {
+            return Log::examine_once(examined.options, trust, Some(offset));
+        }
+        if let Some(epochs) = std::mem::take(&mut examined.epoch_comparison).correction() {
+            let last = examined.end - 1;
+            if epochs.epoch_at(last) != examined.epochs.epoch_at(last) {
+                tracing::warn!(partition = %examined.options.partition, "leader-epoch-checkpoint contradicts the log and is rebuilt");
+            }
+            examined.epochs = epochs;
+        }
+        Ok(examined)
+    }
+
+    fn examine_once(
+        options: LogOptions,
+        trust: Trust,
+        wrong_epoch_at: Option<i64>,
+    ) -> Result<Examined, LogError> {
         let stored_epochs = match load_epochs(&options) {
             Err(error @ LogError::BadFile { .. }) if trust != Trust::Flushed => {
                 tracing::error!(%error, "rebuilding the leader epoch checkpoint from the log");
@@ -109,6 +131,8 @@ impl Log {
             segments: BTreeMap::new(),
             epochs: stored_epochs.clone(),
             stored_epochs,
+            epoch_comparison: EpochComparison::default(),
+            wrong_epoch_at,
             snapshots: BTreeSet::new(),
             begins: 0,
             end,
@@ -355,6 +379,7 @@ impl Examined {
             gapless,
             next_base,
             recorded_ends: self.recorded_ends(),
+            wrong_epoch_at: self.wrong_epoch_at,
             allows_gaps: self.options.world.disk.exists(&self.options.dir.join(GAPS_FILE)),
         };
         let (mut position, mut offset) = (0, segment.base_offset);
@@ -363,6 +388,9 @@ impl Examined {
             let (epochs, aborting) = (&mut self.epochs, &mut self.aborting);
             let checked = segment.check(position, offset, demands, |batch| {
                 let header = batch.header();
+                if gapless {
+                    self.epoch_comparison.note(header, &self.stored_epochs);
+                }
                 if epochs.latest().is_none_or(|latest| header.partition_leader_epoch > latest.epoch) {
                     epochs.assign(header.partition_leader_epoch, header.base_offset);
                 }

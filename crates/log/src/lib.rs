@@ -17,6 +17,7 @@ pub mod cleaner;
 pub mod compression;
 pub mod config;
 pub mod dir;
+mod epoch_check;
 pub mod epochs;
 pub mod error;
 pub mod examine;

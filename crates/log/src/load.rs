@@ -45,6 +45,7 @@ impl Log {
         let mut writer = self.writer.lock();
         writer.jitter_ms = self.draw_jitter(&config);
         self.load_producers(&mut writer)?;
+        self.check_epoch_boundaries();
         // A node may open ten thousand logs at its start; most of them will be idle.
         self.segments.read().values().try_for_each(|segment| segment.release_indexes())
     }

@@ -66,6 +66,7 @@ impl Partitions {
                     leader_epoch: state.leader_epoch,
                     log: partition.extent(),
                     is_damaged: partition.is_damaged(),
+                    is_corrupt: partition.is_corrupt(),
                     flushed_zxid: partition.flushed_zxid(),
                 };
                 self.due_reports.put(partition, log);

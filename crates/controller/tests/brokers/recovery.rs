@@ -10,6 +10,7 @@ impl Broker {
     pub(super) async fn report(&self, end_offset: i64) -> Option<LogReport> {
         let waiting = self.until_partition("t", |partition| partition.evidence.awaits_reports()).await;
         let mut logs = vec![ReplicaLog {
+            is_corrupt: false,
             topic: "t".into(),
             partition: 0,
             leader_epoch: waiting.leader_epoch,

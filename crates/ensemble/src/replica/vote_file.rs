@@ -1,4 +1,6 @@
 //! The `quorum-state` file: the one durable thing that is no record batch. Kafka's format (`QuorumStateData` version 1, JSON).
+//!
+//! The additional field `copy` repeats the values, so that a flipped bit cannot make a node vote twice. Older versions ignore it.
 use base::Disk;
 use quorum::{ReplicaId, VoteState};
 use serde_json::{Value, json};
@@ -19,8 +21,17 @@ pub(crate) fn store(disk: &dyn Disk, path: &Path, vote: &VoteState) -> io::Resul
         "votedId": vote.voted_for.map_or(-1, |replica| replica.id),
         "votedDirectoryId": vote.voted_for.map(|replica| replica.directory).unwrap_or_default().to_string(),
         "data_version": 1,
+        "copy": copy_of(vote),
     });
     disk.write_file_atomic(path, text.to_string().as_bytes())
+}
+
+fn copy_of(vote: &VoteState) -> Value {
+    json!([
+        vote.epoch,
+        vote.leader,
+        vote.voted_for.map(|replica| (replica.id, replica.directory.to_string()))
+    ])
 }
 
 /// Reads the vote; `None` at a node's very first start.
@@ -39,5 +50,36 @@ pub(crate) fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<VoteState>
     let voted_for = number("votedId")
         .filter(|id| *id >= 0)
         .map(|id| ReplicaId { id, directory: directory.unwrap_or_default() });
-    Ok(Some(VoteState { epoch, voted_for, leader: number("leaderId").filter(|id| *id >= 0) }))
+    let vote = VoteState { epoch, voted_for, leader: number("leaderId").filter(|id| *id >= 0) };
+    if value.get("copy").is_some_and(|copy| *copy != copy_of(&vote)) {
+        return Err(bad(
+            "the file is corrupt; start this node with an empty data directory, or delete the file if it is the only voter",
+        ));
+    }
+    Ok(Some(vote))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flipped_bit_never_yields_another_vote() {
+        let dir = tempfile::tempdir().unwrap();
+        let (disk, path) = (base::SystemDisk, dir.path().join(NAME));
+        let vote = VoteState {
+            epoch: 7,
+            voted_for: Some(ReplicaId { id: 2, directory: Uuid::from_u128(5) }),
+            leader: Some(2),
+        };
+        store(&disk, &path, &vote).unwrap();
+        assert_eq!(load(&disk, &path).unwrap().as_ref(), Some(&vote));
+        let whole = std::fs::read(&path).unwrap();
+        for at in 0..whole.len() {
+            let mut flipped = whole.clone();
+            flipped[at] ^= 1;
+            std::fs::write(&path, flipped).unwrap();
+            assert!(load(&disk, &path).ok().is_none_or(|loaded| loaded.as_ref() == Some(&vote)), "byte {at}");
+        }
+    }
 }

@@ -28,6 +28,8 @@ pub(crate) struct Demands {
     pub(crate) recorded_ends: [i64; 2],
     /// Whether the last batch of the log can follow a gap. A leader appends without gaps.
     pub(crate) allows_gaps: bool,
+    /// The offset of a batch whose leader epoch is known to be wrong.
+    pub(crate) wrong_epoch_at: Option<i64>,
 }
 
 /// How far a check came.
@@ -136,6 +138,11 @@ impl Segment {
         }
         if !batch.crc_is_valid() {
             return Ok(Some(format!("the CRC of the batch at offset {offset} is wrong")));
+        }
+        if demands.wrong_epoch_at == Some(offset) {
+            return Ok(Some(format!(
+                "the leader epoch of the batch at offset {offset} contradicts leader-epoch-checkpoint"
+            )));
         }
         if offset == due {
             return Ok(None);

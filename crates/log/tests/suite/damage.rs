@@ -258,3 +258,23 @@ fn no_bit_of_an_index_changes_what_is_served() {
         }
     }
 }
+
+#[test]
+fn a_wrong_leader_epoch_is_found_in_the_checkpoint_and_in_a_batch() {
+    let bench = Bench::new();
+    let (log, one) = (bench.open(), crate::common::batch(&["v"]));
+    for _ in 0..4 {
+        log.append(one.clone(), 1, log::Origin::Client).expect("append");
+    }
+    log.close().expect("close");
+    assert_eq!(bench.open_with(true, 4).corrupt_offset(), None);
+    let examine =
+        || Log::examine(options(&bench), Trust::Nothing { needed_from: 0 }).expect("it can be read");
+
+    std::fs::write(bench.log_path().join("leader-epoch-checkpoint"), "0\n1\n3 0\n").expect("write");
+    assert_eq!(bench.open_with(true, 4).corrupt_offset(), Some(0));
+    assert_eq!(examine().open().expect("it opens").epoch_at(3), Some(1));
+
+    flip(&bench.log_path().join(log_file(0)), 2 * one.size() + 14);
+    assert_eq!(examine().damage().map(|damage| damage.offset), Some(2));
+}

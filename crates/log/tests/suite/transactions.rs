@@ -90,6 +90,16 @@ fn is_refused(result: Result<AppendInfo, LogError>) -> bool {
 }
 
 #[test]
+fn other_records_under_a_reused_producer_epoch_are_not_a_duplicate() {
+    let bench = Bench::new();
+    let log = bench.open();
+    write(&log, 1, 7);
+    let in_next_epoch = |key| log.append_guarded(batch(1, 0, 0, key), 1, Origin::Client, None);
+    assert!(in_next_epoch(7).expect("a retry").duplicate);
+    assert!(matches!(in_next_epoch(8), Err(LogError::OutOfOrderSequence { got: 0, expected: 1, .. })));
+}
+
+#[test]
 fn a_transaction_begins_with_a_guard_that_no_marker_has_taken() {
     let bench = Bench::new();
     let log = bench.open();

@@ -94,6 +94,14 @@ fn a_report_of_an_earlier_registration_does_not_count() {
 }
 
 #[test]
+fn a_corrupt_log_wins_only_if_no_candidate_is_intact() {
+    let corrupt = LogReport { is_corrupt: true, ..crashed(&[(7, 22)]) };
+    let reports = [(0, corrupt), (1, crashed(&[(3, 22)])), (2, crashed(&[(3, 20)]))];
+    assert_eq!(elected(&ALL, without_leader(&ALL, &[], &reports)), Some((1, vec![1])));
+    assert_eq!(elected(&ALL, without_leader(&[0], &[], &reports)), Some((0, vec![0])));
+}
+
+#[test]
 fn a_higher_leader_epoch_beats_a_longer_log() {
     let reports = [(0, crashed(&[(2, 90)])), (1, crashed(&[(3, 60), (2, 50)])), (2, crashed(&[]))];
     assert_eq!(elected(&ALL, without_leader(&ALL, &[], &reports)), Some((1, vec![1])));
