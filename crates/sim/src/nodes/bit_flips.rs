@@ -47,5 +47,20 @@ pub(super) fn corrupt_segment(medium: &Medium) -> Option<&Path> {
     let is_segment = |path: &&Path| path.extension().is_some_and(|extension| extension == "log");
     // The name of a directory that was deleted or set aside has a dot.
     let is_live = |dir: &Path| !dir.ends_with(ZNODES) && dir.extension().is_none();
-    medium.flipped_files().filter(is_segment).find(|path| path.parent().is_some_and(is_live))
+    medium
+        .flipped_files()
+        .filter(is_segment)
+        .find(|path| path.parent().is_some_and(is_live) && is_in_deleted_records(medium, path) != Some(true))
+}
+
+/// Whether the flipped bit of a segment is below the log start offset.
+fn is_in_deleted_records(medium: &Medium, segment: &Path) -> Option<bool> {
+    let (topic, index) = segment.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
+    let starts =
+        std::str::from_utf8(medium.flushed(&Path::new(DATA).join("log-start-offset-checkpoint"))).ok()?;
+    let start: i64 =
+        starts.lines().find_map(|line| line.strip_prefix(&format!("{topic} {index} ")))?.parse().ok()?;
+    let base: i64 = segment.file_stem()?.to_str()?.parse().ok()?;
+    let (intact, _) = batches(segment, medium.before_flips(segment)?);
+    Some(intact.last().map_or(base, |batch| batch.end_offset) < start)
 }

@@ -22,7 +22,7 @@ pub(super) struct Place {
     path: PathBuf,
     pub(super) at: usize,
     pub(super) size: usize,
-    end_offset: i64,
+    pub(super) end_offset: i64,
 }
 
 /// The files of a folder with this ending.

@@ -285,6 +285,12 @@ impl Medium {
         }
     }
 
+    /// The content of a file before its first flipped bit.
+    pub(super) fn before_flips(&self, path: &Path) -> Option<&[u8]> {
+        let content = &self.files[self.names.get(path)?];
+        content.cached.get(..content.flips.iter().map(|(at, _)| *at).min()?)
+    }
+
     /// The files that still have a flipped bit.
     pub(super) fn flipped_files(&self) -> impl Iterator<Item = &Path> {
         let has_flip =

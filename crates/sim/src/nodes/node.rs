@@ -126,6 +126,7 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("log.dir.reserved.bytes", reserve_bytes.as_str()),
         ("log.dir.ballast.bytes", if parts.mutant == Some(Mutant::NoBallast) { "0" } else { "2097152" }),
         ("log.scrub.interval.ms", if parts.mutant == Some(Mutant::NoScrub) { "86400000" } else { "2000" }),
+        ("log.flush.start.offset.checkpoint.interval.ms", "1000"),
         ("log.index.interval.bytes", "512"),
         ("replica.lag.time.max.ms", "800"),
         ("replica.fetch.wait.max.ms", "100"),

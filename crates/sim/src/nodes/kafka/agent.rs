@@ -148,6 +148,7 @@ impl Agent {
             Role::Producer(producer) if !self.durable => *producer = Producer::new(self.id - FIRST_CLIENT),
             Role::Consumer(consumer) => consumer.rewind(),
             Role::Committer(committer) => committer.change_group(),
+            Role::Sharer(sharer) => sharer.rejoin(),
             Role::Transactor(transactor) => transactor.restart_if_v1(),
             _ => {}
         }

@@ -74,6 +74,12 @@ impl Sharer {
         self.confirmed
     }
 
+    /// Joins the group again, which the coordinator may have lost.
+    pub(super) fn rejoin(&mut self) {
+        self.topic_id = None;
+        self.held.clear();
+    }
+
     /// The connection broke.
     pub(super) fn forget_nodes(&mut self) {
         self.coordinator = None;
