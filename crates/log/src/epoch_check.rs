@@ -56,6 +56,8 @@ impl Log {
             .map(|entry| entry.start_offset)
             .filter(|offset| *offset > start);
         let offsets = starts.flat_map(|offset| [offset, offset - 1]).chain([end - 1]);
+        // If the checkpoint is wrong, it may be so from the first batch on.
+        let offsets = offsets.chain([start].into_iter().filter(|_| self.corrupt_offset().is_some()));
         for offset in offsets.filter(|offset| (start..end).contains(offset)) {
             let Some(segment) = self.segment_at(offset) else { continue };
             // Reads and the scrub report a batch that cannot be found.
@@ -66,9 +68,7 @@ impl Log {
             {
                 let reason =
                     format!("a batch has leader epoch {epoch}, but leader-epoch-checkpoint says {expected}");
-                // The log must be fetched again from where either epoch starts.
-                let from = self.end_offset_for_epoch(epoch.min(expected).saturating_sub(1)).1.min(offset);
-                self.record_corruption(from, &LogError::corrupt(segment.path(), found.position, reason));
+                self.record_corruption(offset, &LogError::corrupt(segment.path(), found.position, reason));
             }
         }
     }
