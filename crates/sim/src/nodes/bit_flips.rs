@@ -4,11 +4,11 @@ use super::dice::Dice;
 use super::disk::Medium;
 use super::node::DATA;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Flips one bit and describes it. The kind of file is drawn first, so that rare files are hit as often as common ones.
 pub(super) fn flip_any(medium: &mut Medium, dice: &mut Dice) -> Option<String> {
-    let mut kinds: BTreeMap<(bool, String), Vec<(PathBuf, &[u8])>> = BTreeMap::new();
+    let mut kinds: BTreeMap<(bool, String), Vec<_>> = BTreeMap::new();
     for (path, content) in medium.list(Path::new(DATA)) {
         let is_of_znodes = path.parent()?.ends_with(ZNODES);
         let kind = path.extension().or(path.file_name())?.to_string_lossy().into_owned();
