@@ -2,6 +2,7 @@
 //!
 //! The lines of the audit log name their target, so that they can be picked out.
 mod audit;
+mod escape;
 mod filter;
 
 pub(crate) use audit::finish;
@@ -45,6 +46,7 @@ pub(crate) fn start(Filter { targets: filter, warning }: Filter) {
     let levels = levels_of(&filter);
     let (filter, handle) = reload::Layer::new(filter);
     let lines = tracing_subscriber::fmt::layer()
+        .fmt_fields(escape::EscapedFields)
         .event_format(Lines { of_parts: Format::default().with_target(false), of_audit: Format::default() })
         .with_writer((|| audit::Line).with_filter(is_audit).or_else(io::stderr))
         .with_ansi(commands::wants_colour(io::stderr().is_terminal()));
