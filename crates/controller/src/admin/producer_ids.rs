@@ -1,11 +1,14 @@
 //! Blocks of producer ids, taken by compare-and-set of `/latest_producer_id_block` (KIP-360's `ZkProducerIdManager`).
+//!
+//! Invariant: no ID is allocated twice, even if the counter znode is deleted, emptied or set back. Partitions would
+//! acknowledge the records of the second owner and drop them as duplicates.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::duties::create;
 use crate::layout::{self, PRODUCER_ID_BLOCK, ProducerIdBlock};
-use ensemble::{CoordinatorError, Write};
+use ensemble::{Coordinator, CoordinatorError, Write, Written, ZNODES_TOPIC};
 use std::ops::Range;
-use tree::TreeError;
+use tree::{Stat, TreeError, Zxid};
 
 /// How many ids a broker takes at once.
 const BLOCK: i64 = 1_000;
@@ -15,38 +18,65 @@ impl Controller {
     pub async fn producer_id_block(&self) -> Result<Range<i64>, AdminError> {
         let coordinator = self.coordinator()?;
         loop {
-            let (start, version) = match coordinator.get(PRODUCER_ID_BLOCK).await? {
-                None => (0, None),
-                Some((data, stat)) => {
-                    let data = data.unwrap_or_default();
-                    (if data.is_empty() { 0 } else { next_start(&data)? }, Some(stat.version))
+            let Some((data, stat)) = coordinator.get(PRODUCER_ID_BLOCK).await? else {
+                match coordinator.multi(vec![create(PRODUCER_ID_BLOCK.to_owned(), None)]).await {
+                    Err(error) if error.refused() != Some(TreeError::NodeExists) => return Err(error.into()),
+                    _ => continue,
                 }
             };
+            let recorded = data.filter(|data| !data.is_empty()).map_or(Ok(0), |data| next_start(&data))?;
+            let start = match is_intact(&*coordinator, recorded, &stat).await? {
+                true => recorded,
+                false => recorded.max(above_all_ids(stat.mtime_ms, stat.mzxid)),
+            };
             let end = start
-                .checked_add(BLOCK - 1)
+                .checked_add(BLOCK)
                 .ok_or_else(|| AdminError::InvalidRequest("producer IDs are exhausted".to_owned()))?;
             let block = ProducerIdBlock {
                 version: 1,
                 broker: self.node_id(),
                 block_start: start.to_string(),
-                block_end: end.to_string(),
+                block_end: (end - 1).to_string(),
             };
             let data = Some(layout::encode(&block));
-            let write = match version {
-                Some(version) => Write::Set { path: PRODUCER_ID_BLOCK.to_owned(), data, version },
-                None => create(PRODUCER_ID_BLOCK.to_owned(), data),
-            };
+            let write = Write::Set { path: PRODUCER_ID_BLOCK.to_owned(), data, version: stat.version };
             match coordinator.multi(vec![write]).await {
-                Ok(_) => return Ok(start..end + 1),
+                // The znode was recreated since the read and had reached the same version.
+                Ok((_, written)) if matches!(&written[..], [Written::Set(it)] if it.czxid != stat.czxid) => {}
+                Ok(_) => {
+                    if start != recorded {
+                        tracing::warn!(
+                            "{PRODUCER_ID_BLOCK} was deleted or set back; producer IDs continue at {start}"
+                        );
+                    }
+                    return Ok(start..end);
+                }
                 // Another broker was faster.
                 Err(CoordinatorError::Refused {
-                    error: TreeError::BadVersion | TreeError::NodeExists | TreeError::NoNode,
-                    ..
+                    error: TreeError::BadVersion | TreeError::NoNode, ..
                 }) => {}
                 Err(error) => return Err(error.into()),
             }
         }
     }
+}
+
+/// An ID above all that were allocated before the transaction with this time and zxid.
+///
+/// Each block takes at least one zxid. The time covers a counter that was imported from another cluster.
+fn above_all_ids(time_ms: i64, zxid: Zxid) -> i64 {
+    time_ms.max(0).saturating_add(zxid.0).saturating_mul(BLOCK)
+}
+
+/// Whether `next` is plausible for the counter znode: each version has advanced it by a block, from 0 if it is the
+/// original znode and from [`above_all_ids`] if it was recreated.
+async fn is_intact(coordinator: &dyn Coordinator, next: i64, stat: &Stat) -> Result<bool, CoordinatorError> {
+    // A new cluster creates the counter together with the parent of the topics. Apache Kafka creates it later than
+    // that parent, but before a takeover adds `__znodes`.
+    let reference = if next == 0 { layout::TOPICS.to_owned() } else { layout::topic_path(ZNODES_TOPIC) };
+    let is_original = coordinator.get(&reference).await?.is_some_and(|(_, it)| stat.czxid <= it.czxid);
+    let first = if is_original { 0 } else { above_all_ids(stat.ctime_ms, stat.czxid) };
+    Ok(next >= first.saturating_add(i64::from(stat.version) * BLOCK))
 }
 
 fn next_start(data: &[u8]) -> Result<i64, AdminError> {
