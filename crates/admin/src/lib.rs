@@ -24,5 +24,6 @@ mod visitor;
 pub use config::AdminConfig;
 pub use console::sql::{SQL_IS_MISSING, sql_program};
 pub use http::Https;
+pub use routes::routes;
 pub use service::{Port, RunningAdmin, bind, open};
 pub use state::Sources;

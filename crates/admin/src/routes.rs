@@ -44,6 +44,17 @@ const FIXED: [(&str, Route<'static>); 6] = [
     ("/console", Route::ConsoleRedirect),
 ];
 
+/// The path of every route under the default settings. The access matrix test requires a row for each.
+pub fn routes() -> Vec<String> {
+    let fixed = FIXED.iter().map(|(path, _)| *path).chain(["/console/", "/commands"]).map(str::to_owned);
+    let calls = console::CALLS.iter().map(|name| format!("/console/api/{name}"));
+    fixed.chain(calls).chain(command_names().map(|name| format!("/commands/{name}"))).collect()
+}
+
+fn command_names() -> impl Iterator<Item = &'static str> {
+    zookeeper::Commands::names().chain(backup::Command::ALL.map(backup::Command::name))
+}
+
 /// The handlers of one port, with their state.
 pub(crate) struct Router {
     shown: Arc<Shown>,
@@ -73,10 +84,12 @@ impl Router {
         if let Some(name) = path.strip_prefix("/console/").filter(|_| config.has_console) {
             return Some(name.strip_prefix("api/").map_or(Route::ConsoleFile(name), Route::ConsoleCall));
         }
-        let command = below(&config.commands_path, path).map(|name| match name {
-            "" => Route::CommandList,
-            _ => backup::Command::called(name).map_or(Route::Command(name), Route::Backup),
-        });
+        // The Prometheus port has neither the TLS settings nor the address of the admin port.
+        let command =
+            below(&config.commands_path, path).filter(|_| !config.is_for_metrics).map(|name| match name {
+                "" => Route::CommandList,
+                _ => backup::Command::called(name).map_or(Route::Command(name), Route::Backup),
+            });
         match FIXED.iter().find(|(fixed, _)| *fixed == path).map(|(_, route)| *route) {
             Some(Route::Sql | Route::ConsoleRedirect) if !config.has_console => command,
             // `admin.commandURL` may be the root.
@@ -107,7 +120,8 @@ impl Router {
 
     async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Response {
         let (shown, (head, body)) = (&*self.shown, request.into_parts());
-        let visitor = Visitor::new(connection, &head.headers);
+        let names = shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host);
+        let visitor = Visitor::new(connection, &head.headers, names);
         let page = match self.route(head.uri.path()) {
             Some(Route::Sql) => {
                 return console::sql::answer(shown, &self.console, visitor, &head, body).await;
@@ -126,8 +140,7 @@ impl Router {
                 reasons => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons.join("\n") + "\n"),
             },
             Some(Route::Metrics) => {
-                let with_names =
-                    shown.config.is_for_metrics || visitor.may_monitor(shown, &head.headers).await;
+                let with_names = visitor.may_see_metric_names(shown, &head.headers).await;
                 let _turn = self.scrapes.acquire().await;
                 page(StatusCode::OK, METRICS, metrics::text(shown, &self.collectors, with_names).await)
             }
@@ -144,9 +157,11 @@ impl Router {
     async fn command(&self, visitor: Visitor, name: &str, head: &Parts) -> Page {
         let shown = &*self.shown;
         let Some(commands) = &shown.sources.zookeeper else { return nothing() };
-        if zookeeper::Commands::is_private(name) && !visitor.may_monitor(shown, &head.headers).await {
-            let refusal =
-                "this node requires authentication; send a username and password with this command\n";
+        if zookeeper::Commands::is_private(name)
+            && !visitor.may_run_private_commands(shown, &head.headers).await
+        {
+            let advice = "this node requires authentication; send a username and password with this command";
+            let refusal = format!("{}\n", visitor.check_site().err().unwrap_or(advice));
             return with(
                 page(StatusCode::UNAUTHORIZED, TEXT, refusal),
                 WWW_AUTHENTICATE,
@@ -170,9 +185,7 @@ fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
 /// The names are our own, so that nothing has to be escaped but the path, which an administrator chose.
 fn links(path: &str) -> String {
     let path = path.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
-    let links = zookeeper::Commands::names()
-        .chain(["restore", "snapshot"])
-        .map(|name| format!("<a href=\"{path}/{name}\">{name}</a>\n<br/>\n"));
+    let links = command_names().map(|name| format!("<a href=\"{path}/{name}\">{name}</a>\n<br/>\n"));
     links.collect()
 }
 

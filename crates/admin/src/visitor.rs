@@ -1,8 +1,9 @@
-//! Who somebody is to the two doors, and whether they would let him in.
+//! The identity of an HTTP client, and its admission by the two protocol front ends.
 //!
-//! Invariants: nobody gets through a door here whose address he couldn't reach himself; where one door demands proof, somebody from another machine
-//! gets through neither without any; who comes through a proxy is from another machine.
-use crate::http::ConnectionInfo;
+//! Invariants: a client gets no access through a port that it could not connect to. If either protocol requires
+//! authentication, a remote client needs it for both. A request through a proxy or from another site is remote, and
+//! the address of a request from another site proves nothing.
+use crate::http::{self, ConnectionInfo, ForeignSite};
 use crate::state::{Shown, Sources};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +11,7 @@ use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, FORWARDED};
 use security::Secret;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long somebody waits to hear that his password is wrong.
@@ -19,6 +21,7 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Visitor {
     connection: ConnectionInfo,
+    site: Result<(), ForeignSite>,
     /// Whether he is at this machine.
     pub(crate) is_local: bool,
 }
@@ -51,15 +54,33 @@ pub(crate) fn demands_proof(sources: &Sources) -> bool {
 }
 
 impl Visitor {
-    pub(crate) fn new(connection: ConnectionInfo, headers: &HeaderMap) -> Visitor {
+    /// The client of a request to a node that is known by `names`.
+    pub(crate) fn new<'a>(
+        connection: ConnectionInfo,
+        headers: &HeaderMap,
+        names: impl Iterator<Item = &'a String>,
+    ) -> Visitor {
+        let site = http::check_site(headers, names);
         let of_proxies = [FORWARDED.as_str(), "x-forwarded-for", "x-real-ip"];
         let is_passed_on = of_proxies.into_iter().any(|name| headers.contains_key(name));
-        Visitor { connection, is_local: connection.remote.ip().is_loopback() && !is_passed_on }
+        Visitor {
+            connection,
+            is_local: connection.remote.ip().is_loopback() && !is_passed_on && site.is_ok(),
+            site,
+        }
+    }
+
+    /// Rejects a request that may come from a page of another site, with the message for the client.
+    pub(crate) fn check_site(&self) -> Result<(), &'static str> {
+        self.site.map_err(|foreign| match foreign {
+            ForeignSite::Host => "This host name is not allowed. Use the node's IP address, or add the name to admin.console.hosts.",
+            ForeignSite::Origin => "Cross-origin requests are not allowed. A proxy must forward the Host header.",
+        })
     }
 
     /// His address, as ACLs see it. That of a proxy on this machine must not lend him what ACLs give to this machine.
     pub(crate) fn address(&self) -> SocketAddr {
-        match self.connection.remote.ip().is_loopback() && !self.is_local {
+        match self.site.is_err() || (self.connection.remote.ip().is_loopback() && !self.is_local) {
             true => SocketAddr::from(([0, 0, 0, 0], 0)),
             false => self.connection.remote,
         }
@@ -93,10 +114,22 @@ impl Visitor {
         Some(login)
     }
 
-    /// Whether he is told names of topics, paths of znodes and addresses of clients by what is there for monitoring. Where the doors demand proof,
-    /// somebody from another machine gives it as HTTP's `Basic` has it.
-    pub(crate) async fn may_monitor(self, shown: &Shown, headers: &HeaderMap) -> bool {
-        if self.is_local || !demands_proof(&shown.sources) {
+    /// Whether `/metrics` may include the names of topics, groups and znodes.
+    pub(crate) async fn may_see_metric_names(self, shown: &Shown, headers: &HeaderMap) -> bool {
+        let is_public = shown.config.is_for_metrics || !demands_proof(&shown.sources);
+        self.may_monitor(shown, headers, is_public).await
+    }
+
+    /// Whether the client may run the commands that show znode paths or client addresses, or reset statistics.
+    pub(crate) async fn may_run_private_commands(self, shown: &Shown, headers: &HeaderMap) -> bool {
+        self.may_monitor(shown, headers, self.admit(&shown.sources, None).zookeeper.is_some()).await
+    }
+
+    /// Remote clients need Basic authentication unless the data `is_public`. Monitoring systems use any DNS name, so
+    /// another site counts against a request only on the loopback interface.
+    async fn may_monitor(self, shown: &Shown, headers: &HeaderMap, is_public: bool) -> bool {
+        let is_rebound = self.site.is_err() && self.connection.remote.ip().is_loopback();
+        if self.is_local || (is_public && !is_rebound) {
             return true;
         }
         let Some((name, password)) = basic(headers) else { return false };
@@ -114,13 +147,16 @@ impl Visitor {
         let pass = login.map(|login| login.zookeeper.clone()).unwrap_or_default();
         let zookeeper = zookeeper
             .filter(|_| is_trusted || !kafka_demands)
-            .and_then(|door| door.admit(&pass, self.address().ip(), reaches));
+            .and_then(|door| door.admit(&pass, self.address().ip(), self.connection.is_encrypted, reaches));
+        let mut identities = ensemble::address_identity(self.address().ip());
+        Arc::make_mut(&mut identities).extend_from_slice(pass.identities());
+        let identities = ensemble::with_transport(identities, self.connection.is_encrypted);
         // An open listener beside one with logins is for the nodes or their administrator, who often may do everything there.
         let may_be_nobody = self.is_local || (!kafka_demands && (is_trusted || !zookeeper_demands));
         let kafka = kafka.and_then(|door| {
             let own = login.and_then(|login| login.kafka.clone());
             let pass = own.or_else(|| door.without_login(reaches).filter(|_| may_be_nobody))?;
-            Some(door.admit(&pass, self.address()))
+            Some(door.admit(&pass, self.address()).with_znode_identities(identities))
         });
         Guests { kafka, zookeeper }
     }
@@ -148,7 +184,11 @@ mod tests {
             headers.insert(name, "10.0.0.9".parse().expect("a value"));
         }
         let remote = SocketAddr::new(remote.parse().expect("an address"), 5);
-        Visitor::new(ConnectionInfo { remote, local: local.parse().expect("an address") }, &headers)
+        Visitor::new(
+            ConnectionInfo { remote, local: local.parse().expect("an address"), is_encrypted: false },
+            &headers,
+            [].iter(),
+        )
     }
 
     #[test]

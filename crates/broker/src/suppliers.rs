@@ -23,6 +23,10 @@ impl InSyncReplicas for Controller {
 }
 
 impl ZnodeFeed for ZnodeTopic {
+    fn check_access(&self, identities: &Identities) -> Result<(), ensemble::AccessDenied> {
+        ZnodeTopic::check_access(self, identities)
+    }
+
     fn read(
         &self,
         identities: &Identities,

@@ -51,6 +51,11 @@ pub type ZnodeProduced<'a> = Pin<Box<dyn Future<Output = Result<i64, ZnodeFeedEr
 
 /// What the owner of the znode log offers.
 pub trait ZnodeFeed: Send + Sync + 'static {
+    /// Checks that a client may read or write the topic at all.
+    ///
+    /// # Errors
+    /// The requirement of the ZooKeeper configuration that the client does not meet.
+    fn check_access(&self, identities: &Identities) -> Result<(), ensemble::AccessDenied>;
     /// Whole batches from the one that holds `offset` on, below the high watermark, as whoever has proven `identities` may see them.
     ///
     /// # Errors
@@ -172,6 +177,7 @@ impl Znodes {
         portion: Portion,
         identities: &Identities,
     ) -> Result<PartitionRead, ErrorCode> {
+        self.feed.check_access(identities).map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?;
         self.check_epoch(request.current_leader_epoch)?;
         let high_watermark = self.feed.high_watermark();
         let log_start_offset = self.feed.log_start();
@@ -261,6 +267,12 @@ impl Znodes {
         identities: &Identities,
         now_ms: i64,
     ) -> ProducedPartition {
+        if let Err(reason) = self.feed.check_access(identities) {
+            return ProducedPartition::refused(
+                ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+                Some(reason.to_string()),
+            );
+        }
         let decoded = match self.decode(records, now_ms) {
             Ok(decoded) => decoded,
             Err(refused) => return refused,

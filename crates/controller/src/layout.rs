@@ -59,8 +59,7 @@ pub const CLOSED_ROOTS: [&str; 15] = [
     "/log_dir_event_notification",
 ];
 
-/// The znodes in which rights and tokens lie, parents first. They are there from the start on where Kafka's znodes are closed: everybody may remove
-/// an empty znode at the top of the tree, and put his own in its place.
+/// The parents of ACLs and tokens, top first. Where Kafka's znodes are protected, they are created at startup.
 pub fn closed_parents() -> impl Iterator<Item = String> {
     let above = ["/kafka-acl-extended", "/kafka-acl-extended/prefixed", "/delegation_token/tokens"];
     let of_types = PatternType::VALUES.iter().flat_map(|pattern_type| {

@@ -1,4 +1,5 @@
 //! What an ensemble node is told at start. Defaults are ZooKeeper's, under ZooKeeper's names.
+use crate::client_policy::ClientPolicy;
 use crate::members::Membership;
 use std::path::PathBuf;
 
@@ -43,6 +44,8 @@ pub struct EnsembleConfig {
     pub far_behind: u64,
     /// What `prepare` depends on: extended types, skipACL, enforceQuota.
     pub tree: tree::Options,
+    /// What clients of `__znodes` must meet.
+    pub client_policy: ClientPolicy,
     /// Whether threads do each other's work where that saves waking them. Without it each does its own, which is slower and easier to follow.
     pub shortcuts: bool,
     /// This node's place among the others.
@@ -151,6 +154,7 @@ impl EnsembleConfig {
             segment_bytes: 64 << 20,
             far_behind: 50_000,
             tree: tree::Options::default(),
+            client_policy: ClientPolicy::default(),
             shortcuts: true,
             cluster: ClusterConfig::alone(),
             membership: None,

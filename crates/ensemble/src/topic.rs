@@ -1,4 +1,5 @@
 //! The znode log as the Kafka topic `__znodes`: what the broker serves to consumers and takes from producers.
+use crate::client_policy::AccessDenied;
 use crate::ensemble::Ensemble;
 use crate::log::View;
 use crate::state::{OpResult, Refusal};
@@ -72,6 +73,15 @@ impl ZnodeTopic {
     /// The topic of a node.
     pub fn new(ensemble: &Ensemble) -> ZnodeTopic {
         ZnodeTopic { ensemble: ensemble.clone() }
+    }
+
+    /// Checks that a client may use the topic at all. Call it before [`ZnodeTopic::read_as`] and
+    /// [`ZnodeTopic::produce`], which apply the znode ACLs.
+    pub fn check_access(&self, auth: &[AuthId]) -> Result<(), AccessDenied> {
+        self.ensemble.config().client_policy.check(auth).inspect_err(|reason| {
+            let host = auth.iter().find(|id| &*id.scheme == "ip").map_or("", |id| &id.id);
+            tracing::info!(host, "denied access to __znodes: {reason}");
+        })
     }
 
     /// Reads whole batches from the one that holds `offset` on, up to `max_bytes` (the first batch in any case, if `at_least_one`).

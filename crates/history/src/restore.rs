@@ -70,9 +70,9 @@ impl Restore {
         &self.left_out
     }
 
-    /// Whether everybody may do everything with each znode that could be touched.
-    pub fn is_open_to_all(&self) -> bool {
-        self.live.nodes.values().all(|node| node.acl.as_ref().is_some_and(AclList::is_open))
+    /// The current ACLs of the znodes that the restore may change.
+    pub fn live_acls(&self) -> impl Iterator<Item = AclList> {
+        self.live.nodes.values().map(|node| acl_of(node))
     }
 
     /// The operations in their order: children go before their parents, come after them, and are counted last.

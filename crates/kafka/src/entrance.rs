@@ -175,11 +175,34 @@ impl Entrance {
     /// Whether `peer` may not ask the ensemble this: only nodes do, and it came where clients come, or Kafka's ACLs forbid it. Before there are any,
     /// nobody has rights but super users.
     fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
-        let Some(right) = quorum::right(api) else { return !self.takes_for_node(peer) };
+        let is_node = || {
+            self.takes_for_node(peer) && !(self.is_standalone_client(peer) && self.fails_client_policy(peer))
+        };
+        let Some(right) = quorum::right(api) else { return !is_node() };
+        // Changing the voters is a reconfiguration of the ZooKeeper ensemble.
+        if api != ApiKey::DescribeQuorum && !is_node() && self.fails_client_policy(peer) {
+            return true;
+        }
         match self.door() {
             Some(door) => !door.rights(peer, api).on_cluster(right),
             None => self.file_config.access.has_authorizer && !peer.subject.is_super(),
         }
+    }
+
+    /// Whether `peer` is on a client listener of a standalone node, where it could pose as a joining node. In a
+    /// cluster, such a client cannot be told from the other nodes.
+    fn is_standalone_client(&self, peer: &Peer) -> bool {
+        let cluster = &self.ensemble.config().cluster;
+        cluster.voters.is_empty()
+            && cluster.bootstrap.is_empty()
+            && !self.file_config.controller_listener_names.iter().any(|name| **name == *peer.listener)
+            && self.ensemble.standing().1 <= 1
+    }
+
+    /// Whether `peer` is anonymous and does not meet what the ZooKeeper configuration requires of clients.
+    fn fails_client_policy(&self, peer: &Peer) -> bool {
+        peer.subject.ids().is_empty()
+            && ensemble::ZnodeTopic::new(&self.ensemble).check_access(&peer.identities).is_err()
     }
 
     /// Lets clients in.

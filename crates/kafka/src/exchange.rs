@@ -78,7 +78,8 @@ impl Peer {
     /// Notes who it has proven to be. Nodes are super users, by the files alone: they vote before there is a tree.
     pub(crate) fn become_known(&mut self, subject: Subject) {
         self.can_be_node = subject.is_super();
-        self.identities = identities_of(self.remote.ip(), &subject);
+        let is_encrypted = ensemble::is_encrypted(&self.identities);
+        self.identities = ensemble::with_transport(identities_of(self.remote.ip(), &subject), is_encrypted);
         self.subject = Arc::new(subject);
     }
 }

@@ -152,6 +152,12 @@ fn connect(
 }
 
 impl Guest {
+    /// Replaces the identities that apply to `__znodes`, so that a client has the same ones on every path to the tree.
+    pub fn with_znode_identities(mut self, identities: ensemble::Identities) -> Guest {
+        self.connection.peer.identities = identities;
+        self
+    }
+
     /// Whether he may see what is about the cluster as a whole. Nobody is told of a refusal.
     pub fn may_describe_cluster(&self) -> bool {
         self.entrance.door().is_some_and(|door| {

@@ -16,6 +16,7 @@ mod node;
 mod parting;
 mod place;
 mod ports;
+mod protected_znodes;
 mod recovery;
 mod runtime;
 mod scheduling;

@@ -207,6 +207,10 @@ impl Node {
         let new_cluster_id = settings.ensemble.cluster.cluster_id.take();
         settings.ensemble.cluster.cluster_id = folders.identity.cluster_id().map(str::to_owned);
         advertise(&settings.for_peers, node_id, &mut settings.ensemble.cluster);
+        settings.ensemble.tree.protection = Some(crate::protected_znodes::is_protected);
+        if let Some(config) = &settings.zookeeper {
+            settings.ensemble.client_policy = config.client_policy(ports.zookeeper.as_ref());
+        }
         let porch = match (ports.zookeeper, &settings.zookeeper) {
             (Some(port), Some(config)) => Some((zookeeper::listen(port, config, &world)?, config.clone())),
             _ => None,

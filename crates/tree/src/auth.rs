@@ -214,6 +214,7 @@ mod tests {
         sasl: false,
         x509: false,
         unused_container_ms: 0,
+        protection: None,
     };
 
     fn list(entries: &[(i32, &str, &str)]) -> AclList {

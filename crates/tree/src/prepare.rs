@@ -136,13 +136,14 @@ impl Draft<'_> {
     fn create(&mut self, create: &Create) -> Result<Planned, TreeError> {
         let owner = self.owner_of(create)?;
         self.check_session()?;
-        let (parent_path, _) = path::split_parent(&create.path).ok_or(TreeError::BadArguments)?;
+        let (parent_path, name) = path::split_parent(&create.path).ok_or(TreeError::BadArguments)?;
         let acl = self.expand(&create.acl)?;
         let parent = self.node(parent_path)?;
         self.check_acl(&parent.acl, Perms::CREATE)?;
         let path: ZnodePath = if create.mode.is_sequential() {
             format!("{}{:010}", create.path, parent.cversion).into()
         } else {
+            self.check_protection(&create.path, name)?;
             create.path.clone()
         };
         path::validate(&path)?;
@@ -219,12 +220,13 @@ impl Draft<'_> {
     /// Deletes at a client's wish; `container` narrows it to containers and TTL nodes.
     fn delete(&mut self, path: &ZnodePath, version: i32, container: bool) -> Result<Planned, TreeError> {
         self.check_session()?;
-        let (parent_path, _) = path::split_parent(path).ok_or(TreeError::BadArguments)?;
+        let (parent_path, name) = path::split_parent(path).ok_or(TreeError::BadArguments)?;
         if path::is_reserved(path) {
             return Err(TreeError::BadArguments);
         }
         let parent = self.node(parent_path)?;
         self.check_acl(&parent.acl, Perms::DELETE)?;
+        self.check_protection(path, name)?;
         let node = self.node(path)?;
         check_version(node.version, version)?;
         if node.children > 0 {
@@ -453,6 +455,14 @@ impl Draft<'_> {
         } else {
             Err(TreeError::NoAuth)
         }
+    }
+
+    #[inline]
+    fn check_protection(&self, path: &str, name: &str) -> Result<(), TreeError> {
+        if self.context.options.protects(self.tree, path, name) && !auth::is_super(self.context.auth) {
+            return Err(TreeError::NoAuth);
+        }
+        Ok(())
     }
 
     /// Checks and counts what a write adds to the subtree with a quota that holds the node, if there is one.

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use crate::acl::{AclList, AuthId};
 use crate::ids::{SessionId, Zxid};
 use crate::owner::CreateMode;
+use crate::tree::Tree;
 use crate::txn::{PasswordDigest, Txn};
 use crate::znode_path::ZnodePath;
 
@@ -15,7 +16,7 @@ use crate::znode_path::ZnodePath;
 pub const ANY_VERSION: i32 = -1;
 
 /// Settings of the server that `prepare` depends on. Every voter must have the same.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Options {
     /// `zookeeper.extendedTypesEnabled`: whether TTL nodes may be created.
     pub extended_types: bool,
@@ -29,6 +30,20 @@ pub struct Options {
     pub sasl: bool,
     /// See `sasl`.
     pub x509: bool,
+    /// Selects the znodes that only super users may create or delete, whatever the parent's ACL allows.
+    pub protection: Option<Protection>,
+}
+
+/// Returns whether a znode is protected. It runs for each create and delete, so it should test `name`, the last
+/// segment of `path`, first.
+pub type Protection = fn(tree: &Tree, path: &str, name: &str) -> bool;
+
+impl Options {
+    /// Whether only super users may create or delete the znode at `path`, whose last segment is `name`.
+    #[inline]
+    pub fn protects(&self, tree: &Tree, path: &str, name: &str) -> bool {
+        self.protection.is_some_and(|is_protected| is_protected(tree, path, name)) && !self.skip_acl
+    }
 }
 
 /// Who asks, when, and where the transaction would go in the log.

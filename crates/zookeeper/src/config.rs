@@ -17,6 +17,8 @@ pub const DEFAULT_CLIENT_PORT: u16 = 2181;
 pub struct ZooKeeperConfig {
     /// `clientPortAddress`: a name or address to listen on; `None` is every address of the machine, IPv6 and IPv4.
     pub client_port_address: Option<String>,
+    /// Whether `client_port_address` is a safe default and not the user's choice. It then restricts only this port.
+    pub has_default_address: bool,
     /// `clientPort`; 0 takes a free port.
     pub client_port: u16,
     /// Whether `client_port` is open; it needn't be if there is a `secure_port`.
@@ -102,6 +104,7 @@ impl Default for ZooKeeperConfig {
     fn default() -> Self {
         ZooKeeperConfig {
             client_port_address: None,
+            has_default_address: false,
             client_port: DEFAULT_CLIENT_PORT,
             has_client_port: true,
             secure_port: None,

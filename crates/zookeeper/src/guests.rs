@@ -85,6 +85,11 @@ impl Pass {
         self.is_known
     }
 
+    /// The authenticated identities, without the address.
+    pub fn identities(&self) -> &[AuthId] {
+        &self.identities
+    }
+
     /// Adds who he has proven to be at the other door.
     pub fn add(&mut self, subject: &Subject) {
         self.identities.extend(ensemble::proven_identities(subject));
@@ -145,10 +150,18 @@ impl Reception {
         Some(Pass { identities, schemes: vec!["x509"], is_known: true })
     }
 
-    /// Lets in somebody at `remote`, if he `reaches` the address of a port and has proven what the gate demands.
-    pub fn admit(&self, pass: &Pass, remote: IpAddr, reaches: impl Fn(IpAddr) -> bool) -> Option<Guest> {
-        let schemes = [&["ip"], &pass.schemes[..]].concat();
-        let may_enter = self.ports().any(reaches) && Gate::new(&self.door, &schemes).is_settled();
+    /// Admits a client at `remote` that `reaches` the address of a port and meets that port's requirements.
+    pub fn admit(
+        &self,
+        pass: &Pass,
+        remote: IpAddr,
+        is_encrypted: bool,
+        reaches: impl Fn(IpAddr) -> bool,
+    ) -> Option<Guest> {
+        let (schemes, addresses) = ([&["ip"], &pass.schemes[..]].concat(), self.door.addresses());
+        let meets_tls = is_encrypted && (!self.demands_certificates() || schemes.contains(&"x509"));
+        let mut ports = addresses.client.into_iter().chain(addresses.secure.filter(|_| meets_tls));
+        let may_enter = ports.any(|port| reaches(port.ip())) && Gate::new(&self.door, &schemes).is_settled();
         may_enter.then(|| self.guest(pass, remote))
     }
 
@@ -169,6 +182,12 @@ impl Guest {
     /// Whether no ACL binds him.
     pub fn is_super(&self) -> bool {
         tree::is_super(&self.identities)
+    }
+
+    /// Whether `acl` grants each of `perms` to this client.
+    pub fn is_granted(&self, acl: &AclList, perms: &[Perms]) -> bool {
+        let options = &self.door.ensemble.config().tree;
+        perms.iter().all(|perm| tree::permits(acl, &self.identities, *perm, options))
     }
 
     /// Himself as one whom no ACL binds. The audit log still names him.
@@ -255,11 +274,6 @@ impl<'a> Sight<'a> {
     /// The ACL of a znode that he may read, as `getACL` shows it.
     pub fn acl(&self, node: NodeRef<'_>) -> AclList {
         tree::masked_for(node.acl(), self.identities, self.options)
-    }
-
-    /// Whether he may do each of these with a znode.
-    pub fn may(&self, node: NodeRef<'_>, perms: &[Perms]) -> bool {
-        perms.iter().all(|perm| tree::permits(node.acl(), self.identities, *perm, self.options))
     }
 
     /// Whether he may know of a path: he can read his way down to it from the root, and may read what is there, if anything is.

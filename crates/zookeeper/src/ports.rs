@@ -2,6 +2,7 @@
 //!
 //! Invariant: a port that is for TLS alone never serves a client without.
 use crate::config::ZooKeeperConfig;
+use ensemble::{ClientPolicy, PortPolicy};
 use net::{Greeting, Sockets, TlsServer};
 use std::io;
 use std::net::SocketAddr;
@@ -31,6 +32,35 @@ pub struct BindError {
 pub struct BoundPort {
     client: Option<Sockets<TcpSocket>>,
     secure: Option<Sockets<TcpSocket>>,
+}
+
+impl ZooKeeperConfig {
+    /// What these settings require of clients. `bound` shows what the host names resolved to.
+    pub fn client_policy(&self, bound: Option<&BoundPort>) -> ClientPolicy {
+        let is_loopback = |host: &Option<String>, sockets: Option<&Sockets<TcpSocket>>| match sockets
+            .and_then(|sockets| sockets.first().local_addr().ok())
+        {
+            Some(address) => address.ip().to_canonical().is_loopback(),
+            None => host.as_deref().is_some_and(net::is_loopback),
+        };
+        let plaintext = self.has_client_port.then(|| PortPolicy {
+            requires_loopback: !self.has_default_address
+                && is_loopback(&self.client_port_address, bound.and_then(|it| it.client.as_ref())),
+            ..PortPolicy::default()
+        });
+        let secure = self.secure_port.as_ref().map(|port| PortPolicy {
+            requires_loopback: is_loopback(&port.address, bound.and_then(|it| it.secure.as_ref())),
+            requires_tls: true,
+            requires_certificate: self
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.client_auth == net::ClientAuth::Required),
+        });
+        ClientPolicy {
+            required_schemes: self.required_schemes.clone(),
+            ports: plaintext.into_iter().chain(secure).collect(),
+        }
+    }
 }
 
 /// Takes the configured ports.

@@ -4,6 +4,7 @@
 //! nobody knows is warned about once. Which world a file belongs to follows from its keys, never from its name or place.
 mod certificates;
 mod cluster;
+mod default_ports;
 mod doors;
 mod dynamic;
 mod given;
@@ -122,6 +123,8 @@ impl NodeConfig {
         config.containers_per_minute = self.zoo.containers_per_minute;
         config.fsync_warning_ms = self.zoo.fsync_warning_ms;
         config.tree = self.zoo.tree.clone();
+        // These apply to `__znodes` even if the ZooKeeper port is closed.
+        config.client_policy.required_schemes.clone_from(&self.zookeeper.required_schemes);
         config.begins_empty = self.zoo.makes_trees || !self.permissions.is_empty();
         config.membership = Some(ensemble::Membership {
             named: self.cluster.members.clone(),
@@ -412,7 +415,8 @@ impl Loading {
             permissions,
             warnings,
             zoo,
-        })
+        }
+        .restrict_default_ports(&self.entries))
     }
 
     /// Drops settings that a later file or the command line makes again.

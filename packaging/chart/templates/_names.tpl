@@ -21,6 +21,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- $own := dict
   "log.dirs" "/var/lib/kafka/data/zoolog"
   "clientPort" "2181"
+  "admin.serverPort" "8080"
   "listeners" "PLAINTEXT://:9092,CONTROLLER://:9093"
   "controller.listener.names" "CONTROLLER"
   "controller.quorum.voters" (join "," $voters)

@@ -1,8 +1,8 @@
-//! The AdminServer's `snapshot` and `restore`: the whole tree in the format of Apache ZooKeeper, for somebody who may do everything with the root.
+//! The AdminServer commands `snapshot` and `restore`: the whole tree in Apache ZooKeeper's format.
 //!
-//! Invariants: while the root is open to all, that proves nothing, and only a super user gets further than he would znode by znode; each of the two
-//! is carried out once in an interval, since it takes as much memory as the tree.
-mod owner;
+//! Invariants: a client reads or changes nothing that it could not access znode by znode. Each command is
+//! rate-limited, because it needs as much memory as the tree.
+mod authorization;
 mod restore;
 mod snapshot;
 
@@ -22,23 +22,23 @@ pub(crate) enum Command {
     Restore,
 }
 
-/// When each was last begun, by the monotonic clock.
+/// The monotonic time of the last start of each command. Super users have their own, so that other clients cannot
+/// block backups.
 #[derive(Default)]
-pub(crate) struct Turns([Mutex<Option<u64>>; 2]);
+pub(crate) struct Turns([[Mutex<Option<u64>>; 2]; 2]);
 
 type Refusal = (StatusCode, String);
 
 impl Command {
+    pub(crate) const ALL: [Command; 2] = [Command::Restore, Command::Snapshot];
+
     /// The one that has this among its names.
     pub(crate) fn called(name: &str) -> Option<Command> {
-        match name {
-            "snapshot" | "snap" => Some(Command::Snapshot),
-            "restore" | "rest" => Some(Command::Restore),
-            _ => None,
-        }
+        // The short names have four letters.
+        Command::ALL.into_iter().find(|command| name == command.name() || name == &command.name()[..4])
     }
 
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Command::Snapshot => "snapshot",
             Command::Restore => "restore",
@@ -57,13 +57,15 @@ impl Command {
             Command::Snapshot => snapshot::answer(shown, turns, visitor, head).await,
             Command::Restore => restore::answer(shown, turns, visitor, head, body).await,
         };
+        let status = answered.as_ref().map_or_else(|(status, _)| *status, Page::status).as_u16();
+        tracing::info!(remote = %visitor.address(), status, "{} requested over HTTP", self.name());
         answered.unwrap_or_else(|(status, error)| {
             http::page(status, http::JSON, http::pretty(&json!({ "command": self.name(), "error": error })))
         })
     }
 
     /// Notes that it is begun, unless it is switched off or was begun a short while ago.
-    fn take_turn(self, shown: &Shown, turns: &Turns) -> Result<(), Refusal> {
+    fn take_turn(self, shown: &Shown, turns: &Turns, is_super: bool) -> Result<(), Refusal> {
         let (config, name) = (&shown.config, self.name());
         let is_on = match self {
             Command::Snapshot => config.has_snapshot,
@@ -76,7 +78,7 @@ impl Command {
             ));
         }
         let (now_ms, interval_ms) = (shown.sources.world.clock.monotonic_ms(), config.backup_interval_ms);
-        let mut last = turns.0[self as usize].lock();
+        let mut last = turns.0[self as usize][usize::from(is_super)].lock();
         if last.is_some_and(|last_ms| now_ms.saturating_sub(last_ms) < interval_ms) {
             let text = format!(
                 "The previous {name} was requested less than {interval_ms} ms ago (admin.rateLimiterIntervalInMS)"

@@ -2,9 +2,8 @@
 //!
 //! Invariants: nothing is read of the body before its sender is known, and nothing is written before all of it is judged; what is begun goes on if
 //! the client leaves.
-use super::owner::{Reach, authorize};
+use super::authorization::{ALL_PERMISSIONS, Authorized, authorize, not_authorized};
 use super::{Command, Refusal, Turns};
-use crate::console;
 use crate::http::{self, Page};
 use crate::state::Shown;
 use crate::visitor::Visitor;
@@ -38,22 +37,28 @@ pub(super) async fn answer(
             "A restore must be a POST request with the snapshot as its body".to_owned(),
         ));
     }
-    let (guest, reach) = authorize(shown, visitor, head)?;
-    if reach == Reach::Public && !(visitor.is_local && console::is_own_call(shown, head)) {
-        return Err(not_authorized("a restore is accepted only from localhost"));
+    let Authorized { guest, is_anonymous } = authorize(shown, visitor, head).await?;
+    if is_anonymous && !visitor.is_local {
+        return Err(not_authorized("an anonymous restore is accepted only from localhost"));
     }
     // A node of level 1 stops at the record kind `counters`.
     let allowed = shown.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
     allowed.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
-    Command::Restore.take_turn(shown, turns)?;
+    Command::Restore.take_turn(shown, turns, guest.is_super())?;
     let file = read(shown, body).await?;
     let ensemble = shown.sources.ensemble.clone();
-    tokio::spawn(carry_out(ensemble, guest, reach, file)).await.map_err(failed)?
+    tokio::spawn(carry_out(ensemble, guest, file)).await.map_err(failed)?
 }
 
-fn not_authorized(why: &str) -> Refusal {
-    let advice = "authenticate as the super user, or set an ACL on the root";
-    (StatusCode::FORBIDDEN, format!("Not authorized: the root is open to all, and {why}; {advice}"))
+/// Whether the client could make these changes itself. The restore ignores ACLs, because it sets them on its way.
+fn is_permitted(ensemble: &Ensemble, guest: &Guest, restore: &Restore) -> bool {
+    let is_protected = |op: Op| {
+        let name = op.path().rsplit('/').next().unwrap_or_default();
+        ensemble.read(|view| ensemble.config().tree.protects(view.tree(), op.path(), name))
+    };
+    guest.is_super()
+        || (restore.live_acls().all(|acl| guest.is_granted(&acl, &ALL_PERMISSIONS))
+            && !restore.operations().any(is_protected))
 }
 
 fn failed(reason: impl std::fmt::Display) -> Refusal {
@@ -82,15 +87,19 @@ async fn read(shown: &Shown, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
     }
 }
 
-async fn carry_out(ensemble: Ensemble, guest: Guest, reach: Reach, file: Vec<u8>) -> Result<Page, Refusal> {
+async fn carry_out(ensemble: Ensemble, guest: Guest, file: Vec<u8>) -> Result<Page, Refusal> {
     // This node's tree may lag behind what a restore at another one has just written.
     let root = Op::Check { path: "/".into(), version: tree::ANY_VERSION };
     guest.write(vec![root.clone(), root]).await.map_err(failed)?;
     let comparing = ensemble.clone();
-    let restore = tokio::task::spawn_blocking(move || compare(&comparing, &file)).await.map_err(failed)??;
-    if reach == Reach::Public && !restore.is_open_to_all() && !ensemble.config().tree.skip_acl {
-        return Err(not_authorized("other znodes are not"));
-    }
+    let checking = tokio::task::spawn_blocking(move || {
+        let restore = compare(&comparing, &file)?;
+        match is_permitted(&comparing, &guest, &restore) {
+            true => Ok((guest, restore)),
+            false => Err(not_authorized("the restore covers znodes that this client cannot change")),
+        }
+    });
+    let (guest, restore) = checking.await.map_err(failed)??;
     let changes = write(&guest.above_acls(), &restore).await?;
     tracing::info!(changes, "a snapshot was restored");
     let left_out = restore.left_out();

@@ -1,5 +1,5 @@
 //! `snapshot`: the tree at one moment, handed out or kept in the node's folder.
-use super::owner::{Reach, authorize};
+use super::authorization::{authorize, not_authorized};
 use super::{Command, Refusal, Turns};
 use crate::http::{self, Page};
 use crate::state::Shown;
@@ -10,7 +10,8 @@ use hyper::StatusCode;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use serde_json::json;
-use tree::{Owner, View, Zxid};
+use tree::{AclList, Owner, Perms, View, Zxid};
+use zookeeper::Guest;
 
 pub(super) async fn answer(
     shown: &Shown,
@@ -18,14 +19,16 @@ pub(super) async fn answer(
     visitor: Visitor,
     head: &Parts,
 ) -> Result<Page, Refusal> {
-    let (_, reach) = authorize(shown, visitor, head)?;
-    Command::Snapshot.take_turn(shown, turns)?;
+    let guest = authorize(shown, visitor, head).await?.guest;
+    Command::Snapshot.take_turn(shown, turns, guest.is_super())?;
     let mut asked =
         head.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix("streaming="));
     let streams = asked.all(|value| value.eq_ignore_ascii_case("true"));
     let ensemble = shown.sources.ensemble.clone();
     let making =
-        tokio::task::spawn_blocking(move || if streams { stream(&ensemble, reach) } else { keep(&ensemble) });
+        tokio::task::spawn_blocking(
+            move || if streams { stream(&ensemble, &guest) } else { keep(&ensemble) },
+        );
     making.await.map_err(|error| failed(error.to_string()))?
 }
 
@@ -34,14 +37,13 @@ fn failed(reason: String) -> Refusal {
 }
 
 /// The tree as Apache's file, without the sessions that nodes have for themselves.
-fn stream(ensemble: &Ensemble, reach: Reach) -> Result<Page, Refusal> {
+fn stream(ensemble: &Ensemble, guest: &Guest) -> Result<Page, Refusal> {
     let (mut znodes, mut has_secrets) = (Znodes::default(), false);
     let last = ensemble.copy_tree(|view| {
         let session = match view {
             View::Session(session) => Some(session.id),
             View::Node(node) => {
-                has_secrets |= !node.acl.is_open()
-                    && (!tree::is_public(node.acl) || tree::masked(node.acl) != *node.acl);
+                has_secrets |= !node.acl.is_open() && !may_read(guest, node.acl);
                 if let Owner::Session(id) = node.owner { Some(id) } else { None }
             }
         };
@@ -50,14 +52,19 @@ fn stream(ensemble: &Ensemble, reach: Reach) -> Result<Page, Refusal> {
         }
     });
     let last = last.map_err(failed)?;
-    if has_secrets && reach == Reach::Public && !ensemble.config().tree.skip_acl {
-        let text = "Not authorized: the root is open to all, and other znodes are not; authenticate as the super user, or set an ACL on the root";
-        return Err((StatusCode::FORBIDDEN, text.to_owned()));
+    if has_secrets {
+        return Err(not_authorized("the tree has znodes or ACLs that this client cannot read"));
     }
     let mut file = Vec::new();
     takeover::write_snapshot(&mut file, &znodes, last).map_err(|error| failed(error.to_string()))?;
     let size = file.len() as u64;
     Ok(described(http::page(StatusCode::OK, "application/octet-stream", file), last, size))
+}
+
+/// Whether the client may read a znode and its ACL. `getACL` masks digests without the ADMIN permission.
+fn may_read(guest: &Guest, acl: &AclList) -> bool {
+    guest.is_granted(acl, &[Perms::READ])
+        && (guest.is_granted(acl, &[Perms::ADMIN]) || tree::masked(acl) == *acl)
 }
 
 /// A snapshot that stays in the node's folder.

@@ -6,6 +6,9 @@ use serde::de::DeserializeOwned;
 
 macro_rules! calls {
     ($( $kind:ident $name:literal => $handler:path; )+) => {
+        /// The names of all calls.
+        pub(crate) const CALLS: &[&str] = &[$( $name ),+];
+
         /// Has a call answered by its handler.
         pub(super) async fn carry_out(asker: &Asker<'_>, name: &str, body: &[u8]) -> Answer {
             match name {

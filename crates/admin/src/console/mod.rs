@@ -25,6 +25,7 @@ pub(crate) mod sql;
 mod topics;
 mod znodes;
 
+pub(crate) use calls::CALLS;
 pub(crate) use files::file;
 
 use crate::http::{self, Page};
@@ -90,15 +91,6 @@ pub(crate) async fn answer(
     http::page(status, http::JSON, answer.to_string())
 }
 
-/// Whether a request came from no page or the console's own, and by one of this node's names.
-pub(crate) fn is_own_call(shown: &Shown, head: &Parts) -> bool {
-    guard::check_site(head, own_names(shown)).is_ok()
-}
-
-fn own_names(shown: &Shown) -> impl Iterator<Item = &String> {
-    shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host)
-}
-
 async fn carry_out(
     shown: &Shown,
     console: &Console,
@@ -107,7 +99,7 @@ async fn carry_out(
     head: &Parts,
     body: Incoming,
 ) -> Answer {
-    guard::check(head, own_names(shown))?;
+    guard::check(head, visitor)?;
     let body = read(shown, body).await?;
     let token = visitor::credentials(&head.headers, "bearer");
     let login = token.map(|token| console.logins.find(token, &shown.sources.world)).transpose()?;

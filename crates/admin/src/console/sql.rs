@@ -4,7 +4,7 @@
 //! `end` or `error`, however the process has ended.
 use super::problem::Problem;
 use super::relay::Relay;
-use super::{Asker, Console, guard, own_names, read};
+use super::{Asker, Console, guard, read};
 use crate::http::{self, Page, Response};
 use crate::state::Shown;
 use crate::visitor::{self, Login, Visitor};
@@ -83,7 +83,7 @@ async fn begin(
     head: &Parts,
     body: Incoming,
 ) -> Result<mpsc::Receiver<Bytes>, Problem> {
-    guard::check(head, own_names(shown))?;
+    guard::check(head, visitor)?;
     let question = serde_json::from_slice(&read(shown, body).await?);
     let Question { sql } =
         question.map_err(|error| Problem::bad(format!("Send {{\"sql\": \"SELECT ...\"}}: {error}.")))?;

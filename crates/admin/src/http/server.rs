@@ -1,4 +1,5 @@
 //! Accepts connections within the limits and passes their requests to a handler.
+use super::connections::{CONNECTIONS_PER_ADDRESS_MAX, Connections};
 use super::response::Response;
 use super::transport;
 use futures_util::future::BoxFuture;
@@ -8,19 +9,13 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use net::{Greeting, Sockets, TlsOptions, TlsServer, TlsStream};
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::task::JoinSet;
 
-/// How many connections there may be; who comes beyond that waits.
-const CONNECTIONS_MAX: usize = 128;
-/// How many of them one address may have, so that it can't keep health checks out; a further one is closed.
-const CONNECTIONS_PER_ADDRESS_MAX: usize = 32;
 /// How long the head of a request may be.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// How long accepting rests after the kernel refused to give a connection.
@@ -42,6 +37,7 @@ pub struct Https {
 pub(crate) struct ConnectionInfo {
     pub(crate) remote: SocketAddr,
     pub(crate) local: IpAddr,
+    pub(crate) is_encrypted: bool,
 }
 
 /// A request extension: the subject of the verified client certificate.
@@ -83,18 +79,9 @@ impl Listener {
 
     /// Serves until the future is dropped, which closes all connections.
     pub(crate) async fn serve(self, idle_timeout: Duration, handler: Handler) {
-        let mut serving = JoinSet::new();
-        let mut addresses: HashMap<tokio::task::Id, IpAddr> = HashMap::new();
+        let mut connections = Connections::default();
         loop {
-            let accepted = tokio::select! {
-                biased;
-                Some(ended) = serving.join_next_with_id() => {
-                    addresses.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
-                    continue;
-                }
-                accepted = self.sockets.accept(), if serving.len() < CONNECTIONS_MAX => accepted,
-            };
-            let (socket, remote) = match accepted {
+            let (socket, remote) = match self.sockets.accept().await {
                 Ok((socket, remote)) => (socket, SocketAddr::new(remote.ip().to_canonical(), remote.port())),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept an HTTP connection; retrying");
@@ -102,19 +89,16 @@ impl Listener {
                     continue;
                 }
             };
-            if addresses.values().filter(|address| **address == remote.ip()).count()
-                >= CONNECTIONS_PER_ADDRESS_MAX
-            {
+            if !connections.make_room(remote.ip()).await {
                 tracing::debug!(%remote, limit = CONNECTIONS_PER_ADDRESS_MAX, "too many HTTP connections from this address");
                 continue;
             }
             let (greeting, handler) = (self.greeting.clone(), handler.clone());
-            let task = serving.spawn(async move {
+            connections.spawn(remote.ip(), async move {
                 if let Err(error) = serve_connection(socket, remote, greeting, idle_timeout, handler).await {
                     tracing::debug!(%remote, %error, "HTTP connection closed");
                 }
             });
-            addresses.insert(task.id(), remote.ip());
         }
     }
 }
@@ -129,7 +113,7 @@ async fn serve_connection(
     socket.set_nodelay(true)?;
     let local = socket.local_addr()?.ip().to_canonical();
     let stream = tokio::time::timeout(idle_timeout, greeting.greet(socket)).await??;
-    let connection = ConnectionInfo { remote, local };
+    let connection = ConnectionInfo { remote, local, is_encrypted: stream.tls().is_some() };
     let certified = stream.tls().and_then(TlsStream::subject).map(ClientCertificate);
     let service = service_fn(|mut request: Request<Incoming>| {
         if let Some(certified) = &certified {

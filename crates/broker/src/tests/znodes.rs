@@ -45,6 +45,10 @@ impl Feed {
 }
 
 impl ZnodeFeed for Feed {
+    fn check_access(&self, _: &Identities) -> Result<(), ensemble::AccessDenied> {
+        Ok(())
+    }
+
     fn read(
         &self,
         identities: &Identities,

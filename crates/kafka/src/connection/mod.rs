@@ -197,6 +197,7 @@ impl Connection {
             }
         };
         let mut peer = Peer::proven(remote, listener, &entrance.listeners, subject);
+        peer.identities = ensemble::with_transport(peer.identities, stream.tls().is_some());
         peer.takes_files = SENDS_FILES && stream.plain().is_some();
         peer.can_be_node = can_be_node;
         let frames = match logins.as_ref().filter(|_| requires_sasl) {

@@ -416,7 +416,9 @@ async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
         let mut lags = 0;
         for running in &nodes {
             let page =
-                exchange(Browser::at(running).address, "GET /metrics HTTP/1.1\r\nHost: x\r\n", "").await.2;
+                exchange(Browser::at(running).address, "GET /metrics HTTP/1.1\r\nHost: localhost\r\n", "")
+                    .await
+                    .2;
             lags += page
                 .lines()
                 .filter(|line| line.starts_with("kafka_consumergroup_lag{") && line.ends_with(" 1"))

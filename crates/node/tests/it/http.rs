@@ -79,7 +79,7 @@ fn on_port(port: u16, is_default: bool) -> AdminConfig {
 
 /// Status and body of an answer, and its head.
 async fn ask(address: SocketAddr, line: &str) -> (u16, String, String) {
-    exchange(address, &format!("{line} HTTP/1.1\r\nHost: here\r\n"), "").await
+    exchange(address, &format!("{line} HTTP/1.1\r\nHost: localhost\r\n"), "").await
 }
 
 /// The same for a request with these first lines and a body.

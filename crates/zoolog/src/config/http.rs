@@ -16,6 +16,7 @@ pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
     let at = |host: &str, number: i32| AdminConfig {
         host: Some(host.trim().to_owned()).filter(|host| !host.is_empty() && !is_unspecified(host)),
         port: u16::try_from(number).unwrap_or_default(),
+        console_hosts: said.console_hosts.clone().unwrap_or_default(),
         commands_path: said.admin_commands.clone(),
         patience: patience.map_or(usual.patience, Duration::from_millis),
         ..usual.clone()
@@ -27,7 +28,6 @@ pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
         has_restore: said.admin_restores,
         backup_interval_ms: u64::try_from(said.admin_interval_ms).unwrap_or(0),
         has_console: said.console_enabled,
-        console_hosts: said.console_hosts.clone().unwrap_or_default(),
         ..at(&said.admin_address, said.admin_port)
     });
     let for_metrics = said.metrics_provider.ends_with("PrometheusMetricsProvider").then(|| AdminConfig {

@@ -202,6 +202,7 @@ impl Reading {
             container_check_ms: u64::from(said.container_check_ms.unsigned_abs()),
             containers_per_minute: said.containers_per_minute.unsigned_abs() as usize,
             tree: tree::Options {
+                protection: None,
                 extended_types: said.extended_types,
                 // Only exactly this word, as in `ZooKeeperServer`: anything else must not open what the ACLs close.
                 skip_acl: said.skip_acl == "yes",

@@ -1,0 +1,70 @@
+//! The znodes that only nodes and super users may create or delete.
+//!
+//! ZooKeeper authorizes create and delete by the ACL of the parent. The parents of Kafka's top-level znodes belong
+//! to all clients, so ACLs alone cannot protect Kafka's metadata.
+//!
+//! Invariant: the result depends only on the tree. The quorum leader therefore enforces it even if it has no broker
+//! or no authorizer, or is still starting.
+use controller::layout;
+use ensemble::ZNODES_TOPIC;
+use takeover::{KAFKA_PLACE, kafka_place};
+use tree::{Options, Perms, Tree};
+
+const QUOTA_ROOT: &str = "/zookeeper/quota";
+const QUOTA_LIMITS: &str = "zookeeper_limits";
+
+/// The [`tree::Protection`] of every node.
+pub(crate) fn is_protected(tree: &Tree, path: &str, name: &str) -> bool {
+    is_candidate(name) && is_protected_path(tree, path)
+}
+
+/// Whether a protected znode can have this name. A `match` keeps the cost of other creates to a few instructions.
+fn is_candidate(name: &str) -> bool {
+    matches!(
+        name,
+        "admin"
+            | "brokers"
+            | "cluster"
+            | "config"
+            | "controller"
+            | "controller_epoch"
+            | "delegation_token"
+            | "feature"
+            | "isr_change_notification"
+            | "kafka"
+            | "kafka-acl"
+            | "kafka-acl-changes"
+            | "kafka-acl-extended"
+            | "kafka-acl-extended-changes"
+            | "latest_producer_id_block"
+            | "log_dir_event_notification"
+            | "users"
+            | QUOTA_LIMITS
+            | ZNODES_TOPIC
+    )
+}
+
+#[cold]
+#[inline(never)]
+fn is_protected_path(tree: &Tree, path: &str) -> bool {
+    let Ok(Some(chroot)) = kafka_place(tree) else { return false };
+    let is_restricted = |path: &str| {
+        let znode = tree.get(&chroot.full(path));
+        znode.is_some_and(|it| !tree::permits(it.acl(), &[], Perms::CREATE, &Options::default()))
+    };
+    // SASL restricts the credentials even without an authorizer. The other two paths decide where nodes look for
+    // all metadata, including the credentials.
+    if path == chroot.full(layout::USERS) || path == KAFKA_PLACE || path == layout::topic_path(ZNODES_TOPIC) {
+        return is_restricted(layout::USERS);
+    }
+    // A hard quota above or inside the metadata would block the controller's writes.
+    let limited = path.strip_prefix(QUOTA_ROOT).and_then(|rest| rest.strip_suffix(QUOTA_LIMITS));
+    is_restricted("/brokers")
+        && layout::CLOSED_ROOTS.iter().map(|root| chroot.full(root)).any(|root| match limited {
+            Some(subtree) => {
+                let root = format!("{root}/");
+                root.starts_with(subtree) || subtree.starts_with(&root)
+            }
+            None => root == path,
+        })
+}
