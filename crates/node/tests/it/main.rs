@@ -1,4 +1,5 @@
 //! Whole nodes in one process: which doors they have, and what goes through them.
+mod access;
 mod console;
 mod copies;
 mod doors;

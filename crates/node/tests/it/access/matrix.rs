@@ -1,0 +1,362 @@
+//! Runs the access matrix of docs/operating/security.md against each node of a three-node cluster.
+//!
+//! A cell says whether a client that does not meet the column's requirement gets access. A client that meets it
+//! runs the same probes, so that no probe can pass by failing for an unrelated reason.
+use super::clients::{Client, create, delete, is_authorized, kafka_request, round_trip};
+use super::setups::Setup;
+use crate::some::{open_ensemble, serve_all, until};
+use ensemble::ZNODES_TOPIC;
+use kafka_wire::messages::VoteRequest;
+use kafka_wire::{ApiKey, ErrorCode, Request};
+use node::Node;
+use serde_json::json;
+use std::collections::BTreeSet;
+use tokio::net::TcpStream;
+
+const MANUAL: &str = include_str!("../../../../../docs/operating/security.md");
+const CONSOLE: &str = "/console/api/";
+const COMMANDS: &str = "/commands/";
+const COUNTER: &str = "/latest_producer_id_block";
+
+#[derive(Clone, Copy, Debug)]
+enum Probe {
+    Get(&'static str),
+    Create(&'static str),
+    /// With a wrong version, so that the znode stays.
+    Delete(&'static str),
+    Fetch(&'static str),
+    Produce(&'static str),
+    Quorum,
+    /// A path prefix, the route names below it, and the znode or topic that the requests refer to.
+    Http(&'static str, &'static str, &'static str),
+}
+use Probe::{Create, Delete, Fetch, Get, Http, Produce, Quorum};
+
+const ZNODE_CALLS: &str = "children znode znode/export znode/create znode/set znode/acl znode/delete \
+    znode/import sessions session locks";
+const KAFKA_CALLS: &str = "topics topic topic/create topic/delete records record record/create groups group \
+    group/seek group/delete settings setting/set";
+const PRIVATE_COMMANDS: &str =
+    "connection_stat_reset connections dump stat_reset stats watches watches_by_path";
+const PUBLIC_COMMANDS: &str = "\
+    configuration dirs environment get_trace_mask hash initial_configuration is_read_only \
+    last_snapshot leader monitor observer_connection_stat_reset observers ruok server_stats \
+    set_trace_mask system_properties voting_view watch_summary zabstate";
+const PUBLIC_ROW: &str = "Health checks, other commands, console assets and login";
+
+/// The rows of the table in the manual.
+const ROWS: &[(&str, &[Probe])] = &[
+    ("Open znodes: ZooKeeper port", &[Get("/app"), Create("/app"), Delete("/app")]),
+    ("Open znodes, sessions: console", &[Http(CONSOLE, ZNODE_CALLS, "/app/missing/child")]),
+    (
+        "`__znodes`: Kafka port, console",
+        &[
+            Fetch(ZNODES_TOPIC),
+            Produce(ZNODES_TOPIC),
+            Http(CONSOLE, "records record record/create", ZNODES_TOPIC),
+        ],
+    ),
+    (
+        "Create or delete Kafka's znodes",
+        &[Create(COUNTER), Delete(COUNTER), Http(CONSOLE, "znode/create znode/delete", "/brokers")],
+    ),
+    (
+        "SCRAM credentials",
+        &[Get("/config/users"), Http(CONSOLE, "znode children znode/export", "/config/users")],
+    ),
+    ("Snapshot", &[Http(COMMANDS, "snapshot", "")]),
+    ("Restore of open znodes", &[Http(COMMANDS, "restore", "")]),
+    ("Topics: Kafka port", &[Fetch("orders"), Produce("orders")]),
+    ("Topics, groups, settings: console", &[Http(CONSOLE, KAFKA_CALLS, "orders")]),
+    ("`/sql`, with the access of the console", &[Http("/", "sql", "")]),
+    ("Cluster overview: console", &[Http(CONSOLE, "overview nodes", "")]),
+    ("Quorum requests and voter changes on a client listener", &[Quorum]),
+    ("Remote: names in `/metrics`", &[Http("/", "metrics", "")]),
+    ("Remote: commands that list paths or clients", &[Http(COMMANDS, PRIVATE_COMMANDS, "")]),
+    (
+        PUBLIC_ROW,
+        &[
+            Http("", "/ /console /console/ /commands /livez /readyz", ""),
+            Http(COMMANDS, PUBLIC_COMMANDS, ""),
+            Http(CONSOLE, "me login logout", ""),
+        ],
+    ),
+];
+
+/// The ZooKeeper opcodes that need authentication where it is required, and those that perform it.
+const OPCODES: &[i32] = &[
+    -11, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 101, 103, 104, 105, 106, 107,
+];
+const AUTHENTICATION_OPCODES: [i32; 2] = [100, 102];
+const AUTHENTICATION_APIS: [ApiKey; 3] =
+    [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
+
+macro_rules! requests {
+    ($($api:ident)+) => { vec![$(Request::$api(Default::default())),+] };
+}
+
+/// The APIs behind a listener's authentication. `rights.rs` in the tests of `kafka` checks the ACLs of each.
+fn broker_requests() -> Vec<Request> {
+    requests! {
+        Produce Fetch ListOffsets Metadata ControlledShutdown OffsetCommit OffsetFetch FindCoordinator
+        JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups ListGroups CreateTopics DeleteTopics
+        DeleteRecords InitProducerId OffsetForLeaderEpoch AddPartitionsToTxn AddOffsetsToTxn EndTxn
+        WriteTxnMarkers TxnOffsetCommit DescribeAcls CreateAcls DeleteAcls DescribeConfigs AlterConfigs
+        AlterReplicaLogDirs DescribeLogDirs CreatePartitions CreateDelegationToken RenewDelegationToken
+        ExpireDelegationToken DescribeDelegationToken DeleteGroups ElectLeaders IncrementalAlterConfigs
+        AlterPartitionReassignments ListPartitionReassignments OffsetDelete DescribeClientQuotas
+        AlterClientQuotas DescribeUserScramCredentials AlterUserScramCredentials UpdateFeatures
+        DescribeCluster DescribeProducers UnregisterBroker DescribeTransactions ListTransactions
+        ConsumerGroupHeartbeat ConsumerGroupDescribe GetTelemetrySubscriptions PushTelemetry
+        ListConfigResources DescribeTopicPartitions ShareGroupHeartbeat ShareGroupDescribe ShareFetch
+        ShareAcknowledge InitializeShareGroupState ReadShareGroupState WriteShareGroupState
+        DeleteShareGroupState ReadShareGroupStateSummary StreamsGroupHeartbeat StreamsGroupDescribe
+        DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets DescribeQuorum AlterPartition
+    }
+}
+
+fn quorum_requests() -> Vec<Request> {
+    let mut vote = VoteRequest { topics: vec![Default::default()], ..Default::default() };
+    vote.topics[0].topic_name = ZNODES_TOPIC.into();
+    vote.topics[0].partitions = vec![Default::default()];
+    let mut requests = requests! {
+        BeginQuorumEpoch EndQuorumEpoch Envelope FetchSnapshot AddRaftVoter RemoveRaftVoter UpdateRaftVoter
+    };
+    requests.push(vote.into());
+    requests
+}
+
+/// The cells of each row in the manual, starting with its title.
+fn documented_rows() -> impl Iterator<Item = Vec<&'static str>> {
+    let lines = MANUAL.lines().skip_while(|line| !line.starts_with("| Path |")).skip(2);
+    lines
+        .take_while(|line| !line.is_empty())
+        .map(|line| line.trim_matches('|').split('|').map(str::trim).collect())
+}
+
+#[test]
+fn every_route_and_api_has_a_row() {
+    assert!(documented_rows().map(|cells| cells[0]).eq(ROWS.iter().map(|(title, _)| *title)));
+    let mut routes = BTreeSet::new();
+    for probe in ROWS.iter().flat_map(|(_, probes)| *probes) {
+        if let Http(prefix, names, _) = probe {
+            routes.extend(names.split(' ').map(|name| format!("{prefix}{name}")));
+        }
+    }
+    assert_eq!(routes, admin::routes().into_iter().collect());
+    let apis: Vec<_> = broker_requests()
+        .iter()
+        .chain(&quorum_requests())
+        .map(Request::api)
+        .chain(AUTHENTICATION_APIS)
+        .collect();
+    let missing: Vec<_> = ApiKey::ALL.iter().filter(|api| !apis.contains(api)).collect();
+    assert!(missing.is_empty(), "{missing:?}");
+    let opcodes: BTreeSet<_> = OPCODES.iter().copied().chain(AUTHENTICATION_OPCODES).collect();
+    assert_eq!(opcodes, zookeeper::served_requests().map(|(code, _)| code).collect());
+}
+
+/// A node, and a snapshot of its cluster.
+struct Target<'a> {
+    node: &'a Node,
+    snapshot: &'a [u8],
+}
+
+impl Target<'_> {
+    async fn assert(&self, client: Client, probe: Probe, expected: bool) {
+        let node = self.node;
+        let is_granted = |code| match code {
+            None | Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => false,
+            Some(ErrorCode::NONE | ErrorCode::NOT_LEADER_OR_FOLLOWER) => true,
+            Some(code) => panic!("{probe:?}: {code}"),
+        };
+        let granted = match probe {
+            Get(path) | Create(path) | Delete(path) => match (client.zookeeper(node).await, probe) {
+                (None, _) => false,
+                (Some(mut session), Get(_)) => is_authorized(session.get(path).await),
+                (Some(mut session), Create(_)) => is_authorized(create(&mut session, path).await),
+                (Some(mut session), _) => is_authorized(delete(&mut session, path, Some(i32::MAX)).await),
+            },
+            Fetch(topic) => is_granted(client.fetch(node, topic).await),
+            Produce(topic) => is_granted(client.produce(node, topic, "/app", Some(b"x")).await),
+            Quorum => return self.assert_quorum(client, expected).await,
+            Http(prefix, names, subject) => {
+                for name in names.split(' ') {
+                    let (granted, response) = self.http(client, prefix, name, subject).await;
+                    assert_eq!(granted, expected, "{prefix}{name} {subject} {client:?}: {response:.300}");
+                }
+                return;
+            }
+        };
+        assert_eq!(granted, expected, "{probe:?} {client:?}");
+    }
+
+    /// The permitted client is one on the quorum's own listener. The requests are empty or stale and change nothing.
+    async fn assert_quorum(&self, client: Client, expected: bool) {
+        for request in quorum_requests() {
+            let (api, version) = (request.api(), request.api().versions().max);
+            let response = match expected {
+                true => kafka_request(self.node.places().peers[0], version, request).await,
+                false => client.kafka_anonymous(self.node, version, request).await,
+            };
+            let refusal = match api {
+                ApiKey::Vote => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                // An authorizer applies to these on every listener.
+                ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter
+                    if expected && client.user == Some("admin") =>
+                {
+                    continue;
+                }
+                _ => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+            };
+            let text = format!("{response:?}");
+            assert_eq!(
+                response.is_some() && !text.contains(&format!("{refusal:?}")),
+                expected,
+                "{api}: {text}"
+            );
+        }
+    }
+
+    async fn http(&self, client: Client, prefix: &str, route: &str, subject: &str) -> (bool, String) {
+        let name = match route {
+            "topic/delete" | "group/delete" => "missing",
+            "setting/set" => "retention.ms",
+            "login" => "ann",
+            _ => "orders",
+        };
+        // Each call ignores the fields of the others.
+        let fields = json!({
+            "name": name, "password": "ann", "path": subject, "topic": subject, "of": { "topic": subject },
+            "partition": 0, "offset": 0, "to": "oldest", "key": { "text": "/missing" }, "version": -1,
+            "acl": ["world:anyone:r"], "znodes": [{ "path": "/a" }], "id": "0x1", "sql": "SELECT 1",
+        });
+        let body = match route {
+            "restore" => self.snapshot.to_vec(),
+            _ if prefix == CONSOLE || route == "sql" => fields.to_string().into_bytes(),
+            _ => Vec::new(),
+        };
+        let (status, body) = client.http(self.node, &format!("{prefix}{route}"), &body).await;
+        let body = String::from_utf8_lossy(&body);
+        let granted = match route {
+            "metrics" => body.contains("topic=\""),
+            "topics" | "groups" => body.contains("orders"),
+            _ => !matches!(status, 401 | 403),
+        };
+        (granted, format!("{status} {body}"))
+    }
+
+    async fn assert_every_request_needs_authentication(&self, setup: Setup) {
+        if setup.secures_kafka() {
+            for request in broker_requests() {
+                let version = request.api().versions().max;
+                let response = Client::default().kafka_anonymous(self.node, version, request).await;
+                assert!(response.is_none(), "{response:?}");
+            }
+        }
+        for opcode in OPCODES.iter().filter(|_| setup == Setup::SaslRequired) {
+            let mut stream = TcpStream::connect(self.node.places().zookeeper.expect("a port"))
+                .await
+                .expect("an open port");
+            // A connect request in which every field is zero or empty.
+            round_trip(&mut stream, &[0; 29]).await.expect("a session");
+            let response = round_trip(&mut stream, &[1, *opcode].map(i32::to_be_bytes).concat())
+                .await
+                .expect("a response");
+            assert_eq!(
+                response[12..16],
+                jute::ErrorCode::SessionClosedRequireSaslAuth.code().to_be_bytes(),
+                "{opcode}"
+            );
+        }
+    }
+}
+
+/// A client that does not meet the requirement, one that does, and one that may also read the credentials.
+fn clients(setup: Setup) -> [Client; 3] {
+    let (anonymous, ann, admin) = (Client::default(), Client::user("ann"), Client::user("admin"));
+    let tls = Client { uses_tls: true, ..anonymous };
+    let certified = Client { has_certificate: true, ..tls };
+    match setup {
+        Setup::SaslRequired | Setup::KafkaSasl => [anonymous, ann, admin],
+        Setup::TlsOnly => [anonymous, tls, tls],
+        Setup::Certificates => [tls, certified, certified],
+        Setup::Loopback => [Client { is_remote: true, ..anonymous }, anonymous, anonymous],
+        Setup::Authorizer => [ann, admin, admin],
+    }
+}
+
+/// Creates the znode `/app`, and a topic and a group named `orders`.
+async fn populate(nodes: &[&Node], client: Client) {
+    for node in nodes {
+        until(|| async { node.controller().expect("a broker").view().brokers.len() == 3 }).await;
+    }
+    create(&mut client.zookeeper(nodes[0]).await.expect("a session"), "/app").await.expect("created");
+    let body = json!({ "name": "orders", "topic": "orders", "copies": 3, "to": "oldest" }).to_string();
+    let call = async |node, name| client.http(node, &format!("{CONSOLE}{name}"), body.as_bytes()).await.0;
+    assert_eq!(call(nodes[0], "topic/create").await, 200);
+    for node in nodes {
+        until(|| async { call(node, "group/seek").await == 200 }).await;
+    }
+}
+
+async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
+    let opened = open_ensemble(3, |settings| {
+        setup.apply(settings);
+        settings.ensemble.tree.skip_acl = skip_acl;
+    });
+    let cluster = serve_all(opened.await).await;
+    let nodes: Vec<&Node> = cluster.iter().map(|running| &running.node).collect();
+    let [outsider, permitted, privileged] = clients(setup);
+    populate(&nodes, privileged).await;
+    let (status, snapshot) = privileged.http(nodes[0], "/commands/snapshot", b"").await;
+    assert_eq!(status, 200);
+    for node in nodes {
+        let target = Target { node, snapshot: &snapshot };
+        for (&(title, probes), cells) in ROWS.iter().zip(documented_rows()) {
+            let outsider =
+                Client { is_remote: outsider.is_remote || title.starts_with("Remote"), ..outsider };
+            let permitted =
+                if ["SCRAM credentials", "Snapshot"].contains(&title) { privileged } else { permitted };
+            for &probe in probes {
+                match cells[column] {
+                    cell @ ("yes" | "no") => target.assert(outsider, probe, cell == "yes").await,
+                    cell => assert_eq!(cell, "n/a"),
+                }
+                // The console has no certificate authentication.
+                let is_unsupported = setup == Setup::Certificates
+                    && matches!(probe, Http(CONSOLE, ..))
+                    && cells[column] == "no";
+                target.assert(permitted, probe, !is_unsupported).await;
+                if matches!(probe, Http(..)) && title != PUBLIC_ROW {
+                    target.assert(Client { has_foreign_host: true, ..Client::default() }, probe, false).await;
+                    if !matches!(setup, Setup::TlsOnly | Setup::Loopback) {
+                        target.assert(Client { is_remote: true, ..Client::default() }, probe, false).await;
+                    }
+                }
+            }
+        }
+        target.assert_every_request_needs_authentication(setup).await;
+    }
+}
+
+macro_rules! columns {
+    ($($name:ident: $column:literal, $setup:ident, $skip_acl:literal;)+) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $name() {
+            check_column($column, Setup::$setup, $skip_acl).await;
+        }
+    )+};
+}
+
+columns! {
+    sasl_required: 1, SaslRequired, false;
+    sasl_required_with_skip_acl: 1, SaslRequired, true;
+    tls_only: 2, TlsOnly, false;
+    client_certificates: 3, Certificates, false;
+    client_certificates_with_skip_acl: 3, Certificates, true;
+    loopback_address: 4, Loopback, false;
+    kafka_sasl: 5, KafkaSasl, false;
+    authorizer: 6, Authorizer, false;
+    authorizer_with_skip_acl: 7, Authorizer, true;
+}

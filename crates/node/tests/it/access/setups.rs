@@ -1,0 +1,116 @@
+//! The ways to secure a node: the columns of the access matrix.
+use crate::http::with_http;
+use admin::Https;
+use controller::config::BrokerConfig;
+use net::{ClientAuth, Store, StoreSource, TlsOptions};
+use node::Settings;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use security::jaas::LoginModule;
+use std::sync::LazyLock;
+use zookeeper::SecurePort;
+
+/// Each password equals the user name. `admin` is a super user.
+const USERS: &str = r#"user_node="node" user_admin="admin" user_ann="ann";"#;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Setup {
+    SaslRequired,
+    TlsOnly,
+    Certificates,
+    Loopback,
+    KafkaSasl,
+    Authorizer,
+}
+
+/// A CA certificate, and a key with its certificate for servers and clients, in PEM.
+static PEM: LazyLock<[String; 3]> = LazyLock::new(|| {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA");
+    let key = KeyPair::generate().expect("a key");
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("an address");
+    params.distinguished_name.push(DnType::CommonName, "ann");
+    [ca.pem(), key.serialize_pem(), params.signed_by(&key, &ca).expect("a certificate").pem()]
+});
+
+pub(super) fn tls_options(has_key: bool, client_auth: ClientAuth) -> TlsOptions {
+    let store = |pem: &str| Store {
+        setting: "test".to_owned(),
+        source: StoreSource::Pem(pem.into()),
+        password: None,
+        key_password: None,
+    };
+    TlsOptions {
+        key_store: has_key.then(|| store(&PEM[1..].concat())),
+        trust_store: Some(store(&PEM[0])),
+        client_auth,
+        ..TlsOptions::default()
+    }
+}
+
+impl Setup {
+    pub(super) fn secures_kafka(self) -> bool {
+        matches!(self, Setup::KafkaSasl | Setup::Authorizer)
+    }
+
+    pub(super) fn apply(self, settings: &mut Settings) {
+        let protocol = match self {
+            Setup::TlsOnly | Setup::Certificates => "SSL",
+            Setup::Loopback => "PLAINTEXT",
+            _ => "SASL_PLAINTEXT",
+        };
+        self.configure_kafka(settings, protocol);
+        self.configure_zookeeper(settings);
+        with_http(settings);
+        settings.admin[0].backup_interval_ms = 0;
+        settings.admin[0].https =
+            Some(Https { options: tls_options(true, ClientAuth::Requested), is_forced: false });
+    }
+
+    /// The listeners are `NODES` for the quorum, `SECURE` with `protocol`, and `OPEN` unless Kafka is secured.
+    pub(super) fn configure_kafka(self, settings: &mut Settings, protocol: &str) {
+        let (open, inter_broker) =
+            if self.secures_kafka() { ("", "SECURE") } else { (",OPEN://127.0.0.1:0", "OPEN") };
+        let authorizer =
+            if self == Setup::Authorizer { "kafka.security.authorizer.AclAuthorizer" } else { "" };
+        let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
+        let pairs = [
+            ("node.id", &*settings.broker.node_id.to_string()),
+            ("log.dirs", &settings.broker.log_dirs[0]),
+            ("listeners", &format!("NODES://127.0.0.1:0,SECURE://127.0.0.1:0{open}")),
+            ("listener.security.protocol.map", &format!("NODES:PLAINTEXT,OPEN:PLAINTEXT,SECURE:{protocol}")),
+            ("controller.listener.names", "NODES"),
+            ("inter.broker.listener.name", inter_broker),
+            ("sasl.enabled.mechanisms", "PLAIN"),
+            ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+            ("sasl.jaas.config", &format!(r#"{module} required username="node" password="node" {USERS}"#)),
+            ("ssl.truststore.certificates", &PEM[0]),
+            ("ssl.keystore.key", &PEM[1]),
+            ("ssl.keystore.certificate.chain", &PEM[2]),
+            ("ssl.client.auth", "requested"),
+            ("authorizer.class.name", authorizer),
+            ("super.users", "User:admin"),
+            ("offsets.topic.num.partitions", "1"),
+        ];
+        settings.broker = BrokerConfig::from_file(pairs).expect("valid settings").0;
+        settings.for_clients = settings.broker.advertised_listeners.clone();
+    }
+
+    pub(super) fn configure_zookeeper(self, settings: &mut Settings) {
+        let config = settings.zookeeper.as_mut().expect("a ZooKeeper port");
+        let module = format!("org.apache.zookeeper.server.auth.DigestLoginModule required {USERS}");
+        config.logins = Some(LoginModule::parse(&module).expect("a login module").users());
+        config.subjects = settings.broker.access.subject_rules();
+        match self {
+            Setup::SaslRequired => config.required_schemes = vec!["sasl".to_owned()],
+            Setup::TlsOnly | Setup::Certificates => {
+                let client_auth =
+                    if self == Setup::TlsOnly { ClientAuth::None } else { ClientAuth::Required };
+                config.has_client_port = false;
+                config.secure_port = Some(SecurePort { address: Some("127.0.0.1".to_owned()), port: 0 });
+                config.tls = Some(tls_options(true, client_auth));
+            }
+            _ => {}
+        }
+    }
+}
