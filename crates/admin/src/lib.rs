@@ -15,7 +15,6 @@ mod console;
 mod health;
 mod http;
 mod metrics;
-mod offsets;
 mod routes;
 mod service;
 mod state;

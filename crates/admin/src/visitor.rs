@@ -43,7 +43,7 @@ impl Login {
 
 /// Somebody as the doors have let him in.
 pub(crate) struct Guests {
-    pub(crate) kafka: Option<kafka::Guest>,
+    pub(crate) kafka: Option<Arc<kafka::Guest>>,
     pub(crate) zookeeper: Option<zookeeper::Guest>,
 }
 
@@ -158,7 +158,7 @@ impl Visitor {
             let pass = own.or_else(|| door.without_login(reaches).filter(|_| may_be_nobody))?;
             Some(door.admit(&pass, self.address()).with_znode_identities(identities))
         });
-        Guests { kafka, zookeeper }
+        Guests { kafka: kafka.map(Arc::new), zookeeper }
     }
 }
 

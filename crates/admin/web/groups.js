@@ -39,7 +39,7 @@ function one(signal, name) {
         ["Protocol", [group.type, group.protocol].filter(Boolean).join(", ")], ["Coordinator", `node ${group.coordinator}`],
       ]),
       group.members.length > 0 && card("Members", table([
-        ["Client", (row) => row.client], ["Host", (row) => row.host.replace(/^\//, "")],
+        ["Client", (row) => row.client], ["Host", (row) => row.host],
         ["Member", (row) => h("code.note", row.id), "clip"], ["Partitions", (row) => number(row.partitions), "number"],
       ], group.members)),
       card("Partitions", group.rows.length ? table([

@@ -82,6 +82,7 @@ mod tests {
     /// The problems of a quorum that node 1 leads, with node 2 as a current voter.
     fn problems(third: &[(bool, Option<i64>)], configured: &[i32]) -> Vec<String> {
         let replica = |id, (is_voter, caught_up_ms_ago)| Replica {
+            last_fetch_ms: None,
             id,
             directory: Default::default(),
             is_voter,

@@ -1,63 +1,31 @@
 //! Groups of consumers: who is in them, how far they are behind, and where they go on.
 use super::Asker;
-use super::brokers::{Brokers, Place, ask};
-use super::members::{Member, rosters};
+use super::brokers::{Brokers, Place};
 use super::paging::{Paging, ROWS};
-use super::problem::{self, Answer, Problem};
-use crate::offsets::{EARLIEST, LATEST, Offsets};
+use super::problem::{Answer, Problem, about};
+use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
+use client::kafka::{Committed, GroupOffsets, ListedGroup, Member};
 use futures_util::future::join_all;
 use hyper::StatusCode;
-use kafka_wire::messages::list_groups::ListedGroup;
-use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
-use kafka_wire::messages::{
-    DeleteGroupsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
-};
-use kafka_wire::{ErrorCode, Str};
+use kafka_wire::ErrorCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// The offsets that a group has committed, by topic and partition.
-type Committed = BTreeMap<(Str, i32), i64>;
-
-/// The groups that the guest may see with their coordinators, and the brokers that didn't tell theirs.
-async fn all(brokers: Brokers<'_>) -> Result<(Vec<(ListedGroup, i32)>, Vec<i32>), Problem> {
-    let nodes: Vec<i32> = brokers.metadata(Some(&[])).await?.brokers.iter().map(|it| it.node_id).collect();
-    let mut asking = Vec::new();
-    for node in nodes {
-        asking.push(async move { (node, ask!(brokers, node, ListGroups 5, ListGroupsRequest::default())) });
+/// The groups that the user may describe, and the brokers that failed to list theirs.
+async fn all(brokers: Brokers<'_>) -> Result<(Vec<ListedGroup>, Vec<i32>), Problem> {
+    let mut requests = Vec::new();
+    for broker in brokers.metadata(Some(&[])).await?.brokers {
+        requests.push(async move { brokers.at(broker.id).groups(broker.id).await.map_err(|_| broker.id) });
     }
     let (mut groups, mut silent) = (Vec::new(), Vec::new());
-    for (node, answer) in join_all(asking).await {
-        match answer {
-            Ok(answer) if !answer.error_code.is_error() => {
-                groups.extend(answer.groups.into_iter().map(|it| (it, node)))
-            }
-            _ => silent.push(node),
+    for result in join_all(requests).await {
+        match result {
+            Ok(listed) => groups.extend(listed),
+            Err(node) => silent.push(node),
         }
     }
     Ok((groups, silent))
-}
-
-/// The offsets of those groups of a coordinator that it tells.
-async fn committed(brokers: Brokers<'_>, node: i32, ids: &[Str]) -> Result<HashMap<Str, Committed>, Problem> {
-    let group =
-        |id: &Str| OffsetFetchRequestGroup { group_id: id.clone(), topics: None, ..Default::default() };
-    let request = OffsetFetchRequest { groups: ids.iter().map(group).collect(), ..Default::default() };
-    let told = ask!(brokers, node, OffsetFetch 8, request)?
-        .groups
-        .into_iter()
-        .filter(|it| !it.error_code.is_error());
-    let groups = told.map(|group| {
-        let offsets = group.topics.iter().flat_map(|topic| {
-            let partitions = topic.partitions.iter().filter(|it| it.committed_offset >= 0);
-            partitions.map(|it| ((topic.name.clone(), it.partition_index), it.committed_offset))
-        });
-        let offsets = offsets.collect();
-        (group.group_id, offsets)
-    });
-    Ok(groups.collect())
 }
 
 /// The ends of these partitions.
@@ -71,8 +39,8 @@ async fn ends(brokers: Brokers<'_>, wanted: BTreeSet<(&str, i32)>) -> Result<Off
 }
 
 /// How far a group is behind altogether, if every leader has told.
-fn lag(committed: &Committed, ends: &Offsets) -> Option<i64> {
-    let behind = |((topic, partition), offset): (&(Str, i32), &i64)| {
+fn lag(committed: &GroupOffsets, ends: &Offsets) -> Option<i64> {
+    let behind = |((topic, partition), offset): (&(String, i32), &i64)| {
         Some((ends.get(topic, *partition)? - offset).max(0))
     };
     committed.iter().map(behind).sum()
@@ -81,30 +49,34 @@ fn lag(committed: &Committed, ends: &Offsets) -> Option<i64> {
 pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
     let brokers = asker.brokers()?;
     let (mut groups, silent) = all(brokers).await?;
-    groups.retain(|(group, _)| paging.finds(&group.group_id));
-    groups.sort_unstable_by(|one, other| one.0.group_id.cmp(&other.0.group_id));
+    groups.retain(|group| paging.finds(&group.name));
+    groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     let page = paging.of(&groups);
-    let mut by_node: BTreeMap<i32, Vec<Str>> = BTreeMap::new();
-    page.iter().for_each(|(group, node)| by_node.entry(*node).or_default().push(group.group_id.clone()));
+    let mut by_node: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+    page.iter().for_each(|group| by_node.entry(group.coordinator).or_default().push(group.name.clone()));
     let (mut offsets, mut members) = (HashMap::new(), HashMap::new());
     for (node, ids) in &by_node {
-        let (committed, rosters) = tokio::join!(committed(brokers, *node, ids), rosters(brokers, *node, ids));
+        let broker = brokers.at(*node);
+        let (committed, rosters) = tokio::join!(broker.group_offsets(ids), broker.describe_groups(ids));
         offsets.extend(committed.unwrap_or_default());
         members.extend(rosters.into_iter().map(|(id, roster)| (id, roster.members.len())));
     }
-    let wanted =
-        offsets.values().flat_map(Committed::keys).map(|(topic, partition)| (&**topic, *partition)).collect();
+    let wanted = offsets
+        .values()
+        .flat_map(GroupOffsets::keys)
+        .map(|(topic, partition)| (&**topic, *partition))
+        .collect();
     let ends = ends(brokers, wanted).await?;
-    let rows = page.iter().map(|(group, node)| {
-        let committed = offsets.get(&group.group_id);
+    let rows = page.iter().map(|group| {
+        let committed = offsets.get(&group.name);
         let topics: BTreeSet<&str> =
-            committed.into_iter().flat_map(Committed::keys).map(|(topic, _)| &**topic).collect();
+            committed.into_iter().flat_map(GroupOffsets::keys).map(|(topic, _)| &**topic).collect();
         json!({
-            "name": &*group.group_id,
-            "state": &*group.group_state,
-            "type": &*group.group_type,
-            "coordinator": node,
-            "members": members.get(&group.group_id),
+            "name": &*group.name,
+            "state": &*group.state,
+            "type": &*group.kind,
+            "coordinator": group.coordinator,
+            "members": members.get(&group.name),
             "topics": topics.iter().take(ROWS).collect::<Vec<_>>(),
             "lag": committed.and_then(|committed| lag(committed, &ends)),
         })
@@ -113,10 +85,7 @@ pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
 }
 
 async fn coordinator(brokers: Brokers<'_>, name: &str) -> Result<i32, Problem> {
-    let request = FindCoordinatorRequest { key: name.into(), ..Default::default() };
-    let found = ask!(brokers, brokers.own, FindCoordinator 3, request)?;
-    problem::check(name, found.error_code, found.error_message.as_ref())?;
-    Ok(found.node_id)
+    brokers.local().coordinator_id(name).await.map_err(about(name))
 }
 
 #[derive(Deserialize)]
@@ -129,15 +98,17 @@ pub(super) struct Named {
 /// A group with its first members and a page of its partitions.
 pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> Answer {
     let brokers = asker.brokers()?;
-    let (node, ids) = (coordinator(brokers, &name).await?, [Str::from(&name)]);
-    let listed = ask!(brokers, node, ListGroups 5, ListGroupsRequest::default())?;
-    problem::check(&name, listed.error_code, None)?;
+    let (node, ids) = (coordinator(brokers, &name).await?, [name.clone()]);
+    let broker = brokers.at(node);
+    let listed = broker.groups(node).await.map_err(about(&name))?;
     let missing = || Problem::new(StatusCode::NOT_FOUND, format!("There is no group {name}."));
-    let listed = listed.groups.into_iter().find(|group| group.group_id == ids[0]).ok_or_else(missing)?;
-    let roster = rosters(brokers, node, &ids).await.remove(&ids[0]);
+    let listed = listed.into_iter().find(|group| group.name == ids[0]).ok_or_else(missing)?;
+    let roster = broker.describe_groups(&ids).await.remove(&ids[0]);
     let members = roster.as_ref().map_or(&[][..], |roster| &roster.members);
-    let committed = committed(brokers, node, &ids).await?.remove(&ids[0]).unwrap_or_default();
-    let mut readers: BTreeMap<&(Str, i32), Option<&Member>> = committed.keys().map(|at| (at, None)).collect();
+    let committed =
+        broker.group_offsets(&ids).await.map_err(about(&name))?.remove(&ids[0]).unwrap_or_default();
+    let mut readers: BTreeMap<&(String, i32), Option<&Member>> =
+        committed.keys().map(|at| (at, None)).collect();
     readers
         .extend(members.iter().flat_map(|member| member.partitions.iter().map(move |at| (at, Some(member)))));
     let ends =
@@ -159,8 +130,8 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> An
         json!({ "id": &**id, "client": &**client, "host": &**host, "partitions": partitions.len() })
     });
     Ok(json!({
-        "state": &*listed.group_state,
-        "type": &*listed.group_type,
+        "state": &*listed.state,
+        "type": &*listed.kind,
         "protocol": roster.as_ref().map(|roster| &*roster.assignor),
         "coordinator": node,
         "lag": lag(&committed, &ends),
@@ -202,46 +173,35 @@ pub(super) async fn seek(asker: &Asker<'_>, Seek { name, topic, partition, to }:
     }
     let time = if let Target::Time(time) = to { time.max(0) } else { EARLIEST };
     let (firsts, ends) = tokio::join!(brokers.offsets(&places, time), brokers.offsets(&places, LATEST));
-    let mut partitions = Vec::new();
+    let mut offsets = BTreeMap::new();
     for Place { partition, .. } in &places {
         let silent =
             || Problem::unavailable(format!("Partition {partition} has no leader; no offsets were changed."));
         let (first, end) =
             firsts.get(&topic, *partition).zip(ends.get(&topic, *partition)).ok_or_else(silent)?;
-        let committed_offset = match to {
+        let offset = match to {
             Target::Oldest | Target::Time(_) if first >= 0 => first,
             Target::Offset(offset) => offset.max(first).min(end),
             _ => end,
         };
-        partitions.push(OffsetCommitRequestPartition {
-            partition_index: *partition,
-            committed_offset,
-            ..Default::default()
-        });
+        offsets.insert((topic.clone(), *partition), Committed { offset, metadata: String::new() });
     }
-    let topics =
-        vec![OffsetCommitRequestTopic { name: topic.as_str().into(), partitions, ..Default::default() }];
-    let request = OffsetCommitRequest { group_id: name.as_str().into(), topics, ..Default::default() };
-    for result in
-        ask!(brokers, node, OffsetCommit 8, request)?.topics.iter().flat_map(|topic| &topic.partitions)
-    {
-        if matches!(result.error_code, ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::REBALANCE_IN_PROGRESS) {
-            return Err(Problem::new(
-                StatusCode::CONFLICT,
-                format!("{name} has active members. Stop them before resetting its offsets."),
-            ));
-        }
-        problem::check(&name, result.error_code, None)?;
-    }
+    brokers.at(node).commit(&name, &offsets).await.map_err(|error| match error {
+        client::Error::Kafka {
+            code: ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::REBALANCE_IN_PROGRESS,
+            ..
+        } => Problem::new(
+            StatusCode::CONFLICT,
+            format!("{name} has active members. Stop them before resetting its offsets."),
+        ),
+        error => about(&name)(error),
+    })?;
     Ok(json!({ "moved": places.len() }))
 }
 
 pub(super) async fn delete(asker: &Asker<'_>, Named { name, .. }: Named) -> Answer {
     let brokers = asker.brokers()?;
     let node = coordinator(brokers, &name).await?;
-    let request = DeleteGroupsRequest { groups_names: vec![name.as_str().into()] };
-    for result in ask!(brokers, node, DeleteGroups 2, request)?.results {
-        problem::check(&name, result.error_code, None)?;
-    }
+    brokers.at(node).delete_group(&name).await.map_err(about(&name))?;
     Ok(json!({}))
 }

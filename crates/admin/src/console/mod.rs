@@ -7,12 +7,12 @@
 mod blob;
 mod brokers;
 mod calls;
+mod carrier;
 mod files;
 mod groups;
 mod guard;
 mod locks;
 mod logins;
-mod members;
 mod nodes;
 mod paging;
 mod problem;
@@ -73,6 +73,7 @@ struct Asker<'a> {
     token: Option<&'a str>,
     login: Option<Arc<Login>>,
     guests: Guests,
+    kafka: Option<client::kafka::Kafka>,
 }
 
 /// Answers a call.
@@ -103,8 +104,7 @@ async fn carry_out(
     let body = read(shown, body).await?;
     let token = visitor::credentials(&head.headers, "bearer");
     let login = token.map(|token| console.logins.find(token, &shown.sources.world)).transpose()?;
-    let guests = visitor.admit(&shown.sources, login.as_deref());
-    calls::carry_out(&Asker { shown, console, visitor, token, login, guests }, name, &body).await
+    calls::carry_out(&Asker::new(shown, console, visitor, token, login), name, &body).await
 }
 
 async fn read(shown: &Shown, body: Incoming) -> Result<Bytes, Problem> {
@@ -120,7 +120,20 @@ async fn read(shown: &Shown, body: Incoming) -> Result<Bytes, Problem> {
     }
 }
 
-impl Asker<'_> {
+impl<'a> Asker<'a> {
+    fn new(
+        shown: &'a Shown,
+        console: &'a Console,
+        visitor: Visitor,
+        token: Option<&'a str>,
+        login: Option<Arc<Login>>,
+    ) -> Asker<'a> {
+        let guests = visitor.admit(&shown.sources, login.as_deref());
+        let kafka =
+            guests.kafka.clone().map(|guest| carrier::client(guest, shown.sources.ensemble.config().node_id));
+        Asker { shown, console, visitor, token, login, guests, kafka }
+    }
+
     fn may_write(&self) -> bool {
         self.visitor.is_local || self.login.as_deref().is_some_and(Login::is_known)
     }
@@ -128,9 +141,9 @@ impl Asker<'_> {
     /// The brokers, if the door for Kafka clients has let him in.
     fn brokers(&self) -> Result<Brokers<'_>, Problem> {
         let sources = &self.shown.sources;
-        let guest =
-            self.guests.kafka.as_ref().ok_or_else(|| self.kept_out("Kafka", sources.reception.is_some()))?;
-        Ok(Brokers { guest, own: sources.ensemble.config().node_id })
+        let admitted = self.guests.kafka.as_ref().zip(self.kafka.as_ref());
+        let (guest, kafka) = admitted.ok_or_else(|| self.kept_out("Kafka", sources.reception.is_some()))?;
+        Ok(Brokers { guest, kafka, own: sources.ensemble.config().node_id })
     }
 
     /// The tree, if the door for ZooKeeper clients has let him in.

@@ -1,17 +1,13 @@
 //! The cluster at a glance, its nodes, and who was elected when.
 use super::Asker;
-use super::brokers::{Brokers, Place, ask};
+use super::brokers::{Brokers, Place};
 use super::paging::Nothing;
-use super::problem::{Answer, Problem};
+use super::problem::{Answer, Problem, about};
 use super::scan;
 use super::topics::{is_offline, lacks_copies};
 use crate::health;
 use ensemble::{Mode, ZNODES_TOPIC, ZnodeTopic};
-use kafka_wire::messages::DescribeQuorumRequest;
 use kafka_wire::messages::control_records::LeaderChangeMessage;
-use kafka_wire::messages::describe_quorum::{
-    DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
-};
 use kafka_wire::{Bytes, Decoder, Message};
 use log::{Batch, Scratch};
 use serde_json::{Value, json};
@@ -72,7 +68,7 @@ async fn partitions(asker: &Asker<'_>, brokers: Brokers<'_>) -> Answer {
         numbers.as_ref().map(|all| all.iter().filter(of_users).map(part).sum::<u64>())
     };
     Ok(json!({
-        "cluster": metadata.cluster_id.as_deref(),
+        "cluster": metadata.id.as_deref(),
         "brokers": metadata.brokers.len(),
         "topics": own().count(),
         "partitions": own().map(|topic| topic.partitions.len()).sum::<usize>(),
@@ -135,15 +131,15 @@ async fn add_brokers(rows: &mut Rows, brokers: Brokers<'_>) -> Result<(), Proble
     for partition in
         metadata.topics.iter().filter(|topic| !topic.is_internal).flat_map(|topic| &topic.partitions)
     {
-        counts.entry(partition.leader_id).or_default().0 += 1;
-        partition.replica_nodes.iter().for_each(|node| counts.entry(*node).or_default().1 += 1);
+        counts.entry(partition.leader).or_default().0 += 1;
+        partition.replicas.iter().for_each(|node| counts.entry(*node).or_default().1 += 1);
     }
     for broker in &metadata.brokers {
-        let (leads, copies) = counts.get(&broker.node_id).copied().unwrap_or_default();
-        row(rows, broker.node_id)["broker"] = json!({
-            "address": format!("{}:{}", broker.host, broker.port),
+        let (leads, copies) = counts.get(&broker.id).copied().unwrap_or_default();
+        row(rows, broker.id)["broker"] = json!({
+            "address": format!("{}:{}", broker.address.host, broker.address.port),
             "rack": broker.rack.as_deref(),
-            "controls": broker.node_id == metadata.controller_id,
+            "controls": broker.id == metadata.controller,
             "leads": leads,
             "copies": copies,
         });
@@ -152,21 +148,12 @@ async fn add_brokers(rows: &mut Rows, brokers: Brokers<'_>) -> Result<(), Proble
 }
 
 async fn add_quorum(rows: &mut Rows, brokers: Brokers<'_>) -> Result<(), Problem> {
-    let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
-    let topics = vec![DescribeQuorumRequestTopicData { topic_name: ZNODES_TOPIC.into(), partitions }];
-    let answer = ask!(brokers, brokers.own, DescribeQuorum 1, DescribeQuorumRequest { topics })?;
-    for quorum in
-        answer.topics.iter().flat_map(|topic| &topic.partitions).filter(|it| !it.error_code.is_error())
-    {
-        let voters = quorum.current_voters.iter().map(|replica| (replica, true));
-        for (replica, votes) in quorum.observers.iter().map(|replica| (replica, false)).chain(voters) {
-            let row = row(rows, replica.replica_id);
-            row["votes"] = votes.into();
-            row["behind"] = (replica.log_end_offset >= 0)
-                .then(|| (quorum.high_watermark - replica.log_end_offset).max(0))
-                .into();
-            row["heard"] = (replica.last_fetch_timestamp >= 0).then_some(replica.last_fetch_timestamp).into();
-        }
+    // Voters come first. In reverse order they take precedence over an observer with the same ID.
+    for replica in brokers.local().quorum().await.map_err(about("Quorum"))?.replicas.iter().rev() {
+        let row = row(rows, replica.id);
+        row["votes"] = replica.is_voter.into();
+        row["behind"] = replica.lag.into();
+        row["heard"] = replica.last_fetch_ms.into();
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Why a call has no answer, in a sentence for the person who made it.
+use client::Error;
 use hyper::StatusCode;
-use kafka_wire::{ErrorCode, Str};
+use kafka_wire::ErrorCode;
 use serde_json::Value;
 use tree::TreeError;
 
@@ -44,10 +45,22 @@ impl Problem {
     }
 }
 
-/// Turns what a broker says `about` something into a problem, if it is one.
-pub(super) fn check(about: &str, code: ErrorCode, message: Option<&Str>) -> Result<(), Problem> {
-    let status = match code {
-        ErrorCode::NONE => return Ok(()),
+/// Converts an error of the Kafka client into a problem with `subject`.
+pub(super) fn about(subject: &str) -> impl Fn(Error) -> Problem {
+    move |error| match error {
+        Error::Kafka { code, message, .. } => Problem::new(
+            status_of(code),
+            format!("{subject}: {}", message.as_deref().unwrap_or(code.message())),
+        ),
+        Error::Missing(what) => Problem::new(StatusCode::NOT_FOUND, format!("There is no {what}.")),
+        Error::Lost { reason, .. } => Problem::unavailable(format!("Request failed: {reason}.")),
+        Error::Unfit { reason, .. } => Problem::bad(format!("Request failed: {reason}.")),
+        error => Problem::unavailable(format!("Request failed: {error}.")),
+    }
+}
+
+fn status_of(code: ErrorCode) -> StatusCode {
+    match code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED
         | ErrorCode::GROUP_AUTHORIZATION_FAILED
         | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => StatusCode::FORBIDDEN,
@@ -55,9 +68,7 @@ pub(super) fn check(about: &str, code: ErrorCode, message: Option<&Str>) -> Resu
         ErrorCode::TOPIC_ALREADY_EXISTS | ErrorCode::NON_EMPTY_GROUP => StatusCode::CONFLICT,
         code if code.is_retriable() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
-    };
-    let reason = message.map(Str::as_str).filter(|text| !text.is_empty()).unwrap_or(code.message());
-    Err(Problem::new(status, format!("{about}: {reason}")))
+    }
 }
 
 impl From<kafka::GuestError> for Problem {

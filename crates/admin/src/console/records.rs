@@ -3,14 +3,12 @@
 //! A page says which offsets are left of each partition. Given back, they lead to the next page; its `ends` lead to what is written later.
 use super::Asker;
 use super::blob::{Blob, WHOLE_BYTES_MAX};
-use super::brokers::{Brokers, Place, TIMEOUT_MS, ask};
+use super::brokers::{Brokers, Place};
 use super::paging::ROWS;
-use super::problem::{self, Answer, Problem};
+use super::problem::{Answer, Problem, about};
 use super::scan::{Filter, Found, Scan};
-use crate::offsets::{EARLIEST, LATEST};
+use client::kafka::list_offsets::{EARLIEST, LATEST};
 use hyper::StatusCode;
-use kafka_wire::messages::ProduceRequest;
-use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use log::BatchBuilder;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -196,13 +194,6 @@ pub(super) async fn create(
     let appended =
         builder.append(asker.shown.sources.world.clock.wall_ms(), key.as_deref(), value.as_deref(), &[]);
     let batch = appended.and_then(|()| builder.build()).map_err(|error| Problem::bad(error.to_string()))?;
-    let partition_data = vec![PartitionProduceData { index: partition, records: Some(batch.to_bytes()) }];
-    let topic_data =
-        vec![TopicProduceData { name: name.as_str().into(), partition_data, ..Default::default() }];
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data };
-    let answer = ask!(brokers, node, Produce 9, request)?;
-    let written =
-        answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next().unwrap_or_default();
-    problem::check(&name, written.error_code, written.error_message.as_ref())?;
-    Ok(json!({ "offset": written.base_offset }))
+    let offset = brokers.at(node).produce(&name, partition, batch.to_bytes()).await.map_err(about(&name))?;
+    Ok(json!({ "offset": offset }))
 }

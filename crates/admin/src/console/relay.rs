@@ -12,6 +12,7 @@ use kafka_wire::{Request, Response};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tree::{ANY_VERSION, Create, CreateMode, Op, TreeError};
@@ -42,7 +43,7 @@ enum ZnodeQuestion {
 /// Somebody's guests, for as long as his query runs.
 pub(super) struct Relay {
     own: i32,
-    kafka: kafka::Guest,
+    kafka: Arc<kafka::Guest>,
     tree: Result<zookeeper::Guest, Problem>,
     may_write: bool,
 }

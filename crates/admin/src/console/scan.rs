@@ -3,12 +3,10 @@
 //! Invariants: a scan ends when it has enough or has used up its bytes, and has then moved on by one offset at least; it says where the next one
 //! begins, so that no record is found twice or left out; control batches are no records.
 use super::blob;
-use super::brokers::{Brokers, Place, ask};
+use super::brokers::{Brokers, Place};
 use super::paging::contains;
-use super::problem::{self, Problem};
+use super::problem::{Problem, about};
 use bytes::Bytes;
-use kafka_wire::messages::FetchRequest;
-use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use log::{Batch, RecordView, Scratch};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -226,16 +224,7 @@ pub(super) async fn fetch(
     bytes: i32,
 ) -> Result<Bytes, Problem> {
     let Place { topic, partition, node } = place;
-    let wanted =
-        FetchPartition { partition, fetch_offset: offset, partition_max_bytes: bytes, ..Default::default() };
-    let topics = vec![FetchTopic { topic: topic.into(), partitions: vec![wanted], ..Default::default() }];
-    // The last version in which a leader doesn't send its clients to a follower.
-    let answer =
-        ask!(brokers, node, Fetch 10, FetchRequest { max_bytes: bytes, topics, ..Default::default() })?;
-    problem::check(topic, answer.error_code, None)?;
-    let data = answer.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-    problem::check(topic, data.error_code, None)?;
-    Ok(data.records.unwrap_or_default().to_bytes())
+    brokers.at(node).fetch(topic, partition, offset, bytes).await.map_err(about(topic))
 }
 
 #[cfg(test)]

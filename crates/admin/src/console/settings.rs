@@ -1,20 +1,10 @@
 //! The settings of a topic, of one broker, and of all brokers. Brokers never tell a password.
 use super::Asker;
-use super::brokers::{Brokers, ask};
-use super::problem::{self, Answer};
-use kafka_wire::Str;
-use kafka_wire::messages::describe_configs::DescribeConfigsResource;
-use kafka_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use kafka_wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use super::brokers::Brokers;
+use super::problem::{Answer, about};
+use client::kafka::{Resource, Source};
 use serde::Deserialize;
 use serde_json::json;
-
-/// Kinds of resources.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
-/// What is done with a setting.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// Whose settings they are.
 #[derive(Deserialize)]
@@ -26,24 +16,23 @@ enum Owner {
 }
 
 impl Owner {
-    /// Its kind and name on the wire, and the node that answers for it.
-    fn resource(&self, brokers: Brokers<'_>) -> (i8, Str, i32) {
+    /// The resource, and the node that serves it.
+    fn resource(&self, brokers: Brokers<'_>) -> (Resource<'_>, i32) {
         match self {
-            Owner::Topic(name) => (TOPIC, name.into(), brokers.own),
-            Owner::Broker(id) => (BROKER, id.to_string().into(), *id),
-            Owner::Cluster => (BROKER, Str::default(), brokers.own),
+            Owner::Topic(name) => (Resource::Topic(name), brokers.own),
+            Owner::Broker(id) => (Resource::Broker(*id), *id),
+            Owner::Cluster => (Resource::Cluster, brokers.own),
         }
     }
 }
 
-/// Where a value comes from, by the codes of DescribeConfigs.
-fn source(code: i8) -> &'static str {
-    match code {
-        1 => "topic",
-        2 => "broker",
-        3 => "cluster",
-        4 => "file",
-        _ => "default",
+fn source(source: Source) -> &'static str {
+    match source {
+        Source::Topic => "topic",
+        Source::Broker => "broker",
+        Source::Cluster => "cluster",
+        Source::File => "file",
+        Source::Default => "default",
     }
 }
 
@@ -54,19 +43,15 @@ pub(super) struct Of {
 
 pub(super) async fn list(asker: &Asker<'_>, Of { of }: Of) -> Answer {
     let brokers = asker.brokers()?;
-    let (resource_type, resource_name, node) = of.resource(brokers);
-    let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
-    let request = DescribeConfigsRequest { resources, include_synonyms: false, include_documentation: true };
-    let mut result = ask!(brokers, node, DescribeConfigs 4, request)?.results.pop().unwrap_or_default();
-    problem::check("Settings", result.error_code, result.error_message.as_ref())?;
-    result.configs.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    let rows = result.configs.iter().map(|setting| {
+    let (resource, node) = of.resource(brokers);
+    let settings = brokers.at(node).settings(resource, true).await.map_err(about("Settings"))?;
+    let rows = settings.iter().map(|setting| {
         json!({
-            "name": &*setting.name,
+            "name": setting.key,
             "value": setting.value.as_deref(),
-            "source": source(setting.config_source),
-            "secret": setting.is_sensitive,
-            "fixed": setting.read_only,
+            "source": source(setting.source),
+            "secret": setting.is_secret,
+            "fixed": setting.is_read_only,
             "about": setting.documentation.as_deref(),
         })
     });
@@ -83,14 +68,7 @@ pub(super) struct Change {
 
 pub(super) async fn set(asker: &Asker<'_>, Change { of, name, value }: Change) -> Answer {
     let brokers = asker.brokers()?;
-    let (resource_type, resource_name, node) = of.resource(brokers);
-    let config_operation = if value.is_some() { SET } else { DELETE };
-    let configs =
-        vec![AlterableConfig { name: name.as_str().into(), config_operation, value: value.map(Str::from) }];
-    let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
-    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-    for result in ask!(brokers, node, IncrementalAlterConfigs 1, request)?.responses {
-        problem::check(&name, result.error_code, result.error_message.as_ref())?;
-    }
+    let (resource, node) = of.resource(brokers);
+    brokers.at(node).change_settings(resource, &[(name.clone(), value)]).await.map_err(about(&name))?;
     Ok(json!({}))
 }

@@ -88,14 +88,7 @@ async fn begin(
     let Question { sql } =
         question.map_err(|error| Problem::bad(format!("Send {{\"sql\": \"SELECT ...\"}}: {error}.")))?;
     let login = login(shown, console, visitor, head).await?;
-    let asker = Asker {
-        shown,
-        console,
-        visitor,
-        token: None,
-        guests: visitor.admit(&shown.sources, login.as_deref()),
-        login,
-    };
+    let asker = Asker::new(shown, console, visitor, None, login);
     let relay = Relay::of(asker)?;
     let program = sql_program()
         .ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, format!("{SQL_IS_MISSING}.")))?;

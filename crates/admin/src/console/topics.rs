@@ -1,12 +1,10 @@
 //! Topics and their partitions.
 use super::Asker;
-use super::brokers::{Brokers, Place, TIMEOUT_MS, ask, name_of};
+use super::brokers::{Brokers, Place};
 use super::paging::Paging;
-use super::problem::{self, Answer};
-use crate::offsets::{EARLIEST, LATEST, Offsets};
-use kafka_wire::messages::create_topics::CreatableTopic;
-use kafka_wire::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
-use kafka_wire::messages::{CreateTopicsRequest, DeleteTopicsRequest};
+use super::problem::{Answer, about};
+use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
+use client::kafka::{Partition, Topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -36,15 +34,15 @@ impl Measures {
     }
 
     /// A sum is null unless every partition has told its part.
-    fn summary(&self, topic: &MetadataResponseTopic) -> Value {
-        let name = name_of(topic);
-        let numbers = || topic.partitions.iter().map(|partition| partition.partition_index);
+    fn summary(&self, topic: &Topic) -> Value {
+        let name = &topic.name;
+        let numbers = || topic.partitions.iter().map(|partition| partition.index);
         let span = |number| Some(self.ends.get(name, number)? - self.starts.get(name, number)?);
         json!({
             "name": name,
             "internal": topic.is_internal,
             "partitions": topic.partitions.len(),
-            "copies": topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max(),
+            "copies": topic.partitions.iter().map(|partition| partition.replicas.len()).max(),
             "offline": topic.partitions.iter().filter(|partition| is_offline(partition)).count(),
             "lagging": topic.partitions.iter().filter(|partition| lacks_copies(partition)).count(),
             "records": numbers().map(span).sum::<Option<i64>>(),
@@ -53,18 +51,18 @@ impl Measures {
     }
 }
 
-pub(super) fn is_offline(partition: &MetadataResponsePartition) -> bool {
-    partition.leader_id < 0
+pub(super) fn is_offline(partition: &Partition) -> bool {
+    partition.leader < 0
 }
 
-pub(super) fn lacks_copies(partition: &MetadataResponsePartition) -> bool {
-    partition.isr_nodes.len() < partition.replica_nodes.len()
+pub(super) fn lacks_copies(partition: &Partition) -> bool {
+    partition.in_sync.len() < partition.replicas.len()
 }
 
 pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
     let brokers = asker.brokers()?;
     let mut topics = brokers.metadata(None).await?.topics;
-    topics.retain(|topic| paging.finds(name_of(topic)));
+    topics.retain(|topic| paging.finds(&topic.name));
     topics.sort_unstable_by(|one, other| (one.is_internal, &one.name).cmp(&(other.is_internal, &other.name)));
     let page = paging.of(&topics);
     let places: Vec<Place<'_>> =
@@ -87,12 +85,12 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> An
     let topic = brokers.topic(&name).await?;
     let measures = Measures::of(brokers, &brokers.places(&topic)).await;
     let rows = paging.of(&topic.partitions).iter().map(|partition| {
-        let number = partition.partition_index;
+        let number = partition.index;
         json!({
             "partition": number,
-            "leader": (!is_offline(partition)).then_some(partition.leader_id),
-            "replicas": partition.replica_nodes,
-            "in_sync": partition.isr_nodes,
+            "leader": (!is_offline(partition)).then_some(partition.leader),
+            "replicas": partition.replicas,
+            "in_sync": partition.in_sync,
             "start": measures.starts.get(&name, number),
             "end": measures.ends.get(&name, number),
             "bytes": measures.size(&name, number),
@@ -113,28 +111,13 @@ pub(super) struct NewTopic {
 
 pub(super) async fn create(asker: &Asker<'_>, NewTopic { name, partitions, copies }: NewTopic) -> Answer {
     let brokers = asker.brokers()?;
-    let topic = CreatableTopic {
-        name: name.as_str().into(),
-        num_partitions: partitions.unwrap_or(-1),
-        replication_factor: copies.unwrap_or(-1),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-    for result in ask!(brokers, brokers.own, CreateTopics 7, request)?.topics {
-        problem::check(&name, result.error_code, result.error_message.as_ref())?;
-    }
+    let topic = client::kafka::NewTopic { name, partitions, replicas: copies, settings: Vec::new() };
+    brokers.local().create_topic(&topic).await.map_err(about(&topic.name))?;
     Ok(json!({}))
 }
 
 pub(super) async fn delete(asker: &Asker<'_>, Named { name, .. }: Named) -> Answer {
     let brokers = asker.brokers()?;
-    let request = DeleteTopicsRequest {
-        topic_names: vec![name.as_str().into()],
-        timeout_ms: TIMEOUT_MS,
-        ..Default::default()
-    };
-    for result in ask!(brokers, brokers.own, DeleteTopics 5, request)?.responses {
-        problem::check(&name, result.error_code, result.error_message.as_ref())?;
-    }
+    brokers.local().delete_topic(&name).await.map_err(about(&name))?;
     Ok(json!({}))
 }

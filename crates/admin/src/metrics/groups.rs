@@ -1,7 +1,7 @@
 //! Consumer groups, each told by the node that coordinates it: how many there are, and how far they are behind.
 use super::exposition::{Exposition, Kind};
-use crate::offsets;
 use broker::{Broker, ErrorCode, PartitionNumbers};
+use client::kafka::list_offsets as offsets;
 use controller::ClusterView;
 use coordinators::groups::api::{FetchedOffset, ListedGroup};
 use futures_util::future::join_all;

@@ -1,6 +1,6 @@
 //! Requests that somebody else takes to the brokers: a node does so for the queries of its console.
 //!
-//! Invariant: such a request has the highest version that this client knows, so the carrier's brokers must know it, too.
+//! Invariant: versions are not negotiated, so the carrier's brokers must support all that this client uses.
 use super::Call;
 use crate::Error;
 use futures_util::future::BoxFuture;
@@ -21,11 +21,12 @@ pub(super) async fn call<C: Call>(
     carrier: &dyn Carrier,
     to: &Address,
     request: &C,
+    version: i16,
 ) -> Result<C::Answer, Error> {
-    let header = RequestHeader { api: C::API, version: C::VERSION_MAX, correlation_id: 0, client_id: None };
+    let header = RequestHeader { api: C::API, version, correlation_id: 0, client_id: None };
     let chunks = encode_request(&header, request)
         .map_err(|error| Error::unfit(to, format!("the request cannot be sent: {error}")))?;
     let frame = carrier.carry(to, Bytes::from(chunks.concat()).slice(SIZE_BYTES..)).await?;
-    let answer = decode_response(C::API, C::VERSION_MAX, frame).ok().and_then(|(_, it)| C::answer(it));
+    let answer = decode_response(C::API, version, frame).ok().and_then(|(_, it)| C::answer(it));
     answer.ok_or_else(|| Error::unfit(to, format!("invalid response to {}", C::API.name())))
 }

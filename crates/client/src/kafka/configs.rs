@@ -1,6 +1,6 @@
 //! The settings of topics and brokers.
 use super::topics::check_topic;
-use super::{Kafka, check, only};
+use super::{BrokerClient, Kafka, check, only};
 use crate::Error;
 use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -29,6 +29,10 @@ pub struct Setting {
     pub value: Option<String>,
     /// Whether it is secret.
     pub is_secret: bool,
+    /// Whether it cannot be changed at run time.
+    pub is_read_only: bool,
+    /// Its description, if requested.
+    pub documentation: Option<String>,
     /// Where the value is from.
     pub source: Source,
 }
@@ -81,18 +85,48 @@ impl Kafka {
     /// # Errors
     /// It isn't there, or this client may not see them.
     pub async fn settings(&self, of: Resource<'_>) -> Result<Vec<Setting>, Error> {
+        self.persist(|| async { self.at(self.keeper(of).await?).settings(of, false).await }).await
+    }
+
+    /// Sets keys, all or none. A key without a value gets its default back.
+    ///
+    /// # Errors
+    /// It isn't there, or a key or a value is refused.
+    pub async fn change_settings(
+        &self,
+        of: Resource<'_>,
+        changes: &[(String, Option<String>)],
+    ) -> Result<(), Error> {
+        self.persist(|| async { self.at(self.keeper(of).await?).change_settings(of, changes).await }).await
+    }
+
+    /// The broker that is asked: each one knows its own settings alone.
+    async fn keeper(&self, of: Resource<'_>) -> Result<Address, Error> {
+        let Resource::Broker(id) = of else { return self.controller().await };
+        let cluster = self.look(Some(&[]), false).await?;
+        cluster.address_of(id).cloned().ok_or_else(|| Error::Missing(format!("running node {id}")))
+    }
+}
+
+impl BrokerClient<'_> {
+    /// The settings of a resource, sorted by key.
+    pub async fn settings(
+        &self,
+        of: Resource<'_>,
+        include_documentation: bool,
+    ) -> Result<Vec<Setting>, Error> {
         let (resource_type, resource_name) = of.on_wire();
         let resources =
             vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
-        let request = DescribeConfigsRequest { resources, ..Default::default() };
-        let found = self.persist(|| async {
-            let found = only(self.call(&self.keeper(of).await?, &request).await?.results, of)?;
-            of.check(found.error_code, found.error_message.as_ref()).map(|()| found.configs)
-        });
-        let settings = found.await?.into_iter().map(|found| Setting {
+        let request = DescribeConfigsRequest { resources, include_documentation, ..Default::default() };
+        let found = only(self.call(&request).await?.results, of)?;
+        of.check(found.error_code, found.error_message.as_ref())?;
+        let settings = found.configs.into_iter().map(|found| Setting {
             key: found.name.into(),
             value: found.value.map(String::from),
             is_secret: found.is_sensitive,
+            is_read_only: found.read_only,
+            documentation: found.documentation.map(String::from),
             source: match found.config_source {
                 1 => Source::Topic,
                 2 => Source::Broker,
@@ -106,10 +140,7 @@ impl Kafka {
         Ok(settings)
     }
 
-    /// Sets keys, all or none. A key without a value gets its default back.
-    ///
-    /// # Errors
-    /// It isn't there, or a key or a value is refused.
+    /// Sets keys atomically. A key without a value is reset to its default.
     pub async fn change_settings(
         &self,
         of: Resource<'_>,
@@ -124,17 +155,7 @@ impl Kafka {
         let resources =
             vec![AlterConfigsResource { resource_type, resource_name, configs: configs.collect() }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-        self.persist(|| async {
-            let done = only(self.call(&self.keeper(of).await?, &request).await?.responses, of)?;
-            of.check(done.error_code, done.error_message.as_ref())
-        })
-        .await
-    }
-
-    /// The broker that is asked: each one knows its own settings alone.
-    async fn keeper(&self, of: Resource<'_>) -> Result<Address, Error> {
-        let Resource::Broker(id) = of else { return self.controller().await };
-        let cluster = self.look(Some(&[]), false).await?;
-        cluster.address_of(id).cloned().ok_or_else(|| Error::Missing(format!("running node {id}")))
+        let done = only(self.call(&request).await?.responses, of)?;
+        of.check(done.error_code, done.error_message.as_ref())
     }
 }

@@ -125,7 +125,7 @@ impl Connection {
         self.exchange(request, version).await
     }
 
-    async fn exchange<C: Call>(&mut self, request: &C, version: i16) -> Result<C::Answer, Error> {
+    pub(super) async fn exchange<C: Call>(&mut self, request: &C, version: i16) -> Result<C::Answer, Error> {
         self.last_id = self.last_id.wrapping_add(1);
         let client_id = Some(Str::from_static(self.client_id));
         let header = RequestHeader { api: C::API, version, correlation_id: self.last_id, client_id };

@@ -1,20 +1,26 @@
 //! Consumer groups as an administrator sees them: who is in them, and how far they have read.
-use super::{Kafka, address, check, only};
+use super::{BrokerClient, Kafka, address, check, only};
 use crate::Error;
 use futures_util::future::try_join_all;
 use kafka_wire::messages::consumer_protocol::ConsumerProtocolAssignment;
-use kafka_wire::messages::describe_groups::DescribedGroupMember;
+use kafka_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use kafka_wire::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
-    ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, consumer_group_describe,
 };
 use kafka_wire::{Bytes, Decoder, ErrorCode, Message as _};
 use net::Address;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// The kind of a group whose members assign the partitions themselves.
 const CLASSIC: &str = "classic";
+/// The first OffsetFetch version that takes several groups (KIP-709).
+const BATCHED_OFFSET_FETCH: i16 = 8;
+
+/// The committed offsets of a group, by topic and partition.
+pub type GroupOffsets = BTreeMap<(String, i32), i64>;
 
 /// A group in the list of all.
 #[derive(Clone, Debug)]
@@ -71,23 +77,9 @@ impl Kafka {
     /// One of the brokers doesn't answer.
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, Error> {
         self.persist(|| async {
-            let (cluster, request) = (self.look(Some(&[]), false).await?, ListGroupsRequest::default());
-            let answers =
-                try_join_all(cluster.brokers.iter().map(|it| self.call(&it.address, &request))).await?;
-            let mut groups = Vec::new();
-            for (broker, answer) in cluster.brokers.iter().zip(answers) {
-                check(answer.error_code, None, format_args!("the groups of node {}", broker.id))?;
-                groups.extend(answer.groups.into_iter().map(|group| ListedGroup {
-                    name: group.group_id.into(),
-                    kind: if group.group_type.is_empty() {
-                        CLASSIC.into()
-                    } else {
-                        group.group_type.to_lowercase()
-                    },
-                    state: group.group_state.into(),
-                    coordinator: broker.id,
-                }));
-            }
+            let brokers = self.look(Some(&[]), false).await?.brokers.into_iter();
+            let lists = brokers.map(|broker| async move { self.at(broker.address).groups(broker.id).await });
+            let mut groups = try_join_all(lists).await?.concat();
             groups.sort_by(|one, other| one.name.cmp(&other.name));
             Ok(groups)
         })
@@ -120,17 +112,7 @@ impl Kafka {
             ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION => return Ok(None),
             code => check_group(code, name)?,
         }
-        let members = group.members.into_iter().map(|member| {
-            let topics = member.assignment.topic_partitions.iter();
-            Member {
-                partitions: topics.flat_map(|it| each_of(&it.topic_name, &it.partitions)).collect(),
-                id: member.member_id.into(),
-                client: member.client_id.into(),
-                host: member.client_host.trim_start_matches('/').to_owned(),
-            }
-        });
-        let (state, assignor) = (group.group_state.into(), group.assignor_name.into());
-        Ok(Some(Group { kind: "consumer", state, assignor, members: members.collect() }))
+        Ok(Some(consumer_group_of(group)))
     }
 
     async fn classic_group(&self, coordinator: &Address, name: &str) -> Result<Group, Error> {
@@ -140,19 +122,7 @@ impl Kafka {
         if group.group_state == "Dead" {
             return Err(Error::Missing(format!("group {name}")));
         }
-        let are_consumers = group.protocol_type == "consumer";
-        let member = |member: DescribedGroupMember| Member {
-            id: member.member_id.into(),
-            client: member.client_id.into(),
-            host: member.client_host.trim_start_matches('/').to_owned(),
-            partitions: if are_consumers { assigned(&member.member_assignment) } else { Vec::new() },
-        };
-        Ok(Group {
-            kind: CLASSIC,
-            state: group.group_state.into(),
-            assignor: group.protocol_data.into(),
-            members: group.members.into_iter().map(member).collect(),
-        })
+        Ok(classic_group_of(group))
     }
 
     /// How far a group has read, by topic and partition.
@@ -189,28 +159,7 @@ impl Kafka {
         group: &str,
         offsets: &BTreeMap<(String, i32), Committed>,
     ) -> Result<(), Error> {
-        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-        for ((topic, partition), committed) in offsets {
-            topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
-                partition_index: *partition,
-                committed_offset: committed.offset,
-                committed_metadata: Some((&committed.metadata).into()),
-                ..Default::default()
-            });
-        }
-        let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
-            name: name.into(),
-            partitions,
-            ..Default::default()
-        });
-        let request =
-            OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() };
-        self.persist(|| async {
-            let answer = self.call(&self.coordinator(group).await?, &request).await?;
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.try_for_each(|partition| check_group(partition.error_code, group))
-        })
-        .await
+        self.persist(|| async { self.at(self.coordinator(group).await?).commit(group, offsets).await }).await
     }
 
     /// Deletes a group without members, and its offsets.
@@ -218,12 +167,7 @@ impl Kafka {
     /// # Errors
     /// There is no such group, it has members, or its coordinator doesn't answer.
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
-        let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
-        self.persist(|| async {
-            let answer = self.call(&self.coordinator(group).await?, &request).await?;
-            check_group(only(answer.results, group)?.error_code, group)
-        })
-        .await
+        self.persist(|| async { self.at(self.coordinator(group).await?).delete_group(group).await }).await
     }
 
     /// Where the coordinator of a group is. It is asked for once.
@@ -248,6 +192,133 @@ impl Kafka {
         self.known.lock().has_answered = true;
         check(found.error_code, found.error_message.as_ref(), format_args!("{noun} {key}"))?;
         Ok(address(&found.host, found.port))
+    }
+}
+
+impl BrokerClient<'_> {
+    /// The groups that this broker, whose ID is `id`, coordinates.
+    pub async fn groups(&self, id: i32) -> Result<Vec<ListedGroup>, Error> {
+        let answer = self.call(&ListGroupsRequest::default()).await?;
+        check(answer.error_code, None, format_args!("the groups of node {id}"))?;
+        let groups = answer.groups.into_iter().map(|group| ListedGroup {
+            name: group.group_id.into(),
+            kind: if group.group_type.is_empty() { CLASSIC.into() } else { group.group_type.to_lowercase() },
+            state: group.group_state.into(),
+            coordinator: id,
+        });
+        Ok(groups.collect())
+    }
+
+    /// The ID of a group's coordinator.
+    pub async fn coordinator_id(&self, group: &str) -> Result<i32, Error> {
+        let found = self.call(&FindCoordinatorRequest { key: group.into(), ..Default::default() }).await?;
+        check(found.error_code, found.error_message.as_ref(), format_args!("group {group}"))?;
+        Ok(found.node_id)
+    }
+
+    /// The classic and consumer groups among `names`. Groups that cannot be described are omitted.
+    pub async fn describe_groups(&self, names: &[String]) -> HashMap<String, Group> {
+        let request =
+            DescribeGroupsRequest { groups: names.iter().map(Into::into).collect(), ..Default::default() };
+        let (mut groups, mut group_ids) = (HashMap::new(), Vec::new());
+        for group in self.call(&request).await.unwrap_or_default().groups {
+            match group.error_code {
+                ErrorCode::NONE if group.group_state == "Dead" => group_ids.push(group.group_id),
+                ErrorCode::NONE => groups.extend([(group.group_id.to_string(), classic_group_of(group))]),
+                _ => {}
+            }
+        }
+        if !group_ids.is_empty() {
+            let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
+            let described = self.call(&request).await.unwrap_or_default().groups;
+            let described = described.into_iter().filter(|group| !group.error_code.is_error());
+            groups.extend(described.map(|group| (group.group_id.to_string(), consumer_group_of(group))));
+        }
+        groups
+    }
+
+    /// The committed offsets of several groups. Groups with an error are omitted. It needs Kafka 3.0 or later.
+    pub async fn group_offsets(&self, names: &[String]) -> Result<HashMap<String, GroupOffsets>, Error> {
+        let group = |name: &String| OffsetFetchRequestGroup {
+            group_id: name.into(),
+            topics: None,
+            ..Default::default()
+        };
+        let request = OffsetFetchRequest { groups: names.iter().map(group).collect(), ..Default::default() };
+        let response = self.kafka.call_version(&self.address, &request, BATCHED_OFFSET_FETCH).await?;
+        let groups = response.groups.into_iter().filter(|group| !group.error_code.is_error()).map(|group| {
+            let offsets = group.topics.iter().flat_map(|topic| {
+                let partitions = topic.partitions.iter().filter(|it| it.committed_offset >= 0);
+                partitions.map(|it| ((topic.name.to_string(), it.partition_index), it.committed_offset))
+            });
+            let offsets = offsets.collect();
+            (group.group_id.into(), offsets)
+        });
+        Ok(groups.collect())
+    }
+
+    /// Commits offsets for a group without members.
+    pub async fn commit(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<(String, i32), Committed>,
+    ) -> Result<(), Error> {
+        let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
+        for ((topic, partition), committed) in offsets {
+            topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
+                partition_index: *partition,
+                committed_offset: committed.offset,
+                committed_metadata: Some((&committed.metadata).into()),
+                ..Default::default()
+            });
+        }
+        let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
+            name: name.into(),
+            partitions,
+            ..Default::default()
+        });
+        let request =
+            OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() };
+        let answer = self.call(&request).await?;
+        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|partition| check_group(partition.error_code, group))
+    }
+
+    /// Deletes a group without members, and its offsets.
+    pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
+        let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
+        let answer = self.call(&request).await?;
+        check_group(only(answer.results, group)?.error_code, group)
+    }
+}
+
+fn consumer_group_of(group: consumer_group_describe::DescribedGroup) -> Group {
+    let members = group.members.into_iter().map(|member| {
+        let topics = member.assignment.topic_partitions.iter();
+        Member {
+            partitions: topics.flat_map(|it| each_of(&it.topic_name, &it.partitions)).collect(),
+            id: member.member_id.into(),
+            client: member.client_id.into(),
+            host: member.client_host.trim_start_matches('/').to_owned(),
+        }
+    });
+    let (state, assignor) = (group.group_state.into(), group.assignor_name.into());
+    Group { kind: "consumer", state, assignor, members: members.collect() }
+}
+
+fn classic_group_of(group: DescribedGroup) -> Group {
+    let are_consumers = group.protocol_type == "consumer";
+    let member = |member: DescribedGroupMember| Member {
+        id: member.member_id.into(),
+        client: member.client_id.into(),
+        host: member.client_host.trim_start_matches('/').to_owned(),
+        partitions: if are_consumers { assigned(&member.member_assignment) } else { Vec::new() },
+    };
+    Group {
+        kind: CLASSIC,
+        state: group.group_state.into(),
+        assignor: group.protocol_data.into(),
+        members: group.members.into_iter().map(member).collect(),
     }
 }
 

@@ -3,6 +3,7 @@
 //! `cluster` asks who leads what, `offsets` where partitions begin and end; [`Reader`] and [`Writer`] move records; `groups`, `topics`,
 //! `configs` and `quorum` are what administrators do. Invariants: a connection carries one call at a time, and is kept only after a whole
 //! answer; a cluster that has never answered is not waited for.
+mod broker_client;
 mod carrier;
 mod cluster;
 mod configs;
@@ -10,17 +11,19 @@ mod connection;
 mod disks;
 mod groups;
 mod levels;
+pub mod list_offsets;
 mod offsets;
 mod quorum;
 mod reader;
 mod topics;
 mod writer;
 
+pub use broker_client::BrokerClient;
 pub use carrier::Carrier;
 pub use cluster::{Broker, Cluster, Partition, Topic};
 pub use configs::{Resource, Setting, Source};
 pub use connection::Call;
-pub use groups::{Committed, Group, ListedGroup, Member};
+pub use groups::{Committed, Group, GroupOffsets, ListedGroup, Member};
 pub use levels::{Levels, NodeLevel};
 pub use offsets::{Isolation, Moment};
 pub use quorum::{Quorum, Replica};
@@ -85,6 +88,17 @@ impl Kafka {
         Kafka { client_id, known: Arc::new(Mutex::new(known)), ..self.clone() }
     }
 
+    /// The same client with another request timeout.
+    pub fn with_timeout(mut self, timeout: Duration) -> Kafka {
+        self.access.timeout = timeout;
+        self
+    }
+
+    /// Sends requests to the broker at `address`, without retries.
+    pub fn at(&self, address: Address) -> BrokerClient<'_> {
+        BrokerClient { kafka: self, address }
+    }
+
     /// Whether it uses a login or TLS, and so may have rights that not everybody has.
     pub fn is_secured(&self) -> bool {
         self.access.login.is_some() || self.access.tls.is_some()
@@ -96,12 +110,28 @@ impl Kafka {
     /// There is no answer. What an answer refuses is for the caller to see.
     pub async fn call<C: Call>(&self, to: &Address, request: &C) -> Result<C::Answer, Error> {
         if let Some(carrier) = &self.carrier {
-            return carrier::call(&**carrier, to, request).await;
+            return carrier::call(&**carrier, to, request, C::VERSION_MAX).await;
         }
         let mut connection = self.connection(to).await?;
         let answer = connection.call(request).await?;
         self.known.lock().idle.insert(to.clone(), connection);
         Ok(answer)
+    }
+
+    /// Like [`Kafka::call`], for a request that needs one particular version.
+    async fn call_version<C: Call>(
+        &self,
+        to: &Address,
+        request: &C,
+        version: i16,
+    ) -> Result<C::Answer, Error> {
+        if let Some(carrier) = &self.carrier {
+            return carrier::call(&**carrier, to, request, version).await;
+        }
+        let mut connection = self.connection(to).await?;
+        let response = connection.exchange(request, version).await?;
+        self.known.lock().idle.insert(to.clone(), connection);
+        Ok(response)
     }
 
     /// Asks the first broker that answers, each once.

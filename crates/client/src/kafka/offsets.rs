@@ -1,10 +1,9 @@
 //! Where partitions begin and end, and where they were at a time.
-use super::{Kafka, check};
+use super::{Kafka, check, list_offsets};
 use crate::Error;
 use futures_util::future::try_join_all;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::ListOffsetsRequest;
-use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use net::Address;
 use std::collections::BTreeMap;
 
@@ -61,17 +60,14 @@ impl Kafka {
         isolation: Isolation,
     ) -> Result<BTreeMap<i32, i64>, Error> {
         let cluster = self.look(Some(&[topic]), false).await?;
-        let mut shares: BTreeMap<&Address, Vec<ListOffsetsPartition>> = BTreeMap::new();
+        let mut shares: BTreeMap<&Address, Vec<_>> = BTreeMap::new();
         for &partition_index in partitions {
-            let asked = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
-            shares.entry(cluster.leader(topic, partition_index)?).or_default().push(asked);
+            shares.entry(cluster.leader(topic, partition_index)?).or_default().push((topic, partition_index));
         }
         let calls = shares.into_iter().map(|(leader, partitions)| async move {
             let request = ListOffsetsRequest {
-                replica_id: -1,
                 isolation_level: isolation as i8,
-                topics: vec![ListOffsetsTopic { name: topic.into(), partitions }],
-                ..Default::default()
+                ..list_offsets::request(partitions, timestamp)
             };
             self.call(leader, &request).await
         });

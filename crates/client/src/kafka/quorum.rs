@@ -1,5 +1,5 @@
 //! The nodes that keep the cluster's metadata: who votes, and changes of that (KIP-595, KIP-853).
-use super::{Kafka, check, only};
+use super::{BrokerClient, Kafka, check, only};
 use crate::Error;
 use kafka_wire::Uuid;
 use kafka_wire::messages::add_raft_voter::Listener;
@@ -39,6 +39,8 @@ pub struct Replica {
     pub is_voter: bool,
     /// How many offsets it is behind what is committed; none if the leader has not heard of it.
     pub lag: Option<i64>,
+    /// The Unix time of its last fetch in milliseconds, if the leader knows it.
+    pub last_fetch_ms: Option<i64>,
     /// How many milliseconds ago it last had the leader's whole log; none if it never had in this epoch.
     pub caught_up_ms_ago: Option<i64>,
 }
@@ -49,35 +51,12 @@ impl Kafka {
     /// # Errors
     /// It has no leader, or this client may not see it.
     pub async fn quorum(&self) -> Result<Option<Quorum>, Error> {
-        let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
-        let topics = vec![DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.into(), partitions }];
-        let request = DescribeQuorumRequest { topics };
         self.persist(|| async {
             let broker = self.controller().await?;
             if !self.offers::<DescribeQuorumRequest>(&broker).await? {
                 return Ok(None);
             }
-            let answer = self.call(&broker, &request).await?;
-            check(answer.error_code, answer.error_message.as_ref(), SUBJECT)?;
-            let log = only(only(answer.topics, SUBJECT)?.partitions, SUBJECT)?;
-            check(log.error_code, log.error_message.as_ref(), SUBJECT)?;
-            // The leader is caught up at the time of the response, by its own clock.
-            let now =
-                log.current_voters.iter().map(|state| state.last_caught_up_timestamp).max().unwrap_or(0);
-            let replica = |state: &ReplicaState, is_voter| Replica {
-                id: state.replica_id,
-                directory: state.replica_directory_id,
-                is_voter,
-                lag: (state.log_end_offset >= 0)
-                    .then(|| log.high_watermark.saturating_sub(state.log_end_offset).max(0)),
-                caught_up_ms_ago: (state.last_caught_up_timestamp >= 0)
-                    .then(|| now.saturating_sub(state.last_caught_up_timestamp)),
-            };
-            let voters = log.current_voters.iter().map(|state| replica(state, true));
-            let replicas = voters.chain(log.observers.iter().map(|state| replica(state, false))).collect();
-            let listener =
-                answer.nodes.iter().find_map(|node| Some(node.listeners.first()?.name.to_string()));
-            Ok(Some(Quorum { leader: log.leader_id, epoch: log.leader_epoch, replicas, listener }))
+            self.at(broker).quorum().await.map(Some)
         })
         .await
     }
@@ -135,5 +114,34 @@ impl Kafka {
             check(done.error_code, done.error_message.as_ref(), format_args!("node {id}"))
         })
         .await
+    }
+}
+
+impl BrokerClient<'_> {
+    /// The state of the quorum.
+    pub async fn quorum(&self) -> Result<Quorum, Error> {
+        let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
+        let topics = vec![DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.into(), partitions }];
+        let request = DescribeQuorumRequest { topics };
+        let answer = self.call(&request).await?;
+        check(answer.error_code, answer.error_message.as_ref(), SUBJECT)?;
+        let log = only(only(answer.topics, SUBJECT)?.partitions, SUBJECT)?;
+        check(log.error_code, log.error_message.as_ref(), SUBJECT)?;
+        // The leader is caught up at the time of the response, by its own clock.
+        let now = log.current_voters.iter().map(|state| state.last_caught_up_timestamp).max().unwrap_or(0);
+        let replica = |state: &ReplicaState, is_voter| Replica {
+            id: state.replica_id,
+            directory: state.replica_directory_id,
+            is_voter,
+            last_fetch_ms: (state.last_fetch_timestamp >= 0).then_some(state.last_fetch_timestamp),
+            lag: (state.log_end_offset >= 0)
+                .then(|| log.high_watermark.saturating_sub(state.log_end_offset).max(0)),
+            caught_up_ms_ago: (state.last_caught_up_timestamp >= 0)
+                .then(|| now.saturating_sub(state.last_caught_up_timestamp)),
+        };
+        let voters = log.current_voters.iter().map(|state| replica(state, true));
+        let replicas = voters.chain(log.observers.iter().map(|state| replica(state, false))).collect();
+        let listener = answer.nodes.iter().find_map(|node| Some(node.listeners.first()?.name.to_string()));
+        Ok(Quorum { leader: log.leader_id, epoch: log.leader_epoch, replicas, listener })
     }
 }

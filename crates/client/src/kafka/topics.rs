@@ -2,7 +2,7 @@
 //!
 //! Invariant: when one of these has returned, every broker that answers shows the change, so that the next command finds it.
 use super::cluster::{cluster_of, question};
-use super::{Kafka, Topic, check, only};
+use super::{BrokerClient, Kafka, Topic, check, only};
 use crate::Error;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_partitions::CreatePartitionsTopic;
@@ -28,24 +28,7 @@ impl Kafka {
     /// # Errors
     /// It exists, or the cluster refuses it.
     pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
-        let setting = |(key, value): &(String, String)| CreatableTopicConfig {
-            name: key.into(),
-            value: Some(value.into()),
-        };
-        let topic = CreatableTopic {
-            name: (&new.name).into(),
-            num_partitions: new.partitions.unwrap_or(-1),
-            replication_factor: new.replicas.unwrap_or(-1),
-            assignments: Vec::new(),
-            configs: new.settings.iter().map(setting).collect(),
-        };
-        let request =
-            CreateTopicsRequest { topics: vec![topic], timeout_ms: self.timeout_ms(), validate_only: false };
-        self.persist(|| async {
-            let done = only(self.call(&self.controller().await?, &request).await?.topics, &new.name)?;
-            check(done.error_code, done.error_message.as_ref(), format_args!("topic {}", new.name))
-        })
-        .await?;
+        self.persist(|| async { self.at(self.controller().await?).create_topic(new).await }).await?;
         self.settle(&new.name, |topic| topic.is_some()).await;
         Ok(())
     }
@@ -71,16 +54,7 @@ impl Kafka {
     /// # Errors
     /// There is no such topic, or the cluster refuses.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
-        let request = DeleteTopicsRequest {
-            topic_names: vec![name.into()],
-            timeout_ms: self.timeout_ms(),
-            ..Default::default()
-        };
-        self.persist(|| async {
-            let done = only(self.call(&self.controller().await?, &request).await?.responses, name)?;
-            check_topic(done.error_code, done.error_message.as_ref(), name)
-        })
-        .await?;
+        self.persist(|| async { self.at(self.controller().await?).delete_topic(name).await }).await?;
         self.settle(name, |topic| topic.is_none()).await;
         Ok(())
     }
@@ -99,6 +73,41 @@ impl Kafka {
             })
             .await;
         }
+    }
+}
+
+impl BrokerClient<'_> {
+    /// Creates a topic, without waiting for the other brokers.
+    pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
+        let setting = |(key, value): &(String, String)| CreatableTopicConfig {
+            name: key.into(),
+            value: Some(value.into()),
+        };
+        let topic = CreatableTopic {
+            name: (&new.name).into(),
+            num_partitions: new.partitions.unwrap_or(-1),
+            replication_factor: new.replicas.unwrap_or(-1),
+            assignments: Vec::new(),
+            configs: new.settings.iter().map(setting).collect(),
+        };
+        let request = CreateTopicsRequest {
+            topics: vec![topic],
+            timeout_ms: self.kafka.timeout_ms(),
+            validate_only: false,
+        };
+        let done = only(self.call(&request).await?.topics, &new.name)?;
+        check(done.error_code, done.error_message.as_ref(), format_args!("topic {}", new.name))
+    }
+
+    /// Deletes a topic, without waiting for the other brokers.
+    pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
+        let request = DeleteTopicsRequest {
+            topic_names: vec![name.into()],
+            timeout_ms: self.kafka.timeout_ms(),
+            ..Default::default()
+        };
+        let done = only(self.call(&request).await?.responses, name)?;
+        check_topic(done.error_code, done.error_message.as_ref(), name)
     }
 }
 

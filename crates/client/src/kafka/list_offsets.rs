@@ -1,17 +1,17 @@
-//! Offsets of many partitions, as ListOffsets asks for them and tells them.
+//! The ListOffsets request and response for many partitions.
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use std::collections::HashMap;
 
 /// The version in which they are asked for.
-pub(crate) const VERSION: i16 = 7;
+pub const VERSION: i16 = 7;
 /// The time that stands for the offset behind the last record.
-pub(crate) const LATEST: i64 = -1;
+pub const LATEST: i64 = -1;
 /// The time that stands for the offset of the first one.
-pub(crate) const EARLIEST: i64 = -2;
+pub const EARLIEST: i64 = -2;
 
 /// The request for the offsets at a time. Partitions of one topic follow each other.
-pub(crate) fn request<'a>(
+pub fn request<'a>(
     partitions: impl IntoIterator<Item = (&'a str, i32)>,
     timestamp: i64,
 ) -> ListOffsetsRequest {
@@ -28,11 +28,18 @@ pub(crate) fn request<'a>(
 
 /// What leaders have told. -1 says that no record is as young as the time that was asked for.
 #[derive(Debug, Default)]
-pub(crate) struct Offsets(HashMap<String, HashMap<i32, i64>>);
+pub struct Offsets(HashMap<String, HashMap<i32, i64>>);
 
 impl Offsets {
+    /// Adds the offsets from another leader.
+    pub fn merge(&mut self, other: Offsets) {
+        for (topic, partitions) in other.0 {
+            self.0.entry(topic).or_default().extend(partitions);
+        }
+    }
+
     /// Notes those of an answer that came without an error.
-    pub(crate) fn take(&mut self, answer: ListOffsetsResponse) {
+    pub fn take(&mut self, answer: ListOffsetsResponse) {
         for topic in answer.topics {
             let told = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
             let known = self.0.entry(topic.name.into()).or_default();
@@ -40,7 +47,8 @@ impl Offsets {
         }
     }
 
-    pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<i64> {
+    /// The offset of a partition, if its leader returned one.
+    pub fn get(&self, topic: &str, partition: i32) -> Option<i64> {
         self.0.get(topic)?.get(&partition).copied()
     }
 }
