@@ -13,7 +13,11 @@ async fn every_node_protects_kafkas_znodes_below_a_chroot_once_one_has_restricte
         settings.chroot = Chroot::parse("/apps/kafka").expect("a path");
         settings.broker.access.closes_znodes = settings.ensemble.node_id == 3;
     });
-    let (cluster, client) = (serve_all(opened.await).await, Client::default());
+    // As in a rolling change, the metadata exists before the first node restricts it.
+    let mut opened = opened.await;
+    let last = opened.split_off(2);
+    let (mut cluster, client) = (serve_all(opened).await, Client::default());
+    cluster.extend(serve_all(last).await);
     let mut session = client.zookeeper(&cluster[0].node).await.expect("a session");
     let quota = "/zookeeper/quota/apps";
     for path in ["/brokers", "/brokers/topics", "/controller", "/apps/kafka/other", quota] {
