@@ -10,7 +10,7 @@ use crate::{CLIENT_ID, topic};
 use anyhow::{Context as _, Result, anyhow};
 use client::kafka::Kafka;
 use client::zookeeper::{ZooKeeper, child_of};
-use commands::Entrances;
+use commands::ClusterConnections;
 use rows::{Field, Format, Layout, Sample};
 use std::sync::Arc;
 
@@ -29,13 +29,13 @@ pub(crate) struct Catalog {
 }
 
 /// A session at the ZooKeeper side.
-pub(crate) async fn session(entrances: &Entrances) -> Result<Box<ZooKeeper>> {
+pub(crate) async fn session(entrances: &ClusterConnections) -> Result<Box<ZooKeeper>> {
     let (ensemble, access) = entrances.zookeeper.as_ref().map_err(|reason| anyhow!("{reason}"))?;
     Ok(ZooKeeper::connect(ensemble, access).await?.into())
 }
 
 impl Catalog {
-    pub(crate) async fn open(entrances: Entrances, registry: Registry) -> Result<Catalog> {
+    pub(crate) async fn open(entrances: ClusterConnections, registry: Registry) -> Result<Catalog> {
         let tree = match (entrances.names_zookeeper, entrances.names_kafka) {
             (true, _) => Tree::Session(session(&entrances).await?),
             (false, true) => Tree::Absent("--kafka is given without --zk; specify both".to_owned()),

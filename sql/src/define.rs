@@ -38,9 +38,9 @@ pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog
     if let Some(plan) = &plan {
         match &former {
             Some(former) => plan.check_succession(&former.text, catalog).await?,
-            None => crate::jobs::belongings::remove(&catalog.kafka, &name).await?,
+            None => crate::jobs::resources::remove(&catalog.kafka, &name).await?,
         }
-        crate::jobs::belongings::ensure(&catalog.kafka, plan).await?;
+        crate::jobs::resources::ensure(&catalog.kafka, plan).await?;
     }
     match &former {
         Some(former) => catalog.tree.set(&path, &content, former.version).await?,
@@ -107,7 +107,7 @@ pub(crate) async fn remove(name: &str, may_be_missing: bool, catalog: &mut Catal
         return Ok(format!("dropped {name}; its topic is kept"));
     }
     if catalog.tree.delete(&child_of(JOBS, name)).await? {
-        let removed = crate::jobs::belongings::remove(&catalog.kafka, name).await;
+        let removed = crate::jobs::resources::remove(&catalog.kafka, name).await;
         removed
             .with_context(|| format!("dropped the job {name}, but could not delete its offsets or state"))?;
         return Ok(format!("dropped {name}; its topic is kept"));

@@ -1,6 +1,6 @@
 //! A SELECT that goes on: it tells the rows of records as they come, from the moment that it begins. It keeps nothing when it ends.
-use crate::asking::Answer;
 use crate::catalog::Catalog;
+use crate::execution::Answer;
 use crate::flow::feed::Feed;
 use crate::flow::{Blueprint, DELAY_MS, Flow, OnError};
 use crate::query::Query;

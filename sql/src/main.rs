@@ -3,11 +3,10 @@
 //! A process is one of four things: one [`statement`], a [`prompt`] that starts a process for each, the [`worker`](jobs::worker) of a node,
 //! or one job of that worker. docs/internals/sql.md says how the files belong together.
 //!
-//! Invariant: a process runs one query at most, within the bounds of [`confinement`]; so a query that fails in any way harms no other.
-mod asking;
+//! Invariant: a process runs one query at most, within the bounds of [`process_limits`]; so a query that fails in any way harms no other.
 mod catalog;
-mod confinement;
 mod define;
+mod execution;
 mod flow;
 mod follow;
 mod jobs;
@@ -15,6 +14,7 @@ mod meter;
 mod newest;
 mod output;
 mod planner;
+mod process_limits;
 mod prompt;
 mod pruning;
 mod query;
@@ -88,7 +88,7 @@ struct Cli {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    let ended = std::thread::Builder::new().stack_size(confinement::STACK_BYTES).spawn(move || run(cli));
+    let ended = std::thread::Builder::new().stack_size(process_limits::STACK_BYTES).spawn(move || run(cli));
     match ended.context("cannot start a thread").map(|thread| thread.join()) {
         Ok(Ok(Ok(code))) => code,
         Ok(Ok(Err(error))) | Err(error) => tell(&error),
@@ -98,11 +98,11 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: Cli) -> Result<ExitCode> {
-    confinement::enter(&cli.limits)?;
+    process_limits::enter(&cli.limits)?;
     // Queries are computed on this thread. The other one keeps connections and heartbeats going meanwhile.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime =
-        builder.worker_threads(1).thread_stack_size(confinement::STACK_BYTES).enable_all().build()?;
+        builder.worker_threads(1).thread_stack_size(process_limits::STACK_BYTES).enable_all().build()?;
     let code = runtime.block_on(carry_out(cli));
     runtime.shutdown_background();
     code
@@ -112,7 +112,7 @@ async fn carry_out(cli: Cli) -> Result<ExitCode> {
     let registry = registry::Registry::new(cli.schema_registry.as_deref())?;
     if cli.relayed {
         let (relay, text) = relay::Relay::open().await?;
-        return asking::answer(&text, &cli, catalog::Catalog::relayed(relay, registry)).await;
+        return execution::answer(&text, &cli, catalog::Catalog::relayed(relay, registry)).await;
     }
     let entrances = match cli.target.clone().entrances() {
         Ok(entrances) => entrances,
@@ -125,7 +125,7 @@ async fn carry_out(cli: Cli) -> Result<ExitCode> {
         (Some(worker), Some(job), _) => jobs::runner::run(worker, job, entrances, registry).await,
         (Some(name), None, _) => jobs::worker::run(name, entrances, cli.attached).await,
         (None, _, Some(text)) => {
-            asking::answer(text, &cli, catalog::Catalog::open(entrances, registry).await?).await
+            execution::answer(text, &cli, catalog::Catalog::open(entrances, registry).await?).await
         }
         (None, _, None) => prompt::run(entrances.password.as_deref()).await,
     }

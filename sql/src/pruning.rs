@@ -65,7 +65,7 @@ impl Question<'_> {
 
     fn compared(&self, subject: &Expr, op: Operator, other: &Expr) -> Bounds {
         let (Some(name), Expr::Literal(value, _)) = (column_of(subject), other) else { return ALL };
-        let Some((below, above)) = neighbours(value) else { return ALL };
+        let Some((below, above)) = peer_brokers(value) else { return ALL };
         let allowed = match op {
             Operator::Eq => Bounds { least: below, most: above },
             Operator::Gt => Bounds { least: below.saturating_add(1), ..ALL },
@@ -99,7 +99,7 @@ fn column_of(subject: &Expr) -> Option<&str> {
 }
 
 /// The whole numbers, or milliseconds, next to a value on both sides; twice the value if it is one.
-fn neighbours(value: &ScalarValue) -> Option<(i64, i64)> {
+fn peer_brokers(value: &ScalarValue) -> Option<(i64, i64)> {
     let (count, per_whole) = match *value {
         ScalarValue::Int64(count) | ScalarValue::TimestampMillisecond(count, None) => (count?, 1),
         ScalarValue::TimestampMicrosecond(count, None) => (count?, 1_000),

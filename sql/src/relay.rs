@@ -6,7 +6,7 @@
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use client::Error;
-use client::kafka::Carrier;
+use client::kafka::Transport;
 use futures::future::BoxFuture;
 use net::Address;
 use serde_json::Value;
@@ -65,7 +65,7 @@ impl Relay {
     }
 }
 
-impl Carrier for Relay {
+impl Transport for Relay {
     fn carry<'a>(&'a self, to: &'a Address, request: Bytes) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
             let broker: i32 = to.host.parse().unwrap_or(-1);

@@ -1,6 +1,6 @@
 //! A SELECT that is answered at once, from what the topics hold when it begins.
-use crate::asking::Answer;
 use crate::catalog::Catalog;
+use crate::execution::Answer;
 use crate::planner::{self, Planner};
 use crate::query::Query;
 use crate::source::Source;

@@ -1,6 +1,6 @@
 //! What there is: SHOW, DESCRIBE, and the table of groups' offsets.
-use crate::asking::Answer;
 use crate::catalog::Catalog;
+use crate::execution::Answer;
 use crate::jobs::overview;
 use crate::statement::Listing;
 use crate::table::Keeps;

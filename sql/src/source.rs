@@ -11,7 +11,7 @@ use crate::topic::{self, Spans};
 use anyhow::Result;
 use async_trait::async_trait;
 use base::Mutex;
-use client::kafka::{Fetched, Isolation, Kafka, Moment, Reader};
+use client::kafka::{Fetched, Isolation, Kafka, OffsetSpec, Reader};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -89,7 +89,7 @@ impl Source {
         for (ms, partitions) in by_time {
             for (partition, first) in self
                 .kafka
-                .offsets(&self.table.topic, &partitions, Moment::Time(ms), Isolation::Committed)
+                .offsets(&self.table.topic, &partitions, OffsetSpec::Time(ms), Isolation::Committed)
                 .await?
             {
                 spans.entry(partition).and_modify(|span| span.start = first.clamp(span.start, span.end));

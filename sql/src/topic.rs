@@ -2,7 +2,7 @@
 //!
 //! Invariant: only what is committed is read, and the end is where the first open transaction begins.
 use anyhow::{Result, anyhow};
-use client::kafka::{Isolation, Kafka, Moment, Reader, Span};
+use client::kafka::{Isolation, Kafka, OffsetSpec, Reader, Span};
 use rows::{Halt, Latest};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,8 +17,8 @@ pub(crate) async fn partitions(kafka: &Kafka, topic: &str) -> Result<Vec<i32>> {
 /// What a topic holds at the moment.
 pub(crate) async fn extent(kafka: &Kafka, topic: &str) -> Result<Spans> {
     let partitions = partitions(kafka, topic).await?;
-    let starts = kafka.offsets(topic, &partitions, Moment::Start, Isolation::Committed).await?;
-    let ends = kafka.offsets(topic, &partitions, Moment::End, Isolation::Committed).await?;
+    let starts = kafka.offsets(topic, &partitions, OffsetSpec::Start, Isolation::Committed).await?;
+    let ends = kafka.offsets(topic, &partitions, OffsetSpec::End, Isolation::Committed).await?;
     Ok(starts
         .into_iter()
         .zip(ends.into_values())

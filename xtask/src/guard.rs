@@ -43,7 +43,7 @@ struct Baseline {
 
 /// What a count says beside its baseline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum Comparison {
     Same,
     Worse,
     Better,
@@ -132,25 +132,25 @@ fn compiler() -> Result<String> {
     Ok(format!("rustc {}, {}", field("release: "), field("host: ")))
 }
 
-impl Verdict {
-    fn of(baseline: Option<u64>, count: u64) -> Verdict {
-        let Some(baseline) = baseline else { return Verdict::New };
+impl Comparison {
+    fn of(baseline: Option<u64>, count: u64) -> Comparison {
+        let Some(baseline) = baseline else { return Comparison::New };
         let (count, full) = (u128::from(count) * 100, u128::from(baseline));
         if count > full * u128::from(100 + TOLERANCE_PERCENT) {
-            Verdict::Worse
+            Comparison::Worse
         } else if count < full * u128::from(100 - TOLERANCE_PERCENT) {
-            Verdict::Better
+            Comparison::Better
         } else {
-            Verdict::Same
+            Comparison::Same
         }
     }
 
     fn words(self) -> &'static str {
         match self {
-            Verdict::Same => "",
-            Verdict::Worse => "  WORSE",
-            Verdict::Better => "  better",
-            Verdict::New => "  NEW",
+            Comparison::Same => "",
+            Comparison::Worse => "  WORSE",
+            Comparison::Better => "  better",
+            Comparison::New => "  NEW",
         }
     }
 }
@@ -202,7 +202,7 @@ fn table(baseline: &Baseline, counts: &[(String, u64)]) -> String {
         let before = baseline.count(name);
         let shown = before.map_or_else(|| "-".to_owned(), |before| before.to_string());
         let ratio = before.map_or_else(|| "-".to_owned(), |before| ratio(before, *count));
-        let words = Verdict::of(before, *count).words();
+        let words = Comparison::of(before, *count).words();
         writeln!(text, "{name:16} {shown:>12} {count:>12} {ratio:>7}{words}")
             .expect("writing to a string cannot fail");
     }
@@ -215,11 +215,12 @@ fn ratio(before: u64, now: u64) -> String {
 
 /// An error if the counts are not to be accepted without a word; says if the baseline lags behind.
 fn judge(baseline: &Baseline, names: &[&str], counts: &[(String, u64)], counted_with: &str) -> Result<()> {
-    let of = |wanted: Verdict| -> Vec<&str> {
-        let is_wanted = |(name, count): &&(String, u64)| Verdict::of(baseline.count(name), *count) == wanted;
+    let of = |wanted: Comparison| -> Vec<&str> {
+        let is_wanted =
+            |(name, count): &&(String, u64)| Comparison::of(baseline.count(name), *count) == wanted;
         counts.iter().filter(is_wanted).map(|(name, _)| name.as_str()).collect()
     };
-    let better = of(Verdict::Better);
+    let better = of(Comparison::Better);
     if !better.is_empty() {
         println!(
             "more than {TOLERANCE_PERCENT} % fewer instructions: {}; `cargo xtask guard --accept` keeps them from coming back",
@@ -228,8 +229,8 @@ fn judge(baseline: &Baseline, names: &[&str], counts: &[(String, u64)], counted_
     }
     let gone = baseline.counts.iter().map(|(name, _)| name.as_str()).filter(|name| !names.contains(name));
     let faults = [
-        (format!("more than {TOLERANCE_PERCENT} % more instructions"), of(Verdict::Worse)),
-        ("without a baseline".to_owned(), of(Verdict::New)),
+        (format!("more than {TOLERANCE_PERCENT} % more instructions"), of(Comparison::Worse)),
+        ("without a baseline".to_owned(), of(Comparison::New)),
         ("in the baseline, but no path".to_owned(), gone.collect()),
     ];
     let faults: Vec<String> = faults
@@ -285,12 +286,12 @@ mod tests {
 
     #[test]
     fn a_tenth_more_is_allowed_and_not_one_instruction_beyond() {
-        assert_eq!(Verdict::of(Some(1_000), 1_100), Verdict::Same);
-        assert_eq!(Verdict::of(Some(1_000), 1_101), Verdict::Worse);
-        assert_eq!(Verdict::of(Some(1_000), 900), Verdict::Same);
-        assert_eq!(Verdict::of(Some(1_000), 899), Verdict::Better);
-        assert_eq!(Verdict::of(Some(u64::MAX), u64::MAX), Verdict::Same);
-        assert_eq!(Verdict::of(None, 1), Verdict::New);
+        assert_eq!(Comparison::of(Some(1_000), 1_100), Comparison::Same);
+        assert_eq!(Comparison::of(Some(1_000), 1_101), Comparison::Worse);
+        assert_eq!(Comparison::of(Some(1_000), 900), Comparison::Same);
+        assert_eq!(Comparison::of(Some(1_000), 899), Comparison::Better);
+        assert_eq!(Comparison::of(Some(u64::MAX), u64::MAX), Comparison::Same);
+        assert_eq!(Comparison::of(None, 1), Comparison::New);
     }
 
     #[test]

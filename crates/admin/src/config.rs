@@ -14,7 +14,7 @@ pub struct AdminConfig {
     /// Whether nobody asked for the port: if it is taken, the node does without it.
     pub is_default: bool,
     /// `admin.idleTimeout`: how long a request may take to arrive, a piece of an answer to be taken, and a connection may rest.
-    pub patience: Duration,
+    pub time_limit: Duration,
     /// How TLS is spoken, if it is.
     pub https: Option<Https>,
     /// `admin.console.enabled`
@@ -38,7 +38,7 @@ impl Default for AdminConfig {
             port: 8080,
             commands_path: "/commands".to_owned(),
             is_default: true,
-            patience: Duration::from_secs(30),
+            time_limit: Duration::from_secs(30),
             https: None,
             has_console: true,
             console_hosts: Vec::new(),

@@ -1,16 +1,16 @@
 //! Whether the node is of use to clients.
-use crate::state::Shown;
+use crate::state::AdminState;
 
 /// What keeps the node from serving, a line each; nothing if it serves.
-pub(crate) fn missing(shown: &Shown) -> Vec<String> {
+pub(crate) fn missing(shown: &AdminState) -> Vec<String> {
     let mut reasons = Vec::new();
     if shown.sources.ensemble.leader().is_none() {
         reasons.push("no leader: this node cannot reach a majority of the voters".to_owned());
     }
-    if shown.sources.zookeeper.as_ref().is_some_and(|door| !door.is_serving()) {
+    if shown.sources.zookeeper.as_ref().is_some_and(|frontend| !frontend.is_serving()) {
         reasons.push("ZooKeeper clients are not served yet".to_owned());
     }
-    if shown.sources.reception.is_some() && shown.kafka.lock().is_none() {
+    if shown.sources.internal_connector.is_some() && shown.kafka.lock().is_none() {
         reasons.push("Kafka clients are not served yet".to_owned());
     }
     reasons

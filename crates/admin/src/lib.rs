@@ -3,13 +3,14 @@
 //! Each layer imports only those before it:
 //!
 //! 1. `http`, the server core, which knows no route.
-//! 2. `config`, `state` and `visitor`: the settings, the shared state and the client's identity.
+//! 2. `config`, `state` and `caller`: the settings, the shared state and the client's identity.
 //! 3. `health`, `metrics`, `console` (with its browser assets in `web/`) and `backup`: the handlers.
 //! 4. `routes`, which maps paths to handlers, and `service`, which starts and stops the port.
 //!
 //! Invariant: the console accesses topics, groups and znodes only as an in-process client of the two protocol
 //! front ends, so their access control applies.
 mod backup;
+mod caller;
 mod config;
 mod console;
 mod health;
@@ -18,7 +19,6 @@ mod metrics;
 mod routes;
 mod service;
 mod state;
-mod visitor;
 
 pub use config::AdminConfig;
 pub use console::sql::{SQL_IS_MISSING, sql_program};

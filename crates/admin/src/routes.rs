@@ -1,9 +1,9 @@
 //! Maps request paths to their handlers.
-use crate::backup::{self, Turns};
+use crate::backup::{self, LastStarted};
+use crate::caller::Caller;
 use crate::console::{self, Console};
 use crate::http::{ConnectionInfo, HTML, JSON, Page, Response, TEXT, page, pretty, with};
-use crate::state::Shown;
-use crate::visitor::Visitor;
+use crate::state::AdminState;
 use crate::{health, metrics};
 use http_body_util::Either;
 use hyper::body::Incoming;
@@ -57,9 +57,9 @@ fn command_names() -> impl Iterator<Item = &'static str> {
 
 /// The handlers of one port, with their state.
 pub(crate) struct Router {
-    shown: Arc<Shown>,
+    shown: Arc<AdminState>,
     console: Console,
-    backups: Turns,
+    backups: LastStarted,
     /// Limits the concurrent responses whose cost grows with the cluster.
     workers: Semaphore,
     /// The same for scrapes, which must not keep `/commands/ruok` waiting.
@@ -68,11 +68,11 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn new(shown: Arc<Shown>) -> Router {
+    pub(crate) fn new(shown: Arc<AdminState>) -> Router {
         Router {
             shown,
             console: Console::default(),
-            backups: Turns::default(),
+            backups: LastStarted::default(),
             workers: Semaphore::new(WORKERS),
             scrapes: Semaphore::new(WORKERS),
             collectors: metrics::Collectors::default(),
@@ -121,7 +121,7 @@ impl Router {
     async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Response {
         let (shown, (head, body)) = (&*self.shown, request.into_parts());
         let names = shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host);
-        let visitor = Visitor::new(connection, &head.headers, names);
+        let visitor = Caller::new(connection, &head.headers, names);
         let page = match self.route(head.uri.path()) {
             Some(Route::Sql) => {
                 return console::sql::answer(shown, &self.console, visitor, &head, body).await;
@@ -154,7 +154,7 @@ impl Router {
     }
 
     /// A command of the AdminServer. Its errors stand in the answer, whose status is 200.
-    async fn command(&self, visitor: Visitor, name: &str, head: &Parts) -> Page {
+    async fn command(&self, visitor: Caller, name: &str, head: &Parts) -> Page {
         let shown = &*self.shown;
         let Some(commands) = &shown.sources.zookeeper else { return nothing() };
         if zookeeper::Commands::is_private(name)

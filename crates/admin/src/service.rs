@@ -2,7 +2,7 @@
 use crate::config::AdminConfig;
 use crate::http::Listener;
 use crate::routes::Router;
-use crate::state::{Shown, Sources};
+use crate::state::{AdminState, Sources};
 use base::Mutex;
 use std::io;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ pub struct Port {
 /// A port that is being served. Dropping it does not close it; [`RunningAdmin::stop`] does.
 pub struct RunningAdmin {
     address: SocketAddr,
-    shown: Arc<Shown>,
+    shown: Arc<AdminState>,
     accepting: JoinHandle<()>,
 }
 
@@ -40,7 +40,7 @@ pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
 pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result<RunningAdmin> {
     let address = listener.local_addr()?;
     config.commands_path = format!("/{}", config.commands_path.trim_matches('/'));
-    let shown = Arc::new(Shown {
+    let shown = Arc::new(AdminState {
         begun_ms: sources.world.clock.monotonic_ms(),
         sources,
         config,
@@ -49,7 +49,7 @@ pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result
     });
     let router = Arc::new(Router::new(shown.clone()));
     let accepting = tokio::spawn(listener.serve(
-        shown.config.patience,
+        shown.config.time_limit,
         Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
     ));
     Ok(RunningAdmin { address, shown, accepting })

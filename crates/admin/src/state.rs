@@ -17,9 +17,9 @@ pub struct Sources {
     /// The door for ZooKeeper clients, if there is one.
     pub zookeeper: Option<zookeeper::Commands>,
     /// The door of the Kafka protocol.
-    pub kafka: kafka::DoorNumbers,
+    pub kafka: kafka::FrontendMetrics,
     /// Where guests come through that door; none if there is to be no broker.
-    pub reception: Option<kafka::Reception>,
+    pub internal_connector: Option<kafka::InternalConnector>,
     /// How other brokers are asked, if there are any.
     pub peers: Option<Peers>,
     /// The names by which clients know this node.
@@ -27,7 +27,7 @@ pub struct Sources {
 }
 
 /// Everything that the pages are made of.
-pub(crate) struct Shown {
+pub(crate) struct AdminState {
     pub(crate) sources: Sources,
     pub(crate) config: AdminConfig,
     /// The half of the node that is Kafka's, once it serves.

@@ -6,6 +6,7 @@
 pub mod clock;
 mod descriptors;
 pub mod disk;
+mod fd_cache;
 mod file_lock;
 mod histogram;
 pub mod lock;
@@ -15,7 +16,6 @@ pub mod properties;
 pub mod random;
 mod removal;
 pub mod reserve;
-mod sparing;
 mod unflushed;
 mod whole_file;
 pub mod worker;
@@ -25,11 +25,11 @@ use std::sync::Arc;
 pub use clock::{Clock, SystemClock};
 pub use descriptors::Descriptors;
 pub use disk::{Disk, File, OpenMode, Space, SystemDisk};
+pub use fd_cache::FdCacheDisk;
 pub use histogram::Histogram;
 pub use lock::{Mutex, RwLock};
 pub use meters::{Counter, Sizes, Tally};
 pub use random::{Random, SystemRandom};
-pub use sparing::SparingDisk;
 pub use worker::Workers;
 
 /// The outside world of one node. Cheap to clone; every part is shared.

@@ -5,14 +5,14 @@ use crate::lease::follow_lease;
 use crate::listener::PartitionListener;
 use crate::partition::{Partition, Reader};
 use crate::partitions::{Change, Partitions, Step, log_config};
-use crate::production::Production;
-use crate::replication::{Fetchers, InSyncReplicas, Neighbours, carry_proposals, watch_lag};
+use crate::produce::PendingProduce;
+use crate::replication::{Fetchers, InSyncReplicas, PeerBrokers, carry_proposals, watch_lag};
 use crate::requests::{
     DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchReply, FetchRequest, FetchedPartition,
     Isolation, ListOffset, ListedOffset, LogDirDescription, ProduceRequest, ProducedPartition, TopicKey,
 };
 use crate::source::Source;
-use crate::traffic::PartitionNumbers;
+use crate::traffic::PartitionMetrics;
 use crate::waiters::Waiter;
 use crate::znodes::{ZnodeFeed, Znodes};
 use base::{Mutex, World};
@@ -102,9 +102,9 @@ impl Broker {
             config.compression = Some(log::Compression::NONE);
             Znodes::new(feed, node_id, config)
         });
-        let neighbours = Neighbours::new(node_id, world.clock.clone(), places);
-        let fetchers = peers.map(|peers| Fetchers::new(neighbours.clone(), peers));
-        let partitions = Partitions::new(world.clone(), neighbours, log_dirs, tail, znodes.clone())?;
+        let peer_brokers = PeerBrokers::new(node_id, world.clock.clone(), places);
+        let fetchers = peers.map(|peers| Fetchers::new(peer_brokers.clone(), peers));
+        let partitions = Partitions::new(world.clone(), peer_brokers, log_dirs, tail, znodes.clone())?;
         let partitions = Arc::new(partitions);
         let slots = usize::try_from(view.broker_config.network.fetch_session_slots_max).unwrap_or(0);
         let broker = Arc::new(Broker {
@@ -300,7 +300,7 @@ impl Broker {
     }
 
     /// The numbers of every partition that this node has open, in the order of their names.
-    pub fn numbers(&self) -> Vec<PartitionNumbers> {
+    pub fn numbers(&self) -> Vec<PartitionMetrics> {
         self.partitions.numbers()
     }
 
@@ -330,35 +330,35 @@ impl Broker {
         &self,
         request: ProduceRequest,
         admitted: &[Result<Option<log::Guard>, ErrorCode>],
-    ) -> Production<'_> {
-        Production::alone(&self.partitions, &*self.world.clock, request, admitted)
+    ) -> PendingProduce<'_> {
+        PendingProduce::alone(&self.partitions, &*self.world.clock, request, admitted)
     }
 
     /// Appends the batches of requests that have arrived together, those of a partition with one write. Each gets the replies that it would get by
     /// itself. Nobody asks a coordinator here: a transactional batch is refused unless it is within an open transaction.
-    pub fn produce_together(&self, requests: Vec<ProduceRequest>) -> Vec<Production<'_>> {
-        Production::together(&self.partitions, &*self.world.clock, requests)
+    pub fn produce_together(&self, requests: Vec<ProduceRequest>) -> Vec<PendingProduce<'_>> {
+        PendingProduce::together(&self.partitions, &*self.world.clock, requests)
     }
 
     /// Where to call another broker, the likeliest place first; nowhere if it is not registered.
     pub fn places_of(&self, broker: i32) -> Vec<Address> {
-        self.partitions.neighbours().places_of(broker)
+        self.partitions.peer_brokers().places_of(broker)
     }
 
     /// Whether another broker's process has just ended, though the picture may still show it.
     pub fn has_just_gone(&self, broker: i32) -> bool {
-        self.partitions.neighbours().has_just_gone(broker)
+        self.partitions.peer_brokers().has_just_gone(broker)
     }
 
     /// The brokers that were registered until a moment ago. A client that is not told of them any more may forget, with the broker, where the
     /// partitions went that it led.
     pub fn just_departed(&self) -> Vec<Arc<BrokerView>> {
-        self.partitions.neighbours().just_departed()
+        self.partitions.peer_brokers().just_departed()
     }
 
     /// Whether any broker has just gone.
     pub fn misses_another(&self) -> bool {
-        self.partitions.neighbours().misses_another()
+        self.partitions.peer_brokers().misses_another()
     }
 
     /// Reads from many partitions, within a fetch session if the client wants one, waiting for enough bytes. `may_read` says of what: a topic
@@ -379,7 +379,7 @@ impl Broker {
         };
         if let Some(replica) = request.replica {
             let now = self.world.clock.monotonic_ms();
-            self.partitions.neighbours().note_fetch(replica.id, now);
+            self.partitions.peer_brokers().note_fetch(replica.id, now);
             if request.session_epoch >= 0 {
                 let fresh_id = || self.world.random.u64() as i32;
                 return self.replica_sessions.fetch(request, replica, limits, resolve, now, fresh_id).await;

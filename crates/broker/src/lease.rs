@@ -48,7 +48,7 @@ pub(crate) fn follow_lease(
     partitions: Arc<Partitions>,
     mut leases: watch::Receiver<Lease>,
 ) -> impl Future<Output = ()> {
-    let (node_id, mut views) = (partitions.neighbours().node_id(), partitions.applied());
+    let (node_id, mut views) = (partitions.peer_brokers().node_id(), partitions.applied());
     partitions.lease().set(*leases.borrow(), &views.borrow(), node_id);
     async move {
         let mut has_held = true;

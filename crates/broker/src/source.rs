@@ -1,7 +1,7 @@
 //! Where records come from: a partition of this node, or the znode log.
 use crate::ErrorCode;
 use crate::fetch::FetchLimits;
-use crate::partition::{Partition, PartitionRead, Portion, Reader};
+use crate::partition::{Partition, PartitionRead, ReadOptions, Reader};
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset};
 use crate::waiters::Waiters;
 use crate::znodes::Znodes;
@@ -42,7 +42,7 @@ impl Source {
         &self,
         request: &FetchPartition,
         limits: &FetchLimits,
-        portion: Portion,
+        portion: ReadOptions,
         fresh: bool,
     ) -> Result<PartitionRead, ErrorCode> {
         match self {

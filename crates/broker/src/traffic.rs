@@ -54,10 +54,10 @@ impl Traffic {
     }
 
     /// The numbers of the moment.
-    pub(crate) fn numbers(&self) -> TrafficNumbers {
+    pub(crate) fn numbers(&self) -> TrafficMetrics {
         let (batches, refused_in) = (self.batches_in.count(), self.refused_in.count());
         let (fetches, refused_out) = (self.fetches.count(), self.refused_out.count());
-        TrafficNumbers {
+        TrafficMetrics {
             produces: batches + refused_in,
             failed_produces: refused_in,
             messages_in: self.messages_in.count(),
@@ -73,7 +73,7 @@ impl Traffic {
 
 /// What went through a partition, or several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TrafficNumbers {
+pub struct TrafficMetrics {
     /// Batches that producers sent.
     pub produces: u64,
     /// Those that were refused.
@@ -94,8 +94,8 @@ pub struct TrafficNumbers {
     pub isr_expands: u64,
 }
 
-impl std::ops::AddAssign for TrafficNumbers {
-    fn add_assign(&mut self, other: TrafficNumbers) {
+impl std::ops::AddAssign for TrafficMetrics {
+    fn add_assign(&mut self, other: TrafficMetrics) {
         self.produces += other.produces;
         self.failed_produces += other.failed_produces;
         self.messages_in += other.messages_in;
@@ -110,7 +110,7 @@ impl std::ops::AddAssign for TrafficNumbers {
 
 /// One partition of this node, for monitoring.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionNumbers {
+pub struct PartitionMetrics {
     /// The topic.
     pub topic: std::sync::Arc<str>,
     /// The partition.
@@ -124,7 +124,7 @@ pub struct PartitionNumbers {
     /// The offset up to which records are committed.
     pub high_watermark: i64,
     /// What went through it.
-    pub traffic: TrafficNumbers,
+    pub traffic: TrafficMetrics,
     /// Corruption and truncations of its log.
     pub integrity: log::IntegrityMetrics,
 }

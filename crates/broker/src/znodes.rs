@@ -4,7 +4,7 @@
 //! partition; a producer's batch becomes one transaction of the tree, whose zxid is the base offset in the reply.
 use crate::ErrorCode;
 use crate::cold_reads::PARTITION_PREFETCHES_MAX;
-use crate::partition::{PartitionRead, Portion, refused_batch};
+use crate::partition::{PartitionRead, ReadOptions, refused_batch};
 use crate::requests::{EpochEnd, FetchPartition, ListedOffset, ProducedPartition};
 use crate::waiters::Waiters;
 use base::Mutex;
@@ -174,7 +174,7 @@ impl Znodes {
     pub(crate) fn read(
         &self,
         request: &FetchPartition,
-        portion: Portion,
+        portion: ReadOptions,
         identities: &Identities,
     ) -> Result<PartitionRead, ErrorCode> {
         self.feed.check_access(identities).map_err(|_| ErrorCode::TOPIC_AUTHORIZATION_FAILED)?;
@@ -206,7 +206,7 @@ impl Znodes {
         if request.fetch_offset == high_watermark {
             return Ok(read);
         }
-        let Portion { max_bytes, at_least_one, .. } = portion;
+        let ReadOptions { max_bytes, at_least_one, .. } = portion;
         let Some(chunks) =
             portion.attempt(|| self.feed.read(identities, request.fetch_offset, max_bytes, at_least_one))
         else {

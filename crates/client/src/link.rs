@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// How long a host may take to accept a connection, so that there is time left for the next one.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A frame of up to this size gets its memory at once.
 const UPFRONT_BYTES: usize = 1 << 20;
 
@@ -28,7 +28,7 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) async fn open<L>(to: &Address, access: &Access<L>) -> Result<Link, Error> {
-        let dialled = timeout(access.timeout.min(CONNECT_PATIENCE), dial(to)).await;
+        let dialled = timeout(access.timeout.min(CONNECT_TIMEOUT), dial(to)).await;
         let socket = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| {
             let reason = match error.kind() {
                 io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
@@ -56,7 +56,7 @@ impl Link {
     }
 
     /// The next frame. `patience` is how long the server may be silent.
-    pub(crate) async fn receive(&mut self, patience: Duration) -> Result<Bytes, Error> {
+    pub(crate) async fn receive(&mut self, time_limit: Duration) -> Result<Bytes, Error> {
         loop {
             let frame = self.frames.next_frame().map_err(|_| {
                 Error::unfit(
@@ -67,7 +67,7 @@ impl Link {
             if let Some(frame) = frame {
                 return Ok(frame);
             }
-            self.ready(patience).await?;
+            self.ready(time_limit).await?;
             match self.frames.fill(|room| self.stream.try_read_buf(room)) {
                 Ok(0) => return Err(self.lost("closed by the server")),
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(self.lost(error)),
@@ -80,11 +80,11 @@ impl Link {
     pub(crate) async fn receive_all(
         mut self,
         bytes_max: usize,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Vec<u8>, Error> {
         let mut said = Vec::new();
         while said.len() < bytes_max {
-            self.ready(patience).await?;
+            self.ready(time_limit).await?;
             match self.stream.try_read_buf(&mut said) {
                 Ok(0) => break,
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !said.is_empty() => break,
@@ -96,13 +96,13 @@ impl Link {
     }
 
     /// Sends what goes, until there may be something to read.
-    async fn ready(&mut self, patience: Duration) -> Result<(), Error> {
+    async fn ready(&mut self, time_limit: Duration) -> Result<(), Error> {
         loop {
             let is_sending = !self.unsent.is_empty();
             let interest =
                 if is_sending { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
-            let ready = timeout(patience, self.stream.ready(interest)).await;
-            let ready = ready.map_err(|_| self.lost(format!("no response within {patience:?}")))?;
+            let ready = timeout(time_limit, self.stream.ready(interest)).await;
+            let ready = ready.map_err(|_| self.lost(format!("no response within {time_limit:?}")))?;
             let ready = ready.map_err(|error| self.lost(error))?;
             if is_sending {
                 match self.stream.try_write(&self.unsent) {

@@ -62,7 +62,7 @@ pub struct Check {
 
 /// What a node would say of its configuration.
 #[derive(Clone, Debug, Default)]
-pub struct Verdict {
+pub struct ConfigReport {
     /// Why it would not start.
     pub errors: Vec<String>,
     /// What it would warn of.
@@ -100,7 +100,7 @@ impl Configs {
                 out.done(&format!("Changed the settings of {of}."), &json!({"node": node, "changed": true}))
             }
             Deed::Check(check) => {
-                let Verdict { errors, warnings } = (context.program.check)(&check);
+                let ConfigReport { errors, warnings } = (context.program.check)(&check);
                 if out.is_json {
                     out.json(&json!({"errors": errors, "warnings": warnings}))?;
                 } else {

@@ -3,8 +3,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::position::{self, Position};
 use crate::target::Context;
-use crate::terminal::Consent;
-use client::kafka::{Committed, Isolation, Kafka, Member, Moment};
+use crate::terminal::Confirmation;
+use client::kafka::{Committed, Isolation, Kafka, Member, OffsetSpec};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ enum Deed {
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
         #[command(flatten)]
-        consent: Consent,
+        consent: Confirmation,
     },
 }
 
@@ -125,7 +125,7 @@ async fn ends_of(kafka: &Kafka, topic: &str) -> Result<BTreeMap<i32, i64>, clien
     };
     let led: Vec<i32> =
         cluster.topic(topic)?.partitions.iter().filter(|it| it.leader >= 0).map(|it| it.index).collect();
-    kafka.offsets(topic, &led, Moment::End, Isolation::Uncommitted).await
+    kafka.offsets(topic, &led, OffsetSpec::End, Isolation::Uncommitted).await
 }
 
 impl Seek {

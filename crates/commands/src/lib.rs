@@ -1,6 +1,6 @@
 //! The verbs of the command line that ask a running cluster, ours or Apache's, over the protocols that every client speaks.
 //!
-//! [`Verb`] is what can be typed, with a file for each. `target` says which cluster is asked and how, `output` writes tables and JSON,
+//! [`ClientCommand`] is what can be typed, with a file for each. `target` says which cluster is asked and how, `output` writes tables and JSON,
 //! `failure` has the exit codes. Invariants: results go to the standard output and nothing else does; colour, progress and questions are for
 //! terminals; what users have stored can't steer a terminal; nothing is deleted without a yes.
 mod acl;
@@ -16,21 +16,21 @@ mod progress;
 mod read;
 mod shell;
 mod status;
+mod subcommand;
 mod target;
 mod terminal;
 mod time;
 mod topic;
-mod verb;
 mod watch;
 mod write;
 mod znodes;
 
-pub use config::{Check, Verdict, parse_setting};
+pub use config::{Check, ConfigReport, parse_setting};
 pub use failure::explained;
 pub use output::printable;
-pub use target::{Entrances, Target};
+pub use subcommand::ClientCommand;
+pub use target::{ClusterConnections, Target};
 pub use terminal::{agrees, wants_colour};
-pub use verb::Verb;
 
 use failure::Failure;
 use std::process::ExitCode;
@@ -42,11 +42,11 @@ pub struct Program {
     /// Its command line.
     pub definition: fn() -> clap::Command,
     /// Reads a node's configuration as a start would.
-    pub check: fn(&Check) -> Verdict,
+    pub check: fn(&Check) -> ConfigReport,
 }
 
 /// Does what was typed.
-pub fn run(verb: Verb, program: Program) -> ExitCode {
+pub fn run(verb: ClientCommand, program: Program) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(format!("the command cannot be started: {error}")));
     let done = runtime.and_then(|runtime| {

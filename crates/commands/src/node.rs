@@ -2,7 +2,7 @@
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::target::Context;
-use crate::terminal::Consent;
+use crate::terminal::Confirmation;
 use client::kafka::{Kafka, Quorum};
 use net::Address;
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ enum Deed {
         /// The node ID
         id: i32,
         #[command(flatten)]
-        consent: Consent,
+        consent: Confirmation,
     },
 }
 
@@ -110,7 +110,7 @@ async fn add(kafka: &Kafka, id: i32, address: Option<Address>) -> Result<(), Fai
 }
 
 /// True if the node is gone for good.
-async fn remove(kafka: &Kafka, id: i32, consent: Consent) -> Result<bool, Failure> {
+async fn remove(kafka: &Kafka, id: i32, consent: Confirmation) -> Result<bool, Failure> {
     let (quorum, cluster) = (quorum(kafka).await?, kafka.cluster_with(&[]).await?);
     let voter = quorum.replicas.iter().find(|replica| replica.id == id && replica.is_voter);
     let is_stopped = cluster.address_of(id).is_none();

@@ -2,7 +2,7 @@
 use crate::failure::Failure;
 use crate::time;
 use base::{Clock as _, SystemClock};
-use client::kafka::{Isolation, Kafka, Moment};
+use client::kafka::{Isolation, Kafka, OffsetSpec};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -42,9 +42,9 @@ impl Position {
         partitions: &[i32],
         isolation: Isolation,
     ) -> Result<BTreeMap<i32, Range<i64>>, Failure> {
-        let moment = if let Position::Time(ms) = self { Moment::Time(ms) } else { Moment::Start };
+        let moment = if let Position::Time(ms) = self { OffsetSpec::Time(ms) } else { OffsetSpec::Start };
         let firsts = kafka.offsets(topic, partitions, moment, isolation).await?;
-        let ends = kafka.offsets(topic, partitions, Moment::End, isolation).await?;
+        let ends = kafka.offsets(topic, partitions, OffsetSpec::End, isolation).await?;
         let range = |(partition, end): (i32, i64)| {
             let wanted = match self {
                 Position::Offset(offset) => offset,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a server that is well takes at most.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -63,12 +63,12 @@ async fn look(context: &mut Context) -> Result<Findings, Failure> {
     let mut findings = Findings { facts: json!({"status": null}), problems: Vec::new() };
     let (names_kafka, names_zookeeper) = (context.target.kafka.is_some(), context.target.zk.is_some());
     if (names_kafka || !names_zookeeper)
-        && let Err(error) = look_at_kafka(&context.new_kafka(PATIENCE)?, &mut findings).await
+        && let Err(error) = look_at_kafka(&context.new_kafka(TIMEOUT)?, &mut findings).await
     {
         findings.problems.push(explained(&error));
     }
     if names_zookeeper || !names_kafka {
-        let (ensemble, access) = context.ensemble(PATIENCE)?;
+        let (ensemble, access) = context.ensemble(TIMEOUT)?;
         let mut servers = Vec::new();
         for server in &ensemble.servers {
             match look_at_server(server, &access).await {

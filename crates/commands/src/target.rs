@@ -57,7 +57,7 @@ pub struct Target {
 }
 
 /// The ways into a cluster, for a program beside this one that takes the same flags.
-pub struct Entrances {
+pub struct ClusterConnections {
     /// The client of the Kafka side.
     pub kafka: Kafka,
     /// Whether somebody has said where that side is.
@@ -75,10 +75,10 @@ impl Target {
     ///
     /// # Errors
     /// They make no sense.
-    pub fn entrances(self) -> Result<Entrances, String> {
+    pub fn entrances(self) -> Result<ClusterConnections, String> {
         let mut context = Context::new(self, ());
         let file = context.properties("ssl").map_err(Failure::reason)?;
-        Ok(Entrances {
+        Ok(ClusterConnections {
             kafka: context.kafka().map_err(Failure::reason)?,
             names_kafka: context.target.kafka.is_some() || file.get("bootstrap.servers").is_some(),
             zookeeper: context.entry().map_err(Failure::reason),
@@ -120,7 +120,7 @@ impl<P> Context<P> {
     }
 
     /// A client of its own, with this patience unless the user has said otherwise.
-    pub(crate) fn new_kafka(&mut self, patience: Duration) -> Result<Kafka, Failure> {
+    pub(crate) fn new_kafka(&mut self, time_limit: Duration) -> Result<Kafka, Failure> {
         let mut properties = self.properties("ssl")?;
         let protocol = properties.get("security.protocol").unwrap_or("PLAINTEXT").trim().to_ascii_uppercase();
         let login = self.login()?;
@@ -140,19 +140,22 @@ impl<P> Context<P> {
             let mechanism = mechanism.map_err(|error| Failure::Usage(format!("--mechanism: {error}")))?;
             access.login = Some(KafkaLogin { mechanism, name, password: password.as_str().into() });
         }
-        access.timeout = self.target.timeout.map_or(patience, Duration::from_secs);
+        access.timeout = self.target.timeout.map_or(time_limit, Duration::from_secs);
         let servers = self.target.kafka.as_deref().or(properties.get("bootstrap.servers"));
         Ok(Kafka::new(parse_servers(servers.unwrap_or(net::LOCAL_HOST), kafka::PORT_DEFAULT)?, access))
     }
 
     /// Where the ZooKeeper side is and how it is entered, but for a login of the command line.
-    pub(crate) fn ensemble(&self, patience: Duration) -> Result<(Ensemble, Access<ZooKeeperLogin>), Failure> {
+    pub(crate) fn ensemble(
+        &self,
+        time_limit: Duration,
+    ) -> Result<(Ensemble, Access<ZooKeeperLogin>), Failure> {
         let mut properties = self.properties("zookeeper.ssl")?;
         if self.has_tls() {
             properties.push("zookeeper.client.secure", "true");
         }
         let mut access = Access::for_zookeeper(&properties)?;
-        access.timeout = self.target.timeout.map_or(patience, Duration::from_secs);
+        access.timeout = self.target.timeout.map_or(time_limit, Duration::from_secs);
         let servers = self.target.zk.as_deref().or(properties.get("zookeeper.connect"));
         Ok((Ensemble::parse(servers.unwrap_or(net::LOCAL_HOST).trim())?, access))
     }

@@ -6,13 +6,13 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 
 /// The answer to a question that would otherwise be asked.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub(crate) struct Consent {
+pub(crate) struct Confirmation {
     /// Skips the confirmation prompt
     #[arg(short, long)]
     yes: bool,
 }
 
-impl Consent {
+impl Confirmation {
     /// Goes on only after a yes. `deed` is such as `delete the topic orders`.
     pub(crate) fn to(self, deed: &str) -> Result<(), Failure> {
         if self.yes {
@@ -51,7 +51,7 @@ pub(crate) fn prompt(text: &str) {
 
 /// Asks for a password, which is not shown. `None` if the user gives up.
 pub(crate) fn ask_password(user: &str) -> Option<String> {
-    let _keys = Keys::one_by_one().ok()?;
+    let _keys = RawMode::one_by_one().ok()?;
     prompt(&format!("Password for {user}: "));
     let mut typed = Vec::new();
     let is_whole = loop {
@@ -81,20 +81,20 @@ pub(crate) fn columns() -> usize {
 }
 
 /// While this lives, the terminal hands over each key at once, Ctrl-C too, and shows none.
-pub(crate) struct Keys(Termios);
+pub(crate) struct RawMode(Termios);
 
-impl Keys {
-    pub(crate) fn one_by_one() -> io::Result<Keys> {
+impl RawMode {
+    pub(crate) fn one_by_one() -> io::Result<RawMode> {
         let before = termios::tcgetattr(io::stdin())?;
         let mut raw = before.clone();
         raw.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
         raw.special_codes[SpecialCodeIndex::VMIN] = 1;
         raw.special_codes[SpecialCodeIndex::VTIME] = 0;
-        set_modes(&raw).map(|()| Keys(before))
+        set_modes(&raw).map(|()| RawMode(before))
     }
 }
 
-impl Drop for Keys {
+impl Drop for RawMode {
     fn drop(&mut self) {
         let _gone = set_modes(&self.0);
     }

@@ -3,8 +3,8 @@ use crate::config::{self, Changes, parse_setting};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::target::Context;
-use crate::terminal::Consent;
-use client::kafka::{Isolation, Kafka, Moment, NewTopic, Resource, Source, Topic};
+use crate::terminal::Confirmation;
+use client::kafka::{Isolation, Kafka, NewTopic, OffsetSpec, Resource, Source, Topic};
 use serde_json::{Value, json};
 
 /// The arguments of `topic`.
@@ -49,7 +49,7 @@ enum Deed {
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
         #[command(flatten)]
-        consent: Consent,
+        consent: Confirmation,
     },
 }
 
@@ -139,8 +139,8 @@ async fn details(kafka: &Kafka, name: &str, has_defaults: bool) -> Result<Value,
     let cluster = kafka.cluster_with(&[name]).await?;
     let topic = cluster.topic(name)?;
     let led: Vec<i32> = topic.partitions.iter().filter(|it| it.leader >= 0).map(|it| it.index).collect();
-    let starts = kafka.offsets(name, &led, Moment::Start, Isolation::Uncommitted).await?;
-    let ends = kafka.offsets(name, &led, Moment::End, Isolation::Uncommitted).await?;
+    let starts = kafka.offsets(name, &led, OffsetSpec::Start, Isolation::Uncommitted).await?;
+    let ends = kafka.offsets(name, &led, OffsetSpec::End, Isolation::Uncommitted).await?;
     let partitions = topic.partitions.iter().map(|partition| {
         json!({
             "partition": partition.index,

@@ -3,8 +3,8 @@
 //! Invariant: changes that may have been missed, because the connection was lost, are said to be.
 use crate::failure::Failure;
 use crate::output::{Output, note, put_bytes};
+use crate::subcommand::until_interrupted;
 use crate::target::Context;
-use crate::verb::until_interrupted;
 use crate::znodes::parse_path;
 use client::zookeeper::{Ensemble, ZooKeeper};
 use client::{Access, Error, ZooKeeperLogin};

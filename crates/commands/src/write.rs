@@ -20,8 +20,8 @@ Examples:
   zoolog write __znodes -k /a hello  creates or changes the znode /a";
 
 /// How much of the input is sent at once.
-const LOT_BYTES: usize = 512 << 10;
-const LOT_RECORDS: usize = 20_000;
+const CHUNK_BYTES: usize = 512 << 10;
+const CHUNK_RECORDS: usize = 20_000;
 /// The longest line.
 const LINE_BYTES_MAX: u64 = 100 << 20;
 
@@ -91,7 +91,7 @@ impl Write {
         if is_typed {
             note("each line is a record; press Ctrl-D to finish");
         }
-        let mut input = BufReader::with_capacity(LOT_BYTES, io::stdin());
+        let mut input = BufReader::with_capacity(CHUNK_BYTES, io::stdin());
         let mut progress = Progress::new(!is_typed);
         loop {
             let lines = next_lines(&mut input)
@@ -147,7 +147,7 @@ fn stopped(writer: &Writer, reason: &str) -> Failure {
 /// The next line and those that have come with it, without their ends; none at the end of the input.
 fn next_lines(input: &mut BufReader<impl Read>) -> io::Result<Vec<Bytes>> {
     let mut lines = Vec::new();
-    while lines.is_empty() || (lines.len() < LOT_RECORDS && input.buffer().contains(&b'\n')) {
+    while lines.is_empty() || (lines.len() < CHUNK_RECORDS && input.buffer().contains(&b'\n')) {
         let mut line = Vec::new();
         if input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
             break;

@@ -3,7 +3,7 @@ use crate::failure::Failure;
 use crate::output::{Output, note, put_bytes};
 use crate::progress::Progress;
 use crate::target::Context;
-use crate::terminal::Consent;
+use crate::terminal::Confirmation;
 use crate::{acl, time};
 use bytes::Bytes;
 use client::zookeeper::{Kind, NewZnode, ZooKeeper, child_of};
@@ -15,7 +15,7 @@ use std::io::Read as _;
 /// The most data that is taken from the standard input; servers take a megabyte unless they are told otherwise.
 const DATA_BYTES_MAX: u64 = 100 << 20;
 /// How many znodes are asked about or deleted between two signs of progress.
-const LOT: usize = 1024;
+const CHUNK_ZNODES: usize = 1024;
 
 /// Reads a path. A slash at its end, as completion leaves one, means nothing.
 pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
@@ -81,7 +81,7 @@ async fn below(
     let (mut paths, mut closed, mut seen) = (vec![root.to_owned()], Vec::new(), 0);
     let mut progress = Progress::new(true);
     while seen < paths.len() && (is_deep || seen == 0) {
-        let lot = paths[seen..paths.len().min(seen + LOT)].to_vec();
+        let lot = paths[seen..paths.len().min(seen + CHUNK_ZNODES)].to_vec();
         for (parent, listed) in lot.iter().zip(session.children(&lot).await?) {
             match listed {
                 Ok((names, _)) => paths.extend(names.iter().map(|name| child_of(parent, name))),
@@ -282,7 +282,7 @@ impl Create {
             note("the znode exists until you press Ctrl-C");
             Err(keep_alive(session).await.into())
         };
-        crate::verb::until_interrupted(holding).await.unwrap_or(Ok(()))
+        crate::subcommand::until_interrupted(holding).await.unwrap_or(Ok(()))
     }
 
     async fn create_parents(&self, session: &mut ZooKeeper, path: &str) -> Result<(), client::Error> {
@@ -330,7 +330,7 @@ pub(crate) struct Rm {
     #[arg(short = 'v', long, value_name = "NUMBER", conflicts_with = "recursive")]
     if_version: Option<i32>,
     #[command(flatten)]
-    consent: Consent,
+    consent: Confirmation,
 }
 
 impl Rm {
@@ -361,7 +361,7 @@ async fn delete_below(session: &mut ZooKeeper, root: &str) -> Result<usize, Fail
     }
     paths.reverse();
     let (mut progress, mut count) = (Progress::new(true), 0);
-    for lot in paths.chunks(LOT) {
+    for lot in paths.chunks(CHUNK_ZNODES) {
         let answers = session.delete(lot, None).await?;
         count += answers.iter().filter(|answer| answer.is_ok()).count();
         if let Some(error) = answers.into_iter().filter_map(Result::err).find(|error| !error.is_missing()) {

@@ -4,11 +4,11 @@
 //! Invariants: acts only by writing znodes; what others see of the cluster is the published [`ClusterView`] and nothing else; when
 //! the coordination session is lost, everything starts over with a new one.
 use crate::config::{BrokerConfig, Listener};
+use crate::event_loop::Command;
 use crate::incarnation::Incarnation;
 use crate::layout::OfflineReplicas;
 use crate::lease::Lease;
 use crate::level::{ClusterLevel, MemberLevel};
-use crate::live::Command;
 use crate::view::ClusterView;
 use arc_swap::ArcSwapOption;
 use base::{Mutex, World};

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// What elections are judged from.
 #[derive(Clone, Copy)]
-pub(crate) struct Electorate<'a> {
+pub(crate) struct ElectionContext<'a> {
     pub(crate) view: &'a ClusterView,
     /// Live brokers that are about to stop: they lead only what nobody else can.
     pub(crate) leaving: &'a BTreeSet<i32>,
@@ -67,7 +67,7 @@ pub(crate) struct Departure {
     pub(crate) remaining: Vec<(Arc<str>, i32)>,
 }
 
-impl Electorate<'_> {
+impl ElectionContext<'_> {
     /// Whether the broker lives and can serve its replica.
     fn is_live(&self, id: i32, partition: &PartitionView) -> bool {
         self.view.brokers.contains_key(&id) && !partition.offline.contains(&id)

@@ -1,12 +1,12 @@
 //! Carries out the controller's duties as znode transactions: few large ones where duties are independent of each other, so that the
 //! loss of a broker with thousands of leaderships is a matter of a handful of flushes.
 //!
-//! Invariant: everything goes through [`Guarded`], so that a controller that lost its place changes nothing.
-use crate::duties::{Duty, create};
+//! Invariant: everything goes through [`FencedSession`], so that a controller that lost its place changes nothing.
 use crate::election::NextState;
-use crate::guarded::{Done, Guarded, WRITES_MAX};
+use crate::fenced_writes::{Done, FencedSession, WRITES_MAX};
 use crate::layout;
 use crate::reassignment::{Assignment, Completion};
+use crate::reconcile::{Action, create};
 use crate::view::ClusterView;
 use base::Random;
 use ensemble::{CoordinatorError, Write};
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 /// What the controller needs to write.
 pub(crate) struct Executor<'a> {
-    pub(crate) guarded: Guarded,
+    pub(crate) guarded: FencedSession,
     pub(crate) random: &'a dyn Random,
 }
 
@@ -24,10 +24,10 @@ impl Executor<'_> {
     pub(crate) async fn execute(
         &self,
         view: &ClusterView,
-        duties: &[Duty],
+        duties: &[Action],
     ) -> Result<Done, CoordinatorError> {
         let states = duties.iter().filter_map(|duty| match duty {
-            Duty::Write(state) => Some(state),
+            Action::Write(state) => Some(state),
             _ => None,
         });
         if self.write_states(view, states).await? == Done::Deposed {
@@ -35,19 +35,19 @@ impl Executor<'_> {
         }
         for duty in duties {
             let done = match duty {
-                Duty::Write(_) => continue,
-                Duty::GiveId { topic } => self.give_id(view, topic).await?,
-                Duty::Delete { topic } => self.delete(view, topic).await?,
-                Duty::RefuseDeletion { topic } => {
+                Action::Write(_) => continue,
+                Action::GiveId { topic } => self.give_id(view, topic).await?,
+                Action::Delete { topic } => self.delete(view, topic).await?,
+                Action::RefuseDeletion { topic } => {
                     tracing::warn!(%topic, "the topic cannot be deleted: delete.topic.enable is false, or it is the znode log");
                     self.guarded.together(vec![delete(layout::delete_topic_path(topic))]).await?
                 }
-                Duty::AssignZnodes { replicas } => self.assign_znodes(replicas).await?,
-                Duty::StartReassignments { topic, targets } => self.start(topic, targets).await?,
-                Duty::CompleteReassignments { topic, completions } => {
+                Action::AssignZnodes { replicas } => self.assign_znodes(replicas).await?,
+                Action::StartReassignments { topic, targets } => self.start(topic, targets).await?,
+                Action::CompleteReassignments { topic, completions } => {
                     self.complete(view, topic, completions).await?
                 }
-                Duty::FinishRequest { path } => {
+                Action::FinishRequest { path } => {
                     self.guarded.together(vec![delete((*path).to_owned())]).await?
                 }
             };

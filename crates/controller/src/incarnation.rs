@@ -4,8 +4,8 @@
 //! before if the same process made it, or if every log directory was closed cleanly under that epoch. A crash, an empty directory and a restored
 //! older copy all fail this test.
 use crate::controller::{Controller, Shared};
-use crate::duties::create;
 use crate::layout;
+use crate::reconcile::create;
 use crate::registration::create_quietly;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use serde::{Deserialize, Serialize};

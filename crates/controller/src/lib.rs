@@ -1,8 +1,8 @@
 //! Owns Kafka's znode layout, decides leaders and publishes an immutable [`view::ClusterView`].
 //!
-//! `layout` is every path and payload; `follower` turns znodes into the view, whose topics lie in a `shared_map`, and of which `access` is who may log in and do what, and `quotas` how much; `election` and `reassignment` judge partitions, `duties` says
-//! what the controller has to write, `executor` writes it, `guarded` under which condition; `registration` is what a node writes of itself
-//! and `live` one session of it all; `isr` is what the leaders of partitions write themselves; `admin` is what Kafka's administrative
+//! `layout` is every path and payload; `view_builder` turns znodes into the view, whose topics lie in a `shared_map`, and of which `access` is who may log in and do what, and `quotas` how much; `election` and `reassignment` judge partitions, `reconcile` says
+//! what the controller has to write, `executor` writes it, `fenced_writes` under which condition; `registration` is what a node writes of itself
+//! and `event_loop` one session of it all; `isr` is what the leaders of partitions write themselves; `admin` is what Kafka's administrative
 //! requests come down to; `level` is the cluster level that features are gated on. Every setting comes from the crate `settings`.
 //!
 //! After all ISR members of a partition have been away, `recovery` elects by the `evidence` in its state, to which brokers add their
@@ -12,27 +12,27 @@
 pub mod access;
 pub mod admin;
 mod controller;
-mod duties;
 mod election;
+mod event_loop;
 pub mod evidence;
 mod executor;
 pub mod features;
-mod follower;
-mod guarded;
+mod fenced_writes;
 mod incarnation;
 mod isr;
 pub mod layout;
 mod lease;
 pub mod level;
-mod live;
 mod log_reports;
 pub mod quotas;
 mod reassignment;
+mod reconcile;
 mod recovery;
 mod registration;
 mod shared_map;
 pub mod tokens;
 pub mod view;
+mod view_builder;
 mod warnings;
 
 pub use controller::{Connecting, Connector, Controller, ControllerOptions};

@@ -6,7 +6,7 @@
 //!
 //! Invariant: pure; and a partition that is being moved never has fewer in-sync replicas on record than can take over from it.
 use crate::admin::AdminError;
-use crate::election::Electorate;
+use crate::election::ElectionContext;
 use crate::layout::{PartitionState, TopicAssignment, WantedReplicas};
 use crate::view::{ClusterView, PartitionView, TopicView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,7 +126,7 @@ pub(crate) fn check_target(view: &ClusterView, origin: &[i32], target: &[i32]) -
 
 /// Whether the reassignment of a partition is complete, and what that makes of it.
 pub(crate) fn completion(
-    electorate: &Electorate<'_>,
+    electorate: &ElectionContext<'_>,
     topic: &TopicView,
     index: i32,
     partition: &PartitionView,

@@ -4,9 +4,9 @@
 //! Invariant: a registration is this node's exactly if this session owns its znode.
 use crate::config::Listener;
 use crate::controller::Shared;
-use crate::duties::{assignment_data, create};
 use crate::executor::delete;
 use crate::layout::{self, BrokerRegistration, ClusterId, ControllerRegistration};
+use crate::reconcile::{assignment_data, create};
 use ensemble::{Coordinator, CoordinatorError, Write, Written};
 use log::id::{format_id, random_id};
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ impl Shared {
     ) -> Result<(), CoordinatorError> {
         let path = layout::broker_path(self.options.config.node_id);
         let data = Some(layout::encode(&self.registration()));
-        let patience = self.options.config.zookeeper.session_timeout_ms.max(0).unsigned_abs();
+        let time_limit = self.options.config.zookeeper.session_timeout_ms.max(0).unsigned_abs();
         let mut waited = 0;
         loop {
             // As Kafka does it: the set gives a stat, whose czxid is the broker's epoch.
@@ -71,7 +71,7 @@ impl Shared {
                     remove_left_behind(coordinator, &path, &stat).await?;
                     continue;
                 }
-                Some((other, _)) if waited > u64::from(patience) + TAKEN_SLACK_MS => {
+                Some((other, _)) if waited > u64::from(time_limit) + TAKEN_SLACK_MS => {
                     self.report_taken_id(&path, &other.unwrap_or_default());
                     waited = 0;
                 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tree::CreateMode;
 
 /// Long enough for the slowest machine; only failures take it.
-const PATIENCE_MS: u64 = 20_000;
+const TIMEOUT_MS: u64 = 20_000;
 
 struct Node {
     running: RunningEnsemble,
@@ -84,7 +84,7 @@ impl Node {
 
     async fn until(&self, wanted: impl FnMut(&Arc<ClusterView>) -> bool) -> Arc<ClusterView> {
         let mut views = self.controller.subscribe();
-        let waited = tokio::time::timeout(Duration::from_millis(PATIENCE_MS), views.wait_for(wanted)).await;
+        let waited = tokio::time::timeout(Duration::from_millis(TIMEOUT_MS), views.wait_for(wanted)).await;
         waited.expect("the view follows").expect("the controller lives").clone()
     }
 }
@@ -124,7 +124,7 @@ async fn a_created_topic_is_znodes_and_a_deleted_one_is_none() {
     let node = Node::start(dir.path(), &[]).await;
     let mut wanted = topic("orders", 3);
     wanted.configs = vec![("retention.ms".into(), Some("1000".into()))];
-    let created = node.controller.create_topic(&wanted, false, PATIENCE_MS).await.unwrap();
+    let created = node.controller.create_topic(&wanted, false, TIMEOUT_MS).await.unwrap();
     let assignment: TopicAssignment = node.json("/brokers/topics/orders").await;
     assert_eq!(assignment.id(), Some(created.id));
     assert_eq!(assignment.partitions.keys().copied().collect::<Vec<_>>(), [0, 1, 2]);
@@ -134,12 +134,12 @@ async fn a_created_topic_is_znodes_and_a_deleted_one_is_none() {
     let view = node.controller.view();
     assert_eq!(view.topic("orders").unwrap().config.retention_ms, 1000);
     assert_eq!(view.topic_by_id(created.id).unwrap().name.as_ref(), "orders");
-    let again = node.controller.create_topic(&topic("orders", 1), false, PATIENCE_MS).await;
+    let again = node.controller.create_topic(&topic("orders", 1), false, TIMEOUT_MS).await;
     assert_eq!(again, Err(AdminError::TopicExists("orders".into())));
-    node.controller.create_partitions("orders", 5, None, false, PATIENCE_MS).await.unwrap();
+    node.controller.create_partitions("orders", 5, None, false, TIMEOUT_MS).await.unwrap();
     let state: PartitionState = node.json("/brokers/topics/orders/partitions/4/state").await;
     assert_eq!(state.leader, 0);
-    node.controller.delete_topic("orders", None, PATIENCE_MS).await.unwrap();
+    node.controller.delete_topic("orders", None, TIMEOUT_MS).await.unwrap();
     for path in ["/brokers/topics/orders", "/config/topics/orders", "/admin/delete_topics/orders"] {
         node.until(|view| !view.deleting.contains("orders")).await;
         assert!(node.client.get(path).await.unwrap().is_none(), "{path}");
@@ -193,7 +193,7 @@ async fn nonsense_in_znodes_is_survived() {
     ] {
         node.write(path, Some(data)).await;
     }
-    node.controller.create_topic(&topic("good", 1), false, PATIENCE_MS).await.unwrap();
+    node.controller.create_topic(&topic("good", 1), false, TIMEOUT_MS).await.unwrap();
     let view = node.controller.view();
     assert!(view.topic("bad").is_none());
     assert_eq!(view.topic("gap").unwrap().partitions.len(), 1);
@@ -206,12 +206,12 @@ async fn nonsense_in_znodes_is_survived() {
 async fn configs_are_altered_through_znodes_with_a_notification() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    node.controller.create_topic(&topic("t", 1), false, PATIENCE_MS).await.unwrap();
+    node.controller.create_topic(&topic("t", 1), false, TIMEOUT_MS).await.unwrap();
     let resource = ConfigResource::Topic("t".into());
     let set =
         [Alteration { key: "cleanup.policy", operation: AlterOperation::Append, value: Some("compact") }];
     node.controller
-        .alter_configs(&resource, ConfigChanges::Incremental(&set), false, PATIENCE_MS)
+        .alter_configs(&resource, ConfigChanges::Incremental(&set), false, TIMEOUT_MS)
         .await
         .unwrap();
     let changes = node.client.children("/config/changes").await.unwrap().unwrap();
@@ -222,7 +222,7 @@ async fn configs_are_altered_through_znodes_with_a_notification() {
     assert_eq!(entries[0].value.as_deref(), Some("delete,compact"));
     let bad = [("retention.ms", Some("soon"))];
     let refused =
-        node.controller.alter_configs(&resource, ConfigChanges::Replacement(&bad), false, PATIENCE_MS).await;
+        node.controller.alter_configs(&resource, ConfigChanges::Replacement(&bad), false, TIMEOUT_MS).await;
     assert_eq!(refused.unwrap_err().code(), 40);
     node.stop().await;
 }
@@ -231,13 +231,13 @@ async fn configs_are_altered_through_znodes_with_a_notification() {
 async fn a_topic_that_has_just_gone_is_not_marked_for_deletion_again() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    node.controller.create_topic(&topic("t", 1), false, PATIENCE_MS).await.unwrap();
+    node.controller.create_topic(&topic("t", 1), false, TIMEOUT_MS).await.unwrap();
     let removal = ["/partitions/0/state", "/partitions/0", "/partitions", ""]
         .map(|below| Write::Delete { path: format!("/brokers/topics/t{below}"), version: -1 });
     let (removed, again) = tokio::join!(
         biased;
         node.client.multi(removal.to_vec()),
-        node.controller.delete_topic("t", None, PATIENCE_MS),
+        node.controller.delete_topic("t", None, TIMEOUT_MS),
     );
     removed.unwrap();
     assert_eq!(again, Err(AdminError::UnknownTopic("t".into())));
@@ -248,14 +248,14 @@ async fn a_topic_that_has_just_gone_is_not_marked_for_deletion_again() {
 async fn settings_that_are_altered_at_once_are_all_kept() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    node.controller.create_topic(&topic("t", 1), false, PATIENCE_MS).await.unwrap();
+    node.controller.create_topic(&topic("t", 1), false, TIMEOUT_MS).await.unwrap();
     let (resource, controller) = (ConfigResource::Topic("t".into()), &node.controller);
     for round in 1..=20 {
         let value = (round * 100_000).to_string();
         let alter = async |key: &str| {
             let set = [Alteration { key, operation: AlterOperation::Set, value: Some(&value) }];
             let changes = ConfigChanges::Incremental(&set);
-            controller.alter_configs(&resource, changes, false, PATIENCE_MS).await.unwrap();
+            controller.alter_configs(&resource, changes, false, TIMEOUT_MS).await.unwrap();
         };
         tokio::join!(
             alter("retention.ms"),
@@ -274,7 +274,7 @@ async fn settings_that_are_altered_at_once_are_all_kept() {
 async fn a_restarted_broker_leads_in_a_new_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    node.controller.create_topic(&topic("t", 2), false, PATIENCE_MS).await.unwrap();
+    node.controller.create_topic(&topic("t", 2), false, TIMEOUT_MS).await.unwrap();
     let id = node.controller.view().cluster_id.clone();
     node.stop().await;
     let node = Node::start(dir.path(), &[]).await;
@@ -301,7 +301,7 @@ async fn producer_ids_are_never_given_out_twice() {
 async fn changes_of_in_sync_replicas_are_compared_and_set_one_by_one() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    node.controller.create_topic(&topic("t", 3), false, PATIENCE_MS).await.unwrap();
+    node.controller.create_topic(&topic("t", 3), false, TIMEOUT_MS).await.unwrap();
     for partition in 0..3 {
         let path = layout::state_path("t", partition);
         let mut state: PartitionState = node.json(&path).await;
@@ -348,7 +348,7 @@ async fn changes_of_in_sync_replicas_are_compared_and_set_one_by_one() {
 async fn kafka_14190_a_topic_keeps_its_id_when_an_old_tool_writes_its_assignment() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    let created = node.controller.create_topic(&topic("t", 1), false, PATIENCE_MS).await.unwrap();
+    let created = node.controller.create_topic(&topic("t", 1), false, TIMEOUT_MS).await.unwrap();
     // How tools that are older than ids add a partition.
     node.write("/brokers/topics/t", Some(r#"{"version":1,"partitions":{"0":[0],"1":[0]}}"#)).await;
     let grown = |view: &Arc<ClusterView>| view.partition("t", 1).is_some_and(|added| added.leader == 0);
@@ -365,7 +365,7 @@ async fn settings_that_make_no_sense_leave_the_last_good_ones() {
     let node = Node::start(dir.path(), &[]).await;
     let mut wanted = topic("t", 1);
     wanted.configs = vec![("retention.ms".into(), Some("-1".into()))];
-    node.controller.create_topic(&wanted, false, PATIENCE_MS).await.unwrap();
+    node.controller.create_topic(&wanted, false, TIMEOUT_MS).await.unwrap();
     node.write("/config/topics/t", Some("no json")).await;
     // A view that shows this has taken in what was written before it.
     node.write("/config/brokers/<default>", Some(r#"{"version":1,"config":{"log.retention.ms":"88"}}"#))
@@ -379,11 +379,11 @@ async fn settings_that_make_no_sense_leave_the_last_good_ones() {
 async fn a_deletion_by_id_spares_the_next_topic_of_the_name() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    let first = node.controller.create_topic(&topic("t", 1), false, PATIENCE_MS).await.unwrap();
-    node.controller.delete_topic("t", Some(first.id), PATIENCE_MS).await.unwrap();
+    let first = node.controller.create_topic(&topic("t", 1), false, TIMEOUT_MS).await.unwrap();
+    node.controller.delete_topic("t", Some(first.id), TIMEOUT_MS).await.unwrap();
     node.until(|view| !view.deleting.contains("t")).await;
-    let second = node.controller.create_topic(&topic("t", 1), false, PATIENCE_MS).await.unwrap();
-    let late = node.controller.delete_topic("t", Some(first.id), PATIENCE_MS).await;
+    let second = node.controller.create_topic(&topic("t", 1), false, TIMEOUT_MS).await.unwrap();
+    let late = node.controller.delete_topic("t", Some(first.id), TIMEOUT_MS).await;
     assert_eq!(late, Err(AdminError::UnknownTopicId(first.id)));
     assert_eq!(node.controller.view().topic("t").unwrap().id, second.id);
     node.stop().await;

@@ -1,5 +1,5 @@
 //! Calls of a coordinator to other brokers, by their number.
-use broker::Neighbours;
+use broker::PeerBrokers;
 use kafka_wire::ErrorCode;
 use kafka_wire::{Request, Response};
 use net::{Lane, Peers};
@@ -10,24 +10,24 @@ use std::time::Duration;
 const LANES: i32 = 8;
 
 /// How long a broker that lives may take for an answer that waits for its replicas.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The other brokers.
 #[derive(Clone)]
 pub(crate) struct Brokers {
-    neighbours: Arc<Neighbours>,
+    peer_brokers: Arc<PeerBrokers>,
     /// None for a node that is alone.
     peers: Option<Peers>,
 }
 
 impl Brokers {
-    pub(crate) fn new(neighbours: Arc<Neighbours>, peers: Option<Peers>) -> Brokers {
-        Brokers { neighbours, peers }
+    pub(crate) fn new(peer_brokers: Arc<PeerBrokers>, peers: Option<Peers>) -> Brokers {
+        Brokers { peer_brokers, peers }
     }
 
     /// Whether a number is this node's, which is asked without a call.
     pub(crate) fn is_own(&self, broker: i32) -> bool {
-        broker == self.neighbours.node_id()
+        broker == self.peer_brokers.node_id()
     }
 
     /// Sends a request that may be executed twice, in its newest version. Calls with the same `kind` of lane and the same `line` keep their order.
@@ -43,8 +43,8 @@ impl Brokers {
     ) -> Result<Response, ErrorCode> {
         let peers = self.peers.as_ref().ok_or(ErrorCode::NETWORK_EXCEPTION)?;
         let (lane, version) = (kind(line.rem_euclid(LANES) as u8), request.api().versions().max);
-        for place in self.neighbours.places_of(broker) {
-            match peers.call(&place, lane, version, request.clone(), PATIENCE).await {
+        for place in self.peer_brokers.places_of(broker) {
+            match peers.call(&place, lane, version, request.clone(), TIMEOUT).await {
                 Ok(response) => return Ok(response),
                 Err(error) => {
                     tracing::debug!(broker, api = %request.api(), %error, "a broker did not respond")

@@ -4,7 +4,7 @@ use crate::delivery::Shares;
 use crate::groups::Groups;
 use crate::internal_topics::InternalTopics;
 use crate::producer_ids::{InitProducerId, ProducerIdBlocks, ProducerIds};
-use crate::share::Store;
+use crate::share::Persister;
 use crate::transactions::Transactions;
 use crate::transactions::api::Producer;
 use broker::{Broker, Partition, PartitionListener};
@@ -30,8 +30,9 @@ impl Coordinators {
         peers: Option<Peers>,
     ) -> Arc<Coordinators> {
         let (world, partitions) = (broker.world(), broker.partitions());
-        let brokers = Brokers::new(partitions.neighbours().clone(), peers);
-        let store = Store::new(world.clone(), partitions.clone(), internal_topics.clone(), brokers.clone());
+        let brokers = Brokers::new(partitions.peer_brokers().clone(), peers);
+        let store =
+            Persister::new(world.clone(), partitions.clone(), internal_topics.clone(), brokers.clone());
         let groups = Groups::new(world.clone(), partitions.clone(), internal_topics.clone(), store.clone());
         let producer_ids = Arc::new(ProducerIds::new(producer_ids));
         let transactions = Transactions::new(

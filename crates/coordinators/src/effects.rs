@@ -10,7 +10,7 @@ pub(crate) struct Effects<M: Machine> {
     /// ahead of their record until the leader's SyncGroup.
     pub(crate) notes: Vec<M::Record>,
     /// The producer's transaction that the batch is part of.
-    pub(crate) within: Option<Within>,
+    pub(crate) within: Option<OpenTransaction>,
     /// Come back as [`Event::Written`](super::machine::Event::Written).
     pub(crate) thens: Vec<M::Then>,
     /// Begin once everything that the entity has written is committed, however long that takes, and end with the shard at the latest.
@@ -19,7 +19,7 @@ pub(crate) struct Effects<M: Machine> {
 
 /// A producer's open transaction, as a partition knows it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Within {
+pub(crate) struct OpenTransaction {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
     /// What the transaction's first batch in the partition needs.

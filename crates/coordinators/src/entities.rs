@@ -1,7 +1,7 @@
 //! The entities of one shard as its records make them, with their timers. Live records and loaded ones take the same way through here.
 //!
 //! Invariant: no vacant entity is kept once [`Entities::settle`] has seen it.
-use super::machine::{Machine, Now, Origin, Record};
+use super::machine::{Machine, Now, Record, RecordPosition};
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl<M: Machine> Entities<M> {
     }
 
     /// Applies a record to the entity that it is about.
-    pub(crate) fn apply(&mut self, record: M::Record, origin: Origin) {
+    pub(crate) fn apply(&mut self, record: M::Record, origin: RecordPosition) {
         let key = record.entity();
         let slot = self.slot(&key, origin.now);
         slot.last_write = origin.offset;

@@ -40,7 +40,7 @@ pub(crate) struct Context<'a> {
 
 /// Where a record stands in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub(crate) struct RecordPosition {
     pub(crate) offset: i64,
     /// The producer in whose transaction it was written: it counts once that has committed.
     pub(crate) producer_id: Option<i64>,
@@ -119,7 +119,7 @@ pub(crate) trait Machine: Sized + Send + 'static {
     fn handle(&mut self, event: Event<Self::Then>, context: &Context<'_>, effects: &mut Effects<Self>);
 
     /// Takes in a record. Compaction may have removed any earlier one whose key comes again.
-    fn apply(&mut self, record: Self::Record, origin: Origin);
+    fn apply(&mut self, record: Self::Record, origin: RecordPosition);
 
     /// The transaction in which a producer wrote records of this entity has ended.
     fn decided(&mut self, _producer_id: i64, _commits: bool) {}

@@ -1,11 +1,11 @@
 //! One partition of a coordinator's topic that this node leads: it loads the entities, carries out their decisions and runs their timers.
 //!
 //! Invariants: an entity decides, its records are appended and they are applied under one lock, so memory follows the order of the log. An
-//! [`Answer`] is given once everything that the entity has written until then is committed; so a request may build on records that are still on
+//! [`PendingResponse`] is given once everything that the entity has written until then is committed; so a request may build on records that are still on
 //! their way. Nothing is appended once another node has led in between. A shard that is closed stays closed: the next one loads anew.
-use super::effects::{Effects, Within};
+use super::effects::{Effects, OpenTransaction};
 use super::entities::Entities;
-use super::machine::{Context, Event, Machine, Now, Origin, Record, StateTopic};
+use super::machine::{Context, Event, Machine, Now, Record, RecordPosition, StateTopic};
 use super::scan::{Scanned, scan};
 use base::{Mutex, World};
 use broker::Waiter;
@@ -30,7 +30,7 @@ const IDLE: Duration = Duration::from_secs(3_600);
 pub(crate) type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Who carries out the errand of an entity. What comes of it goes back through [`Shard::step`].
-pub(crate) type Errands<M> =
+pub(crate) type TaskRunner<M> =
     Arc<dyn Fn(Arc<Shard<M>>, Arc<str>, <M as Machine>::Errand) -> Running + Send + Sync>;
 
 /// A decision that every entity makes, such as what of it has expired.
@@ -43,7 +43,7 @@ pub(crate) struct Shard<M: Machine> {
     epoch: i32,
     world: World,
     topic: StateTopic,
-    errands: Errands<M>,
+    errands: TaskRunner<M>,
     runtime: Handle,
     state: Mutex<State<M>>,
     /// Changes under the lock of `state`.
@@ -77,7 +77,7 @@ struct Pending<M: Machine> {
 
 /// What an entity has decided, while the records that it rests on may be on their way.
 #[must_use]
-pub(crate) struct Answer<T> {
+pub(crate) struct PendingResponse<T> {
     value: T,
     partition: Arc<Partition>,
     epoch: i32,
@@ -85,7 +85,7 @@ pub(crate) struct Answer<T> {
     timeout: Duration,
 }
 
-impl<T> Answer<T> {
+impl<T> PendingResponse<T> {
     /// The decision, once it can't be lost any more.
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl<T> Answer<T> {
 
 impl<M: Machine> Shard<M> {
     /// A shard that is still to be loaded by [`Shard::run`].
-    pub(super) fn new(partition: Arc<Partition>, world: World, errands: Errands<M>) -> Arc<Shard<M>> {
+    pub(super) fn new(partition: Arc<Partition>, world: World, errands: TaskRunner<M>) -> Arc<Shard<M>> {
         let state = State { entities: Entities::default(), pending: VecDeque::new(), deferred: Vec::new() };
         Arc::new(Shard {
             epoch: partition.leading_since(),
@@ -138,7 +138,7 @@ impl<M: Machine> Shard<M> {
         self: &Arc<Self>,
         key: &Arc<str>,
         decide: impl FnOnce(&mut M, &Context<'_>, &mut Effects<M>) -> T,
-    ) -> Result<Answer<T>, ErrorCode> {
+    ) -> Result<PendingResponse<T>, ErrorCode> {
         let mut state = self.state.lock();
         self.check_active()?;
         let (value, effects) = self.decide(&mut state, key, decide);
@@ -254,9 +254,9 @@ impl<M: Machine> Shard<M> {
         drop(self.phase.subscribe().wait_for(|phase| is_reached(*phase)).await);
     }
 
-    fn answer<T>(&self, value: T, last_write: i64) -> Answer<T> {
+    fn answer<T>(&self, value: T, last_write: i64) -> PendingResponse<T> {
         let (partition, timeout) = (self.partition.clone(), self.topic.commit_timeout);
-        Answer { value, partition, epoch: self.epoch, last_write, timeout }
+        PendingResponse { value, partition, epoch: self.epoch, last_write, timeout }
     }
 
     fn load(self: &Arc<Self>) -> Result<(), String> {
@@ -266,7 +266,9 @@ impl<M: Machine> Shard<M> {
             Scanned::Marker { producer_id, commits } => entities.decide(producer_id, commits, offset),
             Scanned::Record { key: None, .. } => {}
             Scanned::Record { producer_id, key: Some(key), value } => match M::Record::decode(key, value) {
-                Ok(Some(record)) => entities.apply(record, Origin { offset, producer_id, now: begun }),
+                Ok(Some(record)) => {
+                    entities.apply(record, RecordPosition { offset, producer_id, now: begun })
+                }
                 Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(partition = %self.partition, offset, %error, "skipping an unreadable coordinator record");
@@ -402,14 +404,14 @@ impl<M: Machine> Shard<M> {
         let count = i64::from(batch.count());
         let appended = match effects.within {
             None => self.partition.append_own(batch),
-            Some(Within { producer_id, producer_epoch, guard }) => {
+            Some(OpenTransaction { producer_id, producer_epoch, guard }) => {
                 self.partition.append_own_transactional(batch, producer_id, producer_epoch, guard)
             }
         };
         let last_offset = appended.map_err(coordinators_error)?;
         let producer_id = effects.within.map(|within| within.producer_id);
         for (offset, record) in (last_offset + 1 - count..).zip(effects.records.drain(..)) {
-            state.entities.apply(record, Origin { offset, producer_id, now });
+            state.entities.apply(record, RecordPosition { offset, producer_id, now });
         }
         state.entities.slot(key, now).last_write = last_offset;
         Ok(last_offset)

@@ -3,7 +3,7 @@
 //! Invariant: a key belongs to the partition that Kafka would choose, so that Kafka's folders open here and ours there.
 use super::effects::Effects;
 use super::machine::{Context, Machine};
-use super::shard::{Answer, Errands, Shard, Sweep};
+use super::shard::{PendingResponse, Shard, Sweep, TaskRunner};
 use crate::internal_topics::InternalTopics;
 use base::{RwLock, World};
 use broker::Partition;
@@ -24,7 +24,7 @@ pub(crate) struct Shards<M: Machine> {
     world: World,
     partitions: Arc<Partitions>,
     topics: Arc<dyn InternalTopics>,
-    errands: Errands<M>,
+    errands: TaskRunner<M>,
     led: RwLock<BTreeMap<i32, Arc<Shard<M>>>>,
     /// Only one request at a time creates the topic.
     creating: tokio::sync::Mutex<()>,
@@ -35,7 +35,7 @@ impl<M: Machine> Shards<M> {
         world: World,
         partitions: Arc<Partitions>,
         topics: Arc<dyn InternalTopics>,
-        errands: Errands<M>,
+        errands: TaskRunner<M>,
     ) -> Shards<M> {
         let (led, creating) = (RwLock::new(BTreeMap::new()), tokio::sync::Mutex::new(()));
         Shards { world, partitions, topics, errands, led, creating }
@@ -90,7 +90,7 @@ impl<M: Machine> Shards<M> {
         &self,
         key: &Arc<str>,
         decide: impl FnOnce(&mut M, &Context<'_>, &mut Effects<M>) -> T,
-    ) -> Result<Answer<T>, ErrorCode> {
+    ) -> Result<PendingResponse<T>, ErrorCode> {
         self.shard(self.partition_of(key))?.step(key, decide)
     }
 

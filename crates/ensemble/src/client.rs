@@ -3,7 +3,7 @@
 //! Invariant: its session lives as long as the client is held and the node serves; sessions that an earlier run of this node left behind
 //! are ended before a new one opens, so that its ephemerals never stand in the way of their own successor.
 use crate::chroot::Chroot;
-use crate::coordinator::{Answer, Coordinator, CoordinatorError, Write, Written};
+use crate::coordinator::{Coordinator, CoordinatorError, CoordinatorFuture, Write, Written};
 use crate::ensemble::{ConnectError, Ensemble, Session};
 use crate::state::{
     Closed, Completion, Identities, OpResult, Outcome, Refusal, Subscriber, WatchEvent, WatchKind, opened_by,
@@ -301,12 +301,12 @@ impl Coordinator for EmbeddedClient {
         self.session.id()
     }
 
-    fn multi(&self, writes: Vec<Write>) -> Answer<'_, (Zxid, Vec<Written>)> {
+    fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)> {
         let (ops, paths) = writes.into_iter().map(|write| op_of(write, &self.chroot, self.acl_of)).unzip();
         Box::pin(self.submit(ops, paths))
     }
 
-    fn get<'a>(&'a self, path: &'a str) -> Answer<'a, Option<(Option<Bytes>, Stat)>> {
+    fn get<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<(Option<Bytes>, Stat)>> {
         let found = self.ensemble.read(|view| {
             let node = view.tree().get(&self.chroot.full(path))?;
             Some((node.data().map(Bytes::copy_from_slice), node.stat()))
@@ -314,7 +314,7 @@ impl Coordinator for EmbeddedClient {
         Box::pin(std::future::ready(Ok(found)))
     }
 
-    fn children<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Vec<String>>> {
+    fn children<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<Vec<String>>> {
         let names = self.ensemble.read(|view| {
             let node = view.tree().get(&self.chroot.full(path))?;
             let mut names: Vec<String> = node.children().map(str::to_owned).collect();
@@ -324,7 +324,7 @@ impl Coordinator for EmbeddedClient {
         Box::pin(std::future::ready(Ok(names)))
     }
 
-    fn watch<'a>(&'a self, path: &'a str) -> Answer<'a, mpsc::UnboundedReceiver<WatchEvent>> {
+    fn watch<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, mpsc::UnboundedReceiver<WatchEvent>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let root = self.chroot.full(path).into_owned();
         let watch = Receiver { root: root.clone(), chroot: self.chroot.clone(), sender };
@@ -333,7 +333,7 @@ impl Coordinator for EmbeddedClient {
         Box::pin(std::future::ready(Ok(receiver)))
     }
 
-    fn sync(&self) -> Answer<'_, ()> {
+    fn sync(&self) -> CoordinatorFuture<'_, ()> {
         let (send, answer) = oneshot::channel::<Outcome>();
         self.session.sync(Box::new(move |outcome, _| {
             let _ = send.send(outcome);

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tree::{AclList, CreateMode, SessionId, Stat, TreeError, ZnodePath, Zxid};
 
 /// A boxed future, so that the seam is one object-safe trait.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, CoordinatorError>> + Send + 'a>>;
+pub type CoordinatorFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, CoordinatorError>> + Send + 'a>>;
 
 /// Why a coordination request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -109,16 +109,16 @@ pub trait Coordinator: Send + Sync + 'static {
     /// The id of the session, the owner of its ephemerals.
     fn session(&self) -> SessionId;
     /// Executes the writes as one transaction: all or none. Answers with its zxid.
-    fn multi(&self, writes: Vec<Write>) -> Answer<'_, (Zxid, Vec<Written>)>;
+    fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)>;
     /// A znode's data and stat; `None` if there is no such znode.
-    fn get<'a>(&'a self, path: &'a str) -> Answer<'a, Option<(Option<Bytes>, Stat)>>;
+    fn get<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<(Option<Bytes>, Stat)>>;
     /// The names of a znode's children, sorted; `None` if there is no such znode.
-    fn children<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Vec<String>>>;
+    fn children<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<Vec<String>>>;
     /// Sets a persistent recursive watch: every later change of the znode and its subtree is sent, in order. Events that were
     /// caused before this returns may be missing, so read after watching. The receiver ends with the session.
-    fn watch<'a>(&'a self, path: &'a str) -> Answer<'a, mpsc::UnboundedReceiver<WatchEvent>>;
+    fn watch<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, mpsc::UnboundedReceiver<WatchEvent>>;
     /// Waits until everything that was written anywhere before this call is visible here (ZooKeeper's sync).
-    fn sync(&self) -> Answer<'_, ()>;
+    fn sync(&self) -> CoordinatorFuture<'_, ()>;
     /// The monotonic time in milliseconds before which the session does not expire, judged by the last contact with the quorum.
     fn valid_until_ms(&self) -> u64;
     /// Ends when the session has ended.

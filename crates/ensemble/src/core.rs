@@ -6,18 +6,18 @@
 //! | `state` | the tree, watches, sessions |
 //! | `order` | who comes after whom: writes in flight, asks for the leader, answers |
 //! | `replica` | the quorum |
-//! | `wakes` | which thread or task does what next |
+//! | `wakeups` | which thread or task does what next |
 //!
 //! Each part takes its locks by itself. Lock order: whose turn it is with snapshots, `replica`, `order`, `state`, `log`. A later one may be
 //! taken under an earlier one, never the other way round.
 use crate::config::EnsembleConfig;
 use crate::log::{SnapshotReceiver, ZnodeLog};
-use crate::measures::Measures;
-use crate::members::Changing;
+use crate::members::ReconfigState;
+use crate::metrics::Metrics;
 use crate::order::{Halt, Order};
-use crate::replica::{self, Call, News, Replica, Turn};
+use crate::replica::{self, Call, QuorumDriver, QuorumUpdate, Replica};
 use crate::state::{Completion, OpResult, Outcome, Recipients, Refusal, State, WatcherId};
-use crate::wakes::Wakes;
+use crate::wakeups::Wakeups;
 use base::{Histogram, Mutex, World};
 use quorum::Event;
 use std::path::PathBuf;
@@ -37,9 +37,9 @@ pub(crate) struct Core {
     pub(crate) state: State,
     pub(crate) order: Order,
     pub(crate) replica: Replica,
-    pub(crate) wakes: Arc<Wakes>,
+    pub(crate) wakes: Arc<Wakeups>,
     /// Who changes the members of the ensemble.
-    pub(crate) changing: Changing,
+    pub(crate) changing: ReconfigState,
     /// Held while a snapshot is written or installed.
     snapshotting: Mutex<()>,
     /// A snapshot takes the place of the tree; writing one of the old tree is given up.
@@ -57,7 +57,7 @@ impl Core {
         state: State,
         order: Order,
         replica: Replica,
-        wakes: Arc<Wakes>,
+        wakes: Arc<Wakeups>,
     ) -> Core {
         Core {
             world,
@@ -68,7 +68,7 @@ impl Core {
             order,
             replica,
             wakes,
-            changing: Changing::default(),
+            changing: ReconfigState::default(),
             snapshotting: Mutex::new(()),
             installing: AtomicBool::new(false),
             stopping: watch::Sender::new(false),
@@ -77,7 +77,7 @@ impl Core {
     }
 
     /// What this node measures of its own work.
-    pub(crate) fn measures(&self) -> &Measures {
+    pub(crate) fn measures(&self) -> &Metrics {
         self.order.measures()
     }
 
@@ -225,7 +225,7 @@ impl Core {
     }
 
     /// Appends what was sequenced since the last time.
-    pub(crate) fn append_queued(self: &Arc<Self>, turn: &mut Turn<'_>) -> Result<(), String> {
+    pub(crate) fn append_queued(self: &Arc<Self>, turn: &mut QuorumDriver<'_>) -> Result<(), String> {
         let Some((epoch, batches)) = self.order.take_queue() else { return Ok(()) };
         turn.append(epoch, &batches)?;
         self.see_to(turn)
@@ -240,24 +240,24 @@ impl Core {
     }
 
     /// The same for who has the quorum already.
-    pub(crate) fn step_in(self: &Arc<Self>, turn: &mut Turn<'_>, event: Event) -> Result<(), String> {
+    pub(crate) fn step_in(self: &Arc<Self>, turn: &mut QuorumDriver<'_>, event: Event) -> Result<(), String> {
         turn.take(event);
         self.see_to(turn)
     }
 
     /// Sees to the quorum's news until there are none.
-    pub(crate) fn see_to(self: &Arc<Self>, turn: &mut Turn<'_>) -> Result<(), String> {
+    pub(crate) fn see_to(self: &Arc<Self>, turn: &mut QuorumDriver<'_>) -> Result<(), String> {
         while let Some(news) = turn.proceed()? {
             match news {
-                News::Committed(offset) => self.wakes.committed(offset),
-                News::Leads { epoch, start_offset } => self.order.elected(epoch, start_offset),
-                News::LostLead => self.stop_leading(),
-                News::Follows { leader, epoch } => self.follow(leader, epoch),
-                News::Interjects { epoch, records } => {
+                QuorumUpdate::Committed(offset) => self.wakes.committed(offset),
+                QuorumUpdate::Leads { epoch, start_offset } => self.order.elected(epoch, start_offset),
+                QuorumUpdate::LostLead => self.stop_leading(),
+                QuorumUpdate::Follows { leader, epoch } => self.follow(leader, epoch),
+                QuorumUpdate::Interjects { epoch, records } => {
                     self.order.interject(|queued| turn.append_control(queued, epoch, records))?;
                 }
-                News::Calls(call) => self.carry(call),
-                News::StartsOver(receiver) => self.start_over(receiver)?,
+                QuorumUpdate::Calls(call) => self.carry(call),
+                QuorumUpdate::StartsOver(receiver) => self.start_over(receiver)?,
             }
         }
         self.order.led_at(turn.led_at());

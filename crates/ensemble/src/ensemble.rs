@@ -1,7 +1,7 @@
 //! The handle that the doors, the controller and the broker hold: sessions, writes in order, reads at one moment.
 use crate::config::EnsembleConfig;
 use crate::core::Core;
-use crate::measures::Measures;
+use crate::metrics::Metrics;
 use crate::state::{
     Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Refusal, SessionIds, Subscriber,
     WatcherId, Watches,
@@ -379,7 +379,7 @@ impl Ensemble {
     }
 
     /// What the node measures of its own work.
-    pub fn measures(&self) -> &Measures {
+    pub fn measures(&self) -> &Metrics {
         self.core.measures()
     }
 

@@ -6,8 +6,8 @@
 //! |---|---|
 //! | `log/` | `__znodes` on the disk: records, segments, snapshots |
 //! | `state/` | the tree, watches, sessions |
-//! | `measures.rs` | what a node measures of its own work |
-//! | `wakes.rs` | who wakes whom |
+//! | `metrics.rs` | what a node measures of its own work |
+//! | `wakeups.rs` | who wakes whom |
 //! | `order/` | the order of writes: judge, queue, answer |
 //! | `replica/` | this node's part in the quorum: events in, news out |
 //! | `core.rs` | holds these five, and carries out what one tells another |
@@ -22,8 +22,6 @@
 //!
 //! This crate knows no topic but `__znodes` and no socket. Whoever serves a protocol hands in a [`Subscriber`] and gets events and
 //! answers in the order of the log.
-mod at_rest;
-mod census;
 mod chroot;
 mod client;
 mod client_policy;
@@ -31,36 +29,39 @@ mod config;
 mod coordinator;
 mod copy;
 mod core;
+mod election_status;
 mod ensemble;
+mod follower_counts;
+mod forced_quorum;
 mod level;
 mod log;
-mod measures;
 mod members;
+mod metrics;
+mod offline;
 mod order;
-mod outlook;
-mod recall;
+mod read_only;
 mod replica;
 mod serve;
 mod start;
 mod state;
-mod survivor;
 mod tasks;
 mod topic;
-mod wakes;
+mod wakeups;
 
 pub use crate::log::ZNODES_TOPIC;
-pub use at_rest::{Head, stored_tree};
-pub use census::Census;
 pub use chroot::Chroot;
 pub use client::EmbeddedClient;
 pub use client_policy::{AccessDenied, ClientPolicy, PortPolicy, is_encrypted, with_transport};
 pub use config::{ClusterConfig, ConfiguredVoter, EnsembleConfig};
-pub use coordinator::{Answer, Coordinator, CoordinatorError, Write, Written};
+pub use coordinator::{Coordinator, CoordinatorError, CoordinatorFuture, Write, Written};
+pub use election_status::ElectionStatus;
 pub use ensemble::{ConnectError, ConnectParams, Connected, Ensemble, Mode, Session, Status};
+pub use follower_counts::FollowerCounts;
+pub use forced_quorum::{DataSummary, ForcedQuorum};
 pub use level::ClusterLevel;
-pub use measures::Measures;
 pub use members::{Member, MemberList, Members, Membership, MembershipWatch, ReconfigError, Role};
-pub use outlook::Outlook;
+pub use metrics::Metrics;
+pub use offline::{Head, stored_tree};
 pub use replica::{OtherVoter, Presence};
 pub use start::{RunningEnsemble, StartError};
 pub use state::{
@@ -68,5 +69,4 @@ pub use state::{
     WatchEvent, WatchKind, WatcherId, WatcherType, Watches, WatchesSummary, address_identity, identities_of,
     is_of_a_node, proven_identities,
 };
-pub use survivor::{Remains, Survivor};
 pub use topic::{ZnodeProduceError, ZnodeProduced, ZnodeRead, ZnodeReadError, ZnodeTopic};

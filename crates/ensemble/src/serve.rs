@@ -2,10 +2,10 @@
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members;
-use crate::order::{Forwarded, Unjudged, Verdict, decode_asks, encode_verdict};
-use crate::replica::{Asked, Refuser};
+use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_asks, encode_verdict};
+use crate::replica::{QuorumRequest, Refuser};
 use crate::state::Owner;
-use kafka_wire::messages::forwarded::{ForwardedAsks, ForwardedVerdicts};
+use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrites};
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ErrorCode, Request, Response};
 use std::sync::Arc;
@@ -68,11 +68,11 @@ pub(crate) async fn ask_quorum(
     core: &Arc<Core>,
     request: quorum::message::Request,
 ) -> Option<quorum::message::Response> {
-    hand_over(core, Asked::own(request))?.await.ok()
+    hand_over(core, QuorumRequest::own(request))?.await.ok()
 }
 
 /// Hands a request to the quorum; its answer comes through what this returns.
-fn hand_over(core: &Arc<Core>, asked: Asked) -> Option<oneshot::Receiver<quorum::message::Response>> {
+fn hand_over(core: &Arc<Core>, asked: QuorumRequest) -> Option<oneshot::Receiver<quorum::message::Response>> {
     if core.stopped() {
         return None;
     }
@@ -100,7 +100,7 @@ fn hand_over(core: &Arc<Core>, asked: Asked) -> Option<oneshot::Receiver<quorum:
 
 async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> EnvelopeResponse {
     let refuse = |error| EnvelopeResponse { error_code: error, ..Default::default() };
-    let Ok((_, mut forwarded)) = kafka_wire::decode_prefixed::<ForwardedAsks>(envelope.request_data) else {
+    let Ok((_, mut forwarded)) = kafka_wire::decode_prefixed::<ForwardedWrites>(envelope.request_data) else {
         return refuse(ErrorCode::INVALID_REQUEST);
     };
     if !core.replica.is_of_this_cluster(forwarded.cluster_id.as_deref()) {
@@ -113,7 +113,7 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
     let message = match forwarded.reconfigs.pop() {
         Some(reconfig) => members::serve(core, epoch, reconfig).await,
         None => match judge_surely(core, forwarded).await {
-            Ok(verdicts) => ForwardedVerdicts {
+            Ok(verdicts) => ForwardedResults {
                 error_code: ErrorCode::NONE,
                 verdicts: verdicts.iter().map(encode_verdict).collect(),
             },
@@ -128,11 +128,11 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
 
 /// Waits until this node leads in the epoch and takes writes; a node that was just elected needs a moment.
 async fn until_leading(core: &Core, epoch: i32) -> bool {
-    let patience = Duration::from_millis(core.config.cluster.request_timeout_ms / 2);
+    let time_limit = Duration::from_millis(core.config.cluster.request_timeout_ms / 2);
     let mut leading = core.order.subscribe_leading();
     let mut stopping = core.stopping();
     tokio::select! {
-        led = tokio::time::timeout(patience, leading.wait_for(|leading| leading.is_some_and(|it| it >= epoch))) => {
+        led = tokio::time::timeout(time_limit, leading.wait_for(|leading| leading.is_some_and(|it| it >= epoch))) => {
             matches!(led, Ok(Ok(it)) if *it == Some(epoch))
         }
         _ = stopping.wait_for(|stopping| *stopping) => false,
@@ -140,10 +140,10 @@ async fn until_leading(core: &Core, epoch: i32) -> bool {
 }
 
 /// Judges everything in an envelope. What rests on this node's own tree is told once it is sure that nobody else led meanwhile.
-async fn judge_surely(core: &Arc<Core>, message: ForwardedAsks) -> Result<Vec<Verdict>, ErrorCode> {
+async fn judge_surely(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDecision>, ErrorCode> {
     let epoch = message.leader_epoch;
     let verdicts = judge_all(core, message)?;
-    let rests_on_tree = verdicts.iter().any(|verdict| matches!(verdict, Verdict::Answer { .. }));
+    let rests_on_tree = verdicts.iter().any(|verdict| matches!(verdict, LeaderDecision::Answer { .. }));
     match !rests_on_tree || core.order.until_sure(epoch).await {
         true => Ok(verdicts),
         false => Err(ErrorCode::NOT_CONTROLLER),
@@ -151,7 +151,7 @@ async fn judge_surely(core: &Arc<Core>, message: ForwardedAsks) -> Result<Vec<Ve
 }
 
 /// Judges everything in an envelope, in its order.
-fn judge_all(core: &Arc<Core>, message: ForwardedAsks) -> Result<Vec<Verdict>, ErrorCode> {
+fn judge_all(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDecision>, ErrorCode> {
     let forwarded = Forwarded {
         owner: Owner { node: message.node_id, incarnation: message.incarnation },
         leader_epoch: message.leader_epoch,
@@ -165,9 +165,9 @@ fn judge_all(core: &Arc<Core>, message: ForwardedAsks) -> Result<Vec<Verdict>, E
             core.hand_on();
             Ok(verdicts)
         }
-        Err(Unjudged::NotLeading) => Err(ErrorCode::NOT_CONTROLLER),
-        Err(Unjudged::Gap) => Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
-        Err(Unjudged::Failed(reason)) => {
+        Err(ForwardRejection::NotLeading) => Err(ErrorCode::NOT_CONTROLLER),
+        Err(ForwardRejection::Gap) => Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),
+        Err(ForwardRejection::Failed(reason)) => {
             core.fail(reason);
             Err(ErrorCode::UNKNOWN_SERVER_ERROR)
         }

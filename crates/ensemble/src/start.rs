@@ -2,13 +2,13 @@
 use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::log::{FOLDER, Restoring, Secrecy, SnapshotRecord, ZnodeLog};
-use crate::measures::Measures;
+use crate::log::{AclHorizon, DIR, Restoring, SnapshotRecord, ZnodeLog};
+use crate::metrics::Metrics;
 use crate::order::{Order, Place};
 use crate::replica::{LISTENER, Replica};
 use crate::state::{Owner, Restored, Rules, State};
 use crate::tasks;
-use crate::wakes::Wakes;
+use crate::wakeups::Wakeups;
 use base::{Mutex, World, worker::Worker};
 use net::Peers;
 use quorum::{Config, Endpoint, LogOffset, ReplicaId, Start, VoteState, Voter, VoterSet};
@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tree::{Image, Tree, TreeBuilder};
 
 /// How long a stopping leader waits for the others to take note.
-const HAND_OVER_PATIENCE: Duration = Duration::from_millis(100);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(100);
 /// Below this a fetch could not be answered in time on a busy machine.
 const FETCH_TIMEOUT_MIN_MS: u64 = 100;
 
@@ -73,7 +73,7 @@ impl RunningEnsemble {
     ) -> Result<RunningEnsemble, StartError> {
         let failed = |source: io::Error| StartError::Log { dir: config.dir.display().to_string(), source };
         // Before the log is touched: a node that can't read its vote must not start.
-        let vote = Replica::recall_vote(&*world.disk, &config.dir.join(FOLDER)).map_err(failed)?;
+        let vote = Replica::recall_vote(&*world.disk, &config.dir.join(DIR)).map_err(failed)?;
         // A vote that came with the data holds, so that nobody votes twice in its epoch; whoever led there is another place's leader.
         let vote =
             vote.map(|vote| VoteState { leader: vote.leader.filter(|_| !config.is_transplanted), ..vote });
@@ -82,7 +82,7 @@ impl RunningEnsemble {
         let (local, configured) = (ReplicaId::new(config.node_id, config.directory_id), configured(&config));
         let may_be_new = config.begins_empty || configured.len() > 1 || !configured.contains(local);
         let no_data = || StartError::NoData { dir: config.dir.display().to_string() };
-        if !may_be_new && !world.disk.exists(&config.dir.join(FOLDER)) {
+        if !may_be_new && !world.disk.exists(&config.dir.join(DIR)) {
             return Err(no_data());
         }
         let is_only_voter = |newest: Option<&VoterSet>| {
@@ -116,7 +116,7 @@ impl RunningEnsemble {
                 tree: Tree::new(),
                 end: LogOffset::default(),
                 voters: None,
-                secrecy: Secrecy::default(),
+                secrecy: AclHorizon::default(),
             },
         };
         let core = Arc::new(assemble(world, config, peers, vote, znode_log, restored)?);
@@ -154,7 +154,7 @@ impl RunningEnsemble {
         }
         match resign(core) {
             // Who doesn't answer in time finds out by itself.
-            Ok(told) => drop(tokio::time::timeout(HAND_OVER_PATIENCE, told).await),
+            Ok(told) => drop(tokio::time::timeout(HAND_OVER_TIMEOUT, told).await),
             Err(error) => core.fail(error),
         }
     }
@@ -220,10 +220,10 @@ fn assemble(
     // Who may have lost all that it had is treated like one that has lost some of it.
     let damaged = log.is_damaged() || (log.end() == 0 && !config.begins_empty);
     let remembered = Start { vote, voters, damaged, transplanted: config.is_transplanted };
-    let wakes = Arc::new(Wakes::new(config.shortcuts, restored.end.offset));
+    let wakes = Arc::new(Wakeups::new(config.shortcuts, restored.end.offset));
     let measures = Arc::new(match peers {
-        Some(_) => Measures::of_a_member(world.clock.monotonic_ms()),
-        None => Measures::default(),
+        Some(_) => Metrics::of_a_member(world.clock.monotonic_ms()),
+        None => Metrics::default(),
     });
     let quorum = quorum_config(&config, own.incarnation as u64);
     let place = Place {

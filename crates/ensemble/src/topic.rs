@@ -15,7 +15,7 @@ pub struct ZnodeTopic {
 }
 
 /// How much a client's read looks through where not everything is for everybody; the next one goes on from there. It takes a few milliseconds.
-const LOOKED_THROUGH_MAX: usize = 1 << 20;
+const SCAN_BYTES_MAX: usize = 1 << 20;
 
 /// What a read of the topic gave.
 #[derive(Clone, Debug, Default)]
@@ -114,7 +114,7 @@ impl ZnodeTopic {
         if is_public || options.skip_acl || tree::is_super(auth) {
             return self.read_below(high_watermark, offset, max_bytes, at_least_one);
         }
-        let max_bytes = max_bytes.min(LOOKED_THROUGH_MAX);
+        let max_bytes = max_bytes.min(SCAN_BYTES_MAX);
         let mut read = self.read_below(high_watermark, offset, max_bytes, at_least_one)?;
         let failed = |fault: crate::log::RecordFault| ZnodeReadError::Failed(fault.to_string());
         let mut view = View::new(&read.chunks, auth, options, told_from);

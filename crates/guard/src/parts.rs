@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kafka_wire::messages::fetch::{FetchResponse, FetchableTopicResponse, PartitionData};
 use kafka_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_wire::{ApiKey, Message, Records, Request, RequestHeader, Response, encode_request, read_request};
-use log::{Batch, Log, LogConfig, LogOptions, Origin, Rules, TailBudget, TopicPartition, validate};
+use log::{AppendOrigin, Batch, Log, LogConfig, LogOptions, Rules, TailBudget, TopicPartition, validate};
 use std::path::Path;
 use uuid::Uuid;
 
@@ -74,7 +74,7 @@ pub(crate) fn append(folder: &Path) -> Result<u64> {
     ROUNDS.run(
         &mut (),
         |(), _| Ok(batch.clone()),
-        |(), batch| log.append(batch, 0, Origin::Client),
+        |(), batch| log.append(batch, 0, AppendOrigin::Client),
         |(), info| {
             ensure!(!info?.duplicate, "the batch was taken for a repetition");
             Ok(())

@@ -57,13 +57,13 @@ impl Running {
 
 /// A node for ZooKeeper clients.
 pub(crate) fn coordination(folder: &Path) -> Result<Settings> {
-    let door = ZooKeeperConfig {
+    let frontend = ZooKeeperConfig {
         client_port_address: Some(Ipv4Addr::LOCALHOST.to_string()),
         client_port: 0,
         max_client_cnxns: 0,
         ..ZooKeeperConfig::default()
     };
-    Ok(Settings { zookeeper: Some(door), is_broker: false, ..brokerage(folder)? })
+    Ok(Settings { zookeeper: Some(frontend), is_broker: false, ..brokerage(folder)? })
 }
 
 /// A node for Kafka clients.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// What one client may do with one request.
 #[derive(Clone)]
-pub(crate) struct Rights<'a> {
+pub(crate) struct Permissions<'a> {
     /// None if no ACL binds anybody.
     access: Option<Arc<AccessView>>,
     peer: &'a Peer,
@@ -24,21 +24,21 @@ pub(crate) struct Rights<'a> {
     claims_broker: bool,
 }
 
-impl<'a> Rights<'a> {
+impl<'a> Permissions<'a> {
     /// The rights of `peer` by these ACLs; everything without any.
     pub(crate) fn new(
         access: Option<Arc<AccessView>>,
         peer: &'a Peer,
         api: ApiKey,
         rejections: &'a Rejections,
-    ) -> Rights<'a> {
-        Rights { access, peer, api, rejections: Some(rejections), claims_broker: false }
+    ) -> Permissions<'a> {
+        Permissions { access, peer, api, rejections: Some(rejections), claims_broker: false }
     }
 
     /// The same for a request with this client id.
-    pub(crate) fn with_client_id(self, id: &Option<Str>) -> Rights<'a> {
+    pub(crate) fn with_client_id(self, id: &Option<Str>) -> Permissions<'a> {
         let is_of_broker = |id: &str| id.strip_prefix("broker-").is_some_and(|id| id.parse::<u32>().is_ok());
-        Rights { claims_broker: self.are_limited() && id.as_deref().is_some_and(is_of_broker), ..self }
+        Permissions { claims_broker: self.are_limited() && id.as_deref().is_some_and(is_of_broker), ..self }
     }
 
     /// Brokers also send each other some client APIs, to compute lag and to end hanging transactions. ClusterAction covers those too.
@@ -60,13 +60,13 @@ impl<'a> Rights<'a> {
     }
 
     /// Whether both are by the same ACLs.
-    pub(crate) fn are_as(&self, other: &Rights<'_>) -> bool {
+    pub(crate) fn are_as(&self, other: &Permissions<'_>) -> bool {
         self.access.as_ref().map(Arc::as_ptr) == other.access.as_ref().map(Arc::as_ptr)
     }
 
     /// The same, but a refusal gets no line in the log: the client didn't ask for this by name, or has another way to the right.
-    pub(crate) fn quietly(&self) -> Rights<'a> {
-        Rights { rejections: None, ..self.clone() }
+    pub(crate) fn quietly(&self) -> Permissions<'a> {
+        Permissions { rejections: None, ..self.clone() }
     }
 
     /// Whether the client may do this with a topic.
@@ -122,7 +122,7 @@ impl<'a> Rights<'a> {
     pub(crate) fn take_refused<T>(
         &self,
         items: &mut Vec<T>,
-        is_allowed: impl Fn(&Rights<'_>, &T) -> bool,
+        is_allowed: impl Fn(&Permissions<'_>, &T) -> bool,
     ) -> Vec<T> {
         match self.are_limited() {
             true => items.extract_if(.., |item| !is_allowed(self, item)).collect(),
@@ -152,7 +152,7 @@ impl<'a> Rights<'a> {
 
 /// An answer in the words of Kafka's authorizer, which people search for and programs read.
 struct Decision<'a> {
-    rights: &'a Rights<'a>,
+    rights: &'a Permissions<'a>,
     is_allowed: bool,
     operation: AclOperation,
     resource_type: ResourceType,
@@ -161,7 +161,7 @@ struct Decision<'a> {
 
 impl fmt::Display for Decision<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Decision { rights: Rights { peer, api, .. }, resource_type, .. } = self;
+        let Decision { rights: Permissions { peer, api, .. }, resource_type, .. } = self;
         f.write_str("Principal = ")?;
         write_line_part(f, &peer.subject.principal().to_string())?;
         f.write_str(if self.is_allowed { " is Allowed operation = " } else { " is Denied operation = " })?;
@@ -200,8 +200,13 @@ mod tests {
     fn a_decision_is_one_line_in_the_words_of_kafka() {
         let listeners = Listeners::new(&BrokerConfig::default(), &[]);
         let peer = Peer::anonymous(([10, 0, 0, 7], 5).into(), "PLAINTEXT".into(), &listeners);
-        let rights =
-            Rights { access: None, peer: &peer, api: ApiKey::Fetch, rejections: None, claims_broker: false };
+        let rights = Permissions {
+            access: None,
+            peer: &peer,
+            api: ApiKey::Fetch,
+            rejections: None,
+            claims_broker: false,
+        };
         let line = |is_allowed, operation, resource_type, name| {
             Decision { rights: &rights, is_allowed, operation, resource_type, name }.to_string()
         };

@@ -22,7 +22,7 @@ const FETCH_BYTES_MIN: usize = 64 << 10;
 
 /// Whose requests take from the same memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purse {
+pub(crate) enum MemoryPool {
     /// Requests that only clients send.
     Clients,
     /// Requests that other nodes send, though clients may send some of them too.
@@ -68,26 +68,26 @@ impl Budget {
     }
 
     /// Waits for a request's share.
-    pub(crate) async fn request(&self, purse: Purse, size: usize) -> RequestShare {
+    pub(crate) async fn request(&self, purse: MemoryPool, size: usize) -> RequestShare {
         // The semaphore is never closed, so the answer is always a permit.
         RequestShare { _permit: self.purse(purse).clone().acquire_many_owned(self.charge(size)).await.ok() }
     }
 
     /// A request's share, if it is there and nobody waits for it.
-    pub(crate) fn request_at_once(&self, purse: Purse, size: usize) -> Option<RequestShare> {
+    pub(crate) fn request_at_once(&self, purse: MemoryPool, size: usize) -> Option<RequestShare> {
         let permit = self.purse(purse).clone().try_acquire_many_owned(self.charge(size)).ok()?;
         Some(RequestShare { _permit: Some(permit) })
     }
 
     /// Whether somebody waits for a share, or nothing is left for the next one. Who waits has taken all that was left.
-    pub(crate) fn is_short(&self, purse: Purse) -> bool {
+    pub(crate) fn is_short(&self, purse: MemoryPool) -> bool {
         self.purse(purse).available_permits() == 0
     }
 
-    fn purse(&self, purse: Purse) -> &Arc<Semaphore> {
+    fn purse(&self, purse: MemoryPool) -> &Arc<Semaphore> {
         match purse {
-            Purse::Clients => &self.clients,
-            Purse::Nodes => &self.nodes,
+            MemoryPool::Clients => &self.clients,
+            MemoryPool::Nodes => &self.nodes,
         }
     }
 
@@ -131,19 +131,19 @@ mod tests {
     #[tokio::test]
     async fn requests_wait_for_their_turn_and_give_back() {
         let budget = Budget::new(100_000, 60_000);
-        let first = budget.request(Purse::Clients, 60_000).await;
-        let waiting = budget.request(Purse::Clients, 60_000);
+        let first = budget.request(MemoryPool::Clients, 60_000).await;
+        let waiting = budget.request(MemoryPool::Clients, 60_000);
         tokio::pin!(waiting);
-        assert!(!budget.is_short(Purse::Clients));
+        assert!(!budget.is_short(MemoryPool::Clients));
         assert!(futures_poll(waiting.as_mut()).await.is_none(), "only 40000 are left");
-        assert!(budget.is_short(Purse::Clients) && !budget.is_short(Purse::Nodes));
-        assert!(budget.request_at_once(Purse::Clients, 20_000).is_none(), "somebody waits for those");
-        assert!(budget.request_at_once(Purse::Nodes, 40_000).is_some());
-        let _other_purse = budget.request(Purse::Nodes, 60_000).await;
+        assert!(budget.is_short(MemoryPool::Clients) && !budget.is_short(MemoryPool::Nodes));
+        assert!(budget.request_at_once(MemoryPool::Clients, 20_000).is_none(), "somebody waits for those");
+        assert!(budget.request_at_once(MemoryPool::Nodes, 40_000).is_some());
+        let _other_purse = budget.request(MemoryPool::Nodes, 60_000).await;
         drop(first);
         assert!(futures_poll(waiting.as_mut()).await.is_some());
         // One that is larger than everything is let in alone.
-        let _all = budget.request(Purse::Clients, usize::MAX).await;
+        let _all = budget.request(MemoryPool::Clients, usize::MAX).await;
     }
 
     /// Polls a future once.

@@ -1,11 +1,11 @@
 //! From a request to its response, whichever way it came: over a socket or within the process.
 //!
 //! Invariant: the same bytes get the same answer on both ways.
-use crate::api::{self, Answer, Call, Inbound};
+use crate::acceptor::{Acceptor, Refusal};
+use crate::api::{self, Call, HandlerResult, Inbound};
 use crate::budget::RequestShare;
-use crate::door::Door;
-use crate::entrance::{Entrance, Refusal};
-use crate::guests;
+use crate::frontend::Frontend;
+use crate::internal_client;
 use crate::listeners::Listeners;
 use crate::meters::Meter;
 use crate::quorum;
@@ -85,7 +85,7 @@ impl Peer {
 }
 
 /// A handler under way.
-pub(crate) type Answering<'a> = Pin<Box<dyn Future<Output = Answer> + Send + 'a>>;
+pub(crate) type HandlerFuture<'a> = Pin<Box<dyn Future<Output = HandlerResult> + Send + 'a>>;
 
 /// What becomes of a request.
 pub(crate) enum Outcome {
@@ -98,12 +98,14 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    fn of(answer: Answer, peer: &Peer, header: &RequestHeader) -> Result<Outcome, EncodeError> {
+    fn of(answer: HandlerResult, peer: &Peer, header: &RequestHeader) -> Result<Outcome, EncodeError> {
         let RequestHeader { api, version, correlation_id, .. } = *header;
         Ok(match answer {
-            Answer::Response(response) => Outcome::Respond(response.to_pieces(version, correlation_id)?),
-            Answer::Silence(_) => Outcome::Silence,
-            Answer::Close(reason) => {
+            HandlerResult::Response(response) => {
+                Outcome::Respond(response.to_pieces(version, correlation_id)?)
+            }
+            HandlerResult::Silence(_) => Outcome::Silence,
+            HandlerResult::Close(reason) => {
                 tracing::debug!(remote = %peer.remote, %api, version, reason, "the connection was closed without a response");
                 Outcome::End
             }
@@ -113,49 +115,49 @@ impl Outcome {
 
 /// Answers a request of a client. Afterwards the client is not to be listened to for a while, if it exceeds a quota.
 pub(crate) async fn with_client(
-    door: &Door,
+    frontend: &Frontend,
     peer: &Peer,
     Inbound { header, request }: Inbound,
 ) -> Result<(Outcome, Duration), EncodeError> {
-    let (meter, begun_ms) = (Meter::of(&request), door.node.world.clock.monotonic_ms());
-    let is_timed = door.quotas.times(&request, || door.rights(peer, header.api));
-    let answering = api::serve(Call::new(door, peer, &header), request);
+    let (meter, begun_ms) = (Meter::of(&request), frontend.node.world.clock.monotonic_ms());
+    let is_timed = frontend.quotas.times(&request, || frontend.rights(peer, header.api));
+    let answering = api::serve(Call::new(frontend, peer, &header), request);
     let (mut answer, spent_us) = match is_timed {
-        true => door.quotas.timed(answering).await,
+        true => frontend.quotas.timed(answering).await,
         false => (answering.await, 0),
     };
-    door.meters.answered(meter, begun_ms, &*door.node.world.clock);
-    let pause = match door.quotas.are_set() {
-        true => door.quotas.settle(Client::of(peer, &header), &mut answer, is_timed.then_some(spent_us)),
+    frontend.meters.answered(meter, begun_ms, &*frontend.node.world.clock);
+    let pause = match frontend.quotas.are_set() {
+        true => frontend.quotas.settle(Client::of(peer, &header), &mut answer, is_timed.then_some(spent_us)),
         false => Duration::ZERO,
     };
     Ok((Outcome::of(answer, peer, &header)?, pause))
 }
 
 /// Whether a request can be answered by [`with_producer`]. Who is under a quota is judged after each request.
-pub(crate) fn can_join(door: &Door, peer: &Peer, Inbound { header, request }: &Inbound) -> bool {
-    matches!(request, Request::Produce(request) if api::produce::can_join(&Call::new(door, peer, header), request))
-        && !door.quotas.limit_producer(Client::of(peer, header))
+pub(crate) fn can_join(frontend: &Frontend, peer: &Peer, Inbound { header, request }: &Inbound) -> bool {
+    matches!(request, Request::Produce(request) if api::produce::can_join(&Call::new(frontend, peer, header), request))
+        && !frontend.quotas.limit_producer(Client::of(peer, header))
 }
 
 /// Appends the batches of requests that [`can_join`]; what becomes of each, to be waited for in their order.
 pub(crate) fn with_producer<'a>(
-    door: &'a Door,
+    frontend: &'a Frontend,
     peer: &'a Peer,
     run: Vec<Inbound>,
 ) -> impl Iterator<Item = impl Future<Output = Result<Outcome, EncodeError>>> {
-    let clock = &*door.node.world.clock;
+    let clock = &*frontend.node.world.clock;
     let begun_ms = clock.monotonic_ms();
     let produce = |Inbound { header, request }| {
         let Request::Produce(request) = request else { return None };
-        let call = Call::new(door, peer, &header);
+        let call = Call::new(frontend, peer, &header);
         Some((header, (call, request)))
     };
     let (headers, requests): (Vec<_>, Vec<_>) = run.into_iter().filter_map(produce).unzip();
-    api::produce::handle_together(door, requests.into_iter()).zip(headers).map(
+    api::produce::handle_together(frontend, requests.into_iter()).zip(headers).map(
         move |(answering, header)| async move {
             let answer = answering.await;
-            door.meters.answered(Meter::Api(header.api), begun_ms, clock);
+            frontend.meters.answered(Meter::Api(header.api), begun_ms, clock);
             Outcome::of(answer, peer, &header)
         },
     )
@@ -164,14 +166,14 @@ pub(crate) fn with_producer<'a>(
 /// Answers a request to the ensemble, or refuses it. The share of the memory
 /// is given back as soon as there is a response.
 pub(crate) async fn with_ensemble(
-    entrance: Arc<Entrance>,
+    acceptor: Arc<Acceptor>,
     Inbound { header, request }: Inbound,
     refusal: Option<Refusal>,
     share: Option<RequestShare>,
 ) -> Result<Vec<Bytes>, EncodeError> {
     let response = match request {
         request if refusal.is_some() => {
-            let mut response = entrance.ensemble.turn_away(request, header.version);
+            let mut response = acceptor.ensemble.turn_away(request, header.version);
             // Without this error a rejected node would only see that the leader is elsewhere.
             if refusal == Some(Refusal::Unauthorized) {
                 match &mut response {
@@ -182,10 +184,10 @@ pub(crate) async fn with_ensemble(
             }
             response
         }
-        Request::Envelope(envelope) if guests::is_of_guest(&envelope) => {
-            Box::pin(guests::answer(&entrance, envelope)).await.into()
+        Request::Envelope(envelope) if internal_client::is_of_internal_client(&envelope) => {
+            Box::pin(internal_client::answer(&acceptor, envelope)).await.into()
         }
-        request => quorum::answer(&entrance.ensemble, entrance.peers.as_ref(), &header, request).await,
+        request => quorum::answer(&acceptor.ensemble, acceptor.peers.as_ref(), &header, request).await,
     };
     drop(share);
     response.to_frame(header.version, header.correlation_id)

@@ -7,27 +7,27 @@
 //!
 //! `logins` says where clients log in first and by what they are recognized, `login` is the conversation about that. `oauth` judges tokens.
 //! `inter_node` holds the accounts of nodes. `dynamic_sasl` and `dynamic_tls` apply dynamic broker settings to the listeners.
-//! `guests` are clients whom the node itself speaks for.
+//! `internal_client` are clients whom the node itself speaks for.
 //!
-//! A node is opened in two phases: [`open`] answers the other nodes and holds clients, [`RunningDoor::serve`] lets clients in. It is closed in
+//! A node is opened in two phases: [`open`] answers the other nodes and holds clients, [`RunningFrontend::serve`] lets clients in. It is closed in
 //! the reverse order.
 //!
 //! This crate knows nothing of znode paths or ZooKeeper sessions, and keeps no state of the domain.
 //!
 //! A comment that says `(reference 2.15)` means that number in docs/compatibility/kafka.md.
+mod acceptor;
 mod access;
 mod api;
 mod budget;
 mod connection;
-mod door;
 mod dynamic_sasl;
 mod dynamic_tls;
-mod entrance;
 mod errors;
 mod exchange;
-mod guests;
+mod frontend;
 mod in_process;
 mod inter_node;
+mod internal_client;
 mod limits;
 mod listeners;
 pub mod loggers;
@@ -41,17 +41,17 @@ mod quorum;
 mod quotas;
 mod rejections;
 mod software;
-mod stranger;
 pub mod telemetry;
 mod tls;
 mod tokens;
+mod wrong_protocol;
 
 pub use api::served_apis;
-pub use door::{DoorNumbers, DoorStats, Node, PeerGate, RunningDoor, open};
-pub use guests::{Guest, GuestError, Pass, Reception};
+pub use frontend::{FrontendMetrics, FrontendStats, Node, PeerGate, RunningFrontend, open};
 pub use in_process::{InProcess, InProcessConnection};
 pub use inter_node::{InterNode, NodeListener, node_login};
+pub use internal_client::{Credentials, InternalClient, InternalClientError, InternalConnector};
 pub use logins::{Logins, LoginsError, Sources as LoginSources};
-pub use meters::{QUANTILES, RequestNumbers};
+pub use meters::{QUANTILES, RequestMetrics};
 pub use ports::{BindError, BoundListener, bind};
 pub use tls::options as tls_options;

@@ -27,22 +27,22 @@ pub(crate) struct Limits {
     /// The listeners for other nodes, where the limits of the whole door don't hold: clients must not keep nodes from each other.
     of_nodes: Vec<String>,
     /// The limits that single listeners have besides (`listener.name.X.`), by name.
-    by_listener: HashMap<String, Through>,
+    by_listener: HashMap<String, ListenerLimits>,
 }
 
 /// The limits of one listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Through {
+pub(crate) struct ListenerLimits {
     /// `max.connections`
     total: usize,
     /// `max.connection.creation.rate`
     per_second: u32,
 }
 
-impl Through {
-    const UNLIMITED: Through = Through { total: usize::MAX, per_second: u32::MAX };
+impl ListenerLimits {
+    const UNLIMITED: ListenerLimits = ListenerLimits { total: usize::MAX, per_second: u32::MAX };
 
-    fn of(config: &BrokerConfig, listener: &str) -> Through {
+    fn of(config: &BrokerConfig, listener: &str) -> ListenerLimits {
         let own = |key: &str| {
             let key = format!("listener.name.{}.{key}", listener.to_lowercase());
             match config.value(&key) {
@@ -50,7 +50,7 @@ impl Through {
                 _ => None,
             }
         };
-        Through {
+        ListenerLimits {
             total: own("max.connections").map_or(usize::MAX, |limit| limit as usize),
             per_second: own("max.connection.creation.rate").unwrap_or(u32::MAX),
         }
@@ -84,7 +84,7 @@ impl Limits {
             by_listener: config
                 .listeners
                 .iter()
-                .map(|listener| (listener.name.clone(), Through::of(config, &listener.name)))
+                .map(|listener| (listener.name.clone(), ListenerLimits::of(config, &listener.name)))
                 .collect(),
         }
     }
@@ -99,8 +99,8 @@ impl Limits {
         self.of_nodes.iter().any(|name| name == listener)
     }
 
-    fn through(&self, listener: &str) -> Through {
-        self.by_listener.get(listener).copied().unwrap_or(Through::UNLIMITED)
+    fn through(&self, listener: &str) -> ListenerLimits {
+        self.by_listener.get(listener).copied().unwrap_or(ListenerLimits::UNLIMITED)
     }
 
     fn of_address(&self, address: IpAddr) -> usize {
@@ -225,7 +225,7 @@ impl Drop for Entry {
 pub(crate) fn delay(
     limits: &Limits,
     listener: &str,
-    (all, through): (&Mutex<Pace>, &mut Pace),
+    (all, through): (&Mutex<ConnectionRate>, &mut ConnectionRate),
     now_ms: u64,
 ) -> Duration {
     let own = through.count(limits.through(listener).per_second, now_ms);
@@ -238,17 +238,17 @@ pub(crate) fn delay(
 
 /// Spreads new connections over time (`max.connection.creation.rate`).
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct ConnectionRate {
     window_start_ms: u64,
     accepted: u32,
 }
 
-impl Pace {
+impl ConnectionRate {
     /// Counts one connection; how long to wait before it is served.
     fn count(&mut self, per_second: u32, now_ms: u64) -> Duration {
         let elapsed = Duration::from_millis(now_ms.saturating_sub(self.window_start_ms));
         if elapsed >= RATE_WINDOW {
-            *self = Pace { window_start_ms: now_ms, accepted: 0 };
+            *self = ConnectionRate { window_start_ms: now_ms, accepted: 0 };
         }
         self.accepted = self.accepted.saturating_add(1);
         if self.accepted <= per_second { Duration::ZERO } else { RATE_WINDOW.saturating_sub(elapsed) }
@@ -322,10 +322,10 @@ mod tests {
             ("listener.name.outside.max.connection.creation.rate", "7"),
         ])
         .expect("good settings");
-        assert_eq!(Through::of(&config, "OUTSIDE"), Through { total: 1, per_second: 7 });
-        assert_eq!(Through::of(&config, "INSIDE"), Through::UNLIMITED);
+        assert_eq!(ListenerLimits::of(&config, "OUTSIDE"), ListenerLimits { total: 1, per_second: 7 });
+        assert_eq!(ListenerLimits::of(&config, "INSIDE"), ListenerLimits::UNLIMITED);
         let mut limits = limits(3, 10);
-        limits.by_listener.insert("OUTSIDE".to_owned(), Through::of(&config, "OUTSIDE"));
+        limits.by_listener.insert("OUTSIDE".to_owned(), ListenerLimits::of(&config, "OUTSIDE"));
         let register = Arc::new(Register::default());
         let only = enter(&register, 1, "OUTSIDE", &limits).expect("room");
         assert_eq!(enter(&register, 1, "OUTSIDE", &limits).err(), Some(Full::Door));
@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn beyond_the_rate_a_connection_waits_for_the_next_window() {
-        let mut pace = Pace::default();
+        let mut pace = ConnectionRate::default();
         assert_eq!(pace.count(2, 5_000), Duration::ZERO);
         assert_eq!(pace.count(2, 5_100), Duration::ZERO);
         assert_eq!(pace.count(2, 5_400), Duration::from_millis(600));
@@ -350,9 +350,10 @@ mod tests {
     fn the_rate_of_the_door_is_that_of_all_listeners_for_clients() {
         let mut limits = limits(10, 10);
         limits.per_second = 2;
-        limits.by_listener.insert("SLOW".to_owned(), Through { total: 10, per_second: 1 });
-        let all = Mutex::new(Pace::default());
-        let (mut slow, mut quick, mut nodes) = (Pace::default(), Pace::default(), Pace::default());
+        limits.by_listener.insert("SLOW".to_owned(), ListenerLimits { total: 10, per_second: 1 });
+        let all = Mutex::new(ConnectionRate::default());
+        let (mut slow, mut quick, mut nodes) =
+            (ConnectionRate::default(), ConnectionRate::default(), ConnectionRate::default());
         assert_eq!(delay(&limits, "SLOW", (&all, &mut slow), 5_000), Duration::ZERO);
         assert_eq!(delay(&limits, "QUICK", (&all, &mut quick), 5_000), Duration::ZERO);
         assert_eq!(delay(&limits, "QUICK", (&all, &mut quick), 5_000), Duration::from_secs(1));

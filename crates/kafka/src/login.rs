@@ -6,8 +6,8 @@
 //!
 //! Invariants: before the login is through, nothing but these three APIs is even decoded; a failure ends the connection; nobody becomes
 //! somebody else by logging in again.
+use crate::acceptor::Acceptor;
 use crate::api::{self, BadRequest, Inbound};
-use crate::entrance::Entrance;
 use crate::errors::text;
 use crate::logins::{ListenerLogins, Method};
 use crate::oauth::OAuth;
@@ -124,19 +124,19 @@ struct Known {
 
 /// What a login is checked against.
 pub(crate) struct Registry<'a> {
-    pub(crate) entrance: &'a Entrance,
+    pub(crate) acceptor: &'a Acceptor,
     pub(crate) access: &'a AccessView,
 }
 
 /// The answer to a frame.
-pub(crate) struct Turn {
+pub(crate) struct SaslStep {
     /// What the client is sent; nothing if there are no pieces.
     pub(crate) response: Vec<Bytes>,
-    pub(crate) then: Then,
+    pub(crate) then: SaslNext,
 }
 
 /// How a login goes on after an answer.
-pub(crate) enum Then {
+pub(crate) enum SaslNext {
     /// The client's next frame belongs to it.
     Continue,
     /// The client is this.
@@ -171,20 +171,20 @@ impl Login {
     }
 
     /// Uses the listener's current SASL configuration for the next handshake. An exchange that has begun keeps its own.
-    pub(crate) fn refresh(&mut self, entrance: &Entrance, listener: &str) {
+    pub(crate) fn refresh(&mut self, acceptor: &Acceptor, listener: &str) {
         if matches!(self.state, State::Proving { .. }) {
             return;
         }
-        self.is_provisional = entrance.door().is_none();
-        if let Some(current) = entrance.logins.at(listener) {
+        self.is_provisional = acceptor.frontend().is_none();
+        if let Some(current) = acceptor.logins.at(listener) {
             self.at = current;
         }
     }
 
     /// Whether the client was checked against the configuration file and the dynamic configuration has replaced that since.
-    pub(crate) fn is_superseded(&self, entrance: &Entrance, listener: &str) -> bool {
+    pub(crate) fn is_superseded(&self, acceptor: &Acceptor, listener: &str) -> bool {
         self.is_provisional
-            && entrance.logins.at(listener).is_some_and(|current| !Arc::ptr_eq(&current, &self.at))
+            && acceptor.logins.at(listener).is_some_and(|current| !Arc::ptr_eq(&current, &self.at))
     }
 
     /// Whether the next frame can only be judged by what the tree says.
@@ -217,18 +217,22 @@ impl Login {
     }
 
     /// Begins another login with the request that asks for it.
-    pub(crate) fn renew(&mut self, inbound: Inbound, registry: &Registry<'_>) -> Result<Turn, LoginFault> {
+    pub(crate) fn renew(
+        &mut self,
+        inbound: Inbound,
+        registry: &Registry<'_>,
+    ) -> Result<SaslStep, LoginFault> {
         self.state = State::Greeting;
         self.take_request(inbound, registry)
     }
 
     /// Takes the client's next frame.
-    pub(crate) fn take(&mut self, frame: Bytes, registry: &Registry<'_>) -> Result<Turn, LoginFault> {
+    pub(crate) fn take(&mut self, frame: Bytes, registry: &Registry<'_>) -> Result<SaslStep, LoginFault> {
         if let State::Proving { form: Form::Bare, .. } = self.state {
             return Ok(match self.prove(&frame, registry) {
-                Ok(Proven { token, then, .. }) => Turn { response: bare(token), then },
+                Ok(Proven { token, then, .. }) => SaslStep { response: bare(token), then },
                 // There is no way to say it in a token.
-                Err(fault) => Turn { response: Vec::new(), then: Then::Failed(fault) },
+                Err(fault) => SaslStep { response: Vec::new(), then: SaslNext::Failed(fault) },
             });
         }
         let (RequestHeader { api, .. }, _) = kafka_wire::read_request(frame.clone())?;
@@ -237,7 +241,7 @@ impl Login {
         }
         match api::decode(frame)? {
             Ok(inbound) => self.take_request(inbound, registry),
-            Err(response) => Ok(Turn { response, then: Then::Continue }),
+            Err(response) => Ok(SaslStep { response, then: SaslNext::Continue }),
         }
     }
 
@@ -245,24 +249,25 @@ impl Login {
         &mut self,
         Inbound { header, request }: Inbound,
         registry: &Registry<'_>,
-    ) -> Result<Turn, LoginFault> {
+    ) -> Result<SaslStep, LoginFault> {
         let RequestHeader { api, version, correlation_id, .. } = header;
         self.has_client_id |= header.client_id.is_some();
         let greets = matches!(self.state, State::Greeting);
         let (response, then) = match request {
             Request::ApiVersions(request) if greets => {
                 self.software.note(&request);
-                let features = registry.entrance.door().map(|door| door.node.controller.view().features);
-                (api::versions(version, &request, features).into(), Then::Continue)
+                let features =
+                    registry.acceptor.frontend().map(|frontend| frontend.node.controller.view().features);
+                (api::versions(version, &request, features).into(), SaslNext::Continue)
             }
             Request::SaslHandshake(request) if greets => self.agree(version, &request, registry),
             Request::SaslAuthenticate(request) if !greets => self.authenticate(&request, registry),
-            request => (out_of_turn(&request), Then::Failed(LoginFault::OutOfTurn(api))),
+            request => (out_of_turn(&request), SaslNext::Failed(LoginFault::OutOfTurn(api))),
         };
-        if let Then::Failed(_) = then {
+        if let SaslNext::Failed(_) = then {
             self.state = State::Over;
         }
-        Ok(Turn { response: response.to_frame(version, correlation_id)?, then })
+        Ok(SaslStep { response: response.to_frame(version, correlation_id)?, then })
     }
 
     /// Agrees on a mechanism.
@@ -271,30 +276,30 @@ impl Login {
         version: i16,
         request: &SaslHandshakeRequest,
         registry: &Registry<'_>,
-    ) -> (Response, Then) {
+    ) -> (Response, SaslNext) {
         let is_free =
             |mechanism: &Method| self.known.as_ref().is_none_or(|known| known.mechanism == *mechanism);
         let offered: Vec<Method> = self.at.mechanisms().filter(is_free).collect();
         let mechanisms = offered.iter().map(|mechanism| Str::from_static(mechanism.name())).collect();
         let chosen = offered.iter().find(|mechanism| mechanism.name() == &*request.mechanism);
         let begun =
-            chosen.and_then(|mechanism| Some((*mechanism, self.begin(*mechanism, registry.entrance)?)));
+            chosen.and_then(|mechanism| Some((*mechanism, self.begin(*mechanism, registry.acceptor)?)));
         let Some((mechanism, server)) = begun else {
             let error_code = ErrorCode::UNSUPPORTED_SASL_MECHANISM;
             let fault = LoginFault::Mechanism(request.mechanism.to_string());
-            return (SaslHandshakeResponse { error_code, mechanisms }.into(), Then::Failed(fault));
+            return (SaslHandshakeResponse { error_code, mechanisms }.into(), SaslNext::Failed(fault));
         };
         let form = if version == 0 { Form::Bare } else { Form::Requests };
         self.state = State::Proving { mechanism, server, form };
-        (SaslHandshakeResponse { error_code: ErrorCode::NONE, mechanisms }.into(), Then::Continue)
+        (SaslHandshakeResponse { error_code: ErrorCode::NONE, mechanisms }.into(), SaslNext::Continue)
     }
 
     /// The server's side of a mechanism, if the listener has it.
-    fn begin(&self, mechanism: Method, entrance: &Entrance) -> Option<Server> {
+    fn begin(&self, mechanism: Method, acceptor: &Acceptor) -> Option<Server> {
         Some(match mechanism {
             Method::Password(mechanism) => {
                 let mut random = [0; RANDOM_BYTES];
-                entrance.world.random.fill(&mut random);
+                acceptor.world.random.fill(&mut random);
                 Server::Password(SaslServer::new(mechanism, &random))
             }
             Method::OAuthBearer => Server::OAuthBearer(OAuthBearerServer::default(), self.at.oauth.clone()?),
@@ -306,7 +311,7 @@ impl Login {
         &mut self,
         request: &SaslAuthenticateRequest,
         registry: &Registry<'_>,
-    ) -> (Response, Then) {
+    ) -> (Response, SaslNext) {
         match self.prove(&request.auth_bytes, registry) {
             Ok(Proven { token, lifetime_ms, then }) => {
                 let session_lifetime_ms = i64::try_from(lifetime_ms.unwrap_or(0)).unwrap_or(i64::MAX);
@@ -319,7 +324,7 @@ impl Login {
                 let error_code = ErrorCode::SASL_AUTHENTICATION_FAILED;
                 let error_message = Some(text(fault.to_string()));
                 let response = SaslAuthenticateResponse { error_code, error_message, ..Default::default() };
-                (response.into(), Then::Failed(fault))
+                (response.into(), SaslNext::Failed(fault))
             }
         }
     }
@@ -330,8 +335,8 @@ impl Login {
             return Err(SaslError::Over.into());
         };
         let mechanism = *mechanism;
-        let Registry { entrance, access } = registry;
-        let nodes = entrance.inter_node.listener(&self.at.listener);
+        let Registry { acceptor, access } = registry;
+        let nodes = acceptor.inter_node.listener(&self.at.listener);
         let uses_tree = !nodes.is_some_and(|nodes| nodes.lists_scram_users);
         let scram = |mechanism: ScramMechanism, user: &ScramUser| match user {
             ScramUser::Named(name) => {
@@ -342,9 +347,9 @@ impl Login {
             }
             ScramUser::Token(_) if !uses_tree => None,
             ScramUser::Token(id) => {
-                let (secret, token) = (entrance.token_secret.as_ref()?, access.token(id)?);
+                let (secret, token) = (acceptor.token_secret.as_ref()?, access.token(id)?);
                 let owner = TokenOwner { owner: token.owner.clone(), expires_ms: token.expires_ms };
-                let is_good = !token.has_expired(entrance.world.clock.wall_ms());
+                let is_good = !token.has_expired(acceptor.world.clock.wall_ms());
                 is_good.then(|| ScramAccount {
                     credential: token.credential(mechanism, secret, access.salt_secret()).clone(),
                     token: Some(owner),
@@ -356,18 +361,18 @@ impl Login {
         let step = match server {
             Server::Password(server) => server.step(token, &accounts),
             Server::OAuthBearer(server, oauth) => {
-                server.step(token, |bearer| oauth.judge(bearer, entrance.world.clock.wall_ms()))
+                server.step(token, |bearer| oauth.judge(bearer, acceptor.world.clock.wall_ms()))
             }
             Server::Gssapi(server) => server.step(token),
         };
         let login = match step? {
             Step::Continue(token) => {
-                return Ok(Proven { token, lifetime_ms: None, then: Then::Continue });
+                return Ok(Proven { token, lifetime_ms: None, then: SaslNext::Continue });
             }
             Step::Done(login) => login,
         };
         self.state = State::Over;
-        let mut subject = entrance.subjects.subject(&login.proof)?;
+        let mut subject = acceptor.subjects.subject(&login.proof)?;
         let account = match (mechanism, nodes) {
             (Method::Password(mechanism), Some(nodes)) if !subject.is_token_authenticated() => {
                 nodes.account(mechanism, subject.principal().name())
@@ -379,8 +384,8 @@ impl Login {
             let super_users = [subject.principal().clone()].into();
             subject = SubjectRules { super_users, ..SubjectRules::default() }.subject(&login.proof)?;
         }
-        let lifetime_ms = self.settle(mechanism, &subject, &login, registry.entrance)?;
-        Ok(Proven { token: login.answer, lifetime_ms, then: Then::Through(subject) })
+        let lifetime_ms = self.settle(mechanism, &subject, &login, registry.acceptor)?;
+        Ok(Proven { token: login.answer, lifetime_ms, then: SaslNext::Through(subject) })
     }
 
     /// Notes who it is; how long that holds, in milliseconds.
@@ -389,13 +394,13 @@ impl Login {
         mechanism: Method,
         subject: &Subject,
         login: &sasl::Login,
-        entrance: &Entrance,
+        acceptor: &Acceptor,
     ) -> Result<Option<u64>, LoginFault> {
         let principal = subject.principal().clone();
         if let Some(before) = self.known.take().map(|known| known.principal).filter(|it| *it != principal) {
             return Err(LoginFault::SomebodyElse { before, now: principal });
         }
-        let clock = &entrance.world.clock;
+        let clock = &acceptor.world.clock;
         let left_ms = |end: i64| u64::try_from(end.saturating_sub(clock.wall_ms())).unwrap_or(0);
         let ends = [self.at.lifetime_ms(mechanism), login.expires_ms.map(left_ms)];
         // Nodes log in once: their account is in the files, and what they forward must not be cut off.
@@ -421,17 +426,17 @@ pub(crate) fn by_password(
     at.mechanisms().find_map(|method| {
         let Method::Password(mechanism) = method else { return None };
         let mut login = Login::new(at.clone());
-        let server = login.begin(method, registry.entrance)?;
+        let server = login.begin(method, registry.acceptor)?;
         login.state = State::Proving { mechanism: method, server, form: Form::Bare };
         let mut random = [0; RANDOM_BYTES];
-        registry.entrance.world.random.fill(&mut random);
+        registry.acceptor.world.random.fill(&mut random);
         let (mut client, mut token) = SaslClient::new(mechanism, name, password, &random);
         loop {
             let proven = login.prove(&token, registry).ok()?;
             match proven.then {
-                Then::Continue => token = client.step(&proven.token).ok()??,
-                Then::Through(subject) => return Some((subject, proven.lifetime_ms)),
-                Then::Failed(_) => return None,
+                SaslNext::Continue => token = client.step(&proven.token).ok()??,
+                SaslNext::Through(subject) => return Some((subject, proven.lifetime_ms)),
+                SaslNext::Failed(_) => return None,
             }
         }
     })
@@ -441,7 +446,7 @@ pub(crate) fn by_password(
 struct Proven {
     token: Vec<u8>,
     lifetime_ms: Option<u64>,
-    then: Then,
+    then: SaslNext,
 }
 
 /// A token with its size in front.

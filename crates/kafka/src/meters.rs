@@ -54,23 +54,23 @@ impl Meters {
     }
 
     /// The numbers of the APIs that were asked, by the names that Kafka gives them.
-    pub(crate) fn numbers(&self) -> BTreeMap<String, RequestNumbers> {
+    pub(crate) fn numbers(&self) -> BTreeMap<String, RequestMetrics> {
         let asked = self.by_key.iter().enumerate().filter_map(|(key, slot)| {
             let api = i16::try_from(key).ok().and_then(ApiKey::from_key)?;
-            Some((api.to_string(), RequestNumbers::of(slot.get()?)))
+            Some((api.to_string(), RequestMetrics::of(slot.get()?)))
         });
-        let mut numbers: BTreeMap<String, RequestNumbers> = asked.collect();
+        let mut numbers: BTreeMap<String, RequestMetrics> = asked.collect();
         if let Some(consumers) = numbers.get("Fetch").copied() {
             numbers.insert("FetchConsumer".to_owned(), consumers);
         }
-        numbers.extend(self.replicas.get().map(|it| ("FetchFollower".to_owned(), RequestNumbers::of(it))));
+        numbers.extend(self.replicas.get().map(|it| ("FetchFollower".to_owned(), RequestMetrics::of(it))));
         numbers
     }
 }
 
 /// What became of the requests of one API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequestNumbers {
+pub struct RequestMetrics {
     /// How many were answered.
     pub count: u64,
     /// Their time in milliseconds, from their arrival to their answer: the quantiles of [`QUANTILES`].
@@ -80,9 +80,9 @@ pub struct RequestNumbers {
 /// Thousandths of the requests that took no longer than the value.
 pub const QUANTILES: [u64; 6] = [500, 750, 950, 980, 990, 999];
 
-impl RequestNumbers {
-    fn of(histogram: &Histogram) -> RequestNumbers {
-        RequestNumbers {
+impl RequestMetrics {
+    fn of(histogram: &Histogram) -> RequestMetrics {
+        RequestMetrics {
             count: histogram.tally().count(),
             total_ms: QUANTILES.map(|quantile| histogram.percentile(quantile)),
         }

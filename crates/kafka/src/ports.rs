@@ -1,13 +1,13 @@
 //! The ports of a node: how they are opened, and how connections come in through them.
 //!
 //! Invariants: a port is open before anything is served, so that errors surface at start; a connection beyond a limit is not read.
+use crate::acceptor::{Acceptor, Stage};
 use crate::connection::{self, Side};
 use crate::dynamic_tls::ListenerTls;
-use crate::entrance::{Entrance, Stage};
-use crate::limits::{Entry, Full, Pace, delay};
+use crate::limits::{ConnectionRate, Entry, Full, delay};
 use crate::tls;
 use controller::config::BrokerConfig;
-use net::{Greeting, Sockets, Stream, TlsError, TlsServer};
+use net::{Sockets, Stream, TlsError, TlsMode, TlsServer};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 /// How long accepting rests after the kernel refused to give a connection, for instance for want of file descriptors, or while the door is full.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long somebody may take to begin, a TLS handshake included.
-const GREETING_PATIENCE: Duration = Duration::from_secs(30);
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A port could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ fn advice(error: &io::Error) -> &'static str {
 pub struct BoundListener {
     name: Arc<str>,
     sockets: Sockets<TcpListener>,
-    greeting: Greeting,
+    greeting: TlsMode,
 }
 
 impl BoundListener {
@@ -57,8 +57,8 @@ impl BoundListener {
     /// None for a listener without TLS.
     pub(crate) fn tls(&self) -> Option<&Arc<TlsServer>> {
         match &self.greeting {
-            Greeting::Plain => None,
-            Greeting::Tls(server) | Greeting::Either(server) => Some(server),
+            TlsMode::Plain => None,
+            TlsMode::Tls(server) | TlsMode::Either(server) => Some(server),
         }
     }
 
@@ -75,7 +75,7 @@ impl BoundListener {
     /// # Errors
     /// The keys and certificates that the settings name for it can't be used.
     pub fn unify(&mut self, config: &BrokerConfig) -> Result<(), TlsError> {
-        self.greeting = Greeting::Either(tls::server(config, &self.name)?);
+        self.greeting = TlsMode::Either(tls::server(config, &self.name)?);
         Ok(())
     }
 }
@@ -114,11 +114,11 @@ fn listen(address: SocketAddr, config: &BrokerConfig) -> io::Result<TcpListener>
     socket.listen(config.network.socket_listen_backlog_size.max(1).unsigned_abs())
 }
 
-impl Entrance {
+impl Acceptor {
     /// Completes the TLS handshake. Also returns the listener's TLS state if the dynamic configuration may yet replace the one that was used.
     async fn greet(
         &self,
-        greeting: Greeting,
+        greeting: TlsMode,
         socket: TcpStream,
         listener: &str,
     ) -> io::Result<(Stream, Option<Arc<ListenerTls>>)> {
@@ -135,7 +135,7 @@ impl Entrance {
             let provisional = tls.filter(|tls| tls.is_provisional()).cloned();
             Ok((greeting.greet(socket).await?, provisional))
         };
-        tokio::time::timeout(GREETING_PATIENCE, handshake).await?
+        tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, handshake).await?
     }
 
     /// Lets connections in until the door closes.
@@ -149,7 +149,7 @@ impl Entrance {
     }
 
     async fn accept(self: Arc<Self>, listener: BoundListener) {
-        let mut pace = Pace::default();
+        let mut pace = ConnectionRate::default();
         loop {
             let (stream, remote) = match listener.sockets.accept().await {
                 Ok(accepted) => accepted,
@@ -222,7 +222,7 @@ impl Entrance {
         if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
         }
-        let (entrance, listener, greeting) = (self.clone(), listener.name.clone(), listener.greeting.clone());
+        let (acceptor, listener, greeting) = (self.clone(), listener.name.clone(), listener.greeting.clone());
         let side = self.first_side(&listener);
         let (socket, runtime) = match self.runtimes.as_ref().filter(|_| side == Some(Side::Broker)) {
             Some(runtimes) => match net::move_socket(socket, &runtimes.broker) {
@@ -233,21 +233,21 @@ impl Entrance {
         };
         runtime.spawn(async move {
             let (stream, provisional_tls) = match greeting {
-                Greeting::Plain => (Stream::from(socket), None),
-                greeting => match Box::pin(entrance.greet(greeting, socket, &listener)).await {
+                TlsMode::Plain => (Stream::from(socket), None),
+                greeting => match Box::pin(acceptor.greet(greeting, socket, &listener)).await {
                     Ok(greeted) => greeted,
                     Err(error) => {
                         if error.kind() == io::ErrorKind::InvalidData
-                            && entrance.inter_node.listener(&listener).is_some()
+                            && acceptor.inter_node.listener(&listener).is_some()
                         {
-                            entrance.rejections.handshake(remote, &listener, &error);
+                            acceptor.rejections.handshake(remote, &listener, &error);
                         }
                         tracing::info!(%remote, %listener, %error, "a TLS handshake failed");
                         return;
                     }
                 },
             };
-            connection::run(entrance, stream, remote, listener, side, entry, provisional_tls).await;
+            connection::run(acceptor, stream, remote, listener, side, entry, provisional_tls).await;
         });
     }
 }

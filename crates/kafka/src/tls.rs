@@ -1,16 +1,16 @@
 //! What the settings say of TLS, for each listener (`listener.name.L.ssl.*`, `ssl.*`) and for the calls to other nodes.
 use controller::config::{BrokerConfig, ConfigValue, SecurityProtocol};
-use net::{ClientAuth, Greeting, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer};
+use net::{ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsMode, TlsOptions, TlsServer};
 use std::sync::Arc;
 
 /// How connections begin at a listener, by its protocol.
 ///
 /// # Errors
 /// The keys and certificates that the settings name can't be used.
-pub(crate) fn greeting(config: &BrokerConfig, listener: &str) -> Result<Greeting, TlsError> {
+pub(crate) fn greeting(config: &BrokerConfig, listener: &str) -> Result<TlsMode, TlsError> {
     match is_encrypted(config, listener) {
-        true => server(config, listener).map(Greeting::Tls),
-        false => Ok(Greeting::Plain),
+        true => server(config, listener).map(TlsMode::Tls),
+        false => Ok(TlsMode::Plain),
     }
 }
 

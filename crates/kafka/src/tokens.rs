@@ -33,7 +33,7 @@ pub(crate) fn settings_for(call: &Call<'_>) -> Result<TokenSettings, ErrorCode> 
     if *subject.principal() == Principal::anonymous() || subject.is_token_authenticated() {
         return Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
-    let config = call.door.view().broker_config.clone();
+    let config = call.frontend.view().broker_config.clone();
     let secret = token_secret(&config).ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?;
     let ms = |key| match config.value(key) {
         Some(ConfigValue::Long(ms)) => ms,

@@ -4,8 +4,8 @@
 use base::World;
 use bytes::Bytes;
 use log::{
-    BatchBuilder, Codec, Compression, Log, LogConfig, LogOptions, Origin, ReadLimits, Rules, TailBudget,
-    TopicPartition, validate,
+    AppendOrigin, BatchBuilder, Codec, Compression, Log, LogConfig, LogOptions, ReadLimits, Rules,
+    TailBudget, TopicPartition, validate,
 };
 use std::error::Error;
 use std::path::PathBuf;
@@ -64,7 +64,7 @@ fn measure(
     let (mut rounds, started) = (0u64, clock.monotonic_us());
     while clock.monotonic_us() - started < seconds * 1_000_000 / 2 {
         let batch = validate(&bytes, &rules)?;
-        let end = log.append(batch, 0, Origin::Client)?.log_end_offset;
+        let end = log.append(batch, 0, AppendOrigin::Client)?.log_end_offset;
         log.advance_high_watermark(end);
         log.read(end - 1, ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: end })?;
         rounds += 1;

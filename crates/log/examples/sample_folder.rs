@@ -4,8 +4,8 @@
 //! control records, and a compaction over half of it.
 use base::World;
 use log::{
-    BatchBuilder, CleanupPolicy, Codec, Compression, Log, LogConfig, LogDir, LogOptions, MetaProperties,
-    Origin, RecordHeader, TailBudget, TopicPartition,
+    AppendOrigin, BatchBuilder, CleanupPolicy, Codec, Compression, Log, LogConfig, LogDir, LogOptions,
+    MetaProperties, RecordHeader, TailBudget, TopicPartition,
 };
 use std::error::Error;
 use std::path::PathBuf;
@@ -68,7 +68,7 @@ fn fill(log: &Log, world: &World) -> Result<(), Box<dyn Error>> {
             ];
             builder.append(world.clock.wall_ms() + round, Some(key.as_bytes()), value, &headers)?;
         }
-        log.append(builder.build()?, epoch + (round / 60) as i32, Origin::Client)?;
+        log.append(builder.build()?, epoch + (round / 60) as i32, AppendOrigin::Client)?;
     }
     let mut control = BatchBuilder::new(0).control();
     // A snapshot header control record (type 3) with an empty value of version 0.
@@ -78,7 +78,7 @@ fn fill(log: &Log, world: &World) -> Result<(), Box<dyn Error>> {
         Some(&[0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]),
         &[],
     )?;
-    log.append(control.build()?, log.latest_epoch().unwrap_or(0), Origin::Coordinator)?;
+    log.append(control.build()?, log.latest_epoch().unwrap_or(0), AppendOrigin::Coordinator)?;
     log.advance_high_watermark(log.log_end_offset());
     Ok(())
 }

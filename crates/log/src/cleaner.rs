@@ -17,7 +17,7 @@ use crate::compression::{Codec, Compression};
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::header::{BatchHeader, CONTROL_BIT, LOG_APPEND_TIME_BIT, TRANSACTIONAL_BIT};
-use crate::marker::Verdict;
+use crate::marker::MarkerOutcome;
 use crate::offset_map::OffsetMap;
 use crate::partition_log::{Log, Writer};
 use crate::piece::Piece;
@@ -284,7 +284,7 @@ impl Log {
                 let Some(kept) = judge.filter(segment, position, batch)? else { continue };
                 // Without its marker, an entry would hide the producer's later transactions from readers.
                 if let Some(aborted) =
-                    Verdict::of(&kept).and_then(|_| aborted.get(&kept.header().base_offset))
+                    MarkerOutcome::of(&kept).and_then(|_| aborted.get(&kept.header().base_offset))
                 {
                     result.aborted.append(**aborted)?;
                 }
@@ -485,7 +485,7 @@ impl Judge {
         }
         let is_last =
             self.producers.get(&header.producer_id) == Some(&LastOfProducer::Marker(header.producer_epoch));
-        if Verdict::of(&batch).is_none() || self.transactions.note_marker(&header) || is_last {
+        if MarkerOutcome::of(&batch).is_none() || self.transactions.note_marker(&header) || is_last {
             return Ok(Some(batch));
         }
         match header.delete_horizon_ms() {

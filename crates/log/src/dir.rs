@@ -4,8 +4,8 @@
 //! before the first log is opened, so a crash at any later time leads to recovery. A node that must not start leaves it.
 use crate::checkpoint::{self, Offsets, TopicPartition};
 use crate::error::LogError;
-use crate::folder::{FolderName, PartitionMetadata};
 use crate::meta::MetaProperties;
+use crate::partition_dir::{DirectoryName, PartitionMetadata};
 use base::reserve::Reserve;
 use base::{Mutex, World};
 use std::io;
@@ -181,7 +181,7 @@ impl LogDir {
     /// The same for who may not need them all: a folder is looked into when its turn comes.
     pub fn logs_in_turn(&self) -> Result<impl Iterator<Item = Result<FoundLog, LogError>>, LogError> {
         Ok(self.folders()?.into_iter().filter_map(|(dir, name)| {
-            let FolderName::Partition(partition) = name else { return None };
+            let DirectoryName::Partition(partition) = name else { return None };
             let metadata = match PartitionMetadata::read(&*self.world.disk, &dir) {
                 Err(LogError::BadFile { .. }) => Ok(Some(PartitionMetadata { topic_id: uuid::Uuid::nil() })),
                 read => read,
@@ -193,17 +193,17 @@ impl LogDir {
     /// Folders that were given away for deletion, now or before a restart.
     pub fn doomed_folders(&self) -> Result<Vec<PathBuf>, LogError> {
         let folders = self.folders()?.into_iter();
-        Ok(folders.filter(|(_, name)| *name == FolderName::Deleted).map(|(dir, _)| dir).collect())
+        Ok(folders.filter(|(_, name)| *name == DirectoryName::Deleted).map(|(dir, _)| dir).collect())
     }
 
-    fn folders(&self) -> Result<Vec<(PathBuf, FolderName)>, LogError> {
+    fn folders(&self) -> Result<Vec<(PathBuf, DirectoryName)>, LogError> {
         let entries = self
             .world
             .disk
             .read_dir(&self.path)
             .map_err(|error| LogError::io("listing", &self.path, error))?;
         let named = |path: PathBuf| {
-            let name = FolderName::parse(path.file_name()?.to_str()?)?;
+            let name = DirectoryName::parse(path.file_name()?.to_str()?)?;
             Some((path, name))
         };
         let own = entries.into_iter().filter(|entry| entry.is_dir && !self.left_alone.contains(&entry.path));
@@ -219,7 +219,7 @@ impl LogDir {
     /// thousands flushes once. Returns the new path, which [`LogDir::remove_folder`] removes once `file.delete.delay.ms` has passed.
     pub fn doom_folder(&self, dir: &Path, partition: &TopicPartition) -> Result<PathBuf, LogError> {
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
-        let doomed = self.path.join(FolderName::deleted(partition, unique));
+        let doomed = self.path.join(DirectoryName::deleted(partition, unique));
         self.world.disk.rename(dir, &doomed).map_err(|error| LogError::io("renaming", dir, error))?;
         Ok(doomed)
     }

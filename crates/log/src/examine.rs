@@ -9,10 +9,12 @@ use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
 use crate::integrity::GAPS_FILE;
 use crate::load::{EPOCHS_FILE, remove_file, remove_segment_files};
-use crate::marker::Verdict;
+use crate::marker::MarkerOutcome;
 use crate::partition_log::{Log, LogOptions};
 use crate::scan::{HeaderScan, Step};
-use crate::segment::{CLEANED_SUFFIX, DELETED_SUFFIX, Demands, FileKind, SWAP_SUFFIX, Segment, with_suffix};
+use crate::segment::{
+    BatchRequirements, CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, Segment, with_suffix,
+};
 use crate::set_aside::{self, PART_SUFFIX};
 use base::OpenMode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +63,7 @@ impl std::fmt::Display for Damage {
 
 /// What can still be read behind damage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Behind {
+pub struct ReadableRemainder {
     /// Whole batches.
     pub batches: u64,
     /// Their bytes.
@@ -196,8 +198,8 @@ impl Examined {
     }
 
     /// Reads the whole batches behind the damage, if there is any.
-    pub fn read_behind(&self, mut visit: impl FnMut(&Batch)) -> Result<Behind, LogError> {
-        let mut behind = Behind::default();
+    pub fn read_behind(&self, mut visit: impl FnMut(&Batch)) -> Result<ReadableRemainder, LogError> {
+        let mut behind = ReadableRemainder::default();
         let Some(damage) = &self.damage else { return Ok(behind) };
         for segment in self.segments.values() {
             let is_damaged = segment.path() == damage.file;
@@ -374,7 +376,7 @@ impl Examined {
         needed_from: i64,
         gapless: bool,
     ) -> Result<(u64, i64), LogError> {
-        let demands = Demands {
+        let demands = BatchRequirements {
             index_interval: self.options.config.index_interval_bytes,
             gapless,
             next_base,
@@ -394,7 +396,7 @@ impl Examined {
                 if epochs.latest().is_none_or(|latest| header.partition_leader_epoch > latest.epoch) {
                     epochs.assign(header.partition_leader_epoch, header.base_offset);
                 }
-                if Verdict::of(batch).is_some_and(|verdict| !verdict.commits) {
+                if MarkerOutcome::of(batch).is_some_and(|verdict| !verdict.commits) {
                     aborting.insert(segment.base_offset);
                 }
             })?;
@@ -495,7 +497,8 @@ impl Examined {
     fn cut(&mut self, damage: &Damage) -> Result<(), LogError> {
         let flushed = if self.options.clean_shutdown { i64::MAX } else { self.options.recovery_point };
         let is_loss = self.is_loss(damage);
-        let behind = if is_loss || self.gapless { self.read_behind(|_| ())? } else { Behind::default() };
+        let behind =
+            if is_loss || self.gapless { self.read_behind(|_| ())? } else { ReadableRemainder::default() };
         // What was flushed since that was last noted looks like a torn write, too; but that has little behind it.
         let is_kept = is_loss || behind.batches > 0;
         if is_loss {

@@ -32,7 +32,7 @@ pub struct Candidate {
 
 /// A guard that is given out.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Given {
+pub(crate) struct IssuedGuard {
     pub(crate) guard: Guard,
     /// Of the batches that have asked in the newest epoch, that with the lowest sequence. No other may be the first: if it overtook one
     /// whose verification is repeated, that one would be out of order for good.
@@ -43,7 +43,7 @@ pub(crate) struct Given {
 /// The guards of one log.
 #[derive(Debug, Default)]
 pub(crate) struct Guards {
-    by_producer: BTreeMap<i64, Given>,
+    by_producer: BTreeMap<i64, IssuedGuard>,
     /// When each was asked for last, and whose it is.
     by_age: BTreeSet<(u64, i64)>,
 }
@@ -52,7 +52,7 @@ impl Guards {
     /// The producer's guard; a new one unless it has one.
     pub(crate) fn give(&mut self, candidate: Candidate, now_ms: u64) -> Guard {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let mut given = self.remove(candidate.producer_id).unwrap_or_else(|| Given {
+        let mut given = self.remove(candidate.producer_id).unwrap_or_else(|| IssuedGuard {
             guard: Guard(NEXT.fetch_add(1, Ordering::Relaxed)),
             first: candidate,
             asked_ms: now_ms,
@@ -71,14 +71,14 @@ impl Guards {
         given.guard
     }
 
-    pub(crate) fn of(&self, producer_id: i64) -> Option<&Given> {
+    pub(crate) fn of(&self, producer_id: i64) -> Option<&IssuedGuard> {
         self.by_producer.get(&producer_id)
     }
 
     /// A transactional batch was appended: its transaction is open now, or over. But a marker of version 2 has the epoch of the next
     /// transaction, whose first batch may have overtaken it.
     pub(crate) fn note(&mut self, header: &BatchHeader) {
-        let is_of_next = |given: &Given| {
+        let is_of_next = |given: &IssuedGuard| {
             header.is_control() && given.first.is_v2 && given.first.producer_epoch == header.producer_epoch
         };
         if !self.of(header.producer_id).is_some_and(is_of_next) {
@@ -100,7 +100,7 @@ impl Guards {
         }
     }
 
-    fn remove(&mut self, producer_id: i64) -> Option<Given> {
+    fn remove(&mut self, producer_id: i64) -> Option<IssuedGuard> {
         let given = self.by_producer.remove(&producer_id)?;
         self.by_age.remove(&(given.asked_ms, producer_id));
         Some(given)

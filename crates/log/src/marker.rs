@@ -46,16 +46,16 @@ impl Marker {
 
 /// What a marker in a log says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub struct MarkerOutcome {
     /// Whether the transaction is committed; else it is aborted.
     pub commits: bool,
     /// The epoch of the coordinator that has decided.
     pub coordinator_epoch: i32,
 }
 
-impl Verdict {
+impl MarkerOutcome {
     /// None for data, for other control batches, and for a marker that compaction has emptied.
-    pub fn of(batch: &Batch) -> Option<Verdict> {
+    pub fn of(batch: &Batch) -> Option<MarkerOutcome> {
         if !batch.header().is_control() || !batch.header().has_producer_id() {
             return None;
         }
@@ -63,6 +63,6 @@ impl Verdict {
         let record = batch.records(&mut scratch).ok()?.next()?.ok()?;
         let kind = i16::from_be_bytes(*record.key?.get(2..)?.first_chunk()?);
         let coordinator_epoch = i32::from_be_bytes(*record.value?.get(2..)?.first_chunk()?);
-        matches!(kind, ABORT | COMMIT).then_some(Verdict { commits: kind == COMMIT, coordinator_epoch })
+        matches!(kind, ABORT | COMMIT).then_some(MarkerOutcome { commits: kind == COMMIT, coordinator_epoch })
     }
 }

@@ -11,13 +11,13 @@ use crate::checkpoint::TopicPartition;
 use crate::config::{LogConfig, TimestampType};
 use crate::epochs::{EpochStart, LeaderEpochs};
 use crate::error::LogError;
-use crate::folder::PartitionMetadata;
 use crate::guard::{Candidate, Guard};
 use crate::header::NO_TIMESTAMP;
 use crate::integrity::Integrity;
 use crate::marker::Marker;
+use crate::partition_dir::PartitionMetadata;
 use crate::piece::Piece;
-use crate::producer::{Claim, Origin, ProducerEntry, Producers};
+use crate::producer::{AppendOrigin, Claim, ProducerEntry, Producers};
 use crate::segment::{FileKind, SEGMENT_SIZE_MIN, Segment};
 use crate::tail::{TailBudget, TailCache};
 use base::reserve::{Priority, Reserve};
@@ -368,7 +368,12 @@ impl Log {
     /// `message.timestamp.type=LogAppendTime` the time.
     ///
     /// Costs one vectored write; the body is not copied. A repeated batch of a producer returns where it already is.
-    pub fn append(&self, batch: Batch, leader_epoch: i32, origin: Origin) -> Result<AppendInfo, LogError> {
+    pub fn append(
+        &self,
+        batch: Batch,
+        leader_epoch: i32,
+        origin: AppendOrigin,
+    ) -> Result<AppendInfo, LogError> {
         self.append_guarded(batch, leader_epoch, origin, None)
     }
 
@@ -388,7 +393,7 @@ impl Log {
         &self,
         batch: Batch,
         leader_epoch: i32,
-        origin: Origin,
+        origin: AppendOrigin,
         guard: Option<Guard>,
     ) -> Result<AppendInfo, LogError> {
         self.append_claimed(&mut [batch], leader_epoch, Claim::Data(origin, guard))
@@ -412,7 +417,7 @@ impl Log {
         leader_epoch: i32,
         guard: Option<Guard>,
     ) -> Result<AppendInfo, LogError> {
-        self.append_claimed(batches, leader_epoch, Claim::Data(Origin::Client, guard))
+        self.append_claimed(batches, leader_epoch, Claim::Data(AppendOrigin::Client, guard))
     }
 
     fn append_claimed(
@@ -463,8 +468,11 @@ impl Log {
             offset = batch.header().next_offset();
         }
         // Markers and coordinators' records are small, and consumers depend on them to make progress.
-        let priority =
-            if matches!(claim, Claim::Data(Origin::Client, _)) { Priority::Low } else { Priority::High };
+        let priority = if matches!(claim, Claim::Data(AppendOrigin::Client, _)) {
+            Priority::Low
+        } else {
+            Priority::High
+        };
         let admission = self.admit(priority, bytes)?;
         let info = match self.write(&mut writer, &config, run) {
             Ok(rolled) => self.info(run, log_append_time, rolled),

@@ -7,7 +7,7 @@ use crate::batch::Batch;
 use crate::error::LogError;
 use crate::guard::{Candidate, Guard, Guards};
 use crate::header::{BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, increment_sequence};
-use crate::marker::{Marker, Verdict};
+use crate::marker::{Marker, MarkerOutcome};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 /// Batches per producer that a repeated send is recognized from.
@@ -17,7 +17,7 @@ const NO_COORDINATOR_EPOCH: i32 = -1;
 
 /// Who asks for an append; it decides how much of a producer's state is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum AppendOrigin {
     /// A producer: epoch and sequence are checked.
     Client,
     /// A coordinator of this node (offset commits): sequences are not checked.
@@ -28,7 +28,7 @@ pub enum Origin {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Claim {
     /// Records, with the guard that lets them begin a transaction.
-    Data(Origin, Option<Guard>),
+    Data(AppendOrigin, Option<Guard>),
     Marker(Marker),
 }
 
@@ -179,7 +179,7 @@ impl Producers {
             }
         };
         if let Some(entry) = entry {
-            if origin == Origin::Client
+            if origin == AppendOrigin::Client
                 && let Some(batch) = entry.duplicate(header)
             {
                 return Ok(Some(batch));
@@ -195,12 +195,12 @@ impl Producers {
         {
             let given = self.guards.of(producer_id).filter(|given| Some(given.guard) == guard);
             let first = given.ok_or(LogError::NotInTransaction { producer_id })?.first;
-            if origin == Origin::Client {
+            if origin == AppendOrigin::Client {
                 check_first_sequence(entry, first, header, offset)?;
             }
         }
         // A producer that the partition doesn't know may start anywhere: retention may have taken its past.
-        if let Some(entry) = entry.filter(|_| origin == Origin::Client) {
+        if let Some(entry) = entry.filter(|_| origin == AppendOrigin::Client) {
             check_sequence(entry, header, offset)?;
         }
         Ok(None)
@@ -229,7 +229,7 @@ impl Producers {
             return None;
         }
         if header.is_control() {
-            return self.end_transaction(header, Verdict::of(batch)?);
+            return self.end_transaction(header, MarkerOutcome::of(batch)?);
         }
         self.add_batch(header);
         None
@@ -266,7 +266,7 @@ impl Producers {
         self.unstable.insert(first_offset);
     }
 
-    fn end_transaction(&mut self, header: &BatchHeader, verdict: Verdict) -> Option<Aborted> {
+    fn end_transaction(&mut self, header: &BatchHeader, verdict: MarkerOutcome) -> Option<Aborted> {
         let (producer_id, last_offset) = (header.producer_id, header.base_offset);
         self.guards.note(header);
         let entry =

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// From this size on, in bytes, batches are lent: below it copying them costs less than one more system call for their own.
-const LENT_FROM: usize = 16 << 10;
+const ZERO_COPY_BYTES_MIN: usize = 16 << 10;
 
 /// What a read may return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,21 +42,21 @@ pub struct FetchData {
 
 /// The file of a segment, kept open for whoever sends from it.
 #[derive(Clone, Debug)]
-pub struct LentFile {
+pub struct ZeroCopyFile {
     pub(crate) file: Arc<fs::File>,
     pub(crate) cuts: Arc<AtomicU64>,
     /// How often it had been cut when it was lent.
     pub(crate) cuts_then: u64,
 }
 
-impl LentFile {
+impl ZeroCopyFile {
     /// Whether nothing was cut off since the file was lent.
     pub fn is_intact(&self) -> bool {
         self.cuts.load(Ordering::Acquire) == self.cuts_then
     }
 }
 
-impl AsFd for LentFile {
+impl AsFd for ZeroCopyFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.file.as_fd()
     }
@@ -64,9 +64,9 @@ impl AsFd for LentFile {
 
 /// Batches that nobody has read.
 #[derive(Clone, Debug)]
-pub struct LentData {
+pub struct ZeroCopyData {
     /// The file that they lie in.
-    pub file: LentFile,
+    pub file: ZeroCopyFile,
     /// Where they begin.
     pub position: u64,
     /// Their size in bytes.
@@ -77,11 +77,11 @@ pub struct LentData {
 
 /// Batches for an answer that can be sent from files.
 #[derive(Clone, Debug)]
-pub enum Lending {
+pub enum ZeroCopyRead {
     /// They are in memory: there are few, or the disk has no files of the machine.
     Copied(FetchData),
     /// They lie in a file.
-    Lent(LentData),
+    Lent(ZeroCopyData),
 }
 
 impl FetchData {
@@ -127,16 +127,18 @@ impl Log {
     }
 
     /// The same for an answer that can be sent from files: what is not small is only found.
-    pub fn lend(&self, offset: i64, limits: ReadLimits) -> Result<Lending, LogError> {
-        match self.find(offset, limits, LENT_FROM - 1)? {
-            Some((run, Some(file))) if run.size >= LENT_FROM => Ok(Lending::Lent(LentData {
-                file,
-                position: run.position,
-                size: run.size,
-                next_offset: run.next_offset,
-            })),
-            Some((run, _)) => run.read().map(Lending::Copied),
-            None => Ok(Lending::Copied(FetchData::default())),
+    pub fn lend(&self, offset: i64, limits: ReadLimits) -> Result<ZeroCopyRead, LogError> {
+        match self.find(offset, limits, ZERO_COPY_BYTES_MIN - 1)? {
+            Some((run, Some(file))) if run.size >= ZERO_COPY_BYTES_MIN => {
+                Ok(ZeroCopyRead::Lent(ZeroCopyData {
+                    file,
+                    position: run.position,
+                    size: run.size,
+                    next_offset: run.next_offset,
+                }))
+            }
+            Some((run, _)) => run.read().map(ZeroCopyRead::Copied),
+            None => Ok(ZeroCopyRead::Copied(FetchData::default())),
         }
     }
 
@@ -146,7 +148,7 @@ impl Log {
         offset: i64,
         limits: ReadLimits,
         copies_max: usize,
-    ) -> Result<Option<(Run, Option<LentFile>)>, LogError> {
+    ) -> Result<Option<(Run, Option<ZeroCopyFile>)>, LogError> {
         self.check_open()?;
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         if offset < start || offset > end {
@@ -175,7 +177,7 @@ impl Log {
         limits: ReadLimits,
         copies_max: usize,
         reached: &mut i64,
-    ) -> Result<Option<(Run, Option<LentFile>)>, LogError> {
+    ) -> Result<Option<(Run, Option<ZeroCopyFile>)>, LogError> {
         let end = self.log_end_offset();
         let until = limits.until.min(end);
         let mut next = self.segment_at(offset).filter(|_| offset < until);

@@ -8,7 +8,7 @@ use crate::error::LogError;
 use crate::header::{BatchHeader, HEADER_SIZE};
 use crate::index::{Index, OffsetEntry, TimeEntry};
 use crate::piece::Piece;
-use crate::read::LentFile;
+use crate::read::ZeroCopyFile;
 use crate::scan::{HeaderScan, Located, Step};
 use crate::verify::VerifiedScan;
 use base::{Disk, File, Mutex, OpenMode, World};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 mod check;
-pub(crate) use check::Demands;
+pub(crate) use check::BatchRequirements;
 
 /// Suffix of files that wait for their removal.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
@@ -200,8 +200,8 @@ impl Segment {
 
     /// The file as it is now, for others to send from. None on a disk without files of the machine. Whoever wants to send what he
     /// finds in it lends it before he looks.
-    pub(crate) fn lend(&self) -> Option<LentFile> {
-        Some(LentFile {
+    pub(crate) fn lend(&self) -> Option<ZeroCopyFile> {
+        Some(ZeroCopyFile {
             file: self.file.system_file()?,
             cuts: self.cuts.clone(),
             cuts_then: self.cuts.load(Ordering::Acquire),

@@ -5,19 +5,18 @@
 //! `tls` what it is secured with; `calls` are the requests of nodes to each other, and `web` gets a document that the configuration names.
 mod address;
 mod calls;
-mod greeting;
 mod listening;
 mod memory;
 mod stream;
 mod tls;
+mod tls_mode;
 mod web;
 
 pub use address::{Address, LOCAL_HOST, is_loopback, is_unspecified, parse_address, parse_host};
 pub use calls::{
-    BYTES_MAX, CALLS_MAX, CallError, Calling, IDLE_MAX, Lane, NodeLogin, Peers, RESPONSE_BYTES_MAX,
+    BYTES_MAX, CALLS_MAX, CallError, IDLE_MAX, Lane, NodeLogin, Peers, PendingCall, RESPONSE_BYTES_MAX,
     TIMEOUT_MAX, Tcp, TcpOptions, Transport,
 };
-pub use greeting::Greeting;
 pub use listening::Sockets;
 pub use memory::MemoryStream;
 pub use stream::{Reader, Stream, Writer, move_socket};
@@ -25,4 +24,5 @@ pub use tls::{
     ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
     trial_handshake,
 };
+pub use tls_mode::TlsMode;
 pub use web::{WebAddress, WebError};

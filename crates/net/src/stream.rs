@@ -14,7 +14,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::Handle;
 
 /// How long the last bytes of a connection may take.
-const FINISH_PATIENCE: Duration = Duration::from_secs(5);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection.
 #[derive(Debug)]
@@ -194,7 +194,7 @@ impl Stream {
     /// The connection has failed, or the other side takes nothing.
     pub async fn finish(&self) -> io::Result<()> {
         if let Stream::Tls(stream) = self {
-            tokio::time::timeout(FINISH_PATIENCE, stream.finish()).await??;
+            tokio::time::timeout(FINISH_TIMEOUT, stream.finish()).await??;
         }
         let socket = match self {
             Stream::Plain(socket) => socket,

@@ -1,6 +1,6 @@
 //! Gets one small document from a web server that the configuration names, such as the keys of an OAuth service.
 //!
-//! Invariants: it takes at most [`PATIENCE`] and as much memory as the caller allows; only the server that was named is asked, so a redirection is
+//! Invariants: it takes at most [`TIMEOUT`] and as much memory as the caller allows; only the server that was named is asked, so a redirection is
 //! an error; a document is whole or it is none.
 use crate::calls::connect;
 use crate::{Address, Stream, TlsClient, parse_address, parse_host};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 /// How long all of it may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How many headers an answer may have.
 const HEADERS_MAX: usize = 128;
 /// How many interim (1xx) responses may precede the final one.
@@ -74,7 +74,7 @@ impl WebAddress {
     /// # Errors
     /// The server can't be reached or trusted, takes too long, says anything but 200, or more than `bytes_max` in all.
     pub async fn get(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
-        tokio::time::timeout(PATIENCE, self.ask(tls, bytes_max)).await.map_err(io::Error::from)?
+        tokio::time::timeout(TIMEOUT, self.ask(tls, bytes_max)).await.map_err(io::Error::from)?
     }
 
     async fn ask(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {

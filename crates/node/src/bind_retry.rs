@@ -7,7 +7,7 @@ use crate::settings::Settings;
 use base::World;
 use std::io::ErrorKind;
 use std::time::Duration;
-use zookeeper::Porch;
+use zookeeper::StartupListener;
 
 /// The pause between two attempts, as in ZooKeeper.
 const RETRY: Duration = Duration::from_secs(1);
@@ -37,7 +37,10 @@ pub(crate) async fn open_ports(world: &World, settings: &Settings) -> Result<Por
     }
 }
 
-async fn attempt(settings: &Settings, health_checks: &mut Option<Porch>) -> Result<Ports, StartError> {
+async fn attempt(
+    settings: &Settings,
+    health_checks: &mut Option<StartupListener>,
+) -> Result<Ports, StartError> {
     if health_checks.is_some() {
         // A lookup can take seconds, so the client port stays open until the others can be bound.
         bind_kafka(settings).await.map_err(|error| of_port(settings, error))?;
@@ -49,7 +52,7 @@ async fn attempt(settings: &Settings, health_checks: &mut Option<Porch>) -> Resu
 }
 
 /// A failure is reported by a later attempt.
-async fn answer_health_checks(world: &World, settings: &Settings) -> Option<Porch> {
+async fn answer_health_checks(world: &World, settings: &Settings) -> Option<StartupListener> {
     let config = settings.zookeeper.as_ref()?;
     zookeeper::listen(zookeeper::bind(config).await.ok()?, config, world).ok()
 }

@@ -41,7 +41,7 @@ pub(crate) fn install(world: &mut World, reserves: Vec<Arc<Reserve>>) {
 }
 
 fn ballast_share(path: &Path) -> BallastShare {
-    let is_of_znodes = path.parent().is_some_and(|dir| dir.ends_with(crate::folders::ZNODES_FOLDER));
+    let is_of_znodes = path.parent().is_some_and(|dir| dir.ends_with(crate::data_dirs::ZNODES_DIR));
     let is_unfinished_snapshot = path.extension().is_some_and(|extension| extension == "part");
     if is_of_znodes && !is_unfinished_snapshot { BallastShare::All } else { BallastShare::Half }
 }

@@ -5,32 +5,32 @@
 //!
 //! Invariant: this crate reads no configuration file and no command line, and knows nothing of signals or exit codes.
 mod bind_retry;
-mod calling;
 mod check;
+mod cluster_id_check;
+mod controlled_shutdown;
+mod data_dirs;
 mod disk_space;
-mod folders;
 mod hung_io;
+mod kafka_chroot;
 mod levels;
-mod moving;
+mod migration;
 mod node;
-mod parting;
-mod place;
+mod peer_transports;
 mod ports;
 mod protected_znodes;
 mod recovery;
 mod runtime;
 mod scheduling;
 mod settings;
-mod strangers;
-mod waiting;
+mod startup_warnings;
 
 pub use check::check_authentication;
 pub use controller::ClusterLevel;
-pub use ensemble::Remains;
-pub use folders::{FolderError, number_in};
-pub use moving::{Export, folders_of};
+pub use data_dirs::{DirectoryError, number_in};
+pub use ensemble::DataSummary;
+pub use migration::{Export, folders_of};
 pub use node::{Node, StartError, Step};
-pub use ports::{Places, Ports};
+pub use ports::{NodeEndpoints, Ports};
 pub use recovery::Recovery;
 pub use scheduling::use_coordination_time_slice;
 pub use settings::{Network, Settings};

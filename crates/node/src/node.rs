@@ -8,14 +8,14 @@
 //!
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
 use crate::bind_retry::open_ports;
-use crate::calling::{Ways, broker_fallbacks};
-use crate::folders::{DataFolders, FolderError};
+use crate::data_dirs::{DataDirectories, DirectoryError};
 use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
-use crate::ports::{Places, Ports, fill_in};
+use crate::peer_transports::{PeerTransports, broker_fallbacks};
+use crate::ports::{NodeEndpoints, Ports, fill_in};
 use crate::runtime::{DedicatedRuntime, within};
 use crate::settings::{Network, Settings};
-use crate::{disk_space, moving, parting, place, strangers, waiting};
+use crate::{cluster_id_check, controlled_shutdown, disk_space, kafka_chroot, migration, startup_warnings};
 use admin::{RunningAdmin, Sources};
 use base::World;
 use broker::{Broker, BrokerOptions};
@@ -45,7 +45,7 @@ const WAITING_REPORT: Duration = Duration::from_secs(10);
 pub enum StartError {
     /// A data folder.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    Folder(#[from] DirectoryError),
     /// Data of Apache's servers.
     #[error(transparent)]
     Takeover(#[from] takeover::TakeoverError),
@@ -121,13 +121,13 @@ pub struct Node {
     /// The id that the settings want a cluster to get that has none yet.
     new_cluster_id: Option<String>,
     /// Locked for as long as the node lives.
-    folders: DataFolders,
+    folders: DataDirectories,
     _space_monitor: tokio::task::JoinSet<()>,
     listeners: Vec<(String, SocketAddr)>,
-    ways: Option<Ways>,
+    ways: Option<PeerTransports>,
     ensemble: RunningEnsemble,
-    kafka: kafka::RunningDoor,
-    zookeeper: Option<zookeeper::RunningDoor>,
+    kafka: kafka::RunningFrontend,
+    zookeeper: Option<zookeeper::RunningFrontend>,
     admin: Vec<RunningAdmin>,
     controller: Option<(Controller, JoinHandle<()>)>,
     levels: Option<LevelTasks>,
@@ -168,7 +168,7 @@ impl Node {
             disk: &*world.disk,
             kerberos: settings.kerberos,
         })?;
-        moving::move_in(&world, &network, &settings).await?;
+        migration::move_in(&world, &network, &settings).await?;
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
         let threads =
@@ -184,7 +184,7 @@ impl Node {
             Watchdog::start(&mut world, settings.broker.zookeeper.session_timeout_ms, fence)
         });
         disk_space::install(&mut world, reserves);
-        let folders = DataFolders::open(&world, &settings)?;
+        let folders = DataDirectories::open(&world, &settings)?;
         let space_monitor = disk_space::monitor(&world);
         let node_id = settings.ensemble.node_id;
         let is_carried = matches!(network, Network::Carried(_));
@@ -195,8 +195,8 @@ impl Node {
         };
         let inter_node = settings.inter_node(&*world.random)?;
         let ways = match is_carried {
-            true => carrier.map(Ways::carried),
-            false => Some(Ways::by_sockets(&settings, &inter_node, broker_runtime.handle())),
+            true => carrier.map(PeerTransports::carried),
+            false => Some(PeerTransports::by_sockets(&settings, &inter_node, broker_runtime.handle())),
         };
         let peers = ways.as_ref().map(|ways| ways.to_quorum.clone());
         let listeners = ports.listeners()?;
@@ -211,7 +211,7 @@ impl Node {
         if let Some(config) = &settings.zookeeper {
             settings.ensemble.client_policy = config.client_policy(ports.zookeeper.as_ref());
         }
-        let porch = match (ports.zookeeper, &settings.zookeeper) {
+        let startup_listener = match (ports.zookeeper, &settings.zookeeper) {
             (Some(port), Some(config)) => Some((zookeeper::listen(port, config, &world)?, config.clone())),
             _ => None,
         };
@@ -229,8 +229,10 @@ impl Node {
             broker_runtime: broker_runtime.separate(),
         };
         let kafka = kafka::open(ports.kafka, &settings.broker, gate).await;
-        let zookeeper = match porch {
-            Some((porch, config)) => Some(zookeeper::open(porch, config, ensemble.ensemble().clone()).await?),
+        let zookeeper = match startup_listener {
+            Some((startup_listener, config)) => {
+                Some(zookeeper::open(startup_listener, config, ensemble.ensemble().clone()).await?)
+            }
             None => {
                 let config = settings.zookeeper.clone().filter(|_| is_carried);
                 config.map(|config| zookeeper::open_without_ports(config, ensemble.ensemble().clone()))
@@ -241,9 +243,9 @@ impl Node {
             broker_runtime: broker_runtime.separate().unwrap_or_else(|| admin_runtime.handle().clone()),
             world: world.clone(),
             ensemble: ensemble.ensemble().clone(),
-            zookeeper: zookeeper.as_ref().map(zookeeper::RunningDoor::commands),
+            zookeeper: zookeeper.as_ref().map(zookeeper::RunningFrontend::commands),
             kafka: kafka.numbers(),
-            reception: settings.is_broker.then(|| kafka.reception(&listeners)),
+            internal_connector: settings.is_broker.then(|| kafka.internal_connector(&listeners)),
             peers: ways.as_ref().map(|ways| ways.to_brokers.clone()),
             hosts: settings.hosts(),
         };
@@ -286,8 +288,9 @@ impl Node {
         self.join_cluster(cluster_id(self.ensemble()).as_deref())?;
         self.use_up_permissions();
         let own = self.folders.identity.cluster_id().map(str::to_owned);
-        if let Some(Ways { to_quorum: peers, .. }) = &self.ways
-            && let Some(theirs) = strangers::other_cluster(self.ensemble(), peers, own.as_deref()).await
+        if let Some(PeerTransports { to_quorum: peers, .. }) = &self.ways
+            && let Some(theirs) =
+                cluster_id_check::other_cluster(self.ensemble(), peers, own.as_deref()).await
         {
             return Err(StartError::OtherCluster { own: own.unwrap_or_default(), theirs });
         }
@@ -297,8 +300,8 @@ impl Node {
             false => self.kafka.dismiss_clients(),
         }
         self.ensemble().until_membership_applied().await;
-        if let Some(door) = &self.zookeeper {
-            door.serve();
+        if let Some(frontend) = &self.zookeeper {
+            frontend.serve();
         }
         Ok(())
     }
@@ -313,7 +316,7 @@ impl Node {
             clean_shutdown_epoch: self.folders.clean_shutdown_epoch(),
             supported_level: self.settings.supported_level,
         };
-        let claim = place::Claim {
+        let claim = kafka_chroot::ChrootClaim {
             told: &self.settings.chroot,
             is_named: self
                 .settings
@@ -325,13 +328,13 @@ impl Node {
             cluster_id: self.folders.identity.cluster_id(),
             has_partitions: self.folders.has_partitions(&self.world)?,
         };
-        let place = self.until_failure(place::settle(self.ensemble(), &claim)).await?;
+        let place = self.until_failure(kafka_chroot::settle(self.ensemble(), &claim)).await?;
         let place = place.map_err(StartError::Failed)?;
         let (controller, controlling) = start_controller(options, self.ensemble(), place, self.fence.clone());
         self.controller = Some((controller.clone(), controlling));
         controller.expect_brokers(self.settings.cluster_size);
         self.until_failure(controller.ready()).await?;
-        place::tidy(self.ensemble()).await;
+        kafka_chroot::tidy(self.ensemble()).await;
         self.join_cluster(Some(&*controller.view().cluster_id))?;
         if let Some(error) = controller.view().broker_config.unsupported_access_plugin() {
             return Err(StartError::DynamicSetting(error));
@@ -352,7 +355,7 @@ impl Node {
         });
         let broker = self.until_failure(starting).await??;
         // The tree knows all that is here by this node's number now; the rest are strays.
-        self.folders.identity.forget_former_node_ids().map_err(FolderError::from)?;
+        self.folders.identity.forget_former_node_ids().map_err(DirectoryError::from)?;
         broker.require_lease(controller.lease());
         self.broker = Some(broker.clone());
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
@@ -393,12 +396,12 @@ impl Node {
     }
 
     /// The door of the Kafka protocol, for clients and for other nodes.
-    pub fn kafka(&self) -> &kafka::RunningDoor {
+    pub fn kafka(&self) -> &kafka::RunningFrontend {
         &self.kafka
     }
 
     /// The door for ZooKeeper clients, if the node has it.
-    pub fn zookeeper(&self) -> Option<&zookeeper::RunningDoor> {
+    pub fn zookeeper(&self) -> Option<&zookeeper::RunningFrontend> {
         self.zookeeper.as_ref()
     }
 
@@ -418,7 +421,7 @@ impl Node {
     }
 
     /// Where the node can be found.
-    pub fn places(&self) -> Places {
+    pub fn places(&self) -> NodeEndpoints {
         let for_peers = &self.settings.broker.controller_listener_names;
         let is_for_peers = |name: &String| !self.settings.is_broker || for_peers.contains(name);
         let (for_peers, for_clients): (Vec<_>, Vec<_>) =
@@ -426,14 +429,15 @@ impl Node {
         let protocol = |name: &str| self.settings.broker.listener_protocol(name);
         let has_logins = |name: &str| protocol(name).is_some_and(SecurityProtocol::has_logins);
         let with_logins = self.listeners.iter().filter(|(name, _)| has_logins(name));
-        let zookeeper = self.zookeeper.as_ref().and_then(zookeeper::RunningDoor::local_addr);
-        let must_prove = |door: &ZooKeeperConfig| {
-            !door.required_schemes.is_empty() && door.required_schemes.iter().all(|scheme| scheme != "ip")
+        let zookeeper = self.zookeeper.as_ref().and_then(zookeeper::RunningFrontend::local_addr);
+        let must_prove = |frontend: &ZooKeeperConfig| {
+            !frontend.required_schemes.is_empty()
+                && frontend.required_schemes.iter().all(|scheme| scheme != "ip")
         };
         let guarded = zookeeper.filter(|_| self.settings.zookeeper.as_ref().is_some_and(must_prove));
-        Places {
+        NodeEndpoints {
             zookeeper,
-            zookeeper_secure: self.zookeeper.as_ref().and_then(zookeeper::RunningDoor::secure_addr),
+            zookeeper_secure: self.zookeeper.as_ref().and_then(zookeeper::RunningFrontend::secure_addr),
             kafka: for_clients.into_iter().map(|(_, address)| *address).collect(),
             peers: for_peers.into_iter().map(|(_, address)| *address).collect(),
             admin: self.admin.iter().map(RunningAdmin::local_addr).collect(),
@@ -445,7 +449,7 @@ impl Node {
 
     /// Where in the tree Kafka's metadata lies, as far as that is known.
     fn place(&self) -> Chroot {
-        place::shown(self.ensemble()).ok().flatten().unwrap_or_default()
+        kafka_chroot::shown(self.ensemble()).ok().flatten().unwrap_or_default()
     }
 
     /// Waits until the node can't go on; says why.
@@ -480,7 +484,7 @@ impl Node {
     async fn stop_in_order(mut self) -> Result<usize, String> {
         self.levels = None;
         if let (Some(controller), Some(ways), Some(broker)) = (self.controller(), &self.ways, &self.broker) {
-            parting::hand_over_partitions(controller, broker, &ways.to_brokers).await;
+            controlled_shutdown::hand_over_partitions(controller, broker, &ways.to_brokers).await;
         }
         self.kafka.dismiss_clients();
         self.admin.iter().for_each(RunningAdmin::stop);
@@ -500,8 +504,8 @@ impl Node {
             (closed, broker_epoch)
         };
         let zookeeper = async {
-            if let Some(door) = self.zookeeper {
-                door.stop().await;
+            if let Some(frontend) = self.zookeeper {
+                frontend.stop().await;
             }
         };
         let ((closed, broker_epoch), ()) = tokio::join!(leave, zookeeper);
@@ -537,7 +541,10 @@ impl Node {
                     None => {
                         tracing::warn!(
                             "{}",
-                            waiting::for_whom(&ensemble.config().cluster, &ensemble.outlook())
+                            startup_warnings::for_whom(
+                                &ensemble.config().cluster,
+                                &ensemble.election_status()
+                            )
                         );
                     }
                 },
@@ -568,7 +575,7 @@ impl Node {
         if let (Some(own), Some(id)) = (own, id.filter(|id| Some(*id) != own)) {
             return Err(StartError::OtherCluster { own: own.to_owned(), theirs: id.to_owned() });
         }
-        self.folders.identity.settle(id).map_err(FolderError::from)?;
+        self.folders.identity.settle(id).map_err(DirectoryError::from)?;
         if let Some(id) = id {
             self.ensemble().belongs_to(id);
         }
@@ -589,7 +596,7 @@ fn advertise(reached: &Option<controller::config::Listener>, node_id: i32, clust
 /// The cluster's id, as far as this node's tree shows it.
 fn cluster_id(ensemble: &Ensemble) -> Option<String> {
     // A place that makes no sense is reported when a broker wants to know it.
-    let path = place::shown(ensemble).ok()??.full(layout::CLUSTER_ID).into_owned();
+    let path = kafka_chroot::shown(ensemble).ok()??.full(layout::CLUSTER_ID).into_owned();
     let data = ensemble.read(|view| view.tree().get(&path)?.data().map(<[u8]>::to_vec))?;
     let decoded = layout::decode::<layout::ClusterId>("cluster id", layout::CLUSTER_ID, &data);
     // What makes no sense is reported when the tree is followed.

@@ -120,7 +120,7 @@ pub(crate) fn fill_in(told: &Listener, bound: &[(String, SocketAddr)]) -> Listen
 
 /// Where a node can be found.
 #[derive(Clone, Debug)]
-pub struct Places {
+pub struct NodeEndpoints {
     /// The address for ZooKeeper clients.
     pub zookeeper: Option<SocketAddr>,
     /// The address for ZooKeeper clients with TLS alone.

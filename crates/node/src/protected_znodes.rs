@@ -7,7 +7,7 @@
 //! or no authorizer, or is still starting.
 use controller::layout;
 use ensemble::ZNODES_TOPIC;
-use takeover::{KAFKA_PLACE, kafka_place};
+use takeover::{KAFKA_CHROOT_ZNODE, kafka_place};
 use tree::{Options, Perms, Tree};
 
 const QUOTA_ROOT: &str = "/zookeeper/quota";
@@ -54,7 +54,10 @@ fn is_protected_path(tree: &Tree, path: &str) -> bool {
     };
     // SASL restricts the credentials even without an authorizer. The other two paths decide where nodes look for
     // all metadata, including the credentials.
-    if path == chroot.full(layout::USERS) || path == KAFKA_PLACE || path == layout::topic_path(ZNODES_TOPIC) {
+    if path == chroot.full(layout::USERS)
+        || path == KAFKA_CHROOT_ZNODE
+        || path == layout::topic_path(ZNODES_TOPIC)
+    {
         return is_restricted(layout::USERS);
     }
     // A hard quota above or inside the metadata would block the controller's writes.

@@ -1,15 +1,15 @@
 //! Goes on with the data of one stopped node when a majority of the others has lost theirs: makes it the only voter of its cluster.
-use crate::folders::{DataFolders, FolderError};
+use crate::data_dirs::{DataDirectories, DirectoryError};
 use crate::node::StartError;
 use crate::settings::Settings;
 use base::World;
-use ensemble::{Remains, Survivor};
+use ensemble::{DataSummary, ForcedQuorum};
 use std::path::PathBuf;
 
 /// The data of a stopped node. Nobody else uses its folders meanwhile.
 pub struct Recovery {
-    folders: DataFolders,
-    survivor: Survivor,
+    folders: DataDirectories,
+    survivor: ForcedQuorum,
 }
 
 impl Recovery {
@@ -18,11 +18,11 @@ impl Recovery {
     /// # Errors
     /// Folders without znodes, in use, or damaged.
     pub fn open(world: World, settings: &Settings) -> Result<Recovery, StartError> {
-        DataFolders::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
-        let folders = DataFolders::open(&world, settings)?;
+        DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
+        let folders = DataDirectories::open(&world, settings)?;
         let mut ensemble = settings.ensemble.clone();
         ensemble.directory_id = folders.identity.directory_id();
-        Ok(Recovery { folders, survivor: Survivor::open(world, ensemble)? })
+        Ok(Recovery { folders, survivor: ForcedQuorum::open(world, ensemble)? })
     }
 
     /// The id of the cluster, if it has one.
@@ -39,7 +39,7 @@ impl Recovery {
     ///
     /// # Errors
     /// A log that can't be read.
-    pub fn remains(&self) -> Result<Remains, StartError> {
+    pub fn remains(&self) -> Result<DataSummary, StartError> {
         Ok(self.survivor.remains()?)
     }
 
@@ -49,6 +49,6 @@ impl Recovery {
     /// A disk that fails. Then nothing has changed for the node, or all; it can be tried again.
     pub fn found_quorum(mut self) -> Result<(), StartError> {
         self.survivor.found_quorum()?;
-        Ok(self.folders.identity.settle(None).map_err(FolderError::from)?)
+        Ok(self.folders.identity.settle(None).map_err(DirectoryError::from)?)
     }
 }

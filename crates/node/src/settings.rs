@@ -95,7 +95,7 @@ impl Settings {
     /// # Errors
     /// This node could not connect to the others.
     pub fn inter_node(&self, random: &dyn base::Random) -> Result<kafka::InterNode, kafka::LoginsError> {
-        let quorum = crate::calling::quorum_listener(self);
+        let quorum = crate::peer_transports::quorum_listener(self);
         kafka::InterNode::new(&self.broker, self.jaas.as_ref(), quorum, self.is_alone(), random)
     }
 

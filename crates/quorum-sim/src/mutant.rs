@@ -12,7 +12,7 @@ use crate::node::Node;
 /// The number of requests that nobody sent; their answers go nowhere.
 pub(crate) const PLANTED: u64 = 1 << 60;
 /// From when on a leader is told that its majority lives although it is silent: long before it would step down.
-const LONELY_MS: u64 = 1_000;
+const FALSE_LIVENESS_AFTER_MS: u64 = 1_000;
 
 /// A bug that the laws must catch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -106,7 +106,7 @@ impl Mutant {
 
     /// Events that never happened, and that the core is told of before the next one.
     pub(crate) fn events_before(self, node: &Node, now: Millis) -> Vec<Event> {
-        let heard = node.quorum.last_contact(now).map_or(now, |moment| moment.plus(LONELY_MS));
+        let heard = node.quorum.last_contact(now).map_or(now, |moment| moment.plus(FALSE_LIVENESS_AFTER_MS));
         if self != Mutant::NoCheckQuorum || node.quorum.role() != RoleName::Leader || heard >= now {
             return Vec::new();
         }

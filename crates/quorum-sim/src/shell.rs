@@ -8,11 +8,11 @@ use std::sync::Arc;
 use quorum::message::{Request, Response};
 use quorum::{Action, ControlRecord, Event, Millis, Peer, ReplicaId, RoleName};
 
-use crate::laws::{History, Law, Violation};
+use crate::coverage::{self, CoveragePoint};
+use crate::invariants::{History, Invariant, Violation};
 use crate::log::{Entry, Payload, View};
 use crate::mutant::{Mutant, PLANTED};
 use crate::node::Node;
-use crate::seen::{self, Sight};
 
 /// Why a node went no further.
 pub(crate) enum Stop {
@@ -30,7 +30,7 @@ impl From<Violation> for Stop {
 }
 
 /// The world around a node.
-pub(crate) trait Around {
+pub(crate) trait Environment {
     /// The bug that is planted.
     fn mutant(&self) -> Option<Mutant>;
     /// What the laws remember.
@@ -40,7 +40,7 @@ pub(crate) trait Around {
     /// The replicas that may have lost what they had flushed.
     fn lossy(&self) -> Vec<ReplicaId>;
     /// Something happened at a node that is worth having seen.
-    fn note(&mut self, node: &Node, sight: Sight);
+    fn note(&mut self, node: &Node, sight: CoveragePoint);
     /// Whether the process dies before it carries out the first of these actions.
     fn dies(&mut self, actions: &[Action]) -> Option<Stop>;
     /// The log of `node` has new entries from an offset on.
@@ -64,7 +64,7 @@ pub(crate) struct Shell<'a, A> {
     pub(crate) entries: Vec<Entry>,
 }
 
-impl<A: Around> Shell<'_, A> {
+impl<A: Environment> Shell<'_, A> {
     /// Lets the core take an event from outside, and does all that follows from it.
     pub(crate) fn take(&mut self, event: Event) -> Result<(), Stop> {
         let mutant = self.around.mutant();
@@ -91,15 +91,15 @@ impl<A: Around> Shell<'_, A> {
         let view = View { log, flushed };
         let before = quorum.high_watermark();
         let event_for_mutant = mutant.map(|_| event.clone());
-        let actions = seen::quietly(|| catch_unwind(AssertUnwindSafe(|| quorum.step(event, &view, now))));
+        let actions = coverage::quietly(|| catch_unwind(AssertUnwindSafe(|| quorum.step(event, &view, now))));
         let actions = actions.map_err(|panic| {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-            Violation::new(Law::Contract, format!("the core panics: {}", text.unwrap_or_default()))
+            Violation::new(Invariant::Contract, format!("the core panics: {}", text.unwrap_or_default()))
         })?;
         if self.node.quorum.high_watermark() < before {
             let how = format!("the high watermark of {} went back", self.node.id());
-            return Err(Violation::new(Law::Contract, how).into());
+            return Err(Violation::new(Invariant::Contract, how).into());
         }
         let (Some(mutant), Some(event)) = (mutant, event_for_mutant) else { return Ok(actions) };
         let committed = self.around.history().committed().len() as i64;
@@ -122,7 +122,7 @@ impl<A: Around> Shell<'_, A> {
                     && follow_up.replace(event).is_some()
                 {
                     let how = format!("one step of {} changes the log in two ways", self.node.id());
-                    return Err(Violation::new(Law::Contract, how).into());
+                    return Err(Violation::new(Invariant::Contract, how).into());
                 }
             }
             let Some(event) = follow_up else { return Ok(()) };
@@ -136,7 +136,7 @@ impl<A: Around> Shell<'_, A> {
             Action::PersistVote(vote) => {
                 if node.durable_epoch() > vote.epoch {
                     let how = format!("{} goes back to epoch {}", node.id(), vote.epoch);
-                    return Err(Violation::new(Law::OneVote, how));
+                    return Err(Violation::new(Invariant::OneVote, how));
                 }
                 node.disk.vote = Some(vote);
             }
@@ -152,10 +152,10 @@ impl<A: Around> Shell<'_, A> {
                 let log = &mut node.disk.log;
                 if !log.is_edge(offset) || offset < log.start {
                     let how = format!("{} truncates to {offset}, inside of a batch or a snapshot", node.id());
-                    return Err(Violation::new(Law::Contract, how));
+                    return Err(Violation::new(Invariant::Contract, how));
                 }
                 log.truncate_to(offset);
-                self.around.note(node, Sight::Truncation);
+                self.around.note(node, CoveragePoint::Truncation);
                 return Ok(Some(Event::Truncated));
             }
             Action::AppendSnapshot(piece) => {
@@ -163,7 +163,7 @@ impl<A: Around> Shell<'_, A> {
                 if node.download.len() as u64 != piece.position || self.entries.len() != piece.bytes as usize
                 {
                     let how = format!("{} tears a snapshot at {}", node.id(), piece.position);
-                    return Err(Violation::new(Law::Contract, how));
+                    return Err(Violation::new(Invariant::Contract, how));
                 }
                 node.download.append(&mut self.entries);
             }
@@ -174,20 +174,20 @@ impl<A: Around> Shell<'_, A> {
             Action::Reply { correlation, response } => self.around.reply(node, correlation, response)?,
             Action::BecameLeader { epoch, .. } => {
                 node.leads = Some(epoch);
-                self.around.note(node, Sight::Leader);
+                self.around.note(node, CoveragePoint::Leader);
                 self.around.history().elected(node, epoch)?;
             }
             Action::LostLeadership { .. } => {
                 node.leads = None;
-                self.around.note(node, Sight::LostLeader);
+                self.around.note(node, CoveragePoint::LostLeader);
             }
             Action::Repaired => {
                 node.disk.damaged = false;
-                self.around.note(node, Sight::Repair);
+                self.around.note(node, CoveragePoint::Repair);
             }
             Action::Fatal(fatal) => {
                 let how = format!("{} gives up: {fatal}", node.id());
-                return Err(Violation::new(Law::Contract, how));
+                return Err(Violation::new(Invariant::Contract, how));
             }
             Action::LeaderChanged { leader, .. } => {
                 node.disk.transplanted &= leader.is_none();
@@ -207,7 +207,7 @@ impl<A: Around> Shell<'_, A> {
         let from = log.end_offset();
         if log.epoch_before(from) > epoch {
             let how = format!("an entry of epoch {epoch} behind one of epoch {}", log.epoch_before(from));
-            return Err(Violation::new(Law::LogMatching, how));
+            return Err(Violation::new(Invariant::LogMatching, how));
         }
         log.append_batch(epoch, payloads);
         let voters = log.voters(from);
@@ -223,7 +223,7 @@ impl<A: Around> Shell<'_, A> {
             && self.entries.iter().all(|entry| entry.epoch >= log.epoch_before(from));
         if !fits {
             let how = format!("{} appends what doesn't continue its log", self.node.id());
-            return Err(Violation::new(Law::LogMatching, how));
+            return Err(Violation::new(Invariant::LogMatching, how));
         }
         log.entries.append(&mut self.entries);
         let voters = log.voters(from);
@@ -239,7 +239,7 @@ impl<A: Around> Shell<'_, A> {
         // A leader that has committed its own removal has resigned in the same step.
         if !matches!(self.node.quorum.role(), RoleName::Leader | RoleName::Resigned) {
             let how = format!("{} commits offset {offset} before any leader does", self.node.id());
-            return Err(Violation::new(Law::NoLostFlush, how));
+            return Err(Violation::new(Invariant::NoLostFlush, how));
         }
         self.around.committed(self.node, more)?;
         let lossy = self.around.lossy();

@@ -2,7 +2,7 @@
 //! the large ones.
 
 use quorum_sim::model::{Bounds, Outcome, Search, caught_by, full, large, search, slice};
-use quorum_sim::{Law, Mutant};
+use quorum_sim::{Invariant, Mutant};
 
 /// Far more transitions than any configuration of the slice has.
 const LIMIT: usize = 1_000_000;
@@ -61,9 +61,9 @@ fn plant(mutant: Mutant) -> Outcome {
 
 /// Plants a bug and demands that `law` catches it; and that the same configuration is sound without it as far as the
 /// search for the bug went.
-fn is_caught(mutant: Mutant, law: Law) {
+fn is_caught(mutant: Mutant, law: Invariant) {
     let outcome = plant(mutant);
-    let laws: Vec<Law> = outcome.broken.keys().copied().collect();
+    let laws: Vec<Invariant> = outcome.broken.keys().copied().collect();
     assert_eq!(laws, [law], "{}: {:#?}", mutant.name(), outcome.broken);
     let sound = Bounds { mutant: None, ..shows(mutant) };
     let outcome = search(sound, Search::Breadth, 1, outcome.transitions);
@@ -72,57 +72,57 @@ fn is_caught(mutant: Mutant, law: Law) {
 
 #[test]
 fn a_vote_that_is_not_durable_is_caught() {
-    is_caught(Mutant::VoteNotDurable, Law::OneVote);
+    is_caught(Mutant::VoteNotDurable, Invariant::OneVote);
 }
 
 #[test]
 fn a_vote_that_is_durable_too_late_is_caught() {
-    is_caught(Mutant::VoteAfterAnswer, Law::OneVote);
+    is_caught(Mutant::VoteAfterAnswer, Invariant::OneVote);
 }
 
 #[test]
 fn an_acknowledgement_before_the_flush_is_caught() {
-    is_caught(Mutant::AcknowledgeBeforeFlush, Law::NoLostFlush);
+    is_caught(Mutant::AcknowledgeBeforeFlush, Invariant::NoLostFlush);
 }
 
 #[test]
 fn a_high_watermark_from_appended_entries_is_caught() {
-    is_caught(Mutant::CommitAppended, Law::NoLostFlush);
+    is_caught(Mutant::CommitAppended, Invariant::NoLostFlush);
 }
 
 #[test]
 fn a_commit_by_counting_entries_of_an_older_epoch_is_caught() {
-    is_caught(Mutant::CommitOlderEpoch, Law::LeaderCompleteness);
+    is_caught(Mutant::CommitOlderEpoch, Invariant::LeaderCompleteness);
 }
 
 #[test]
 fn two_votes_in_an_epoch_are_caught() {
-    is_caught(Mutant::TwoVotes, Law::OneVote);
+    is_caught(Mutant::TwoVotes, Invariant::OneVote);
 }
 
 #[test]
 fn a_vote_for_a_shorter_log_is_caught() {
-    is_caught(Mutant::VoteForShorterLog, Law::LeaderCompleteness);
+    is_caught(Mutant::VoteForShorterLog, Invariant::LeaderCompleteness);
 }
 
 #[test]
 fn a_truncation_to_the_high_watermark_is_caught() {
-    is_caught(Mutant::TruncateToHighWatermark, Law::NoLostFlush);
+    is_caught(Mutant::TruncateToHighWatermark, Invariant::NoLostFlush);
 }
 
 #[test]
 fn a_leader_that_checks_no_divergence_is_caught() {
-    is_caught(Mutant::NoDivergenceCheck, Law::NoLostFlush);
+    is_caught(Mutant::NoDivergenceCheck, Invariant::NoLostFlush);
 }
 
 #[test]
 fn a_stale_leader_that_appends_is_caught() {
-    is_caught(Mutant::StaleLeaderAppends, Law::LogMatching);
+    is_caught(Mutant::StaleLeaderAppends, Invariant::LogMatching);
 }
 
 #[test]
 fn a_change_of_voters_on_top_of_an_unfinished_one_is_caught() {
-    is_caught(Mutant::TwoChanges, Law::LeaderCompleteness);
+    is_caught(Mutant::TwoChanges, Invariant::LeaderCompleteness);
 }
 
 /// Both orders of visiting find the same states: what the depth-first runs exhaust is what there is.

@@ -209,9 +209,9 @@ impl Quorum {
                 self.become_follower(self.vote.epoch, leader, step);
                 self.attempts = attempts;
                 // One that lives answers a fetch within this time.
-                let patience = self.config.fetch_max_wait_ms + self.pause_before_turn();
+                let time_limit = self.config.fetch_max_wait_ms + self.pause_before_turn();
                 if let Role::Follower(follower) = &mut self.role {
-                    follower.deadline = follower.deadline.min(step.now.plus(patience));
+                    follower.deadline = follower.deadline.min(step.now.plus(time_limit));
                 }
             }
             _ => {

@@ -15,7 +15,7 @@ use crate::voters::{ReplicaId, VoterSet};
 use crate::{LogOffset, Millis};
 
 /// How many voters can take their turns, one after the other, within an election timeout once the leader is gone.
-const ELECTION_TURNS: u64 = 20;
+const ELECTION_SLOTS: u64 = 20;
 
 /// A snapshot on its way from the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -409,7 +409,7 @@ impl Quorum {
 
     /// How long a turn takes.
     pub(crate) fn turn_ms(&self) -> u64 {
-        (self.config.election_timeout_ms / ELECTION_TURNS).max(1)
+        (self.config.election_timeout_ms / ELECTION_SLOTS).max(1)
     }
 
     /// How long this replica waits until it is its turn to call an election.

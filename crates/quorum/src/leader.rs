@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use crate::action::Action;
+use crate::configured_voters::ConfiguredVoters;
 use crate::event::ControlRecord;
 use crate::log_view::LogView;
 use crate::membership::Change;
@@ -18,7 +19,6 @@ use crate::message::{
 use crate::quorum::{Quorum, Step};
 use crate::requests::Kind;
 use crate::role::{Resigned, Role};
-use crate::said::Said;
 use crate::voters::{ReplicaId, Voter, VoterSet};
 use crate::{LogOffset, Millis};
 
@@ -59,7 +59,7 @@ pub(crate) struct Leader {
     pub(crate) told: BTreeMap<i32, Millis>,
     pub(crate) change: Option<Change>,
     /// What the replicas' files say about the voters, this one's among them.
-    pub(crate) said: BTreeMap<ReplicaId, Said>,
+    pub(crate) said: BTreeMap<ReplicaId, ConfiguredVoters>,
     /// When that was last compared with the voters.
     pub(crate) reviewed: Millis,
 }
@@ -72,7 +72,12 @@ enum Position {
 }
 
 impl Leader {
-    pub(crate) fn new(epoch: i32, epoch_start: i64, since: Millis, own: Option<(ReplicaId, Said)>) -> Self {
+    pub(crate) fn new(
+        epoch: i32,
+        epoch_start: i64,
+        since: Millis,
+        own: Option<(ReplicaId, ConfiguredVoters)>,
+    ) -> Self {
         Self {
             epoch,
             epoch_start,

@@ -83,6 +83,7 @@ mod bootstrap;
 #[cfg(feature = "model")]
 mod canonical;
 mod config;
+mod configured_voters;
 mod election;
 mod event;
 mod follower;
@@ -94,7 +95,6 @@ mod offset;
 mod quorum;
 mod requests;
 mod role;
-mod said;
 mod vote;
 mod voters;
 
@@ -102,6 +102,7 @@ pub use action::{Action, Fatal};
 #[cfg(feature = "model")]
 pub use canonical::Renamed;
 pub use config::{Config, ConfigError};
+pub use configured_voters::MAX_NAMED;
 pub use event::{ControlRecord, Event, Failure, SnapshotPiece, Start};
 pub use leader::MAX_REPLICAS;
 pub use log_view::LogView;
@@ -109,6 +110,5 @@ pub use message::Peer;
 pub use offset::{LogOffset, Millis};
 pub use quorum::Quorum;
 pub use role::RoleName;
-pub use said::MAX_NAMED;
 pub use vote::VoteState;
 pub use voters::{Endpoint, ReplicaId, Voter, VoterSet};

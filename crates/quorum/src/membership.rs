@@ -4,6 +4,7 @@
 
 use crate::Millis;
 use crate::action::Action;
+use crate::configured_voters::{ConfiguredVoters, MAX_NAMED};
 use crate::event::ControlRecord;
 use crate::message::{
     AddVoterRequest, ErrorCode, MembershipResponse, NameVoterRequest, Peer, RemoveVoterRequest, Request,
@@ -12,7 +13,6 @@ use crate::message::{
 use crate::quorum::{Quorum, Step};
 use crate::requests::Kind;
 use crate::role::Role;
-use crate::said::{MAX_NAMED, Said};
 use crate::voters::{ReplicaId, Voter, VoterSet};
 
 /// The longest that a change may keep its request waiting.
@@ -288,7 +288,7 @@ impl Quorum {
                 current_leader_epoch: self.vote.epoch,
                 voter: own.replica,
                 endpoints: own.endpoints,
-                named: self.said.as_ref().map(Said::named).unwrap_or_default(),
+                named: self.said.as_ref().map(ConfiguredVoters::named).unwrap_or_default(),
                 uptime_ms: self.said.as_ref().map_or(0, |said| said.uptime_ms(step.now)),
             }),
             _ if self.said.is_some() && !is_legacy_leader() => return,

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::action::{Action, Fatal};
 use crate::config::{Config, ConfigError};
+use crate::configured_voters::ConfiguredVoters;
 use crate::event::{Event, Failure, Start};
 use crate::follower::Follower;
 use crate::leader::Leader;
@@ -13,7 +14,6 @@ use crate::log_view::LogView;
 use crate::message::{CurrentLeader, ErrorCode, Peer, Request, Response};
 use crate::requests::{Kind, Requests};
 use crate::role::{Role, RoleName, Unattached};
-use crate::said::Said;
 use crate::voters::{ReplicaId, VoterHistory, VoterSet};
 use crate::{LogOffset, Millis, VoteState};
 
@@ -21,7 +21,7 @@ use crate::{LogOffset, Millis, VoteState};
 const MAX_ROLE_CHANGES_PER_STEP: u32 = 16;
 /// For how many fetch timeouts a replica bears to be told that its id is taken. After one of them a former incarnation
 /// of itself is forgotten; an answer may be on its way for as long as another one.
-const NAMESAKE_TIMEOUTS: u64 = 3;
+const DUPLICATE_ID_TIMEOUTS: u64 = 3;
 
 /// One replica's part in the quorum. See the crate's documentation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -34,7 +34,7 @@ pub struct Quorum {
     pub(crate) role: Role,
     pub(crate) voters: VoterHistory,
     /// What this replica's files say.
-    pub(crate) said: Option<Said>,
+    pub(crate) said: Option<ConfiguredVoters>,
     /// This replica has requested the removal of its lost disk's vote, so it may request a vote of its own.
     pub(crate) succeeds: bool,
     /// The log was empty at startup.
@@ -121,7 +121,7 @@ impl Quorum {
         let committed = log.snapshot().map_or(0, |snapshot| snapshot.offset).max(log.start().offset);
         let mut quorum = Self {
             voters: VoterHistory::new(config.voters.clone(), start.voters, start.transplanted),
-            said: Said::at_start(&config, now),
+            said: ConfiguredVoters::at_start(&config, now),
             succeeds: false,
             started_empty: log.end().offset == 0,
             legacy_nodes: Vec::new(),
@@ -365,10 +365,10 @@ impl Quorum {
     /// last fetch the leader still remembers, or whose leadership a follower does; if it doesn't, that other one lives.
     /// Returns whether this replica has stopped for it.
     fn is_replaced(&mut self, epoch: i32, step: &mut Step<'_>) -> bool {
-        let patience = self.config.fetch_timeout_ms.saturating_mul(NAMESAKE_TIMEOUTS);
+        let time_limit = self.config.fetch_timeout_ms.saturating_mul(DUPLICATE_ID_TIMEOUTS);
         match self.taken {
             Some((known, since)) if known == epoch => {
-                if since.plus(patience) <= step.now {
+                if since.plus(time_limit) <= step.now {
                     let ReplicaId { id, directory } = self.config.local;
                     self.halt(Fatal::NodeIdTaken { id, directory }, step);
                 }

@@ -174,15 +174,15 @@ const OLDER_NAMES: &[(&str, &[&str])] = &[
 
 /// The settings of a file, sorted into those that count and what to say about the others.
 #[derive(Debug, Default)]
-pub(super) struct Judged {
+pub(super) struct ClassifiedSettings {
     pub(super) kept: ConfigMap,
     pub(super) warnings: Vec<ConfigWarning>,
     pub(super) errors: Vec<ConfigError>,
 }
 
 /// Judges the settings of a file.
-pub(super) fn judge(file: ConfigMap) -> Judged {
-    let mut judged = Judged::default();
+pub(super) fn judge(file: ConfigMap) -> ClassifiedSettings {
+    let mut judged = ClassifiedSettings::default();
     for (key, value) in file {
         if judged.keeps(&key, &value) {
             judged.kept.insert(key, value);
@@ -194,7 +194,7 @@ pub(super) fn judge(file: ConfigMap) -> Judged {
     judged
 }
 
-impl Judged {
+impl ClassifiedSettings {
     /// Whether a setting is good enough to be kept.
     fn keeps(&mut self, key: &str, value: &str) -> bool {
         let Some(def) = broker_config_or_listener_override(key) else {

@@ -3,8 +3,8 @@
 //! | file or folder | owns |
 //! |---|---|
 //! | `source.rs` | what a node's folders hold of Apache's, and the takeover itself |
-//! | `note.rs` | what was taken over, so that a later start notices if the old server ran again |
-//! | `place.rs` | where a tree has this cluster's own Kafka |
+//! | `marker_file.rs` | what was taken over, so that a later start notices if the old server ran again |
+//! | `kafka_chroot.rs` | where a tree has this cluster's own Kafka |
 //! | `znodes.rs` | validation of Apache's znodes, and the first znode log |
 //! | `zookeeper/` | snapshots and transaction logs, and the tree of a running ensemble |
 //! | `kafka/` | KRaft's metadata, a look at the partitions, which are used as they lie, and the copy of a running cluster |
@@ -14,8 +14,8 @@
 mod error;
 mod files;
 mod kafka;
-mod note;
-mod place;
+mod kafka_chroot;
+mod marker_file;
 mod report;
 mod source;
 mod znodes;
@@ -24,9 +24,9 @@ mod zookeeper;
 pub use error::TakeoverError;
 pub use kafka::export::export_kafka;
 pub use kafka::mirror::{Mirror, Progress};
-pub use place::{KAFKA_PLACE, is_kafka_at_root, kafka_place};
+pub use kafka_chroot::{KAFKA_CHROOT_ZNODE, is_kafka_at_root, kafka_place};
 pub use report::Report;
-pub use source::{Folders, foreign_folders, rehearse};
+pub use source::{Directories, foreign_folders, rehearse};
 pub use znodes::{Incomplete, settle};
 pub use zookeeper::FormatError;
 pub use zookeeper::export::export_zookeeper;

@@ -6,9 +6,9 @@ use crate::error::{Result, absolute, failed, refused};
 use crate::files;
 use crate::kafka::metadata_log::{self, MetadataLog};
 use crate::kafka::partitions::Partitions;
-use crate::note::Note;
+use crate::marker_file::MigrationMarker;
 use crate::report::Report;
-use crate::zookeeper::folder::{self as zookeeper, Folder};
+use crate::zookeeper::data_dir::{self as zookeeper, Directory};
 use base::{Disk, World};
 use ensemble::Chroot;
 use history::znodes::Znodes;
@@ -16,7 +16,7 @@ use log::LogDir;
 use std::path::{Path, PathBuf};
 
 /// The folder of a node's own log of znodes.
-pub(crate) const ZNODES_FOLDER: &str = "__znodes-0";
+pub(crate) const ZNODES_DIR: &str = "__znodes-0";
 
 /// Where a history ends, in our terms and in Apache's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,13 +38,13 @@ pub(crate) struct Converted {
 
 /// The files that a tree can be made of.
 enum Source {
-    ZooKeeper(Folder),
+    ZooKeeper(Directory),
     KRaft(MetadataLog),
 }
 
 impl Source {
     fn find(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<Source>> {
-        match (Folder::find(disk, dirs)?, MetadataLog::find(disk, dirs)?) {
+        match (Directory::find(disk, dirs)?, MetadataLog::find(disk, dirs)?) {
             (Some(zookeeper), Some(kraft)) => Err(refused(
                 &kraft.path,
                 format!(
@@ -91,7 +91,7 @@ impl Source {
 
 /// The folders of a node, as far as a takeover concerns them.
 #[derive(Clone, Debug)]
-pub struct Folders {
+pub struct Directories {
     /// The one that holds `__znodes-0`.
     pub znodes: PathBuf,
     /// `dataDir`, where ZooKeeper has its snapshots.
@@ -104,20 +104,20 @@ pub struct Folders {
     pub is_alone: bool,
 }
 
-impl Folders {
+impl Directories {
     /// Whether there is anything to take over.
     ///
     /// # Errors
     /// A folder that can't be read, or data of both servers that don't belong together.
     pub fn is_takeover_due(&self, disk: &dyn Disk) -> Result<bool> {
-        if disk.exists(&self.znodes.join(ZNODES_FOLDER)) {
+        if disk.exists(&self.znodes.join(ZNODES_DIR)) {
             return Ok(false);
         }
         Ok(Source::find(disk, &self.all())?.is_some()
             || (!self.is_alone && Partitions::are_of_zookeeper_mode(disk, &self.log_dirs)))
     }
 
-    /// Makes the node's log of znodes out of what Apache's server has left. For folders where that [is due](Folders::is_takeover_due).
+    /// Makes the node's log of znodes out of what Apache's server has left. For folders where that [is due](Directories::is_takeover_due).
     ///
     /// # Errors
     /// Data that is in use, damaged or incomplete, or a disk that fails. Then there is no such log.
@@ -126,7 +126,7 @@ impl Folders {
         let lock = |dir: &PathBuf| LogDir::open(world.clone(), dir);
         let locked = distinct([&self.znodes].into_iter().chain(&self.log_dirs));
         let _locks = locked.iter().map(lock).collect::<std::result::Result<Vec<_>, _>>()?;
-        let own = self.znodes.join(ZNODES_FOLDER);
+        let own = self.znodes.join(ZNODES_DIR);
         let partitions = Partitions::read(disk, &self.log_dirs)?;
         let Some(source) = Source::find(disk, &self.all())? else {
             // The tree comes from the others, and the broker starts only if it is that of these partitions.
@@ -148,7 +148,7 @@ impl Folders {
         let Converted { znodes, position: Position { end, epoch, last }, mut report } = surveyed?;
         files::make_folder(disk, &own, |part| {
             crate::znodes::write_log(&znodes, disk, part, end, epoch).map_err(failed("writing", part))?;
-            Note { last, changed_ms }.write(disk, part)
+            MigrationMarker { last, changed_ms }.write(disk, part)
         })?;
         let (old, new) = (source.path().display(), absolute(&own));
         report.taken.push(format!("{old} is unchanged; znodes are now stored in {}", new.display()));
@@ -174,10 +174,10 @@ impl Folders {
     /// # Errors
     /// It has, so that there are two histories; or a disk that fails.
     pub fn require_one_history(&self, disk: &dyn Disk) -> Result<()> {
-        let own = self.znodes.join(ZNODES_FOLDER);
+        let own = self.znodes.join(ZNODES_DIR);
         let Some(source) = Source::find(disk, &self.all()).ok().flatten() else { return Ok(()) };
         let (old, new) = (source.path().display(), absolute(&own));
-        let Some(note) = Note::read(disk, &own) else {
+        let Some(note) = MigrationMarker::read(disk, &own) else {
             tracing::warn!(
                 "ignoring the Apache server's data in {old}: this node has its own in {}",
                 new.display()
@@ -201,7 +201,7 @@ impl Folders {
                 ));
             }
             // They were copied or touched.
-            Ok(_) => Note { changed_ms, ..note }.write(disk, &own)?,
+            Ok(_) => MigrationMarker { changed_ms, ..note }.write(disk, &own)?,
             Err(error) => {
                 tracing::warn!(%error, "{old} has changed since the migration; delete it if it is no longer needed")
             }
@@ -211,7 +211,7 @@ impl Folders {
 
     /// Refuses folders that hold a tree already, ours or Apache's.
     pub(crate) fn require_new(&self, disk: &dyn Disk, advice: &str) -> Result<()> {
-        let own = Some(self.znodes.join(ZNODES_FOLDER)).filter(|own| disk.exists(own));
+        let own = Some(self.znodes.join(ZNODES_DIR)).filter(|own| disk.exists(own));
         match own.or(Source::find(disk, &self.all())?.map(|source| source.path().to_owned())) {
             Some(used) => Err(refused(&used, "it contains data", advice)),
             None => Ok(()),
@@ -233,7 +233,7 @@ pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
 
 fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result<Report> {
     let above = |dir: &PathBuf| match absolute(dir) {
-        inner if inner.ends_with(zookeeper::FOLDER) => inner.with_file_name(""),
+        inner if inner.ends_with(zookeeper::DIR) => inner.with_file_name(""),
         dir => dir,
     };
     let dirs = distinct(&dirs.iter().map(above).collect::<Vec<_>>());
@@ -257,7 +257,7 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
             left: vec!["topics and settings: they are stored in this Kafka cluster's ZooKeeper; add its dataDir to check them".to_owned()],
         },
     };
-    if let Some(own) = dirs.iter().map(|dir| dir.join(ZNODES_FOLDER)).find(|own| disk.exists(own)) {
+    if let Some(own) = dirs.iter().map(|dir| dir.join(ZNODES_DIR)).find(|own| disk.exists(own)) {
         report.left.push(format!("anything while {} exists: the node uses that data instead", own.display()));
     }
     Ok(report)
@@ -265,8 +265,8 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
 
 /// The folders in a data folder that are Apache's, and no partitions although they have such names.
 pub fn foreign_folders(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
-    let zookeeper = Some(dir.join(zookeeper::FOLDER)).filter(|folder| zookeeper::is_used(disk, folder));
-    let kraft = Some(dir.join(metadata_log::FOLDER)).filter(|folder| disk.exists(folder));
+    let zookeeper = Some(dir.join(zookeeper::DIR)).filter(|folder| zookeeper::is_used(disk, folder));
+    let kraft = Some(dir.join(metadata_log::DIR)).filter(|folder| disk.exists(folder));
     zookeeper.into_iter().chain(kraft).collect()
 }
 

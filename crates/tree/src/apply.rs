@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::acl::AclList;
 use crate::acl_table::AclId;
-use crate::error::{Misfit, MisfitReason};
+use crate::error::{Inconsistency, InconsistencyReason};
 use crate::ids::{SessionId, Zxid};
 use crate::node::{NO_NODE, Node, NodeId};
 use crate::owner::Owner;
@@ -37,12 +37,13 @@ impl Tree {
     /// Executes a transaction and appends its results and events to `applied`.
     ///
     /// # Errors
-    /// [`Misfit`] if the transaction was not prepared against this tree; a part of it may have been executed then, and
+    /// [`Inconsistency`] if the transaction was not prepared against this tree; a part of it may have been executed then, and
     /// the tree is of no more use.
-    pub fn apply(&mut self, txn: &Txn, applied: &mut Applied) -> Result<(), Misfit> {
-        let misfit = |index: usize, reason: MisfitReason| Misfit { zxid: txn.zxid, index, reason };
+    pub fn apply(&mut self, txn: &Txn, applied: &mut Applied) -> Result<(), Inconsistency> {
+        let misfit =
+            |index: usize, reason: InconsistencyReason| Inconsistency { zxid: txn.zxid, index, reason };
         if txn.zxid <= self.last_zxid {
-            return Err(misfit(0, MisfitReason::OutOfOrder(self.last_zxid)));
+            return Err(misfit(0, InconsistencyReason::OutOfOrder(self.last_zxid)));
         }
         applied.results.reserve(txn.changes.len());
         for (index, change) in txn.changes.iter().enumerate() {
@@ -72,7 +73,7 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    fn run(mut self, tree: &mut Tree, change: &Change) -> Result<Option<Stat>, MisfitReason> {
+    fn run(mut self, tree: &mut Tree, change: &Change) -> Result<Option<Stat>, InconsistencyReason> {
         match change {
             Change::Create { path, data, acl, owner } => {
                 self.create(tree, path, data.as_deref(), acl, *owner).map(Some)
@@ -100,24 +101,25 @@ impl Step<'_> {
         data: Option<&[u8]>,
         acl: &AclList,
         owner: Owner,
-    ) -> Result<Stat, MisfitReason> {
+    ) -> Result<Stat, InconsistencyReason> {
         if let Owner::Session(session) = owner
             && !tree.sessions.contains_key(&session)
         {
-            return Err(MisfitReason::NoSession(session));
+            return Err(InconsistencyReason::NoSession(session));
         }
         let (parent, name) = if **path == *path::ROOT {
             if tree.root.is_some() {
-                return Err(MisfitReason::Exists(path.clone()));
+                return Err(InconsistencyReason::Exists(path.clone()));
             }
             (None, "")
         } else {
             let (parent_path, name) =
-                path::split_parent(path).ok_or_else(|| MisfitReason::Missing(path.clone()))?;
-            let parent =
-                tree.find_parent(parent_path).ok_or_else(|| MisfitReason::Missing(parent_path.into()))?;
+                path::split_parent(path).ok_or_else(|| InconsistencyReason::Missing(path.clone()))?;
+            let parent = tree
+                .find_parent(parent_path)
+                .ok_or_else(|| InconsistencyReason::Missing(parent_path.into()))?;
             if tree.child(parent, name).is_some() {
-                return Err(MisfitReason::Exists(path.clone()));
+                return Err(InconsistencyReason::Exists(path.clone()));
             }
             (Some((parent, parent_path)), name)
         };
@@ -163,7 +165,7 @@ impl Step<'_> {
         path: &ZnodePath,
         data: Option<&[u8]>,
         version: i32,
-    ) -> Result<Stat, MisfitReason> {
+    ) -> Result<Stat, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         tree.set_data(id, data);
@@ -182,7 +184,7 @@ impl Step<'_> {
         path: &ZnodePath,
         acl: &AclList,
         aversion: i32,
-    ) -> Result<Stat, MisfitReason> {
+    ) -> Result<Stat, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         let new = tree.acls.acquire(acl);
@@ -192,7 +194,12 @@ impl Step<'_> {
         Ok(tree.node_ref(id).stat())
     }
 
-    fn set_usage(&mut self, tree: &mut Tree, path: &ZnodePath, data: &Bytes) -> Result<Stat, MisfitReason> {
+    fn set_usage(
+        &mut self,
+        tree: &mut Tree,
+        path: &ZnodePath,
+        data: &Bytes,
+    ) -> Result<Stat, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         tree.set_data(id, Some(data));
@@ -209,7 +216,7 @@ impl Step<'_> {
         path: &ZnodePath,
         version: i32,
         cversion: i32,
-    ) -> Result<Stat, MisfitReason> {
+    ) -> Result<Stat, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         let node = tree.slab.get_mut(id);
@@ -219,16 +226,16 @@ impl Step<'_> {
         Ok(tree.node_ref(id).stat())
     }
 
-    fn delete(&mut self, tree: &mut Tree, path: &ZnodePath) -> Result<(), MisfitReason> {
+    fn delete(&mut self, tree: &mut Tree, path: &ZnodePath) -> Result<(), InconsistencyReason> {
         let id = find(tree, path)?;
         let node = tree.slab.get(id);
         let (parent, acl) = (node.parent, tree.acls.get(node.acl()).clone());
         self.note_without_acl(tree, node.acl());
         let Some((parent_path, _)) = path::split_parent(path) else {
-            return Err(MisfitReason::NotDeletable(path.clone()));
+            return Err(InconsistencyReason::NotDeletable(path.clone()));
         };
         if parent == NO_NODE || !node.children().is_empty() {
-            return Err(MisfitReason::NotDeletable(path.clone()));
+            return Err(InconsistencyReason::NotDeletable(path.clone()));
         }
         tree.preserve(id);
         tree.preserve(parent);
@@ -244,11 +251,11 @@ impl Step<'_> {
         id: SessionId,
         timeout_ms: i32,
         password_sha256: PasswordDigest,
-    ) -> Result<(), MisfitReason> {
+    ) -> Result<(), InconsistencyReason> {
         if let Some(session) = tree.sessions.get_mut(&id) {
             // The same session has the same password; only its timeout may be another one.
             if session.password_sha256 != password_sha256 {
-                return Err(MisfitReason::SessionInUse(id));
+                return Err(InconsistencyReason::SessionInUse(id));
             }
             session.timeout_ms = timeout_ms;
             session.last_offset = self.offset;
@@ -273,20 +280,20 @@ impl Step<'_> {
     }
 }
 
-fn find(tree: &mut Tree, path: &ZnodePath) -> Result<NodeId, MisfitReason> {
+fn find(tree: &mut Tree, path: &ZnodePath) -> Result<NodeId, InconsistencyReason> {
     let found = match path::last_slash(path) {
         Some(slash @ 2..) => {
             tree.find_parent(&path[..slash]).and_then(|parent| tree.child(parent, &path[slash + 1..]))
         }
         _ => tree.find(path),
     };
-    found.ok_or_else(|| MisfitReason::Missing(path.clone()))
+    found.ok_or_else(|| InconsistencyReason::Missing(path.clone()))
 }
 
-fn close_session(tree: &mut Tree, id: SessionId) -> Result<(), MisfitReason> {
-    let session = tree.sessions.get(&id).ok_or(MisfitReason::NoSession(id))?;
+fn close_session(tree: &mut Tree, id: SessionId) -> Result<(), InconsistencyReason> {
+    let session = tree.sessions.get(&id).ok_or(InconsistencyReason::NoSession(id))?;
     if session.ephemerals.len() > 0 {
-        return Err(MisfitReason::SessionInUse(id));
+        return Err(InconsistencyReason::SessionInUse(id));
     }
     tree.sessions.remove(&id);
     Ok(())

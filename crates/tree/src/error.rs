@@ -118,18 +118,18 @@ pub struct Refused {
 #[error(
     "transaction {zxid}, change {index} cannot be applied to the tree: {reason}; the log or the snapshot is corrupt"
 )]
-pub struct Misfit {
+pub struct Inconsistency {
     /// The transaction.
     pub zxid: Zxid,
     /// The change in it, from 0.
     pub index: usize,
     /// What is wrong.
-    pub reason: MisfitReason,
+    pub reason: InconsistencyReason,
 }
 
 /// What is wrong with a transaction that doesn't fit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MisfitReason {
+pub enum InconsistencyReason {
     /// The transaction's id is not above the last applied one.
     #[error("the last applied transaction is {0}")]
     OutOfOrder(Zxid),

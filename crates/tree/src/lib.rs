@@ -39,7 +39,7 @@ pub use auth::{digest_id, is_public, is_super, masked, masked_for, permits};
 pub use builder::TreeBuilder;
 pub use dense::DenseMap;
 pub use digest::Digest;
-pub use error::{Misfit, MisfitReason, Refused, RestoreError, TreeError};
+pub use error::{Inconsistency, InconsistencyReason, Refused, RestoreError, TreeError};
 pub use ids::{SessionId, Zxid};
 pub use owner::{CreateMode, Owner, TTL_MS_MAX};
 pub use path::{CONFIG, is_valid as is_valid_path};

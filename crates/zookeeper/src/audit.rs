@@ -83,23 +83,23 @@ pub(crate) fn follow_sessions(ensemble: &Ensemble) {
 }
 
 /// Who asks.
-pub(crate) struct Asker {
+pub(crate) struct Requester {
     session: Option<String>,
     user: String,
     ip: String,
 }
 
-impl Asker {
+impl Requester {
     /// The client of a connection.
-    pub(crate) fn new(connection: &Connection, identities: &Identities) -> Asker {
+    pub(crate) fn new(connection: &Connection, identities: &Identities) -> Requester {
         let session = connection.session().map(|session| format!("0x{:x}", session.id.0));
-        Asker { session, ..Asker::at(connection.remote().ip(), identities) }
+        Requester { session, ..Requester::at(connection.remote().ip(), identities) }
     }
 
     /// Somebody without a session.
-    pub(crate) fn at(ip: IpAddr, identities: &Identities) -> Asker {
+    pub(crate) fn at(ip: IpAddr, identities: &Identities) -> Requester {
         let users: Vec<&str> = identities.iter().map(user_of).filter(|user| !user.is_empty()).collect();
-        Asker { session: None, user: users.join(","), ip: ip.to_string() }
+        Requester { session: None, user: users.join(","), ip: ip.to_string() }
     }
 
     fn event(&self) -> Event<'_> {
@@ -119,8 +119,8 @@ impl Asker {
 }
 
 /// A write whose outcome will be told.
-pub(crate) struct Trail {
-    asker: Asker,
+pub(crate) struct AuditedWrite {
+    asker: Requester,
     changes: Vec<Change>,
     is_multi: bool,
 }
@@ -133,15 +133,15 @@ struct Change {
     acl: Option<String>,
 }
 
-impl Trail {
+impl AuditedWrite {
     /// The trail of a request.
-    pub(crate) fn new(asker: Asker, request: &Request) -> Trail {
+    pub(crate) fn new(asker: Requester, request: &Request) -> AuditedWrite {
         let (ops, is_multi) = match request {
             Request::Op(op) => (std::slice::from_ref(op), false),
             Request::Multi(ops) => (&ops[..], true),
             _ => (&[][..], false),
         };
-        Trail { asker, changes: ops.iter().map(Change::new).collect(), is_multi }
+        AuditedWrite { asker, changes: ops.iter().map(Change::new).collect(), is_multi }
     }
 
     /// Tells the outcome, right before it is answered.

@@ -3,7 +3,7 @@
 //! Invariant: a scheme that isn't known here proves nothing; the client is answered with -115 and its connection ends
 //! (reference 3.30).
 use crate::config::ZooKeeperConfig;
-use crate::words::text::java_ip;
+use crate::four_letter::text::java_ip;
 use jute::AuthPacket;
 use std::net::IpAddr;
 use tree::AuthId;

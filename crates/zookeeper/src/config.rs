@@ -3,8 +3,8 @@
 //!
 //! Invariant: plain values with ZooKeeper's defaults, no parsing of files; every limit of the door is a field here or a named
 //! constant of the module that enforces it.
+use crate::four_letter::Whitelist;
 use crate::throttle::ConnectionThrottle;
-use crate::words::Whitelist;
 use net::TlsOptions;
 use security::sasl::gssapi::Kerberos;
 use security::{Passwords, SubjectRules};

@@ -2,17 +2,17 @@
 //!
 //! Invariants: everything for the client goes through one buffer under one short mutex, in the order in which the tree hands it
 //! out; what arrives after the end is dropped; a client that doesn't read costs at most [`OUTPUT_BYTES_MAX`] and one reply. A
-//! connection that has nothing to do rests: nothing is left of it but this, its session and its socket, which [`crate::resting`]
-//! watches; whatever arrives for it calls it back. Requests that are started and not answered are in `line`, in the order in which
+//! connection that has nothing to do rests: nothing is left of it but this, its session and its socket, which [`crate::idle`]
+//! watches; whatever arrives for it calls it back. Requests that are started and not answered are in `request_queue`, in the order in which
 //! they were sent (reference 3.6): a write is answered by its completion, which then answers the reads behind it, so that they see
 //! the tree right after that write and before the connection's next.
-mod line;
+mod request_queue;
 mod work;
 
-use crate::door::Door;
+use crate::frontend::Frontend;
+use crate::idle::IdleConnection;
 use crate::reply;
-use crate::request::{Asked, Read};
-use crate::resting::Resting;
+use crate::request::{Read, RequestInfo};
 use crate::stats::{Answered, ConnectionStats};
 use base::lock::{Mutex, MutexGuard};
 use bytes::BytesMut;
@@ -41,7 +41,7 @@ pub(crate) const LINE_MAX: usize = 1000;
 const IDENTITIES_BYTES_MAX: usize = 16 << 10;
 /// For how long a connection must have been silent after a request before it is asked to rest, so that whoever asks often finds its
 /// task in place. After nothing but pings and watch events it rests at once.
-const SILENCE_BEFORE_REST_MS: u64 = 2000;
+const IDLE_AFTER_MS: u64 = 2000;
 
 /// How a connection stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ enum Stage {
     /// Its task holds it.
     Served(SessionInfo),
     /// There is no task.
-    Resting(Resting),
+    Resting(IdleConnection),
 }
 
 impl Stage {
@@ -109,7 +109,7 @@ impl Stage {
 /// The shared half of a connection.
 pub(crate) struct Connection {
     id: u64,
-    door: Arc<Door>,
+    frontend: Arc<Frontend>,
     /// The client's address; a socket address with all that IPv6 has beyond it takes half as much again.
     ip: IpAddr,
     port: u16,
@@ -124,13 +124,18 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// A fresh connection, which is known by its address only.
-    pub(crate) fn new(id: u64, door: Arc<Door>, remote: SocketAddr, identities: Identities) -> Connection {
+    pub(crate) fn new(
+        id: u64,
+        frontend: Arc<Frontend>,
+        remote: SocketAddr,
+        identities: Identities,
+    ) -> Connection {
         Connection {
             id,
             ip: remote.ip(),
             port: remote.port(),
-            established_wall_ms: door.world.clock.wall_ms(),
-            last_heard_ms: AtomicU64::new(door.now_ms()),
+            established_wall_ms: frontend.world.clock.wall_ms(),
+            last_heard_ms: AtomicU64::new(frontend.now_ms()),
             busy: AtomicBool::new(false),
             secure: AtomicBool::new(false),
             outbox: Mutex::new(Outbox {
@@ -141,7 +146,7 @@ impl Connection {
                 identities,
                 stats: ConnectionStats::default(),
             }),
-            door,
+            frontend,
         }
     }
 
@@ -151,8 +156,8 @@ impl Connection {
     }
 
     /// The door that it came through.
-    pub(crate) fn door(&self) -> &Arc<Door> {
-        &self.door
+    pub(crate) fn frontend(&self) -> &Arc<Frontend> {
+        &self.frontend
     }
 
     /// The client's address.
@@ -168,22 +173,22 @@ impl Connection {
     /// When it will have been silent for too long.
     pub(crate) fn expires_ms(&self) -> u64 {
         let session = self.session();
-        let patience = session
-            .map_or(self.door.config.sessionless_timeout_ms, |session| session.timeout_ms.unsigned_abs());
-        self.last_heard_ms.load(Relaxed) + u64::from(patience)
+        let time_limit = session
+            .map_or(self.frontend.config.sessionless_timeout_ms, |session| session.timeout_ms.unsigned_abs());
+        self.last_heard_ms.load(Relaxed) + u64::from(time_limit)
     }
 
     /// Notes that bytes arrived.
     pub(crate) fn heard(&self, bytes: usize) {
-        self.last_heard_ms.store(self.door.now_ms(), Relaxed);
-        self.door.stats.bytes_received.fetch_add(bytes as u64, Relaxed);
+        self.last_heard_ms.store(self.frontend.now_ms(), Relaxed);
+        self.frontend.stats.bytes_received.fetch_add(bytes as u64, Relaxed);
     }
 
     /// Notes that a request other than a ping arrived, so that its task stays for a while.
     pub(crate) fn note_busy(self: &Arc<Self>) {
         if !self.busy.load(Relaxed) {
             self.busy.store(true, Relaxed);
-            self.door.resting.note_busy(self.clone());
+            self.frontend.resting.note_busy(self.clone());
         }
     }
 
@@ -194,7 +199,7 @@ impl Connection {
 
     /// Whether it has been silent for so long that it should rest.
     pub(crate) fn is_silent(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.last_heard_ms.load(Relaxed)) > SILENCE_BEFORE_REST_MS
+        now_ms.saturating_sub(self.last_heard_ms.load(Relaxed)) > IDLE_AFTER_MS
     }
 
     /// Lets the connection's task rest as soon as it can.
@@ -222,9 +227,9 @@ impl Connection {
             return Ok(Some((session, stream)));
         };
         // A moment that calls it back waits for this lock, and finds it resting.
-        self.door.resting.watch(&stream, self.id)?;
+        self.frontend.resting.watch(&stream, self.id)?;
         outbox.work = None;
-        outbox.stage = Stage::Resting(Resting { session, timeout_ms, stream, called: false });
+        outbox.stage = Stage::Resting(IdleConnection { session, timeout_ms, stream, called: false });
         Ok(None)
     }
 
@@ -234,7 +239,7 @@ impl Connection {
         let Stage::Resting(resting) = &outbox.stage else { return None };
         let served = Stage::Served(resting.session_info());
         match std::mem::replace(&mut outbox.stage, served) {
-            Stage::Resting(Resting { session, stream, .. }) => Some((session, stream)),
+            Stage::Resting(IdleConnection { session, stream, .. }) => Some((session, stream)),
             Stage::Opening | Stage::Served(_) => None,
         }
     }
@@ -263,7 +268,7 @@ impl Connection {
             let is_first = !std::mem::replace(&mut resting.called, true);
             drop(outbox);
             if is_first {
-                self.door.resting.call(self.id);
+                self.frontend.resting.call(self.id);
             }
             return;
         }
@@ -401,23 +406,23 @@ impl Connection {
 
     /// Notes that a frame arrived that is no request.
     pub(crate) fn received(&self) {
-        self.door.stats.received.fetch_add(1, Relaxed);
+        self.frontend.stats.received.fetch_add(1, Relaxed);
         self.outbox.lock().stats.received += 1;
     }
 
     /// Notes that requests arrived, which hold so many bytes until they are answered.
     pub(crate) fn requests_arrived(&self, count: usize, bytes: usize) {
-        self.door.stats.received.fetch_add(count as u64, Relaxed);
-        self.door.requests_arrived(count, bytes);
+        self.frontend.stats.received.fetch_add(count as u64, Relaxed);
+        self.frontend.requests_arrived(count, bytes);
         let mut outbox = self.outbox.lock();
         outbox.stats.received += count as u64;
         outbox.work().outstanding += count;
     }
 
     /// Notes that a request will never be answered, because the connection ends.
-    pub(crate) fn abandoned(&self, asked: &Asked) {
+    pub(crate) fn abandoned(&self, asked: &RequestInfo) {
         self.outbox.lock().work().outstanding -= 1;
-        self.door.request_done(asked.bytes);
+        self.frontend.request_done(asked.bytes);
     }
 
     /// Puts up to so many writes in line. As many as are returned are then to be submitted, with the identities returned. `None` if the first
@@ -458,7 +463,7 @@ impl Connection {
     }
 
     /// Puts a read in line, to be answered when everything before it is.
-    pub(crate) fn line_up_read(&self, asked: Asked, read: Read) {
+    pub(crate) fn line_up_read(&self, asked: RequestInfo, read: Read) {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
         work.barrier |= matches!(read, Read::Auth { .. });
@@ -473,7 +478,7 @@ impl Connection {
 
     /// Takes the read that is first in line, if there is one and it may be answered now. Whoever got one asks again until there
     /// is none: nobody else answers reads meanwhile.
-    pub(crate) fn next_read(&self) -> Option<(Asked, Read)> {
+    pub(crate) fn next_read(&self) -> Option<(RequestInfo, Read)> {
         let mut outbox = self.outbox.lock();
         outbox.work().draining = false;
         if outbox.unwritten() > FORCED_OUTPUT_BYTES_MAX {
@@ -526,19 +531,19 @@ impl Connection {
         }
         body(&mut outbox.work().buffer);
         outbox.stats.sent += 1;
-        self.door.stats.sent.fetch_add(1, Relaxed);
+        self.frontend.stats.sent.fetch_add(1, Relaxed);
     }
 
     /// Puts the answer to a request. The body is written only if there is no error, or if it belongs to one.
-    pub(crate) fn answer(&self, asked: &Asked, zxid: i64, err: i32, body: impl FnOnce(&mut BytesMut)) {
+    pub(crate) fn answer(&self, asked: &RequestInfo, zxid: i64, err: i32, body: impl FnOnce(&mut BytesMut)) {
         let answered = Answered {
             operation: asked.op,
             xid: asked.xid,
             zxid,
             arrived_ms: asked.arrived_ms,
-            now_ms: self.door.now_ms(),
+            now_ms: self.frontend.now_ms(),
         };
-        self.door.request_done(asked.bytes);
+        self.frontend.request_done(asked.bytes);
         let mut outbox = self.outbox.lock();
         let is_open = outbox.ending == Ending::Open;
         let work = outbox.work();
@@ -552,7 +557,7 @@ impl Connection {
         outbox.stats.sent += 1;
         outbox.stats.answered(&answered);
         drop(outbox);
-        let stats = &self.door.stats;
+        let stats = &self.frontend.stats;
         stats.sent.fetch_add(1, Relaxed);
         stats.response_bytes.fetch_add(size, Relaxed);
         stats.response_size.note(size);
@@ -643,8 +648,8 @@ impl Subscriber for Connection {
             outbox.cut();
             tracing::warn!(remote = %self.remote(), "a client is not reading its watch events; closing its connection");
         }
-        self.door.stats.sent.fetch_add(1, Relaxed);
-        self.door.stats.watch_bytes.fetch_add(size as u64, Relaxed);
+        self.frontend.stats.sent.fetch_add(1, Relaxed);
+        self.frontend.stats.watch_bytes.fetch_add(size as u64, Relaxed);
         self.call(outbox);
     }
 

@@ -3,7 +3,7 @@
 //! Invariant: a port that is for TLS alone never serves a client without.
 use crate::config::ZooKeeperConfig;
 use ensemble::{ClientPolicy, PortPolicy};
-use net::{Greeting, Sockets, TlsServer};
+use net::{Sockets, TlsMode, TlsServer};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -99,10 +99,10 @@ fn open_socket(address: SocketAddr) -> io::Result<TcpSocket> {
 /// The open ports.
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    client: Option<(Sockets<TcpListener>, Greeting)>,
-    secure: Option<(Sockets<TcpListener>, Greeting)>,
+    client: Option<(Sockets<TcpListener>, TlsMode)>,
+    secure: Option<(Sockets<TcpListener>, TlsMode)>,
     /// What `clientPort` is opened with again when it moves.
-    client_greeting: Greeting,
+    client_greeting: TlsMode,
     backlog: u32,
 }
 
@@ -123,13 +123,13 @@ impl BoundPort {
             config.tls.as_ref().map(TlsServer::open).transpose().map_err(io::Error::other)?.map(Arc::new);
         let listen = |sockets: Sockets<TcpSocket>| sockets.try_map(|socket| socket.listen(backlog));
         let greeting = match &tls {
-            Some(tls) if config.unifies_ports => Greeting::Either(tls.clone()),
-            _ => Greeting::Plain,
+            Some(tls) if config.unifies_ports => TlsMode::Either(tls.clone()),
+            _ => TlsMode::Plain,
         };
         let client = self.client.map(listen).transpose()?.map(|sockets| (sockets, greeting.clone()));
         let secure = match (self.secure, tls) {
             (None, _) => None,
-            (Some(sockets), Some(tls)) => Some((listen(sockets)?, Greeting::Tls(tls))),
+            (Some(sockets), Some(tls)) => Some((listen(sockets)?, TlsMode::Tls(tls))),
             (Some(_), None) => return Err(io::Error::other("secureClientPort needs ssl.keyStore.location")),
         };
         Ok(Listeners { client, secure, client_greeting: greeting, backlog })
@@ -148,14 +148,14 @@ impl Listeners {
 
     /// Where they are.
     pub(crate) fn addresses(&self) -> io::Result<Addresses> {
-        let address = |port: &Option<(Sockets<TcpListener>, Greeting)>| {
+        let address = |port: &Option<(Sockets<TcpListener>, TlsMode)>| {
             port.as_ref().map(|(sockets, _)| sockets.first().local_addr()).transpose()
         };
         Ok(Addresses { client: address(&self.client)?, secure: address(&self.secure)? })
     }
 
     /// The next connection to any of them, and how it begins. Can be dropped halfway.
-    pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, &Greeting)> {
+    pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, &TlsMode)> {
         match (&self.client, &self.secure) {
             (Some(port), None) | (None, Some(port)) => accept(port).await,
             (Some(client), Some(secure)) => tokio::select! {
@@ -168,8 +168,8 @@ impl Listeners {
 }
 
 async fn accept(
-    (sockets, greeting): &(Sockets<TcpListener>, Greeting),
-) -> io::Result<(TcpStream, SocketAddr, &Greeting)> {
+    (sockets, greeting): &(Sockets<TcpListener>, TlsMode),
+) -> io::Result<(TcpStream, SocketAddr, &TlsMode)> {
     let (socket, remote) = sockets.accept().await?;
     Ok((socket, remote, greeting))
 }

@@ -3,16 +3,16 @@
 //! Invariants: nothing is shown that isn't committed, as [`ensemble::Ensemble::recall`] promises; who came to read is let go as soon as the server
 //! serves everybody, which may know nothing of his session, and nobody comes in behind that.
 use crate::connection::Connection;
-use crate::door::Door;
+use crate::frontend::Frontend;
 use base::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How often the server looks whether it has a quorum.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long it must have been without one, unless a tick is longer: most elections are over by then.
-const PATIENCE_MS: u64 = 2_000;
+const TIMEOUT_MS: u64 = 2_000;
 
 /// Whether the mode is on, and for whom.
 #[derive(Default)]
@@ -65,18 +65,18 @@ impl ReadOnly {
 }
 
 /// Turns the mode on and off, for as long as the door is open.
-pub(crate) async fn attend(door: Arc<Door>) {
-    let patience_ms = door.ensemble.config().tick_ms.max(PATIENCE_MS);
-    let mode = &door.read_only;
+pub(crate) async fn attend(frontend: Arc<Frontend>) {
+    let time_limit_ms = frontend.ensemble.config().tick_ms.max(TIMEOUT_MS);
+    let mode = &frontend.read_only;
     loop {
-        tokio::time::sleep(LOOK).await;
-        if door.is_serving() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if frontend.is_serving() {
             mode.end();
         } else if mode.is_on() {
-            mode.dismiss_silent(door.now_ms());
-        } else if door.cut_off_for_ms() >= patience_ms && door.ensemble.recall().await {
+            mode.dismiss_silent(frontend.now_ms());
+        } else if frontend.cut_off_for_ms() >= time_limit_ms && frontend.ensemble.recall().await {
             mode.is_on.store(true, Relaxed);
-            let zxid = door.ensemble.status().last_zxid;
+            let zxid = frontend.ensemble.status().last_zxid;
             tracing::warn!(
                 %zxid,
                 "no quorum; serving read-only clients from this zxid (readonlymode.enabled)"

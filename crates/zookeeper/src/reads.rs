@@ -5,7 +5,7 @@
 use crate::auth::user_of;
 use crate::connection::Connection;
 use crate::reply::{put_multi_end, put_multi_error, put_multi_header, put_stat};
-use crate::request::{Asked, Read, Refused};
+use crate::request::{Read, Refused, RequestInfo};
 use bytes::{BufMut, BytesMut};
 use ensemble::{Identities, ReadView, Subscriber, WatchEvent, WatchKind, WatcherId};
 use jute::{ErrorCode, MultiOp, OpCode, put_buffer, put_count, put_text};
@@ -44,14 +44,14 @@ impl<'a> Reader<'a> {
             session: session.id,
             watcher: session.watcher,
             identities: connection.identities(),
-            options: &connection.door().ensemble.config().tree,
+            options: &connection.frontend().ensemble.config().tree,
             connection,
             view,
         })
     }
 
     /// Answers one read.
-    pub(crate) fn answer(&mut self, asked: &Asked, read: Read) {
+    pub(crate) fn answer(&mut self, asked: &RequestInfo, read: Read) {
         let outcome = match read {
             Read::Ping => self.put(asked, |_| {}),
             Read::Exists { path, watch } => self.exists(asked, &path, watch),
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Puts a success; `body` may leave off when the answer gets too long, which ends the connection.
-    fn put(&self, asked: &Asked, body: impl FnOnce(&mut BytesMut)) -> Result<(), ErrorCode> {
+    fn put(&self, asked: &RequestInfo, body: impl FnOnce(&mut BytesMut)) -> Result<(), ErrorCode> {
         let too_long = Cell::new(false);
         self.connection.answer(asked, self.view.last_zxid().0, 0, |out| {
             let start = out.len();
@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn refuse(&self, asked: &Asked, refused: &Refused) {
+    fn refuse(&self, asked: &RequestInfo, refused: &Refused) {
         let zxid = refused.zxid.unwrap_or(self.view.last_zxid().0);
         self.connection.answer(asked, zxid, refused.err.code(), |out| refused.body.put(out));
         if refused.then_close {
@@ -140,7 +140,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn exists(&self, asked: &Asked, path: &str, watch: bool) -> Result<(), ErrorCode> {
+    fn exists(&self, asked: &RequestInfo, path: &str, watch: bool) -> Result<(), ErrorCode> {
         if path.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn get_data(&self, asked: &Asked, path: &str, watch: bool) -> Result<(), ErrorCode> {
+    fn get_data(&self, asked: &RequestInfo, path: &str, watch: bool) -> Result<(), ErrorCode> {
         let node = self.node(path, Perms::READ)?;
         self.watch_if(watch, path, WatchKind::Data);
         self.put(asked, |out| {
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn get_acl(&self, asked: &Asked, path: &str) -> Result<(), ErrorCode> {
+    fn get_acl(&self, asked: &RequestInfo, path: &str) -> Result<(), ErrorCode> {
         let node = self.node(path, Perms(Perms::READ.0 | Perms::ADMIN.0))?;
         let acl = tree::masked_for(node.acl(), &self.identities, self.options);
         self.put(asked, |out| {
@@ -181,7 +181,13 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn get_children(&self, asked: &Asked, path: &str, watch: bool, with_stat: bool) -> Result<(), ErrorCode> {
+    fn get_children(
+        &self,
+        asked: &RequestInfo,
+        path: &str,
+        watch: bool,
+        with_stat: bool,
+    ) -> Result<(), ErrorCode> {
         let node = self.node(path, Perms::READ)?;
         self.watch_if(watch, path, WatchKind::Children);
         self.put(asked, |out| {
@@ -192,13 +198,13 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn count_descendants(&self, asked: &Asked, path: &str) -> Result<(), ErrorCode> {
+    fn count_descendants(&self, asked: &RequestInfo, path: &str) -> Result<(), ErrorCode> {
         self.node(path, Perms::READ)?;
         let count = self.view.tree().all_children_count(path).ok_or(ErrorCode::NoNode)?;
         self.put(asked, |out| out.put_i32(i32::try_from(count).unwrap_or(i32::MAX)))
     }
 
-    fn get_ephemerals(&self, asked: &Asked, prefix: &str) -> Result<(), ErrorCode> {
+    fn get_ephemerals(&self, asked: &RequestInfo, prefix: &str) -> Result<(), ErrorCode> {
         let paths = self.view.tree().ephemerals(self.session, prefix);
         self.put(asked, |out| {
             let start = out.len();
@@ -212,7 +218,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn who_am_i(&self, asked: &Asked) -> Result<(), ErrorCode> {
+    fn who_am_i(&self, asked: &RequestInfo) -> Result<(), ErrorCode> {
         self.put(asked, |out| {
             put_count(self.identities.len(), out);
             for identity in self.identities.iter() {
@@ -223,7 +229,7 @@ impl<'a> Reader<'a> {
     }
 
     /// multiRead: every operation has its own outcome (reference 3.4).
-    fn multi(&self, asked: &Asked, ops: &[MultiOp]) -> Result<(), ErrorCode> {
+    fn multi(&self, asked: &RequestInfo, ops: &[MultiOp]) -> Result<(), ErrorCode> {
         let mut results = BytesMut::new();
         for op in ops {
             let (path, is_children) = match op {
@@ -253,7 +259,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Sets watches again after a reconnect, or tells what they would have told meanwhile (reference 3.13).
-    fn set_watches(&self, asked: &Asked, request: &jute::SetWatches2Request) -> Result<(), ErrorCode> {
+    fn set_watches(&self, asked: &RequestInfo, request: &jute::SetWatches2Request) -> Result<(), ErrorCode> {
         let relative = Zxid(request.relative_zxid);
         for (paths, waits_for, kind) in [
             (&request.data_watches, tree::WatchKind::Data, WatchKind::Data),

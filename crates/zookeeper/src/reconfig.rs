@@ -2,24 +2,24 @@
 //!
 //! Invariant: it may take seconds and keeps its place all the same: it begins when everything before it is answered, and nothing that the client
 //! sent behind it begins before its answer.
-use crate::audit::{self, Asker};
+use crate::audit::{self, Requester};
 use crate::connection::Connection;
 use crate::reply::put_stat;
-use crate::request::Asked;
+use crate::request::RequestInfo;
 use crate::writes;
 use ensemble::{ReadView, ReconfigError};
 use jute::{ErrorCode, ReconfigRequest, put_buffer};
 use std::sync::Arc;
 
 /// Begins a reconfig; false if it has to wait.
-pub(crate) fn start(connection: &Arc<Connection>, asked: Asked, wanted: &ReconfigRequest) -> bool {
+pub(crate) fn start(connection: &Arc<Connection>, asked: RequestInfo, wanted: &ReconfigRequest) -> bool {
     let Some(identities) = connection.line_up_alone() else { return false };
     let (connection, wanted) = (connection.clone(), wanted.clone());
     tokio::spawn(async move {
-        let ensemble = &connection.door().ensemble;
+        let ensemble = &connection.frontend().ensemble;
         let done = ensemble.reconfigure(&identities, &wanted).await;
-        if connection.door().config.audits {
-            Asker::new(&connection, &identities).reconfigured(match &done {
+        if connection.frontend().config.audits {
+            Requester::new(&connection, &identities).reconfigured(match &done {
                 Ok(()) => audit::Result::Success,
                 Err(ReconfigError::Refused(_)) => audit::Result::Failure,
                 Err(ReconfigError::Unknown) => audit::Result::Invoked,
@@ -34,7 +34,12 @@ pub(crate) fn start(connection: &Arc<Connection>, asked: Asked, wanted: &Reconfi
 }
 
 /// Answers with the new list of the members, which this server's tree shows by now.
-fn answer(connection: &Connection, asked: &Asked, done: Result<(), ReconfigError>, view: &ReadView<'_>) {
+fn answer(
+    connection: &Connection,
+    asked: &RequestInfo,
+    done: Result<(), ReconfigError>,
+    view: &ReadView<'_>,
+) {
     let zxid = view.last_zxid().0;
     let refuse = |error: ErrorCode| connection.answer(asked, zxid, error.code(), |_| {});
     match (done, view.tree().get(tree::CONFIG)) {

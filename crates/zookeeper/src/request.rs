@@ -1,8 +1,8 @@
 //! What a client's frame asks for: a write for the log, or a read of the tree at one moment.
 //!
 //! Invariants: a request that can't be read is still answered in its place, with ZooKeeper's error; nothing here looks at the tree.
-use crate::door::Door;
-use crate::gate::Gate;
+use crate::authentication::Authentication;
+use crate::frontend::Frontend;
 use crate::reply::{Shape, put_multi_end};
 use bytes::{Bytes, BytesMut};
 use ensemble::{WatchKind, WatcherType};
@@ -15,7 +15,7 @@ use tree::{Acl, AclList, AuthId, Create, CreateMode, Op, Perms, Request, ZnodePa
 
 /// The head of a request, which its answer needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct RequestInfo {
     /// The xid of the answer.
     pub(crate) xid: i32,
     /// The operation; `None` for an unknown one.
@@ -29,7 +29,7 @@ pub(crate) struct Asked {
 /// A request.
 #[derive(Debug)]
 pub(crate) struct Call {
-    pub(crate) asked: Asked,
+    pub(crate) asked: RequestInfo,
     pub(crate) action: Action,
 }
 
@@ -191,9 +191,9 @@ pub(crate) struct NoHeader(usize);
 /// Reads a frame. What it proves opens the gate for those behind it.
 pub(crate) fn parse(
     mut frame: Bytes,
-    gate: &mut Gate,
+    gate: &mut Authentication,
     remote: SocketAddr,
-    door: &Door,
+    frontend: &Frontend,
     now_ms: u64,
 ) -> Result<Call, NoHeader> {
     let bytes = frame.len();
@@ -201,14 +201,14 @@ pub(crate) fn parse(
     let op = OpCode::from_code(header.op).filter(|op| is_for_clients(*op));
     // A ping is answered with its special xid, whatever the client sent.
     let xid = if op == Some(OpCode::Ping) { xid::PING } else { header.xid };
-    let asked = Asked { xid, op, arrived_ms: now_ms, bytes };
+    let asked = RequestInfo { xid, op, arrived_ms: now_ms, bytes };
     if let Some(refused) = gate.refusal(op) {
         return Ok(Call { asked, action: Action::Read(refused) });
     }
     let action = match op {
         None => Action::Read(Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE)),
         Some(op) => match jute::Request::decode(op.code(), &mut frame) {
-            Ok(request) => action(request, gate, remote, door),
+            Ok(request) => action(request, gate, remote, frontend),
             Err(error) => {
                 tracing::debug!(%remote, op = op.name(), %error, "a request can't be read");
                 Action::Read(match op {
@@ -231,7 +231,12 @@ pub fn served_requests() -> impl Iterator<Item = (i32, &'static str)> {
     OpCode::ALL.iter().filter(|op| is_for_clients(**op)).map(|op| (op.code(), op.name()))
 }
 
-fn action(request: jute::Request, gate: &mut Gate, remote: SocketAddr, door: &Door) -> Action {
+fn action(
+    request: jute::Request,
+    gate: &mut Authentication,
+    remote: SocketAddr,
+    frontend: &Frontend,
+) -> Action {
     use jute::Request as Asks;
     let read = match request {
         Asks::Create(request) => return create(request, None, CreateKind::Flags, Shape::Path),
@@ -302,8 +307,8 @@ fn action(request: jute::Request, gate: &mut Gate, remote: SocketAddr, door: &Do
             None => Refused::with(ErrorCode::MarshallingError),
         },
         Asks::WhoAmI => Read::WhoAmI,
-        Asks::Auth(packet) => gate.prove(&packet, remote, door),
-        Asks::Sasl(message) => gate.log_in(message.token.as_deref(), remote, door),
+        Asks::Auth(packet) => gate.prove(&packet, remote, frontend),
+        Asks::Sasl(message) => gate.log_in(message.token.as_deref(), remote, frontend),
         Asks::Reconfig(request) => return Action::Write(Write::Reconfig(request)),
         Asks::Check(_) => Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE),
     };

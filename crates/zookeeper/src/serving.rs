@@ -3,10 +3,10 @@
 //! Invariants: requests of a connection take effect in the order in which they were sent (reference 3.6): a read that has nothing
 //! before it is answered at once, everything else goes in line; a connection is not read while it has enough on its hands; an
 //! idle one holds no buffer, and after a while its task ends until something arrives for it.
+use crate::authentication::Authentication;
 use crate::connection::{Connection, Ending};
 use crate::frames::Frames;
-use crate::gate::Gate;
-use crate::opening;
+use crate::handshake;
 use crate::reads::{self, Reader};
 use crate::reconfig;
 use crate::reply::Shape;
@@ -33,7 +33,7 @@ const PIECE_BYTES: usize = 1024;
 /// A buffer for answers is used again if it isn't larger.
 const OUTPUT_KEPT_BYTES: usize = 8 * 1024;
 /// How long a connection that has ended may take to accept its last output.
-const LAST_OUTPUT_PATIENCE: Duration = Duration::from_secs(5);
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long what a client still sends is thrown away after the last output, so that the output isn't lost to a reset.
 const LINGER: Duration = Duration::from_millis(500);
 /// The same in bytes.
@@ -50,13 +50,13 @@ pub(crate) enum Served {
 
 /// Serves a connection from its first byte.
 pub(crate) async fn open(connection: &Arc<Connection>, stream: Stream) -> Served {
-    let Some(gate) = opening::identify(connection, &stream) else {
+    let Some(gate) = handshake::identify(connection, &stream) else {
         connection.drop_now();
         return Served::Ended;
     };
     let mut frames = Frames::new(0);
     // The opening is boxed so that the state of a served connection doesn't have to have room for it.
-    let session = Box::pin(opening::open(connection, &stream, &mut frames)).await;
+    let session = Box::pin(handshake::open(connection, &stream, &mut frames)).await;
     let Some(session) = session else {
         Box::pin(deliver(connection, stream, BytesMut::new())).await;
         connection.drop_now();
@@ -73,7 +73,8 @@ pub(crate) async fn resume(
 ) -> Served {
     let mut frames = Frames::new(0);
     // The first bytes are read before the runtime watches the socket: a ping is answered without waiting for it to look.
-    let read = connection.door().resting.forget(&stream).and_then(|()| read_waiting(&stream, &mut frames));
+    let read =
+        connection.frontend().resting.forget(&stream).and_then(|()| read_waiting(&stream, &mut frames));
     let stream = match read.and_then(|count| Ok((count, Stream::from(TcpStream::from_std(stream)?)))) {
         Ok((count, stream)) => {
             if count > 0 {
@@ -84,7 +85,7 @@ pub(crate) async fn resume(
         Err(error) => {
             tracing::debug!(remote = %connection.remote(), %error, "an idle connection closed");
             if error.kind() == io::ErrorKind::UnexpectedEof {
-                connection.door().stats.connections_dropped.fetch_add(1, Relaxed);
+                connection.frontend().stats.connections_dropped.fetch_add(1, Relaxed);
             }
             drop(session);
             connection.drop_now();
@@ -92,7 +93,7 @@ pub(crate) async fn resume(
         }
     };
     // Only those rest who have been let in.
-    serve(connection, session, stream, frames, Gate::open()).await
+    serve(connection, session, stream, frames, Authentication::open()).await
 }
 
 /// Reads what has arrived on a socket that doesn't block, up to one piece; 0 if that is nothing.
@@ -121,9 +122,9 @@ async fn serve(
     mut session: Session,
     mut stream: Stream,
     mut frames: Frames,
-    mut gate: Gate,
+    mut gate: Authentication,
 ) -> Served {
-    frames.set_max(connection.door().config.jute_max_buffer);
+    frames.set_max(connection.frontend().config.jute_max_buffer);
     loop {
         let mut serving = Serving::new(connection.clone(), session, stream, frames, gate);
         let outcome = serving.serve().await;
@@ -167,12 +168,12 @@ async fn deliver(connection: &Connection, stream: Stream, mut unwritten: BytesMu
             }
         }
     };
-    if !matches!(tokio::time::timeout(LAST_OUTPUT_PATIENCE, last_words).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(LAST_OUTPUT_TIMEOUT, last_words).await, Ok(Ok(()))) {
         return;
     }
     let shut = stream.finish().await;
     // A node that stops doesn't wait for its clients; they lose their connection in any case.
-    if shut.is_err() || connection.door().is_stopping() {
+    if shut.is_err() || connection.frontend().is_stopping() {
         return;
     }
     let linger = async {
@@ -221,7 +222,7 @@ struct Serving {
     /// Also lent to the connection.
     writer: Arc<Writer>,
     frames: Frames,
-    gate: Gate,
+    gate: Authentication,
     /// Requests that wait for their turn.
     calls: VecDeque<Call>,
     call_bytes: usize,
@@ -257,12 +258,12 @@ impl Serving {
         session: Session,
         stream: Stream,
         frames: Frames,
-        gate: Gate,
+        gate: Authentication,
     ) -> Serving {
         let (reader, writer) = stream.into_split();
         let writer = Arc::new(writer);
         connection.lend_socket(writer.clone());
-        let reads_only = connection.door().read_only.is_on();
+        let reads_only = connection.frontend().read_only.is_on();
         Serving {
             connection,
             session,
@@ -319,7 +320,7 @@ impl Serving {
     }
 
     /// Rests, unless something came up for the connection meanwhile; then everything is handed back.
-    fn rest(self) -> io::Result<Option<(Session, Stream, Frames, Gate)>> {
+    fn rest(self) -> io::Result<Option<(Session, Stream, Frames, Authentication)>> {
         let Serving { connection, session, reader, writer, frames, gate, .. } = self;
         let socket = match rejoin(&connection, reader, writer)? {
             Stream::Plain(socket) => socket.into_std()?,
@@ -364,7 +365,7 @@ impl Serving {
     /// Whether another request may be taken on.
     fn has_room(&self) -> bool {
         self.has_room_for_calls()
-            && !(self.connection.door().is_crowded(0, 0) && self.connection.outstanding() > 0)
+            && !(self.connection.frontend().is_crowded(0, 0) && self.connection.outstanding() > 0)
             && !self.connection.is_output_full()
     }
 
@@ -390,10 +391,10 @@ impl Serving {
 
     /// Parses one frame, and more as long as there is room.
     fn parse_calls(&mut self) -> io::Result<()> {
-        let (door, calls, bytes) = (self.connection.door(), self.calls.len(), self.call_bytes);
-        let now_ms = door.now_ms();
+        let (frontend, calls, bytes) = (self.connection.frontend(), self.calls.len(), self.call_bytes);
+        let now_ms = frontend.now_ms();
         while let Some(frame) = self.frames.next_frame().map_err(invalid)? {
-            let call = request::parse(frame, &mut self.gate, self.connection.remote(), door, now_ms)
+            let call = request::parse(frame, &mut self.gate, self.connection.remote(), frontend, now_ms)
                 .map_err(invalid)?;
             self.call_bytes += call.asked.bytes;
             let call = if self.reads_only { call.without_writes() } else { call };
@@ -403,7 +404,7 @@ impl Serving {
             }
             self.calls.push_back(call);
             if !self.has_room_for_calls()
-                || door.is_crowded(self.calls.len() - calls, self.call_bytes - bytes)
+                || frontend.is_crowded(self.calls.len() - calls, self.call_bytes - bytes)
             {
                 break;
             }
@@ -415,7 +416,7 @@ impl Serving {
     fn start(&mut self) -> Progress {
         let mut progress = Progress::None;
         if self.connection.has_read_first() {
-            self.connection.door().ensemble.read(|view| reads::drain(&self.connection, view));
+            self.connection.frontend().ensemble.read(|view| reads::drain(&self.connection, view));
             progress = Progress::Some;
         }
         while let Some(next) = self.calls.front() {
@@ -452,7 +453,7 @@ impl Serving {
             return false;
         }
         let connection = self.connection.clone();
-        connection.door().ensemble.read(|view| {
+        connection.frontend().ensemble.read(|view| {
             let Some(mut reader) = Reader::new(&connection, view) else { return };
             while matches!(self.calls.front(), Some(Call { action: Action::Read(_), .. })) {
                 let Some(Call { asked, action: Action::Read(read) }) = self.pop_call() else { return };
@@ -469,13 +470,13 @@ impl Serving {
     fn start_write(&mut self) -> bool {
         let Some(Call { asked, action: Action::Write(next) }) = self.calls.front() else { return false };
         let ends_session = matches!(next, Write::Close);
-        let door = self.connection.door();
-        if !ends_session && door.is_stalled() {
+        let frontend = self.connection.frontend();
+        if !ends_session && frontend.is_stalled() {
             self.stalled = true;
             return false;
         }
-        if !ends_session && door.is_overdue(asked.arrived_ms) {
-            door.stats.throttled.fetch_add(1, Relaxed);
+        if !ends_session && frontend.is_overdue(asked.arrived_ms) {
+            frontend.stats.throttled.fetch_add(1, Relaxed);
             if let Some(call) = self.calls.front_mut() {
                 call.action = Action::Read(Refused::with(ErrorCode::ThrottledOp));
             }
@@ -499,7 +500,7 @@ impl Serving {
     fn start_changes(&mut self) -> bool {
         let is_change = |call: &&Call| matches!(call.action, Action::Write(Write::Change(..)));
         // A throttle is asked before each write.
-        let most = if self.connection.door().config.request_throttle_max > 0 { 1 } else { CALLS_MAX };
+        let most = if self.connection.frontend().config.request_throttle_max > 0 { 1 } else { CALLS_MAX };
         let wanted = self.calls.iter().take_while(is_change).take(most).count();
         let Some((count, identities)) = self.connection.line_up_writes(wanted) else { return false };
         let mut changes = Vec::with_capacity(count);
@@ -517,7 +518,8 @@ impl Serving {
     /// Waits until something can be done.
     async fn wait(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.stalled) {
-            let pause = Duration::from_millis(self.connection.door().config.request_throttle_stall_ms.into());
+            let pause =
+                Duration::from_millis(self.connection.frontend().config.request_throttle_stall_ms.into());
             // What is answered meanwhile is written at once.
             let _in_time = tokio::time::timeout(pause, self.connection.woken(false)).await;
             return Ok(());
@@ -554,7 +556,7 @@ impl Serving {
     fn fill(&mut self) -> io::Result<()> {
         match self.reader.try_read_buf(self.frames.room()) {
             Ok(0) => {
-                self.connection.door().stats.connections_dropped.fetch_add(1, Relaxed);
+                self.connection.frontend().stats.connections_dropped.fetch_add(1, Relaxed);
                 Err(io::ErrorKind::UnexpectedEof.into())
             }
             Ok(count) => {

@@ -2,11 +2,11 @@
 //!
 //! Invariant: a completion runs under the tree's lock, so it only encodes into the connection's outbox: the write's own answer, then those
 //! of the reads behind it.
-use crate::audit::{Asker, Trail};
+use crate::audit::{AuditedWrite, Requester};
 use crate::connection::Connection;
 use crate::reads;
 use crate::reply::{Shape, put_multi_end, put_multi_error};
-use crate::request::Asked;
+use crate::request::RequestInfo;
 use ensemble::{Completion, Identities, Outcome, ReadView, Refusal};
 use jute::ErrorCode;
 use std::cmp::Ordering;
@@ -17,15 +17,15 @@ use tree::{Op, Refused, Request, TreeError, ZnodePath};
 pub(crate) fn completion_of(
     connection: &Arc<Connection>,
     identities: &Identities,
-    asked: Asked,
+    asked: RequestInfo,
     request: &Request,
     shape: Shape,
 ) -> Completion {
-    let door = connection.door();
-    let paths = if door.ensemble.config().tree.enforce_quota { quota_paths(request) } else { Vec::new() };
+    let frontend = connection.frontend();
+    let paths = if frontend.ensemble.config().tree.enforce_quota { quota_paths(request) } else { Vec::new() };
     let done = completion(connection.clone(), asked, shape, paths, false);
-    match door.config.audits {
-        true => Trail::new(Asker::new(connection, identities), request).follow(done),
+    match frontend.config.audits {
+        true => AuditedWrite::new(Requester::new(connection, identities), request).follow(done),
         false => done,
     }
 }
@@ -33,7 +33,7 @@ pub(crate) fn completion_of(
 /// What to do with the outcome of a write. `ends_session` is for closeSession, whose answer is the connection's last.
 pub(crate) fn completion(
     connection: Arc<Connection>,
-    asked: Asked,
+    asked: RequestInfo,
     shape: Shape,
     quota_paths: Vec<ZnodePath>,
     ends_session: bool,
@@ -66,7 +66,7 @@ fn quota_paths(request: &Request) -> Vec<ZnodePath> {
 
 fn answer(
     connection: &Connection,
-    asked: &Asked,
+    asked: &RequestInfo,
     shape: &Shape,
     quota_paths: &[ZnodePath],
     outcome: Outcome,
@@ -78,7 +78,7 @@ fn answer(
             if error == TreeError::QuotaExceeded
                 && let Some(path) = quota_paths.get(index)
             {
-                connection.door().stats.quota_refused(path);
+                connection.frontend().stats.quota_refused(path);
             }
             refuse(connection, asked, shape, zxid, error.code(), index);
         }
@@ -96,7 +96,7 @@ fn answer(
 }
 
 /// A refusal is a header, or for a multi the result of each operation (reference 3.2).
-fn refuse(connection: &Connection, asked: &Asked, shape: &Shape, zxid: i64, err: i32, failed: usize) {
+fn refuse(connection: &Connection, asked: &RequestInfo, shape: &Shape, zxid: i64, err: i32, failed: usize) {
     let Shape::Multi(ops) = shape else {
         return connection.answer(asked, zxid, err, |_| {});
     };

@@ -2,17 +2,17 @@
 //!
 //! Invariant: the lines `zookeeper listening on`, `kafka listening on`, `nodes listening on`, `http listening on`, `data in` and the last line `ready` keep
 //! their form; a script may rely on them. Everything else goes to the standard error.
-use node::Places;
+use node::NodeEndpoints;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 
 /// Prints the lines and flushes them.
-pub(crate) fn print(out: &mut dyn Write, places: &Places) -> io::Result<()> {
+pub(crate) fn print(out: &mut dyn Write, places: &NodeEndpoints) -> io::Result<()> {
     out.write_all(text(places).as_bytes())?;
     out.flush()
 }
 
-fn text(places: &Places) -> String {
+fn text(places: &NodeEndpoints) -> String {
     let mut text = String::new();
     if let Some(address) = places.zookeeper {
         text += &format!("zookeeper listening on {address}\n");
@@ -44,7 +44,7 @@ fn text(places: &Places) -> String {
 }
 
 /// What the user should know if others can reach the node where nobody has to log in.
-pub(crate) fn warning(places: &Places) -> Option<String> {
+pub(crate) fn warning(places: &NodeEndpoints) -> Option<String> {
     let all = places.zookeeper.iter().chain(&places.kafka).chain(&places.peers).chain(&places.admin);
     let is_open = |address: &&SocketAddr| {
         !address.ip().to_canonical().is_loopback() && !places.with_logins.contains(address)
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn the_lines_that_scripts_wait_for() {
-        let places = Places {
+        let places = NodeEndpoints {
             zookeeper: Some("[::]:2181".parse().expect("an address")),
             zookeeper_secure: None,
             kafka: vec!["127.0.0.1:9092".parse().expect("an address")],
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn one_warning_names_every_address_that_other_machines_reach() {
-        let places = |zookeeper: &str, kafka: &str, peers: &str| Places {
+        let places = |zookeeper: &str, kafka: &str, peers: &str| NodeEndpoints {
             zookeeper: Some(zookeeper.parse().expect("an address")),
             zookeeper_secure: None,
             kafka: vec![kafka.parse().expect("an address")],

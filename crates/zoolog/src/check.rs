@@ -3,7 +3,7 @@
 //! Invariant: it opens no port, contacts no server and writes nothing, so another server can be running on the same configuration.
 use crate::{config, wiring};
 use base::{Mutex, SystemDisk};
-use commands::Verdict;
+use commands::ConfigReport;
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,10 +13,13 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 
 /// Returns the errors and warnings of a start, and the node's settings if the files can be loaded.
-pub(crate) fn run(files: &[PathBuf], overrides: &[(String, String)]) -> (Verdict, Option<node::Settings>) {
+pub(crate) fn run(
+    files: &[PathBuf],
+    overrides: &[(String, String)],
+) -> (ConfigReport, Option<node::Settings>) {
     let config = match config::load(&SystemDisk, files, overrides, &[]) {
         Ok(config) => config,
-        Err(errors) => return (Verdict { errors: texts(&errors), warnings: Vec::new() }, None),
+        Err(errors) => return (ConfigReport { errors: texts(&errors), warnings: Vec::new() }, None),
     };
     let warnings = Arc::new(Mutex::new(texts(&config.warnings)));
     let collector = tracing_subscriber::registry().with(WarningCollector(warnings.clone()));
@@ -32,7 +35,7 @@ pub(crate) fn run(files: &[PathBuf], overrides: &[(String, String)]) -> (Verdict
         (errors, settings)
     });
     let warnings = std::mem::take(&mut *warnings.lock());
-    (Verdict { errors, warnings }, Some(settings))
+    (ConfigReport { errors, warnings }, Some(settings))
 }
 
 pub(crate) fn texts(all: &[impl ToString]) -> Vec<String> {

@@ -3,7 +3,7 @@
 //! Invariant: nothing here reads a file or knows a key; a wrong use ends with exit code 2 before anything is touched.
 use crate::config::parse_address;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use commands::Verb;
+use commands::ClientCommand;
 pub(crate) use commands::parse_setting as parse_override;
 use net::Address;
 use std::path::PathBuf;
@@ -110,7 +110,7 @@ enum Command {
     #[command(long_about = DEV_HELP)]
     Dev(Dev),
     #[command(flatten)]
-    Ask(Box<Verb>),
+    Ask(Box<ClientCommand>),
     /// Runs one-time or continuous SQL queries on topics
     Sql(crate::sql::Sql),
     /// Rebuilds the quorum from one stopped node after the others have lost their data
@@ -130,7 +130,7 @@ pub(crate) enum Task {
     /// Start nodes.
     Dev(Dev),
     /// Ask a running cluster.
-    Ask(Box<Verb>),
+    Ask(Box<ClientCommand>),
     /// Ask it in SQL.
     Sql(crate::sql::Sql),
     /// Make a new quorum.
@@ -208,7 +208,7 @@ pub(crate) struct Dev {
 /// The whole command line. Verbs that ask a cluster have no diagnostics, so their help leaves that flag out.
 pub(crate) fn definition() -> clap::Command {
     let hidden = Arg::new("log_level").long("log-level").global(true).hide(true);
-    let is_verb = |command: &clap::Command| Verb::has_subcommand(command.get_name());
+    let is_verb = |command: &clap::Command| ClientCommand::has_subcommand(command.get_name());
     Cli::command().mut_subcommands(|command| if is_verb(&command) { command.arg(&hidden) } else { command })
 }
 

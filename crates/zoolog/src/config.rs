@@ -3,31 +3,31 @@
 //! Invariants: a [`NodeConfig`] is complete and consistent; every mistake is reported at once and says where it stands; a key that
 //! nobody knows is warned about once. Which world a file belongs to follows from its keys, never from its name or place.
 mod certificates;
+mod client_ports;
 mod cluster;
 mod default_ports;
-mod doors;
 mod dynamic;
-mod given;
 mod http;
 mod jaas;
 mod logins;
-mod number;
+mod node_id;
 mod providers;
 mod quorum;
+mod sources;
 mod tls;
 mod variables;
 mod zoo;
 
-pub(crate) use doors::{Door, Doors};
+pub(crate) use client_ports::{ClientPorts, PortSetting};
 pub(crate) use dynamic::{MemberFiles, with_suffix};
-pub(crate) use given::{Given, LONE_PEER_PORT, Variable};
 pub(crate) use logins::KERBEROS;
 pub(crate) use net::{is_loopback, is_unspecified, parse_address};
+pub(crate) use sources::{ConfigSources, LONE_PEER_PORT, Variable};
 pub(crate) use variables::is_unknown_security_setting;
 
 use base::Disk;
 use base::properties::{FILE_BYTES_MAX, Properties, text_of};
-use cluster::{Cluster, Said};
+use cluster::{Cluster, ClusterSettings};
 use ensemble::Chroot;
 use net::Address;
 use security::jaas::JaasFile;
@@ -78,13 +78,13 @@ pub(crate) struct NodeConfig {
     /// The id that the cluster gets if it is new.
     pub(crate) new_cluster_id: Option<String>,
     /// Which of the two doors are open for clients.
-    pub(crate) doors: Doors,
+    pub(crate) frontends: ClientPorts,
     /// Whether any of it stands in files.
     pub(crate) has_files: bool,
     /// The files that are there and let this node begin without data, whatever `db.autocreate` says.
     pub(crate) permissions: Vec<PathBuf>,
     /// What the user should know, and where it stands.
-    pub(crate) warnings: Vec<Remark>,
+    pub(crate) warnings: Vec<Diagnostic>,
     zoo: ZooSettings,
 }
 
@@ -173,12 +173,12 @@ impl NodeConfig {
 
 /// A warning or an error, and where it stands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Remark {
+pub(crate) struct Diagnostic {
     origin: Option<Origin>,
     text: String,
 }
 
-impl fmt::Display for Remark {
+impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.origin {
             Some(origin) => write!(f, "{origin}: {}", self.text),
@@ -244,13 +244,13 @@ pub(crate) fn load(
     files: &[PathBuf],
     overrides: &[(String, String)],
     join: &[Address],
-) -> Result<NodeConfig, Vec<Remark>> {
+) -> Result<NodeConfig, Vec<Diagnostic>> {
     let (files, overrides, join) = (files.to_vec(), overrides.to_vec(), join.to_vec());
-    load_given(disk, &Given { files, overrides, join, ..Given::default() })
+    load_given(disk, &ConfigSources { files, overrides, join, ..ConfigSources::default() })
 }
 
 /// The same with what a container says.
-pub(crate) fn load_given(disk: &dyn Disk, given: &Given) -> Result<NodeConfig, Vec<Remark>> {
+pub(crate) fn load_given(disk: &dyn Disk, given: &ConfigSources) -> Result<NodeConfig, Vec<Diagnostic>> {
     let mut loading = Loading {
         join: given.join.clone(),
         has_files: !given.files.is_empty() || !given.variables.is_empty(),
@@ -281,8 +281,8 @@ struct Loading {
     is_no_broker: bool,
     join: Vec<Address>,
     member_files: MemberFiles,
-    warnings: Vec<Remark>,
-    errors: Vec<Remark>,
+    warnings: Vec<Diagnostic>,
+    errors: Vec<Diagnostic>,
 }
 
 impl Loading {
@@ -295,7 +295,7 @@ impl Loading {
         let origin = |line| Origin::File { path: name.clone(), lines: vec![line] };
         for repeated in properties.overridden() {
             let text = format!("{} is set more than once; the last value is used", repeated.key);
-            self.warnings.push(Remark { origin: Some(origin(repeated.line)), text });
+            self.warnings.push(Diagnostic { origin: Some(origin(repeated.line)), text });
         }
         let in_zoo_cfg = is_zoo_cfg(&properties);
         self.entries.extend(properties.effective().map(|property| Entry {
@@ -326,14 +326,14 @@ impl Loading {
     }
 
     fn refuse(&mut self, text: String) {
-        self.errors.push(Remark { origin: None, text });
+        self.errors.push(Diagnostic { origin: None, text });
     }
 
     fn refuse_at(&mut self, origin: &Origin, text: String) {
-        self.errors.push(Remark { origin: Some(origin.clone()), text });
+        self.errors.push(Diagnostic { origin: Some(origin.clone()), text });
     }
 
-    fn finish(mut self, disk: &dyn Disk) -> Result<NodeConfig, Vec<Remark>> {
+    fn finish(mut self, disk: &dyn Disk) -> Result<NodeConfig, Vec<Diagnostic>> {
         let is_configured = self.has_files || !self.entries.is_empty() || !self.join.is_empty();
         self.keep_last_of_each();
         self.read_dynamic_file(disk);
@@ -341,27 +341,27 @@ impl Loading {
         self.resolve_variables(disk);
         let jaas = self.take_jaas(disk);
         self.refuse_unknown_security_variables();
-        let mut doors = Doors::take(&mut self.entries);
+        let mut frontends = ClientPorts::take(&mut self.entries);
         let mut zoo = self.zookeeper();
         self.read_pending_reconfig(disk, &mut zoo);
         zoo.proofs.jaas_file = jaas;
         let mut pairs = self.kafka_pairs();
         if self.is_no_broker {
-            doors.keep_kafka_for_nodes(zoo.members.len() <= 1 && zoo.may_be_standalone, &mut pairs);
+            frontends.keep_kafka_for_nodes(zoo.members.len() <= 1 && zoo.may_be_standalone, &mut pairs);
         }
         let sets_folders = pairs.iter().any(|(key, _)| key == "log.dirs" || key == "log.dir");
         if let Some(dir) = zoo.data_dir.as_ref().filter(|_| !sets_folders) {
             pairs.push(("log.dirs".to_owned(), dir.display().to_string()));
         }
-        let id = self.node_id(disk, &zoo).or_else(|| number::of_data(disk, &zoo, &pairs));
+        let id = self.node_id(disk, &zoo).or_else(|| node_id::of_data(disk, &zoo, &pairs));
         if let Some(id) = id {
             pairs.push(("node.id".to_owned(), id.to_string()));
         }
-        let (mut zookeeper, mut admin) = (zoo.door(id), zoo.admin.clone());
+        let (mut zookeeper, mut admin) = (zoo.frontend(id), zoo.admin.clone());
         let contradictions = zoo.contradictions(id).into_iter();
-        self.warnings.extend(contradictions.map(|text| Remark { origin: None, text }));
+        self.warnings.extend(contradictions.map(|text| Diagnostic { origin: None, text }));
         if zoo.has_client_port(id) {
-            doors.zookeeper = Door::Said;
+            frontends.zookeeper = PortSetting::Configured;
         }
         if !is_configured {
             // Nobody has said who may come, and there is no login: both doors are for this machine, whose name clients are told.
@@ -380,7 +380,7 @@ impl Loading {
         let chroot = self.chroot(&zoo, &broker, zookeeper.client_port);
         let znodes_dir = self.znodes_dir(&zoo, &broker);
         let log_dirs = self.log_dirs(&broker);
-        let used = if doors.kafka == Door::Closed { &[][..] } else { &log_dirs };
+        let used = if frontends.kafka == PortSetting::Closed { &[][..] } else { &log_dirs };
         self.check_mounted(disk, &zoo, &znodes_dir, used);
         if zoo.session_timeout_min_ms() > zoo.session_timeout_max_ms() {
             self.refuse(format!(
@@ -410,7 +410,7 @@ impl Loading {
             cluster,
             member_files: self.member_files,
             new_cluster_id: None,
-            doors,
+            frontends,
             has_files: self.has_files,
             permissions,
             warnings,
@@ -463,8 +463,9 @@ impl Loading {
                 None => groups.push((origin, vec![warning.clone()])),
             }
         }
-        let remarks =
-            groups.into_iter().map(|(origin, group)| Remark { origin, text: ConfigWarning::join(&group) });
+        let remarks = groups
+            .into_iter()
+            .map(|(origin, group)| Diagnostic { origin, text: ConfigWarning::join(&group) });
         self.warnings.extend(remarks);
     }
 
@@ -493,7 +494,7 @@ impl Loading {
             Err(errors) => {
                 for error in errors {
                     let origin = error.key().and_then(|key| self.origin_of(key));
-                    self.errors.push(Remark { origin, text: error.to_string() });
+                    self.errors.push(Diagnostic { origin, text: error.to_string() });
                 }
                 None
             }
@@ -545,7 +546,7 @@ impl Loading {
     ) -> (BrokerConfig, Cluster) {
         let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_ref());
         let secured = secured.map_err(|error| self.refuse(error)).unwrap_or_default();
-        let said = Said {
+        let said = ClusterSettings {
             zoo,
             broker: &broker,
             id,
@@ -563,7 +564,7 @@ impl Loading {
             }
         };
         let warnings = resolved.warnings.into_iter().chain(zoo.quorum.warnings());
-        self.warnings.extend(warnings.map(|text| Remark { origin: None, text }));
+        self.warnings.extend(warnings.map(|text| Diagnostic { origin: None, text }));
         if resolved.listener.is_empty() {
             return (broker, resolved.cluster);
         }
@@ -586,14 +587,14 @@ impl Loading {
         }
         let (servers, path) = connect.split_at(connect.find('/').unwrap_or(connect.len()));
         let is_inside =
-            |server: &str| names_own_door(server, client_port) || names_member(server, zoo, client_port);
+            |server: &str| names_own_frontend(server, client_port) || names_member(server, zoo, client_port);
         let is_outside = !servers.is_empty() && !servers.split(',').map(str::trim).all(is_inside);
         if is_outside && self.member_files.is_maintained(zoo) {
             // A reconfig may have removed or moved these servers.
             let text = format!(
                 "zookeeper.connect={connect} lists servers that are not members; only its path is used"
             );
-            self.warnings.push(Remark { origin: self.origin_of("zookeeper.connect"), text });
+            self.warnings.push(Diagnostic { origin: self.origin_of("zookeeper.connect"), text });
         } else if is_outside {
             self.refuse(format!(
                 "zookeeper.connect is {connect}, but an external ZooKeeper is not supported; remove the \
@@ -692,7 +693,7 @@ fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
 }
 
 /// Whether a `zookeeper.connect` leads to this node's own tree, so that it says nothing new.
-fn names_own_door(connect: &str, port: u16) -> bool {
+fn names_own_frontend(connect: &str, port: u16) -> bool {
     let (host, given) = connect.rsplit_once(':').unwrap_or((connect, "2181"));
     let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]" | "::1")
         || crate::machine::has_address(host)

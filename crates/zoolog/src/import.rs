@@ -39,7 +39,7 @@ Examples:
 /// The first port of a line `server.N`, as most files have it.
 const QUORUM_PORT_DEFAULT: u16 = 2888;
 /// How often the progress is told.
-const TELL_MS: u64 = 2_000;
+const PROGRESS_INTERVAL_MS: u64 = 2_000;
 /// The pause after the source has failed.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -171,7 +171,7 @@ async fn follow(
             Err(error) => return Err(error),
         };
         let span_ms = world.clock.monotonic_ms() - told_ms;
-        if told != Some(progress) && (span_ms >= TELL_MS || told.is_none()) {
+        if told != Some(progress) && (span_ms >= PROGRESS_INTERVAL_MS || told.is_none()) {
             println!("{}", line(&told.unwrap_or_default(), &progress, span_ms));
             (told_ms, told) = (told_ms + span_ms, Some(progress));
         }
@@ -211,7 +211,7 @@ async fn from_zookeeper(
     signals: &mut Signals,
 ) -> Outcome {
     let (servers, folders) = (parse_servers(servers, QUORUM_PORT_DEFAULT)?, node::folders_of(settings));
-    let client_port = settings.zookeeper.as_ref().map(|door| door.client_port);
+    let client_port = settings.zookeeper.as_ref().map(|frontend| frontend.client_port);
     let is_ending = Arc::new(AtomicBool::new(false));
     let (world, ending) = (world.clone(), is_ending.clone());
     let mut observing = tokio::task::spawn_blocking(move || {

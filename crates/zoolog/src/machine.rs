@@ -1,6 +1,6 @@
 //! What the process asks of the machine itself: its name and addresses, more open files, which signals it was started to ignore.
 #![allow(unsafe_code, reason = "getaddrinfo, sigaction and pre_exec have no safe form")]
-use base::{Descriptors, SparingDisk, World};
+use base::{Descriptors, FdCacheDisk, World};
 use std::ffi::CStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub(crate) fn has_address(host: &str) -> bool {
 pub(crate) fn world() -> World {
     match Descriptors::raise() {
         Ok(descriptors) => {
-            let disk = SparingDisk::new(descriptors.for_files());
+            let disk = FdCacheDisk::new(descriptors.for_files());
             World { disk: Arc::new(disk), ..World::system() }
         }
         Err(error) => {

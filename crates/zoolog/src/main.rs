@@ -6,7 +6,6 @@
 //! Invariants: exit code 0 means a clean stop; every failure is one line on the standard error that says what to do.
 mod advertised;
 mod banner;
-mod bare;
 mod check;
 mod cli;
 mod config;
@@ -19,6 +18,7 @@ mod import;
 mod kerberos;
 mod machine;
 mod membership;
+mod no_arguments;
 mod recover;
 mod signals;
 mod sql;
@@ -37,7 +37,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// How long a clean stop may take.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The exit code of a node that could not start or had to stop.
 const FAILED: u8 = 1;
 /// The exit code of a wrong command line, clap's own.
@@ -45,7 +45,7 @@ const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     let cli = Cli::read();
-    if std::env::args_os().len() <= 1 && !bare::starts_a_node() {
+    if std::env::args_os().len() <= 1 && !no_arguments::starts_a_node() {
         return ExitCode::from(USAGE);
     }
     let log_level = cli.log_level.clone();
@@ -112,7 +112,7 @@ fn configured(
     told(config::load(&*world.disk, files, overrides, join))
 }
 
-fn told(loaded: Result<NodeConfig, Vec<config::Remark>>) -> Result<NodeConfig, ExitCode> {
+fn told(loaded: Result<NodeConfig, Vec<config::Diagnostic>>) -> Result<NodeConfig, ExitCode> {
     let config = loaded.map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
         fail(&lines.join("\nzoolog: "))
@@ -127,7 +127,7 @@ fn told(loaded: Result<NodeConfig, Vec<config::Remark>>) -> Result<NodeConfig, E
 }
 
 /// `config check`.
-fn check(given: &commands::Check) -> commands::Verdict {
+fn check(given: &commands::Check) -> commands::ConfigReport {
     check::run(&given.files, &given.overrides).0
 }
 
@@ -215,10 +215,10 @@ async fn serve_until_stopped(node: Node, worker: Option<sql::Supervisor>, signal
         node.stop().await
     });
     tokio::select! {
-        stopped = tokio::time::timeout(STOP_PATIENCE, stopping) => match stopped.map(flatten) {
+        stopped = tokio::time::timeout(STOP_TIMEOUT, stopping) => match stopped.map(flatten) {
             Ok(Ok(())) => ExitCode::SUCCESS,
             Ok(Err(reason)) => fail(&format!("the node did not stop cleanly: {reason}; recovery runs at the next start")),
-            Err(_) => fail(&format!("the node did not stop within {STOP_PATIENCE:?}; recovery runs at the next start")),
+            Err(_) => fail(&format!("the node did not stop within {STOP_TIMEOUT:?}; recovery runs at the next start")),
         },
         again = signals.next() => {
             tracing::warn!("{} again: terminating immediately; recovery runs at the next start", again.name);

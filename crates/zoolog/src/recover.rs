@@ -4,7 +4,7 @@
 use crate::cli::Recover;
 use crate::{configured, fail, wiring};
 use base::World;
-use node::{Recovery, Remains, StartError};
+use node::{DataSummary, Recovery, StartError};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write as _};
 use std::process::ExitCode;
@@ -78,7 +78,7 @@ fn found_quorum(
 }
 
 /// What this node has.
-fn report(node_id: i32, data: &str, cluster: Option<&str>, remains: &Remains) -> String {
+fn report(node_id: i32, data: &str, cluster: Option<&str>, remains: &DataSummary) -> String {
     let mut text = format!("data of node {node_id} in {data}\n");
     let mut line = |name: &str, value: &str| {
         // Writing into a string can't fail.
@@ -93,7 +93,7 @@ fn report(node_id: i32, data: &str, cluster: Option<&str>, remains: &Remains) ->
     let voters: Vec<String> = voters.collect();
     line("voters", &voters.join(", "));
     let written = remains.written_ms.map(|ms| format!(", last written on {}", zookeeper::java_date(ms)));
-    let Remains { end, epoch, .. } = remains;
+    let DataSummary { end, epoch, .. } = remains;
     line("znodes", &format!("up to offset {end} of epoch {epoch}{}", written.unwrap_or_default()));
     text
 }
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn the_report_says_whose_data_it_is_and_how_far_it_goes() {
         let at = |host: &str| Some(Address { host: host.to_owned(), port: 2888 });
-        let remains = Remains {
+        let remains = DataSummary {
             voters: vec![(1, at("a")), (2, at("b")), (3, None)],
             end: 512,
             epoch: 7,

@@ -5,7 +5,7 @@
 //! since anybody who writes a job's znode acts through it; the worker ends with the node, however that ends.
 use admin::{SQL_IS_MISSING, sql_program};
 use controller::config::SecurityProtocol;
-use node::{Places, Settings};
+use node::{NodeEndpoints, Settings};
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a worker may take to hand its jobs over.
-const PARTING: Duration = Duration::from_secs(5);
+const WORKER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `sql`, which are that program's to read.
 #[derive(clap::Args, Clone, Debug)]
@@ -59,7 +59,7 @@ pub(crate) struct Supervisor {
 
 impl Supervisor {
     /// Starts the worker, if the program is there and the node [`is_open`] at both doors.
-    pub(crate) fn start(node_id: i32, is_open: bool, places: &Places) -> Option<Supervisor> {
+    pub(crate) fn start(node_id: i32, is_open: bool, places: &NodeEndpoints) -> Option<Supervisor> {
         let (mut command, kafka) = (Command::new(sql_program()?), places.kafka.first()?);
         let Some(zookeeper) = places.zookeeper.filter(|_| is_open && places.with_logins.is_empty()) else {
             tracing::info!(
@@ -84,7 +84,7 @@ impl Supervisor {
     /// Lets the worker hand its jobs over while the node still serves it.
     pub(crate) async fn stop(self) {
         drop(self.stop);
-        let _ends_by_itself = timeout(PARTING, self.supervising).await;
+        let _ends_by_itself = timeout(WORKER_STOP_TIMEOUT, self.supervising).await;
     }
 }
 

@@ -11,7 +11,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 /// How often the status is looked at, unless the watchdog wants to hear more often.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Says that the node is on its way.
 pub(crate) fn starting() {
@@ -34,7 +34,7 @@ pub(crate) async fn attend(ensemble: &Ensemble) -> std::convert::Infallible {
     let mut told = status(ensemble);
     tell(&format!("READY=1\nSTATUS={told}"));
     loop {
-        tokio::time::sleep(watchdog.map_or(LOOK, |most| LOOK.min(most / 2))).await;
+        tokio::time::sleep(watchdog.map_or(POLL_INTERVAL, |most| POLL_INTERVAL.min(most / 2))).await;
         let now = status(ensemble);
         if watchdog.is_some() {
             ensemble.read(|_| ());

@@ -1,6 +1,6 @@
 //! From what the files and flags say to what a node is told, in one place.
 use crate::advertised::Naming;
-use crate::config::{Door, KERBEROS, NodeConfig};
+use crate::config::{KERBEROS, NodeConfig, PortSetting};
 use crate::machine;
 use controller::config::Listener;
 use node::Settings;
@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 /// The settings of the node that this configuration describes.
 pub(crate) fn settings(mut config: NodeConfig) -> Settings {
-    let is_broker = config.doors.kafka != Door::Closed;
+    let is_broker = config.frontends.kafka != PortSetting::Closed;
     let own_port = config.cluster.own.as_ref().map(|own| own.port);
     if !is_broker {
         let for_peers = &config.broker.controller_listener_names;
@@ -16,8 +16,8 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
             |listener: &Listener| for_peers.contains(&listener.name) || Some(listener.port) == own_port;
         config.broker.listeners.retain(is_for_peers);
     }
-    let kafka_port_is_default =
-        config.doors.kafka == Door::Unsaid && own_port != config.broker.listeners.first().map(|it| it.port);
+    let kafka_port_is_default = config.frontends.kafka == PortSetting::Default
+        && own_port != config.broker.listeners.first().map(|it| it.port);
     if kafka_port_is_default {
         // What others are told follows the port that the listener gets.
         for told in &mut config.broker.advertised_listeners {
@@ -36,9 +36,9 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
         unifies_own_line: config.unifies_own_line(),
         bind_attempts: config.bind_attempts(),
         permissions: config.permissions,
-        zookeeper: (config.doors.zookeeper != Door::Closed).then_some(config.zookeeper),
+        zookeeper: (config.frontends.zookeeper != PortSetting::Closed).then_some(config.zookeeper),
         admin: config.admin,
-        zookeeper_port_is_default: config.doors.zookeeper == Door::Unsaid,
+        zookeeper_port_is_default: config.frontends.zookeeper == PortSetting::Default,
         kafka_port_is_default,
         is_broker,
         chroot: config.chroot,

@@ -3,7 +3,7 @@
 //! Invariant: it fetches only as fast as rounds are taken, so a slow query gets lag and not a queue.
 use crate::{CLIENT_ID, topic};
 use anyhow::{Context as _, Result};
-use client::kafka::{Fetched, Isolation, Kafka, Moment, Reader, Span};
+use client::kafka::{Fetched, Isolation, Kafka, OffsetSpec, Reader, Span};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -93,7 +93,8 @@ impl Feed {
             return Ok(());
         }
         let partitions: Vec<i32> = self.positions.keys().copied().collect();
-        self.ends = self.kafka.offsets(&self.topic, &partitions, Moment::End, Isolation::Committed).await?;
+        self.ends =
+            self.kafka.offsets(&self.topic, &partitions, OffsetSpec::End, Isolation::Committed).await?;
         Ok(())
     }
 

@@ -2,8 +2,8 @@
 //!
 //! It is a static member (KIP-345), so that a worker that starts again takes its place at once. Invariants: each partition is in one share
 //! of a generation; a member takes no share that was made for another plan or another number of partitions.
-use super::belongings;
 use super::job::Plan;
+use super::resources;
 use crate::CLIENT_ID;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -52,7 +52,7 @@ pub(super) struct Membership {
 impl Membership {
     pub(super) fn new(kafka: &Kafka, job: &str, worker: &str) -> Membership {
         let identity = Identity {
-            group: belongings::group(job),
+            group: resources::group(job),
             worker: worker.to_owned(),
             member: Str::default(),
             generation: -1,

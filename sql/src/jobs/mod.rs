@@ -1,15 +1,15 @@
 //! Continuous queries that the cluster runs: each is a znode, and writes a topic exactly once.
 //!
-//! [`job`] is the znode, [`belongings`] its topics and its group. A [`worker`] starts a [`runner`] process for each job. That gets its share
+//! [`job`] is the znode, [`resources`] its topics and its group. A [`worker`] starts a [`runner`] process for each job. That gets its share
 //! of the partitions by [`membership`] in the group, and does the [`work`], whose rounds are [`transaction`]s. [`status`] is what it says
 //! meanwhile, and [`overview`] what SHOW JOBS makes of that.
 //!
 //! Invariant: output, state and input offsets are committed together or not at all. After any doubt a runner forgets what it has in
 //! memory, and goes on from what is committed.
-pub(crate) mod belongings;
 pub(crate) mod job;
 mod membership;
 pub(crate) mod overview;
+pub(crate) mod resources;
 pub(crate) mod runner;
 mod status;
 mod transaction;

@@ -1,6 +1,6 @@
 //! SHOW JOBS: of each job what its znode wants, what its workers say, and how far its group has come.
-use super::belongings;
 use super::job::{Job, Wanted};
+use super::resources;
 use super::status::{Counts, State, Status};
 use crate::catalog::Catalog;
 use crate::table::Keeps;
@@ -70,7 +70,7 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
 async fn progress(kafka: &Kafka, name: &str, job: &Job) -> Result<Option<(i64, Counts)>> {
     let Some(input) = job.tables.values().find(|table| table.keeps == Keeps::Stream) else { return Ok(None) };
     let committed = kafka
-        .committed(&belongings::group(name))
+        .committed(&resources::group(name))
         .await
         .or_else(|error| if error.is_missing() { Ok(Default::default()) } else { Err(error) })?;
     let (mut lag, mut sum) = (0, Counts::default());

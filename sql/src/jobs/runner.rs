@@ -5,7 +5,7 @@ use super::job::{Job, Plan};
 use super::membership::{Membership, Share};
 use super::status::{Board, State};
 use super::transaction::Producer;
-use super::{Pauses, belongings, end_of_input, work};
+use super::{Pauses, end_of_input, resources, work};
 use crate::catalog::{self, Catalog};
 use crate::flow::feed::Grown;
 use crate::registry::Registry;
@@ -14,7 +14,7 @@ use crate::{CLIENT_ID, sentence};
 use anyhow::{Context as _, Result, ensure};
 use client::kafka::Kafka;
 use client::zookeeper::{ZooKeeper, child_of};
-use commands::Entrances;
+use commands::ClusterConnections;
 use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const READ: i32 = 1;
 pub(crate) async fn run(
     worker: &str,
     name: &str,
-    entrances: Entrances,
+    entrances: ClusterConnections,
     registry: Registry,
 ) -> Result<ExitCode> {
     let (kafka, board) = (entrances.kafka.apart(CLIENT_ID), Board::new());
@@ -48,7 +48,7 @@ pub(crate) async fn run(
     }
     let parting = async {
         // A new producer aborts what is open, so that the next worker needn't wait for it.
-        let _aborted_anyway = Producer::new(&kafka, &belongings::group(name), worker).await;
+        let _aborted_anyway = Producer::new(&kafka, &resources::group(name), worker).await;
         membership.leave().await;
     };
     let _expires_anyway = tokio::time::timeout(PARTING, parting).await;
@@ -68,7 +68,7 @@ async fn report(board: Board) {
 }
 
 /// Plans the job of a znode. What that left open is written into it first, so that of several workers' guesses one counts.
-async fn load(name: &str, entrances: &Entrances, registry: Registry) -> Result<Plan> {
+async fn load(name: &str, entrances: &ClusterConnections, registry: Registry) -> Result<Plan> {
     let (mut session, path) = (catalog::session(entrances).await?, child_of(tree::JOBS, &tree::name(name)?));
     let guarded = if entrances.kafka.is_secured() { check_closed(&mut session, &path).await } else { Ok(()) };
     let mut catalog =

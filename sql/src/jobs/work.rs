@@ -2,9 +2,9 @@
 //!
 //! Invariants: the state is read only after the offsets are stable, and up to the end of all that was written, so both are of the same
 //! commit; a job that has lost its offsets doesn't begin again by itself.
-use super::belongings;
 use super::job::Plan;
 use super::membership::Share;
+use super::resources;
 use super::status::{Board, Counts, State};
 use super::transaction::{Load, Producer, stable_offsets};
 use crate::flow::Flow;
@@ -12,7 +12,7 @@ use crate::flow::feed::Feed;
 use crate::topic;
 use anyhow::{Context as _, Result, anyhow, bail};
 use base::{Clock as _, SystemClock};
-use client::kafka::{Committed, Fetched, Isolation, Kafka, Moment, partition_of};
+use client::kafka::{Committed, Fetched, Isolation, Kafka, OffsetSpec, partition_of};
 use kafka_wire::ErrorCode;
 use rows::{Latest, Outbox};
 use std::collections::BTreeMap;
@@ -79,11 +79,11 @@ impl<'a> Work<'a> {
         producer: Producer,
     ) -> Result<Work<'a>> {
         let (group, input) = (&share.identity.group, &plan.input);
-        board.during("its topics", belongings::ensure(kafka, plan)).await?;
+        board.during("its topics", resources::ensure(kafka, plan)).await?;
         let asking = stable_offsets(kafka, group, input, &share.partitions);
         let offsets = board.during("the previous worker's last transaction to complete", asking).await?;
         let (mut flow, mut state) =
-            (plan.flow()?, Destination::open(kafka, belongings::state_topic(&plan.name)).await?);
+            (plan.flow()?, Destination::open(kafka, resources::state_topic(&plan.name)).await?);
         let has_run = board
             .during(format!("its state to be read from {}", state.0), restore(kafka, plan, &mut flow))
             .await?;
@@ -102,9 +102,9 @@ impl<'a> Work<'a> {
         let committed: BTreeMap<i32, i64> =
             offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
         let mut positions =
-            kafka.offsets(input, &share.partitions, Moment::Start, Isolation::Committed).await?;
+            kafka.offsets(input, &share.partitions, OffsetSpec::Start, Isolation::Committed).await?;
         positions.extend(&committed);
-        let errors = match belongings::errors_topic(plan) {
+        let errors = match resources::errors_topic(plan) {
             Some(name) => Some(Destination::open(kafka, name).await?),
             None => None,
         };
@@ -213,10 +213,10 @@ impl<'a> Work<'a> {
 
 /// Gives a flow its state. False if the job has never committed any.
 async fn restore(kafka: &Kafka, plan: &Plan, flow: &mut Flow) -> Result<bool> {
-    let name = belongings::state_topic(&plan.name);
+    let name = resources::state_topic(&plan.name);
     let mut spans = topic::extent(kafka, &name).await?;
     // The last commit may not be marked here yet. Reading past where that begins waits for it.
-    for (partition, end) in kafka.offsets(&name, &[0], Moment::End, Isolation::Uncommitted).await? {
+    for (partition, end) in kafka.offsets(&name, &[0], OffsetSpec::End, Isolation::Uncommitted).await? {
         spans.entry(partition).and_modify(|span| span.end = end);
     }
     let (mut latest, mut identity) = (Latest::default(), None);

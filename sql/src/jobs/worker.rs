@@ -12,7 +12,7 @@ use crate::{catalog, sentence};
 use anyhow::{Context as _, Result};
 use base::Mutex;
 use client::zookeeper::{Kind, child_of};
-use commands::Entrances;
+use commands::ClusterConnections;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io::{BufRead as _, BufReader, PipeReader, Read as _};
@@ -51,13 +51,13 @@ struct Process {
 
 struct Worker<'a> {
     name: &'a str,
-    entrances: &'a Entrances,
+    entrances: &'a ClusterConnections,
     charges: BTreeMap<String, Charge>,
     tree: Tree,
 }
 
 /// Works until a signal comes or, if `is_attached`, the standard input ends.
-pub(crate) async fn run(name: &str, entrances: Entrances, is_attached: bool) -> Result<ExitCode> {
+pub(crate) async fn run(name: &str, entrances: ClusterConnections, is_attached: bool) -> Result<ExitCode> {
     entrances.zookeeper.as_ref().map_err(|reason| anyhow::anyhow!("{reason}"))?;
     let (mut terminations, mut interrupts) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -240,7 +240,7 @@ impl Charge {
 }
 
 /// Starts the process of a job, in a group of its own so that a terminal's Ctrl-C leaves its orderly stop to this one.
-fn start(job: &str, entrances: &Entrances, status: Arc<Mutex<Status>>) -> Result<Child> {
+fn start(job: &str, entrances: &ClusterConnections, status: Arc<Mutex<Status>>) -> Result<Child> {
     let (said, saying) = std::io::pipe()?;
     std::thread::Builder::new().stack_size(64 << 10).spawn(move || listen(said, &status))?;
     let mut command = crate::again(entrances.password.as_deref());

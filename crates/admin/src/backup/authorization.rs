@@ -3,27 +3,31 @@
 //! As in Apache ZooKeeper, the client needs all permissions on `/`. They grant nothing on other znodes, because any
 //! client can take over a root that still has its default ACL.
 use super::Refusal;
+use crate::caller::{self, Caller, Login};
 use crate::http::ClientCertificate;
-use crate::state::Shown;
-use crate::visitor::{self, Login, Visitor};
+use crate::state::AdminState;
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, ORIGIN};
 use hyper::http::request::Parts;
 use std::net::Ipv4Addr;
 use tree::Perms;
-use zookeeper::{Guest, Pass, Reception};
+use zookeeper::{Credentials, InternalClient, InternalConnector};
 
 pub(super) const ALL_PERMISSIONS: [Perms; 5] =
     [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
 
 /// A super user, or a client that the ZooKeeper port would admit and that has all permissions on the root.
 pub(super) struct Authorized {
-    pub(super) guest: Guest,
+    pub(super) internal_client: InternalClient,
     /// Whether any client would have passed: the root is open and no credentials were verified.
     pub(super) is_anonymous: bool,
 }
 
-pub(super) async fn authorize(shown: &Shown, visitor: Visitor, head: &Parts) -> Result<Authorized, Refusal> {
+pub(super) async fn authorize(
+    shown: &AdminState,
+    visitor: Caller,
+    head: &Parts,
+) -> Result<Authorized, Refusal> {
     let Some(commands) = shown.sources.zookeeper.as_ref().filter(|it| it.is_serving()) else {
         let text = "This ZooKeeper instance is not currently serving requests";
         return Err((StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
@@ -31,41 +35,50 @@ pub(super) async fn authorize(shown: &Shown, visitor: Visitor, head: &Parts) -> 
     if !head.headers.contains_key(AUTHORIZATION) {
         return Err((StatusCode::UNAUTHORIZED, "Auth info is missing for the command".to_owned()));
     }
-    let reception = commands.reception();
-    let login = authenticate(shown, &reception, visitor, head).await;
+    let internal_connector = commands.internal_connector();
+    let login = authenticate(shown, &internal_connector, visitor, head).await;
     let login = login.ok_or_else(|| (StatusCode::UNAUTHORIZED, "Not authenticated".to_owned()))?;
-    let guest = reception.guest(&login.zookeeper, visitor.address().ip());
-    let owns_root = |guest: &Guest| {
-        guest.read(|sight| sight.node("/").is_ok_and(|root| guest.is_granted(root.acl(), &ALL_PERMISSIONS)))
+    let internal_client = internal_connector.internal_client(&login.zookeeper, visitor.address().ip());
+    let owns_root = |internal_client: &InternalClient| {
+        internal_client.read(|sight| {
+            sight.node("/").is_ok_and(|root| internal_client.is_granted(root.acl(), &ALL_PERMISSIONS))
+        })
     };
-    let is_anonymous =
-        !login.is_known() && owns_root(&reception.guest(&Pass::default(), Ipv4Addr::UNSPECIFIED.into()));
+    let is_anonymous = !login.is_known()
+        && owns_root(
+            &internal_connector.internal_client(&Credentials::default(), Ipv4Addr::UNSPECIFIED.into()),
+        );
     // A browser adds cached Basic credentials by itself, also to a form that another site submits.
     if is_anonymous || head.headers.contains_key(ORIGIN) {
         visitor
             .check_site()
             .map_err(|reason| (StatusCode::FORBIDDEN, format!("Not authorized. {reason}")))?;
     }
-    if !owns_root(&guest) {
+    if !owns_root(&internal_client) {
         return Err((StatusCode::FORBIDDEN, "Not authorized".to_owned()));
     }
-    if !guest.is_super() && visitor.admit(&shown.sources, Some(&login)).zookeeper.is_none() {
+    if !internal_client.is_super() && visitor.admit(&shown.sources, Some(&login)).zookeeper.is_none() {
         return Err(not_authorized("the client ports do not accept this client"));
     }
-    Ok(Authorized { guest, is_anonymous })
+    Ok(Authorized { internal_client, is_anonymous })
 }
 
 /// Reads the `Authorization` header: Apache's `digest NAME:PASSWORD`, `ip` and `x509`, or `Basic` for SASL users.
-async fn authenticate(shown: &Shown, reception: &Reception, visitor: Visitor, head: &Parts) -> Option<Login> {
-    if let Some((name, password)) = visitor::basic(&head.headers) {
+async fn authenticate(
+    shown: &AdminState,
+    internal_connector: &InternalConnector,
+    visitor: Caller,
+    head: &Parts,
+) -> Option<Login> {
+    if let Some((name, password)) = caller::basic(&head.headers) {
         return visitor.log_in(shown, name, password).await.filter(Login::is_known);
     }
     let pass = match head.headers.get(AUTHORIZATION)?.as_bytes() {
-        b"ip" => Pass::default(),
-        b"x509" => reception.certificate(&head.extensions.get::<ClientCertificate>()?.0)?,
+        b"ip" => Credentials::default(),
+        b"x509" => internal_connector.certificate(&head.extensions.get::<ClientCertificate>()?.0)?,
         _ => {
-            let credentials = visitor::credentials(&head.headers, "digest")?;
-            reception.digest(credentials.to_owned().into(), visitor.address().ip())
+            let credentials = caller::credentials(&head.headers, "digest")?;
+            internal_connector.digest(credentials.to_owned().into(), visitor.address().ip())
         }
     };
     Some(Login { name: String::new(), kafka: None, zookeeper: pass })

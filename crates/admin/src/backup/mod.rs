@@ -6,9 +6,9 @@ mod authorization;
 mod restore;
 mod snapshot;
 
+use crate::caller::Caller;
 use crate::http::{self, Page};
-use crate::state::Shown;
-use crate::visitor::Visitor;
+use crate::state::AdminState;
 use base::Mutex;
 use hyper::StatusCode;
 use hyper::body::Incoming;
@@ -25,7 +25,7 @@ pub(crate) enum Command {
 /// The monotonic time of the last start of each command. Super users have their own, so that other clients cannot
 /// block backups.
 #[derive(Default)]
-pub(crate) struct Turns([[Mutex<Option<u64>>; 2]; 2]);
+pub(crate) struct LastStarted([[Mutex<Option<u64>>; 2]; 2]);
 
 type Refusal = (StatusCode, String);
 
@@ -47,9 +47,9 @@ impl Command {
 
     pub(crate) async fn answer(
         self,
-        shown: &Shown,
-        turns: &Turns,
-        visitor: Visitor,
+        shown: &AdminState,
+        turns: &LastStarted,
+        visitor: Caller,
         head: &Parts,
         body: Incoming,
     ) -> Page {
@@ -65,7 +65,7 @@ impl Command {
     }
 
     /// Notes that it is begun, unless it is switched off or was begun a short while ago.
-    fn take_turn(self, shown: &Shown, turns: &Turns, is_super: bool) -> Result<(), Refusal> {
+    fn take_turn(self, shown: &AdminState, turns: &LastStarted, is_super: bool) -> Result<(), Refusal> {
         let (config, name) = (&shown.config, self.name());
         let is_on = match self {
             Command::Snapshot => config.has_snapshot,

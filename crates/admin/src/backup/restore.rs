@@ -3,10 +3,10 @@
 //! Invariants: nothing is read of the body before its sender is known, and nothing is written before all of it is judged; what is begun goes on if
 //! the client leaves.
 use super::authorization::{ALL_PERMISSIONS, Authorized, authorize, not_authorized};
-use super::{Command, Refusal, Turns};
+use super::{Command, LastStarted, Refusal};
+use crate::caller::Caller;
 use crate::http::{self, Page};
-use crate::state::Shown;
-use crate::visitor::Visitor;
+use crate::state::AdminState;
 use ensemble::{ClusterLevel, Ensemble};
 use history::{Restore, Znodes};
 use http_body_util::BodyExt;
@@ -15,7 +15,7 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use serde_json::json;
 use tree::Op;
-use zookeeper::{Guest, WriteError};
+use zookeeper::{InternalClient, WriteError};
 
 /// The largest snapshot: some ten million znodes.
 const BODY_BYTES_MAX: usize = 2 << 30;
@@ -25,9 +25,9 @@ const OPS_MAX: usize = 1_000;
 const LEFT_OUT_MAX: usize = 100;
 
 pub(super) async fn answer(
-    shown: &Shown,
-    turns: &Turns,
-    visitor: Visitor,
+    shown: &AdminState,
+    turns: &LastStarted,
+    visitor: Caller,
     head: &Parts,
     body: Incoming,
 ) -> Result<Page, Refusal> {
@@ -37,27 +37,27 @@ pub(super) async fn answer(
             "A restore must be a POST request with the snapshot as its body".to_owned(),
         ));
     }
-    let Authorized { guest, is_anonymous } = authorize(shown, visitor, head).await?;
+    let Authorized { internal_client, is_anonymous } = authorize(shown, visitor, head).await?;
     if is_anonymous && !visitor.is_local {
         return Err(not_authorized("an anonymous restore is accepted only from localhost"));
     }
     // A node of level 1 stops at the record kind `counters`.
     let allowed = shown.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
     allowed.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
-    Command::Restore.take_turn(shown, turns, guest.is_super())?;
+    Command::Restore.take_turn(shown, turns, internal_client.is_super())?;
     let file = read(shown, body).await?;
     let ensemble = shown.sources.ensemble.clone();
-    tokio::spawn(carry_out(ensemble, guest, file)).await.map_err(failed)?
+    tokio::spawn(carry_out(ensemble, internal_client, file)).await.map_err(failed)?
 }
 
 /// Whether the client could make these changes itself. The restore ignores ACLs, because it sets them on its way.
-fn is_permitted(ensemble: &Ensemble, guest: &Guest, restore: &Restore) -> bool {
+fn is_permitted(ensemble: &Ensemble, internal_client: &InternalClient, restore: &Restore) -> bool {
     let is_protected = |op: Op| {
         let name = op.path().rsplit('/').next().unwrap_or_default();
         ensemble.read(|view| ensemble.config().tree.protects(view.tree(), op.path(), name))
     };
-    guest.is_super()
-        || (restore.live_acls().all(|acl| guest.is_granted(&acl, &ALL_PERMISSIONS))
+    internal_client.is_super()
+        || (restore.live_acls().all(|acl| internal_client.is_granted(&acl, &ALL_PERMISSIONS))
             && !restore.operations().any(is_protected))
 }
 
@@ -65,7 +65,7 @@ fn failed(reason: impl std::fmt::Display) -> Refusal {
     (StatusCode::INTERNAL_SERVER_ERROR, format!("Nothing was restored: {reason}"))
 }
 
-async fn read(shown: &Shown, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
+async fn read(shown: &AdminState, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
     let mut file = Vec::new();
     loop {
         if file.len() as u64 + body.size_hint().lower() > BODY_BYTES_MAX as u64 {
@@ -74,7 +74,7 @@ async fn read(shown: &Shown, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
             );
             return Err((StatusCode::PAYLOAD_TOO_LARGE, text));
         }
-        match tokio::time::timeout(shown.config.patience, body.frame()).await {
+        match tokio::time::timeout(shown.config.time_limit, body.frame()).await {
             Ok(None) => return Ok(file),
             Ok(Some(Ok(frame))) => file.extend(frame.data_ref().into_iter().flatten()),
             Ok(Some(Err(error))) => {
@@ -87,20 +87,24 @@ async fn read(shown: &Shown, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
     }
 }
 
-async fn carry_out(ensemble: Ensemble, guest: Guest, file: Vec<u8>) -> Result<Page, Refusal> {
+async fn carry_out(
+    ensemble: Ensemble,
+    internal_client: InternalClient,
+    file: Vec<u8>,
+) -> Result<Page, Refusal> {
     // This node's tree may lag behind what a restore at another one has just written.
     let root = Op::Check { path: "/".into(), version: tree::ANY_VERSION };
-    guest.write(vec![root.clone(), root]).await.map_err(failed)?;
+    internal_client.write(vec![root.clone(), root]).await.map_err(failed)?;
     let comparing = ensemble.clone();
     let checking = tokio::task::spawn_blocking(move || {
         let restore = compare(&comparing, &file)?;
-        match is_permitted(&comparing, &guest, &restore) {
-            true => Ok((guest, restore)),
+        match is_permitted(&comparing, &internal_client, &restore) {
+            true => Ok((internal_client, restore)),
             false => Err(not_authorized("the restore covers znodes that this client cannot change")),
         }
     });
-    let (guest, restore) = checking.await.map_err(failed)??;
-    let changes = write(&guest.above_acls(), &restore).await?;
+    let (internal_client, restore) = checking.await.map_err(failed)??;
+    let changes = write(&internal_client.above_acls(), &restore).await?;
     tracing::info!(changes, "a snapshot was restored");
     let left_out = restore.left_out();
     let answer = json!({
@@ -130,7 +134,7 @@ fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {
 }
 
 /// Writes the operations, as many at a time as a client could; how many there were.
-async fn write(guest: &Guest, restore: &Restore) -> Result<usize, Refusal> {
+async fn write(internal_client: &InternalClient, restore: &Restore) -> Result<usize, Refusal> {
     // No multi carries the change of an ACL.
     let is_alone = |op: &Op| matches!(op, Op::SetAcl { .. });
     let (mut ops, mut done) = (restore.operations().peekable(), 0);
@@ -138,7 +142,8 @@ async fn write(guest: &Guest, restore: &Restore) -> Result<usize, Refusal> {
         let (mut bytes, takes_more) = (first.size(), !is_alone(&first));
         let mut batch = vec![first];
         while takes_more && batch.len() < OPS_MAX {
-            let Some(op) = ops.next_if(|op| !is_alone(op) && bytes + op.size() <= guest.write_bytes_max())
+            let Some(op) =
+                ops.next_if(|op| !is_alone(op) && bytes + op.size() <= internal_client.write_bytes_max())
             else {
                 break;
             };
@@ -146,7 +151,7 @@ async fn write(guest: &Guest, restore: &Restore) -> Result<usize, Refusal> {
             batch.push(op);
         }
         let paths: Vec<_> = batch.iter().map(|op| op.path().clone()).collect();
-        guest.write(batch).await.map_err(|error| {
+        internal_client.write(batch).await.map_err(|error| {
             let index = match &error {
                 WriteError::Refused(ensemble::Refusal::Tree(refused)) => refused.index,
                 _ => 0,

@@ -1,9 +1,9 @@
 //! `snapshot`: the tree at one moment, handed out or kept in the node's folder.
 use super::authorization::{authorize, not_authorized};
-use super::{Command, Refusal, Turns};
+use super::{Command, LastStarted, Refusal};
+use crate::caller::Caller;
 use crate::http::{self, Page};
-use crate::state::Shown;
-use crate::visitor::Visitor;
+use crate::state::AdminState;
 use ensemble::Ensemble;
 use history::Znodes;
 use hyper::StatusCode;
@@ -11,24 +11,23 @@ use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use serde_json::json;
 use tree::{AclList, Owner, Perms, View, Zxid};
-use zookeeper::Guest;
+use zookeeper::InternalClient;
 
 pub(super) async fn answer(
-    shown: &Shown,
-    turns: &Turns,
-    visitor: Visitor,
+    shown: &AdminState,
+    turns: &LastStarted,
+    visitor: Caller,
     head: &Parts,
 ) -> Result<Page, Refusal> {
-    let guest = authorize(shown, visitor, head).await?.guest;
-    Command::Snapshot.take_turn(shown, turns, guest.is_super())?;
+    let internal_client = authorize(shown, visitor, head).await?.internal_client;
+    Command::Snapshot.take_turn(shown, turns, internal_client.is_super())?;
     let mut asked =
         head.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix("streaming="));
     let streams = asked.all(|value| value.eq_ignore_ascii_case("true"));
     let ensemble = shown.sources.ensemble.clone();
-    let making =
-        tokio::task::spawn_blocking(
-            move || if streams { stream(&ensemble, &guest) } else { keep(&ensemble) },
-        );
+    let making = tokio::task::spawn_blocking(move || {
+        if streams { stream(&ensemble, &internal_client) } else { keep(&ensemble) }
+    });
     making.await.map_err(|error| failed(error.to_string()))?
 }
 
@@ -37,13 +36,13 @@ fn failed(reason: String) -> Refusal {
 }
 
 /// The tree as Apache's file, without the sessions that nodes have for themselves.
-fn stream(ensemble: &Ensemble, guest: &Guest) -> Result<Page, Refusal> {
+fn stream(ensemble: &Ensemble, internal_client: &InternalClient) -> Result<Page, Refusal> {
     let (mut znodes, mut has_secrets) = (Znodes::default(), false);
     let last = ensemble.copy_tree(|view| {
         let session = match view {
             View::Session(session) => Some(session.id),
             View::Node(node) => {
-                has_secrets |= !node.acl.is_open() && !may_read(guest, node.acl);
+                has_secrets |= !node.acl.is_open() && !may_read(internal_client, node.acl);
                 if let Owner::Session(id) = node.owner { Some(id) } else { None }
             }
         };
@@ -62,9 +61,9 @@ fn stream(ensemble: &Ensemble, guest: &Guest) -> Result<Page, Refusal> {
 }
 
 /// Whether the client may read a znode and its ACL. `getACL` masks digests without the ADMIN permission.
-fn may_read(guest: &Guest, acl: &AclList) -> bool {
-    guest.is_granted(acl, &[Perms::READ])
-        && (guest.is_granted(acl, &[Perms::ADMIN]) || tree::masked(acl) == *acl)
+fn may_read(internal_client: &InternalClient, acl: &AclList) -> bool {
+    internal_client.is_granted(acl, &[Perms::READ])
+        && (internal_client.is_granted(acl, &[Perms::ADMIN]) || tree::masked(acl) == *acl)
 }
 
 /// A snapshot that stays in the node's folder.

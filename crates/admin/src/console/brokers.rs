@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 #[derive(Clone, Copy)]
 pub(super) struct Brokers<'a> {
-    pub(super) guest: &'a kafka::Guest,
+    pub(super) internal_client: &'a kafka::InternalClient,
     pub(super) kafka: &'a Kafka,
     /// This node.
     pub(super) own: i32,
@@ -65,7 +65,7 @@ impl<'a> Brokers<'a> {
 
     /// The sizes of the leaders' replicas by topic and partition, if the user may describe the cluster.
     pub(super) async fn sizes(self, places: &[Place<'_>]) -> HashMap<(String, i32), i64> {
-        if !self.guest.may_describe_cluster() {
+        if !self.internal_client.may_describe_cluster() {
             return HashMap::new();
         }
         let mut requests = Vec::new();

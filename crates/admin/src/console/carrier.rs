@@ -1,9 +1,9 @@
 //! Connects the Kafka client to this node's front end, which serves or forwards each request as the console's user.
 use bytes::Bytes;
 use client::Error;
-use client::kafka::{Carrier, Kafka};
+use client::kafka::{Kafka, Transport};
 use futures_util::future::BoxFuture;
-use kafka::{Guest, GuestError};
+use kafka::{InternalClient, InternalClientError};
 use kafka_wire::Request;
 use net::Address;
 use std::fmt;
@@ -14,8 +14,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client with the identity of `guest`, on the node `own`.
-pub(super) fn client(guest: Arc<Guest>, own: i32) -> Kafka {
-    Kafka::carried(address_of(own), Arc::new(GuestCarrier(guest))).with_timeout(TIMEOUT)
+pub(super) fn client(internal_client: Arc<InternalClient>, own: i32) -> Kafka {
+    Kafka::carried(address_of(own), Arc::new(GuestCarrier(internal_client))).with_timeout(TIMEOUT)
 }
 
 /// Brokers are addressed by ID, because advertised addresses need not be unique or reachable from a node.
@@ -23,7 +23,7 @@ pub(super) fn address_of(node: i32) -> Address {
     Address { host: node.to_string(), port: 0 }
 }
 
-struct GuestCarrier(Arc<Guest>);
+struct GuestCarrier(Arc<InternalClient>);
 
 impl fmt::Debug for GuestCarrier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -31,7 +31,7 @@ impl fmt::Debug for GuestCarrier {
     }
 }
 
-impl Carrier for GuestCarrier {
+impl Transport for GuestCarrier {
     fn carry<'a>(&'a self, to: &'a Address, frame: Bytes) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
             let invalid =
@@ -41,7 +41,7 @@ impl Carrier for GuestCarrier {
             let request =
                 Request::decode(header.api, header.version, &mut body).map_err(|error| invalid(&error))?;
             let response = self.0.ask(node, header.version, request).await.map_err(|error| match error {
-                GuestError::Unreadable(..) => invalid(&error),
+                InternalClientError::Unreadable(..) => invalid(&error),
                 _ => Error::Lost { to: to.clone(), reason: error.to_string() },
             })?;
             let frame =

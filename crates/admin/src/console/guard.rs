@@ -2,13 +2,13 @@
 //!
 //! A page of another site cannot send JSON without a CORS preflight, which is never granted.
 use super::problem::Problem;
-use crate::visitor::Visitor;
+use crate::caller::Caller;
 use hyper::header::CONTENT_TYPE;
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 
 /// Accepts a POST of JSON that does not come from another site.
-pub(super) fn check(head: &Parts, visitor: Visitor) -> Result<(), Problem> {
+pub(super) fn check(head: &Parts, visitor: Caller) -> Result<(), Problem> {
     if head.method != Method::POST {
         return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "API requests must use POST."));
     }

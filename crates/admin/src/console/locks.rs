@@ -11,7 +11,7 @@ use super::znodes::{child_of, smallest};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use tree::{Owner, SessionId};
-use zookeeper::{Client, Sight};
+use zookeeper::{AuthorizedView, Client};
 
 /// How many children of one znode are shown.
 const SHOWN_MAX: usize = 20;
@@ -33,25 +33,30 @@ fn holders<'a>(queue: impl Iterator<Item = &'a str>) -> usize {
 }
 
 pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let guest = asker.tree()?;
-    let owners: Vec<_> = guest.read(|sight| sight.sessions().filter(|(_, _, count)| *count > 0).collect());
+    let internal_client = asker.tree()?;
+    let owners: Vec<_> =
+        internal_client.read(|sight| sight.sessions().filter(|(_, _, count)| *count > 0).collect());
     let (mut parents, mut left, mut is_cut) = (BTreeSet::new(), EPHEMERALS_MAX, false);
     for (session, _, count) in owners {
         is_cut |= count > left;
         let Some(rest) = left.checked_sub(count) else { continue };
         left = rest;
-        for path in guest.read(|sight| sight.ephemerals(session)).iter().filter(|path| paging.finds(path)) {
+        for path in
+            internal_client.read(|sight| sight.ephemerals(session)).iter().filter(|path| paging.finds(path))
+        {
             parents.insert(path[..path.rfind('/').unwrap_or(0).max(1)].to_owned());
         }
     }
     let parents: Vec<String> = parents.into_iter().collect();
-    let clients = sessions::clients(asker, guest).unwrap_or_default();
-    let rows =
-        paging.of(&parents).iter().filter_map(|parent| guest.read(|sight| show(sight, parent, &clients)));
+    let clients = sessions::clients(asker, internal_client).unwrap_or_default();
+    let rows = paging
+        .of(&parents)
+        .iter()
+        .filter_map(|parent| internal_client.read(|sight| show(sight, parent, &clients)));
     Ok(json!({ "total": parents.len(), "rows": rows.collect::<Vec<_>>(), "is_cut": is_cut }))
 }
 
-fn show(sight: Sight<'_>, parent: &str, clients: &HashMap<SessionId, Client>) -> Option<Value> {
+fn show(sight: AuthorizedView<'_>, parent: &str, clients: &HashMap<SessionId, Client>) -> Option<Value> {
     let children = sight.node(parent).ok()?.children().take(EPHEMERALS_MAX + 1);
     let is_whole = children.len() <= EPHEMERALS_MAX;
     // One that can't be read has its place in the queue all the same.

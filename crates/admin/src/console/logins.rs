@@ -5,7 +5,7 @@ use super::Asker;
 use super::blob::hex;
 use super::paging::Nothing;
 use super::problem::{Answer, Problem};
-use crate::visitor::{self, Login};
+use crate::caller::{self, Login};
 use base::{Mutex, World};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -56,11 +56,11 @@ pub(super) async fn me(asker: &Asker<'_>, _: Nothing) -> Answer {
         "version": env!("CARGO_PKG_VERSION"),
         "name": asker.login.as_ref().map(|login| &login.name),
         "may_write": asker.may_write(),
-        "demands_login": visitor::demands_proof(sources),
-        "has_kafka": sources.reception.is_some(),
+        "demands_login": caller::demands_proof(sources),
+        "has_kafka": sources.internal_connector.is_some(),
         "has_zookeeper": sources.zookeeper.is_some(),
-        "sees_kafka": asker.guests.kafka.is_some(),
-        "sees_zookeeper": asker.guests.zookeeper.is_some(),
+        "sees_kafka": asker.internal_clients.kafka.is_some(),
+        "sees_zookeeper": asker.internal_clients.zookeeper.is_some(),
     }))
 }
 
@@ -102,7 +102,8 @@ mod tests {
     #[test]
     fn logins_that_anybody_can_make_up_take_bounded_room() {
         let (logins, world) = (Logins::default(), World::system());
-        let made_up = || Login { name: "ann".to_owned(), kafka: None, zookeeper: zookeeper::Pass::default() };
+        let made_up =
+            || Login { name: "ann".to_owned(), kafka: None, zookeeper: zookeeper::Credentials::default() };
         let tokens: Vec<String> =
             (0..2 * LOGINS_MAX).map(|_| logins.add(made_up(), &world).expect("room")).collect();
         assert_eq!(tokens.iter().filter(|token| logins.find(token, &world).is_ok()).count(), LOGINS_MAX);

@@ -28,9 +28,9 @@ mod znodes;
 pub(crate) use calls::CALLS;
 pub(crate) use files::file;
 
+use crate::caller::{self, Caller, InternalClients, Login};
 use crate::http::{self, Page};
-use crate::state::Shown;
-use crate::visitor::{self, Guests, Login, Visitor};
+use crate::state::AdminState;
 use brokers::Brokers;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
@@ -67,20 +67,20 @@ impl Default for Console {
 
 /// Who calls.
 struct Asker<'a> {
-    shown: &'a Shown,
+    shown: &'a AdminState,
     console: &'a Console,
-    visitor: Visitor,
+    visitor: Caller,
     token: Option<&'a str>,
     login: Option<Arc<Login>>,
-    guests: Guests,
+    internal_clients: InternalClients,
     kafka: Option<client::kafka::Kafka>,
 }
 
 /// Answers a call.
 pub(crate) async fn answer(
-    shown: &Shown,
+    shown: &AdminState,
     console: &Console,
-    visitor: Visitor,
+    visitor: Caller,
     name: &str,
     head: &Parts,
     body: Incoming,
@@ -93,22 +93,22 @@ pub(crate) async fn answer(
 }
 
 async fn carry_out(
-    shown: &Shown,
+    shown: &AdminState,
     console: &Console,
-    visitor: Visitor,
+    visitor: Caller,
     name: &str,
     head: &Parts,
     body: Incoming,
 ) -> Answer {
     guard::check(head, visitor)?;
     let body = read(shown, body).await?;
-    let token = visitor::credentials(&head.headers, "bearer");
+    let token = caller::credentials(&head.headers, "bearer");
     let login = token.map(|token| console.logins.find(token, &shown.sources.world)).transpose()?;
     calls::carry_out(&Asker::new(shown, console, visitor, token, login), name, &body).await
 }
 
-async fn read(shown: &Shown, body: Incoming) -> Result<Bytes, Problem> {
-    let reading = tokio::time::timeout(shown.config.patience, Limited::new(body, BODY_BYTES_MAX).collect());
+async fn read(shown: &AdminState, body: Incoming) -> Result<Bytes, Problem> {
+    let reading = tokio::time::timeout(shown.config.time_limit, Limited::new(body, BODY_BYTES_MAX).collect());
     match reading.await {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Problem::new(
@@ -122,16 +122,18 @@ async fn read(shown: &Shown, body: Incoming) -> Result<Bytes, Problem> {
 
 impl<'a> Asker<'a> {
     fn new(
-        shown: &'a Shown,
+        shown: &'a AdminState,
         console: &'a Console,
-        visitor: Visitor,
+        visitor: Caller,
         token: Option<&'a str>,
         login: Option<Arc<Login>>,
     ) -> Asker<'a> {
-        let guests = visitor.admit(&shown.sources, login.as_deref());
-        let kafka =
-            guests.kafka.clone().map(|guest| carrier::client(guest, shown.sources.ensemble.config().node_id));
-        Asker { shown, console, visitor, token, login, guests, kafka }
+        let internal_clients = visitor.admit(&shown.sources, login.as_deref());
+        let kafka = internal_clients
+            .kafka
+            .clone()
+            .map(|internal_client| carrier::client(internal_client, shown.sources.ensemble.config().node_id));
+        Asker { shown, console, visitor, token, login, internal_clients, kafka }
     }
 
     fn may_write(&self) -> bool {
@@ -141,28 +143,33 @@ impl<'a> Asker<'a> {
     /// The brokers, if the door for Kafka clients has let him in.
     fn brokers(&self) -> Result<Brokers<'_>, Problem> {
         let sources = &self.shown.sources;
-        let admitted = self.guests.kafka.as_ref().zip(self.kafka.as_ref());
-        let (guest, kafka) = admitted.ok_or_else(|| self.kept_out("Kafka", sources.reception.is_some()))?;
-        Ok(Brokers { guest, kafka, own: sources.ensemble.config().node_id })
+        let admitted = self.internal_clients.kafka.as_ref().zip(self.kafka.as_ref());
+        let (internal_client, kafka) =
+            admitted.ok_or_else(|| self.kept_out("Kafka", sources.internal_connector.is_some()))?;
+        Ok(Brokers { internal_client, kafka, own: sources.ensemble.config().node_id })
     }
 
     /// The tree, if the door for ZooKeeper clients has let him in.
-    fn tree(&self) -> Result<&zookeeper::Guest, Problem> {
-        let has_door = self.shown.sources.zookeeper.is_some();
-        let guest = self.guests.zookeeper.as_ref().ok_or_else(|| self.kept_out("ZooKeeper", has_door))?;
-        match guest.is_served() {
-            true => Ok(guest),
+    fn tree(&self) -> Result<&zookeeper::InternalClient, Problem> {
+        let has_frontend = self.shown.sources.zookeeper.is_some();
+        let internal_client = self
+            .internal_clients
+            .zookeeper
+            .as_ref()
+            .ok_or_else(|| self.kept_out("ZooKeeper", has_frontend))?;
+        match internal_client.is_served() {
+            true => Ok(internal_client),
             false => Err(Problem::unavailable("This node is not currently serving ZooKeeper clients.")),
         }
     }
 
-    fn kept_out(&self, door: &str, has_door: bool) -> Problem {
-        if !has_door {
-            Problem::new(StatusCode::NOT_FOUND, format!("This node has no listener for {door} clients."))
-        } else if self.login.is_none() && visitor::demands_proof(&self.shown.sources) {
+    fn kept_out(&self, frontend: &str, has_frontend: bool) -> Problem {
+        if !has_frontend {
+            Problem::new(StatusCode::NOT_FOUND, format!("This node has no listener for {frontend} clients."))
+        } else if self.login.is_none() && caller::demands_proof(&self.shown.sources) {
             Problem::new(StatusCode::UNAUTHORIZED, "This node requires authentication. Log in to continue.")
         } else {
-            Problem::forbidden(format!("No {door} listener accepts your identity from your address."))
+            Problem::forbidden(format!("No {frontend} listener accepts your identity from your address."))
         }
     }
 }

@@ -19,8 +19,8 @@ const ELECTIONS_MAX: usize = 12;
 const LEADER_CHANGE: [u8; 2] = 2_i16.to_be_bytes();
 
 /// Refuses somebody whom neither door has let in.
-fn check_guest(asker: &Asker<'_>) -> Result<(), Problem> {
-    match asker.guests.kafka.is_some() || asker.guests.zookeeper.is_some() {
+fn check_internal_client(asker: &Asker<'_>) -> Result<(), Problem> {
+    match asker.internal_clients.kafka.is_some() || asker.internal_clients.zookeeper.is_some() {
         true => Ok(()),
         false => Err(asker.kept_out("ZooKeeper or Kafka", true)),
     }
@@ -28,10 +28,10 @@ fn check_guest(asker: &Asker<'_>) -> Result<(), Problem> {
 
 /// Numbers of both worlds. Those that only grow come with the time, so that the page can make rates of them.
 pub(super) async fn overview(asker: &Asker<'_>, _: Nothing) -> Answer {
-    check_guest(asker)?;
+    check_internal_client(asker)?;
     let sources = &asker.shown.sources;
     let status = sources.ensemble.status();
-    let tree = asker.guests.zookeeper.as_ref().map(|_| {
+    let tree = asker.internal_clients.zookeeper.as_ref().map(|_| {
         json!({
             "znodes": status.znodes,
             "ephemerals": status.ephemerals,
@@ -61,10 +61,10 @@ async fn partitions(asker: &Asker<'_>, brokers: Brokers<'_>) -> Answer {
     let metadata = brokers.metadata(None).await?;
     let all = || metadata.topics.iter().flat_map(|topic| &topic.partitions);
     let own = || metadata.topics.iter().filter(|topic| !topic.is_internal);
-    let broker = asker.shown.kafka.lock().clone().filter(|_| brokers.guest.may_describe_cluster());
+    let broker = asker.shown.kafka.lock().clone().filter(|_| brokers.internal_client.may_describe_cluster());
     let numbers = broker.map(|node| node.broker.numbers());
-    let of_users = |one: &&broker::PartitionNumbers| !controller::view::is_internal_topic(&one.topic);
-    let sum = |part: fn(&broker::PartitionNumbers) -> u64| {
+    let of_users = |one: &&broker::PartitionMetrics| !controller::view::is_internal_topic(&one.topic);
+    let sum = |part: fn(&broker::PartitionMetrics) -> u64| {
         numbers.as_ref().map(|all| all.iter().filter(of_users).map(part).sum::<u64>())
     };
     Ok(json!({
@@ -88,18 +88,18 @@ fn row(rows: &mut Rows, id: i32) -> &mut Value {
 }
 
 pub(super) async fn list(asker: &Asker<'_>, _: Nothing) -> Answer {
-    check_guest(asker)?;
+    check_internal_client(asker)?;
     let ensemble = &asker.shown.sources.ensemble;
     let (mut rows, mut elections) = (Rows::new(), None);
     row(&mut rows, ensemble.config().node_id)["votes"] = (ensemble.standing().0 != Mode::Observer).into();
-    if let Ok(guest) = asker.tree() {
-        let config = guest.read(|sight| sight.node(tree::CONFIG).ok()?.data().map(<[u8]>::to_vec));
+    if let Ok(internal_client) = asker.tree() {
+        let config = internal_client.read(|sight| sight.node(tree::CONFIG).ok()?.data().map(<[u8]>::to_vec));
         add_members(&mut rows, &String::from_utf8_lossy(&config.unwrap_or_default()));
     }
     if let Ok(brokers) = asker.brokers() {
         // A node without a leader still shows what it knows itself.
         let _told = add_brokers(&mut rows, brokers).await;
-        if brokers.guest.may_describe_cluster() {
+        if brokers.internal_client.may_describe_cluster() {
             let _told = add_quorum(&mut rows, brokers).await;
             elections = past_elections(&ZnodeTopic::new(ensemble), brokers).await.ok();
         }

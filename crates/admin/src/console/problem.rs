@@ -71,10 +71,10 @@ fn status_of(code: ErrorCode) -> StatusCode {
     }
 }
 
-impl From<kafka::GuestError> for Problem {
-    fn from(error: kafka::GuestError) -> Problem {
+impl From<kafka::InternalClientError> for Problem {
+    fn from(error: kafka::InternalClientError) -> Problem {
         match error {
-            kafka::GuestError::Unreadable(..) => Problem::bad(format!("Request failed: {error}.")),
+            kafka::InternalClientError::Unreadable(..) => Problem::bad(format!("Request failed: {error}.")),
             _ => Problem::unavailable(format!("Request failed: {error}.")),
         }
     }

@@ -18,7 +18,7 @@ use tokio::net::UnixStream;
 use tree::{ANY_VERSION, Create, CreateMode, Op, TreeError};
 
 /// How long a question may be: the largest znode, written as JSON.
-const QUESTION_BYTES_MAX: usize = 4 << 20;
+const RELAYED_REQUEST_BYTES_MAX: usize = 4 << 20;
 /// How many children of a znode are told.
 const CHILDREN_MAX: usize = 100_000;
 /// The size in front of a frame.
@@ -43,18 +43,21 @@ enum ZnodeQuestion {
 /// Somebody's guests, for as long as his query runs.
 pub(super) struct Relay {
     own: i32,
-    kafka: Arc<kafka::Guest>,
-    tree: Result<zookeeper::Guest, Problem>,
+    kafka: Arc<kafka::InternalClient>,
+    tree: Result<zookeeper::InternalClient, Problem>,
     may_write: bool,
 }
 
 impl Relay {
     pub(super) fn of(mut asker: Asker<'_>) -> Result<Relay, Problem> {
         let sources = &asker.shown.sources;
-        let kafka =
-            asker.guests.kafka.take().ok_or_else(|| asker.kept_out("Kafka", sources.reception.is_some()))?;
+        let kafka = asker
+            .internal_clients
+            .kafka
+            .take()
+            .ok_or_else(|| asker.kept_out("Kafka", sources.internal_connector.is_some()))?;
         let tree = asker
-            .guests
+            .internal_clients
             .zookeeper
             .take()
             .ok_or_else(|| asker.kept_out("ZooKeeper", sources.zookeeper.is_some()));
@@ -66,7 +69,7 @@ impl Relay {
         send(&mut socket, ANSWERED, statement.as_bytes()).await?;
         loop {
             let (length, kind) = (socket.read_u32().await? as usize, socket.read_u8().await?);
-            if length > QUESTION_BYTES_MAX {
+            if length > RELAYED_REQUEST_BYTES_MAX {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             let mut question = vec![0; length];
@@ -138,8 +141,8 @@ impl Relay {
         if path != "/streams" && !path.starts_with("/streams/") {
             return Err(senseless(path));
         }
-        let guest = match (&self.tree, &question) {
-            (Ok(guest), _) if guest.is_served() => guest,
+        let internal_client = match (&self.tree, &question) {
+            (Ok(internal_client), _) if internal_client.is_served() => internal_client,
             (Ok(_), _) => {
                 return Err(Problem::unavailable("This node is not currently serving ZooKeeper clients."));
             }
@@ -148,7 +151,7 @@ impl Relay {
             (Err(problem), _) => return Err(Problem::new(problem.status, &problem.text)),
         };
         let refused = |error| Problem::of_znode(path, error);
-        let seen = guest.read(|sight| match (sight.node(path), &question) {
+        let seen = internal_client.read(|sight| match (sight.node(path), &question) {
             (Err(TreeError::NoNode), _) => Ok(None),
             (Err(error), _) => Err(refused(error)),
             (Ok(node), Children(_)) => {
@@ -168,7 +171,7 @@ impl Relay {
             (New(..), Some(_)) | (Delete(_), None) => return Ok(false.into()),
             (New(_, text), None) => {
                 let parent = path.rsplit_once('/').map(|(parent, _)| parent).filter(|it| !it.is_empty());
-                let acl = guest
+                let acl = internal_client
                     .read(|sight| sight.node(parent.unwrap_or("/")).map(|node| sight.acl(node)))
                     .map_err(refused)?;
                 Op::Create(Create {
@@ -185,7 +188,7 @@ impl Relay {
             (Delete(_), Some(_)) => Op::Delete { path: path.as_str().into(), version: ANY_VERSION },
         };
         self.check_change()?;
-        super::znodes::write(guest, vec![(path.as_str().into(), change)]).await.map(|_| true.into())
+        super::znodes::write(internal_client, vec![(path.as_str().into(), change)]).await.map(|_| true.into())
     }
 }
 

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 use tree::SessionId;
-use zookeeper::{Client, Guest};
+use zookeeper::{Client, InternalClient};
 
 /// How many ephemeral znodes, and how many watches, are shown of a session.
 const PATHS_MAX: usize = 4 * ROWS;
@@ -23,14 +23,21 @@ pub(super) fn id_text(id: i64) -> String {
 }
 
 /// The clients that are connected here, if the asker may know them.
-pub(super) fn clients(asker: &Asker<'_>, guest: &Guest) -> Option<HashMap<SessionId, Client>> {
-    let may_know = asker.visitor.is_local || guest.is_super() || guest.are_clients_public();
-    may_know.then(|| guest.clients().into_iter().map(|client| (client.session, client)).collect())
+pub(super) fn clients(
+    asker: &Asker<'_>,
+    internal_client: &InternalClient,
+) -> Option<HashMap<SessionId, Client>> {
+    let may_know =
+        asker.visitor.is_local || internal_client.is_super() || internal_client.are_clients_public();
+    may_know.then(|| internal_client.clients().into_iter().map(|client| (client.session, client)).collect())
 }
 
 /// Timeout and number of ephemeral znodes of every session, those that only this node knows included.
-fn all(guest: &Guest, clients: Option<&HashMap<SessionId, Client>>) -> BTreeMap<SessionId, (i32, usize)> {
-    let known: Vec<_> = guest.read(|sight| sight.sessions().collect());
+fn all(
+    internal_client: &InternalClient,
+    clients: Option<&HashMap<SessionId, Client>>,
+) -> BTreeMap<SessionId, (i32, usize)> {
+    let known: Vec<_> = internal_client.read(|sight| sight.sessions().collect());
     let connected =
         clients.into_iter().flat_map(HashMap::values).map(|client| (client.session, (client.timeout_ms, 0)));
     connected.chain(known.into_iter().map(|(id, timeout_ms, count)| (id, (timeout_ms, count)))).collect()
@@ -52,20 +59,22 @@ fn summary(asker: &Asker<'_>, id: SessionId, timeout_ms: i32, client: Option<&Cl
 }
 
 pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let guest = asker.tree()?;
-    let clients = clients(asker, guest);
+    let internal_client = asker.tree()?;
+    let clients = clients(asker, internal_client);
     let client = |id: &SessionId| clients.as_ref().and_then(|clients| clients.get(id));
     let is_wanted = |id: &SessionId| {
         paging.finds(&id_text(id.0)) || client(id).is_some_and(|it| paging.finds(&it.remote.to_string()))
     };
     let mut sessions: Vec<_> =
-        all(guest, clients.as_ref()).into_iter().filter(|(id, _)| is_wanted(id)).collect();
+        all(internal_client, clients.as_ref()).into_iter().filter(|(id, _)| is_wanted(id)).collect();
     sessions.sort_by_key(|(id, _)| (ensemble::is_of_a_node(*id), client(id).is_none()));
     let rows = paging.of(&sessions).iter().map(|(id, (timeout_ms, count))| {
         let mut row = summary(asker, *id, *timeout_ms, client(id));
-        let known = (*count <= EPHEMERALS_MAX / ROWS || guest.is_super()).then(|| match guest.is_super() {
-            true => *count,
-            false => guest.read(|sight| sight.ephemerals(*id).len()),
+        let known = (*count <= EPHEMERALS_MAX / ROWS || internal_client.is_super()).then(|| {
+            match internal_client.is_super() {
+                true => *count,
+                false => internal_client.read(|sight| sight.ephemerals(*id).len()),
+            }
         });
         row["ephemerals"] = known.into();
         row
@@ -81,22 +90,22 @@ pub(super) struct Named {
 }
 
 pub(super) async fn show(asker: &Asker<'_>, Named { id: text }: Named) -> Answer {
-    let guest = asker.tree()?;
-    let clients = clients(asker, guest);
+    let internal_client = asker.tree()?;
+    let clients = clients(asker, internal_client);
     let id =
         u64::from_str_radix(text.trim_start_matches("0x"), 16).ok().map(|id| SessionId(id.cast_signed()));
-    let session = id.and_then(|id| Some((id, *all(guest, clients.as_ref()).get(&id)?)));
+    let session = id.and_then(|id| Some((id, *all(internal_client, clients.as_ref()).get(&id)?)));
     let ended =
         || Problem::new(StatusCode::NOT_FOUND, format!("Session {text} does not exist or has expired."));
     let (id, (timeout_ms, count)) = session.ok_or_else(ended)?;
     let client = clients.as_ref().and_then(|clients| clients.get(&id));
-    let ephemerals = (count <= EPHEMERALS_MAX).then(|| guest.read(|sight| sight.ephemerals(id)));
+    let ephemerals = (count <= EPHEMERALS_MAX).then(|| internal_client.read(|sight| sight.ephemerals(id)));
     let watched = client.map(|client| {
         let mut paths: Vec<String> = asker.shown.sources.ensemble.with_watches(|all| {
             let first = super::znodes::smallest(all.paths_of(client.watcher), PATHS_MAX);
             first.into_iter().map(str::to_owned).collect()
         });
-        guest.read(|sight| paths.retain(|path| sight.may_know(path)));
+        internal_client.read(|sight| paths.retain(|path| sight.may_know(path)));
         paths
     });
     let mut shown = summary(asker, id, timeout_ms, client);

@@ -37,11 +37,11 @@ fn source(source: Source) -> &'static str {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Of {
+pub(super) struct ConfigResource {
     of: Owner,
 }
 
-pub(super) async fn list(asker: &Asker<'_>, Of { of }: Of) -> Answer {
+pub(super) async fn list(asker: &Asker<'_>, ConfigResource { of }: ConfigResource) -> Answer {
     let brokers = asker.brokers()?;
     let (resource, node) = of.resource(brokers);
     let settings = brokers.at(node).settings(resource, true).await.map_err(about("Settings"))?;

@@ -5,9 +5,9 @@
 use super::problem::Problem;
 use super::relay::Relay;
 use super::{Asker, Console, guard, read};
+use crate::caller::{self, Caller, Login};
 use crate::http::{self, Page, Response};
-use crate::state::Shown;
-use crate::visitor::{self, Login, Visitor};
+use crate::state::AdminState;
 use futures_util::stream::{self, StreamExt as _};
 use http_body_util::{Either, StreamBody};
 use hyper::StatusCode;
@@ -38,7 +38,7 @@ const LIMITS: [&str; 3] = ["--max-seconds=30", "--max-rows=10000", "--max-read=1
 const LIFETIME: Duration = Duration::from_secs(60);
 /// How much is passed on at once, and how much is kept of what a process says on its standard error.
 const PIECE_BYTES: usize = 32 << 10;
-const COMPLAINT_BYTES_MAX: u64 = 2 << 10;
+const STDERR_BYTES_MAX: u64 = 2 << 10;
 /// How the two last lines begin.
 const LAST: [&[u8]; 2] = [b"{\"end\"", b"{\"erro"];
 
@@ -54,9 +54,9 @@ struct Question {
 
 /// Answers a statement.
 pub(crate) async fn answer(
-    shown: &Shown,
+    shown: &AdminState,
     console: &Console,
-    visitor: Visitor,
+    visitor: Caller,
     head: &Parts,
     body: Incoming,
 ) -> Response {
@@ -77,9 +77,9 @@ fn line(error: &str) -> String {
 }
 
 async fn begin(
-    shown: &Shown,
+    shown: &AdminState,
     console: &Console,
-    visitor: Visitor,
+    visitor: Caller,
     head: &Parts,
     body: Incoming,
 ) -> Result<mpsc::Receiver<Bytes>, Problem> {
@@ -126,15 +126,15 @@ async fn begin(
 
 /// Who has logged in: at the console, or with this request as HTTP's `Basic` has it.
 async fn login(
-    shown: &Shown,
+    shown: &AdminState,
     console: &Console,
-    visitor: Visitor,
+    visitor: Caller,
     head: &Parts,
 ) -> Result<Option<Arc<Login>>, Problem> {
-    if let Some(token) = visitor::credentials(&head.headers, "bearer") {
+    if let Some(token) = caller::credentials(&head.headers, "bearer") {
         return console.logins.find(token, &shown.sources.world).map(Some);
     }
-    let Some((name, password)) = visitor::basic(&head.headers) else { return Ok(None) };
+    let Some((name, password)) = caller::basic(&head.headers) else { return Ok(None) };
     let login = visitor.log_in(shown, name, password).await.filter(Login::is_known);
     login
         .map(|login| Some(Arc::new(login)))
@@ -173,7 +173,7 @@ impl Passing<'_> {
             piece.clear();
         }
         let mut said = Vec::new();
-        let _as_much_as_there_is = errors.take(COMPLAINT_BYTES_MAX).read_to_end(&mut said).await;
+        let _as_much_as_there_is = errors.take(STDERR_BYTES_MAX).read_to_end(&mut said).await;
         match (String::from_utf8_lossy(&said).trim().strip_prefix("zoolog: "), self.child.wait().await) {
             (Some(reason), _) => reason.to_owned(),
             (None, Ok(status)) => format!("the query process exited with {status}"),

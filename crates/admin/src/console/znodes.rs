@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BinaryHeap;
 use tree::{ANY_VERSION, Acl, AclList, Create, CreateMode, NodeRef, Op, Owner, Perms, ZnodePath};
-use zookeeper::{Guest, Sight, WriteError};
+use zookeeper::{AuthorizedView, InternalClient, WriteError};
 
 /// How many children a page has.
 const CHILDREN: usize = 200;
@@ -40,7 +40,7 @@ pub(super) fn smallest<T: Ord>(items: impl Iterator<Item = T>, count: usize) -> 
     kept.into_sorted_vec()
 }
 
-fn found<'a>(sight: Sight<'a>, path: &str) -> Result<NodeRef<'a>, Problem> {
+fn found<'a>(sight: AuthorizedView<'a>, path: &str) -> Result<NodeRef<'a>, Problem> {
     sight.node(path).map_err(|error| Problem::of_znode(path, error))
 }
 
@@ -142,9 +142,12 @@ pub(super) async fn show(asker: &Asker<'_>, At { path }: At) -> Answer {
 }
 
 /// Makes changes to these paths, one for each, as one transaction.
-pub(super) async fn write(guest: &Guest, changes: Vec<(ZnodePath, Op)>) -> Result<Vec<OpResult>, Problem> {
+pub(super) async fn write(
+    internal_client: &InternalClient,
+    changes: Vec<(ZnodePath, Op)>,
+) -> Result<Vec<OpResult>, Problem> {
     let (paths, ops): (Vec<ZnodePath>, Vec<Op>) = changes.into_iter().unzip();
-    guest.write(ops).await.map_err(|error| match error {
+    internal_client.write(ops).await.map_err(|error| match error {
         WriteError::Refused(Refusal::Tree(refused)) => {
             Problem::of_znode(paths.get(refused.index).map_or("", |path| path), refused.error)
         }
@@ -211,7 +214,7 @@ pub(super) async fn set_acl(asker: &Asker<'_>, NewAcl { path, acl, version }: Ne
 }
 
 /// A znode and all below it, parents first.
-fn subtree<'a>(sight: Sight<'a>, top: &str) -> Result<Vec<(String, NodeRef<'a>)>, Problem> {
+fn subtree<'a>(sight: AuthorizedView<'a>, top: &str) -> Result<Vec<(String, NodeRef<'a>)>, Problem> {
     let mut all = vec![(top.to_owned(), found(sight, top)?)];
     let (mut next, mut path_bytes) = (0, 0);
     while let Some((parent, node)) = all.get(next).cloned() {
@@ -242,9 +245,9 @@ pub(super) struct Deletion {
 }
 
 pub(super) async fn delete(asker: &Asker<'_>, Deletion { path, recursive }: Deletion) -> Answer {
-    let guest = asker.tree()?;
+    let internal_client = asker.tree()?;
     let paths: Vec<String> = match recursive {
-        true => guest.read(|sight| {
+        true => internal_client.read(|sight| {
             subtree(sight, &path).map(|all| all.into_iter().rev().map(|(path, _)| path).collect())
         })?,
         false => vec![path],
@@ -253,7 +256,7 @@ pub(super) async fn delete(asker: &Asker<'_>, Deletion { path, recursive }: Dele
         .into_iter()
         .map(ZnodePath::from)
         .map(|path| (path.clone(), Op::Delete { path, version: ANY_VERSION }));
-    Ok(json!({ "deleted": write(guest, changes.collect()).await?.len() }))
+    Ok(json!({ "deleted": write(internal_client, changes.collect()).await?.len() }))
 }
 
 /// The znodes that last, from a path down, each with its path below the parent of that.

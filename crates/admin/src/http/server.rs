@@ -8,7 +8,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use net::{Greeting, Sockets, TlsOptions, TlsServer, TlsStream};
+use net::{Sockets, TlsMode, TlsOptions, TlsServer, TlsStream};
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -51,7 +51,7 @@ type Handler = Arc<dyn Fn(ConnectionInfo, Request<Incoming>) -> BoxFuture<'stati
 #[derive(Debug)]
 pub(crate) struct Listener {
     sockets: Sockets<TcpListener>,
-    greeting: Greeting,
+    greeting: TlsMode,
 }
 
 impl Listener {
@@ -64,10 +64,10 @@ impl Listener {
             socket.listen(BACKLOG)
         };
         let greeting = match https {
-            None => Greeting::Plain,
+            None => TlsMode::Plain,
             Some(https) => {
                 let tls = Arc::new(TlsServer::open(&https.options).map_err(io::Error::other)?);
-                if https.is_forced { Greeting::Tls(tls) } else { Greeting::Either(tls) }
+                if https.is_forced { TlsMode::Tls(tls) } else { TlsMode::Either(tls) }
             }
         };
         Ok(Listener { sockets: Sockets::open(host, port, open, TcpListener::local_addr).await?, greeting })
@@ -106,7 +106,7 @@ impl Listener {
 async fn serve_connection(
     socket: TcpStream,
     remote: SocketAddr,
-    greeting: Greeting,
+    greeting: TlsMode,
     idle_timeout: Duration,
     handler: Handler,
 ) -> io::Result<()> {

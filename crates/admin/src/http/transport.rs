@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
 
 /// Carries until HTTP has let go of its end and all that it wrote is sent.
-pub(crate) async fn carry(stream: Stream, http: DuplexStream, patience: Duration) -> io::Result<()> {
+pub(crate) async fn carry(stream: Stream, http: DuplexStream, time_limit: Duration) -> io::Result<()> {
     let (answers, requests) = tokio::io::split(http);
     let receiving = async {
         // What was answered is still sent, however this ends.
@@ -18,7 +18,7 @@ pub(crate) async fn carry(stream: Stream, http: DuplexStream, patience: Duration
         std::future::pending().await
     };
     tokio::select! {
-        sent = send(&stream, answers, patience) => sent,
+        sent = send(&stream, answers, time_limit) => sent,
         never = receiving => never,
     }
 }
@@ -36,13 +36,13 @@ async fn receive(stream: &Stream, mut requests: WriteHalf<DuplexStream>) -> io::
     requests.shutdown().await
 }
 
-async fn send(stream: &Stream, mut answers: ReadHalf<DuplexStream>, patience: Duration) -> io::Result<()> {
+async fn send(stream: &Stream, mut answers: ReadHalf<DuplexStream>, time_limit: Duration) -> io::Result<()> {
     let mut piece = Vec::with_capacity(PIECE_BYTES);
     while answers.read_buf(&mut piece).await? > 0 {
-        tokio::time::timeout(patience, write_all(stream, &piece)).await??;
+        tokio::time::timeout(time_limit, write_all(stream, &piece)).await??;
         piece.clear();
     }
-    tokio::time::timeout(patience, stream.finish()).await?
+    tokio::time::timeout(time_limit, stream.finish()).await?
 }
 
 async fn write_all(stream: &Stream, mut rest: &[u8]) -> io::Result<()> {

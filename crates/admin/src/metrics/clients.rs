@@ -1,6 +1,6 @@
 //! The metrics that Kafka clients have pushed to this node (KIP-714), each with the labels that say whose it is.
 use super::exposition::{Exposition, Kind, Label};
-use kafka::telemetry::{CLIENT_LABELS, Reading, TelemetryNumbers};
+use kafka::telemetry::{CLIENT_LABELS, Reading, TelemetryMetrics};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -17,7 +17,7 @@ impl fmt::Display for Number {
     }
 }
 
-pub(super) fn put(out: &mut Exposition, numbers: &TelemetryNumbers) {
+pub(super) fn put(out: &mut Exposition, numbers: &TelemetryMetrics) {
     out.one(Kind::Gauge, "kafka_server_client_metrics_instance_count", numbers.clients.len());
     out.one(Kind::Counter, "kafka_server_client_metrics_dropped_total", numbers.dropped);
     let mut families: BTreeMap<&str, Vec<(Vec<Label<'_>>, Reading)>> = BTreeMap::new();

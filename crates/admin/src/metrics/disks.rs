@@ -2,7 +2,7 @@
 use super::exposition::{Exposition, Kind};
 use base::Disk;
 use base::reserve::{Priority, ReserveStatus};
-use broker::PartitionNumbers;
+use broker::PartitionMetrics;
 
 pub(super) fn put_space(out: &mut Exposition, disk: &dyn Disk) {
     let reserves = disk.reserves().iter();
@@ -18,8 +18,8 @@ pub(super) fn put_space(out: &mut Exposition, disk: &dyn Disk) {
     put("zoolog_disk_full", |status| status.is_stopped(Priority::Low).into());
 }
 
-pub(super) fn put_integrity(out: &mut Exposition, partitions: &[PartitionNumbers]) {
-    let mut put = |kind: Kind, name: &str, value: fn(&PartitionNumbers) -> u64| {
+pub(super) fn put_integrity(out: &mut Exposition, partitions: &[PartitionMetrics]) {
+    let mut put = |kind: Kind, name: &str, value: fn(&PartitionMetrics) -> u64| {
         out.one(kind, name, partitions.iter().map(value).sum::<u64>());
     };
     put(Kind::Gauge, "zoolog_corrupt_replicas", |one| one.integrity.is_corrupt.into());

@@ -1,6 +1,6 @@
 //! Consumer groups, each told by the node that coordinates it: how many there are, and how far they are behind.
 use super::exposition::{Exposition, Kind};
-use broker::{Broker, ErrorCode, PartitionNumbers};
+use broker::{Broker, ErrorCode, PartitionMetrics};
 use client::kafka::list_offsets as offsets;
 use controller::ClusterView;
 use coordinators::groups::api::{FetchedOffset, ListedGroup};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a scrape waits for the leaders of partitions that this node has no copy of.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The states of groups, as the names of the metrics have them.
 const STATES: [(&str, &str); 5] = [
@@ -42,7 +42,7 @@ pub(super) async fn put(
     out: &mut Exposition,
     broker: &Broker,
     groups: Vec<(ListedGroup, Vec<FetchedOffset>)>,
-    numbers: &[PartitionNumbers],
+    numbers: &[PartitionMetrics],
     view: &ClusterView,
     peers: Option<&Peers>,
 ) {
@@ -91,12 +91,12 @@ async fn ask_leaders(committed: &mut [Committed], broker: &Broker, view: &Cluste
     }
     let calls = by_leader.into_iter().filter_map(|(leader, partitions)| {
         let request = offsets::request(partitions, offsets::LATEST).into();
-        Some(peers.call(broker.places_of(leader).first()?, Lane::Broker, offsets::VERSION, request, PATIENCE))
+        Some(peers.call(broker.places_of(leader).first()?, Lane::Broker, offsets::VERSION, request, TIMEOUT))
     });
     let calls: Vec<_> = calls.collect();
     let mut ends = offsets::Offsets::default();
     // The connections run on the broker's threads, whose timers stop if a disk blocks them.
-    let calls = calls.into_iter().map(|call| tokio::time::timeout(PATIENCE, call));
+    let calls = calls.into_iter().map(|call| tokio::time::timeout(TIMEOUT, call));
     for answer in join_all(calls).await.into_iter().flatten() {
         match answer {
             Ok(Response::ListOffsets(answer)) => ends.take(answer),

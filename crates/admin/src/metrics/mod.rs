@@ -14,7 +14,7 @@ mod process;
 mod requests;
 mod zookeeper;
 
-use crate::state::Shown;
+use crate::state::AdminState;
 use collector::Collector;
 use exposition::{Exposition, Kind};
 
@@ -27,11 +27,11 @@ pub(crate) struct Collectors {
 }
 
 /// The whole page; without names of topics and groups for somebody who may not know them.
-pub(crate) async fn text(shown: &Shown, collectors: &Collectors, with_names: bool) -> String {
+pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names: bool) -> String {
     let empty = if with_names { Exposition::default } else { Exposition::without_names };
     let mut out = empty();
-    if let Some(door) = &shown.sources.zookeeper {
-        zookeeper::put(&mut out, &door.monitor().await);
+    if let Some(frontend) = &shown.sources.zookeeper {
+        zookeeper::put(&mut out, &frontend.monitor().await);
     }
     zookeeper::put_measures(&mut out, &shown.sources.ensemble);
     let (workers, disk) = (shown.sources.world.workers, shown.sources.world.disk.clone());
@@ -43,7 +43,7 @@ pub(crate) async fn text(shown: &Shown, collectors: &Collectors, with_names: boo
     // In a task, so that its timeout does not add to the others.
     let (space, mut is_complete) = (tokio::spawn(space), true);
     let kafka = shown.kafka.lock().clone();
-    if shown.sources.reception.is_some() {
+    if shown.sources.internal_connector.is_some() {
         cluster::put_state(&mut out, kafka.is_some());
     }
     if let Some(kafka::Node { controller, broker, coordinators, telemetry, .. }) = kafka {

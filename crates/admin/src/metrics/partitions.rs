@@ -1,6 +1,6 @@
 //! What went through this node's partitions, and how the replicas of those that it leads do.
 use super::exposition::{Exposition, Kind, Named};
-use broker::{Broker, ErrorCode, PartitionNumbers, TrafficNumbers};
+use broker::{Broker, ErrorCode, PartitionMetrics, TrafficMetrics};
 use controller::ClusterView;
 use controller::view::PartitionView;
 use std::borrow::Cow;
@@ -24,7 +24,7 @@ impl Led<'_> {
 pub(super) fn put(
     out: &mut Exposition,
     view: &ClusterView,
-    numbers: &[PartitionNumbers],
+    numbers: &[PartitionMetrics],
     broker: &Broker,
     own: i32,
 ) {
@@ -52,7 +52,7 @@ pub(super) fn put(
 /// The view and the numbers are both in the order of the names, and `names` are those of the numbers.
 fn led<'a>(
     view: &'a ClusterView,
-    numbers: &[PartitionNumbers],
+    numbers: &[PartitionMetrics],
     names: &'a [Named],
     own: i32,
 ) -> Vec<Led<'a>> {
@@ -100,8 +100,8 @@ fn put_replicas(out: &mut Exposition, led: &[Led<'_>]) {
 }
 
 /// The logs of all replicas on this node.
-fn put_logs(out: &mut Exposition, numbers: &[PartitionNumbers], names: &[Named]) {
-    let mut put = |name: &str, value: &dyn Fn(&PartitionNumbers) -> i64| {
+fn put_logs(out: &mut Exposition, numbers: &[PartitionMetrics], names: &[Named]) {
+    let mut put = |name: &str, value: &dyn Fn(&PartitionMetrics) -> i64| {
         out.of_each(Kind::Gauge, name, names.iter().zip(numbers.iter().map(value)));
     };
     put("kafka_log_log_size", &|one| i64::try_from(one.size).unwrap_or(i64::MAX));
@@ -109,15 +109,15 @@ fn put_logs(out: &mut Exposition, numbers: &[PartitionNumbers], names: &[Named])
     put("kafka_log_log_logendoffset", &|one| one.log_end_offset);
 }
 
-fn put_traffic(out: &mut Exposition, numbers: &[PartitionNumbers]) {
-    let (mut topics, mut all) = (Vec::new(), TrafficNumbers::default());
+fn put_traffic(out: &mut Exposition, numbers: &[PartitionMetrics]) {
+    let (mut topics, mut all) = (Vec::new(), TrafficMetrics::default());
     for partitions in numbers.chunk_by(|one, next| one.topic == next.topic) {
-        let mut traffic = TrafficNumbers::default();
+        let mut traffic = TrafficMetrics::default();
         partitions.iter().for_each(|one| traffic += one.traffic);
         all += traffic;
         topics.push((Named::topic(&partitions[0].topic), traffic));
     }
-    let mut put = |name: &str, value: &dyn Fn(&TrafficNumbers) -> u64| {
+    let mut put = |name: &str, value: &dyn Fn(&TrafficMetrics) -> u64| {
         let samples = topics.iter().map(|(named, traffic)| (named, value(traffic)));
         out.of_each(Kind::Counter, &format!("kafka_server_brokertopicmetrics_{name}"), samples);
     };

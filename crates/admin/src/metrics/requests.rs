@@ -1,12 +1,12 @@
 //! Requests of Kafka clients: how many, how long, through which listener.
 use super::exposition::{Exposition, Kind};
-use kafka::{DoorNumbers, QUANTILES};
+use kafka::{FrontendMetrics, QUANTILES};
 
 /// How the quantiles are written, in their order.
 const QUANTILE_NAMES: [&str; QUANTILES.len()] = ["0.50", "0.75", "0.95", "0.98", "0.99", "0.999"];
 
-pub(super) fn put(out: &mut Exposition, door: &DoorNumbers) {
-    let requests = door.requests();
+pub(super) fn put(out: &mut Exposition, frontend: &FrontendMetrics) {
+    let requests = frontend.requests();
     let counts = requests.iter().map(|(api, numbers)| ([("request", api.as_str())], numbers.count));
     out.family(Kind::Counter, "kafka_network_requestmetrics_requestspersec", counts);
     let times = requests.iter().flat_map(|(api, numbers)| {
@@ -14,7 +14,7 @@ pub(super) fn put(out: &mut Exposition, door: &DoorNumbers) {
         quantiles.map(|(quantile, ms)| ([("request", api.as_str()), ("quantile", quantile)], ms))
     });
     out.family(Kind::Gauge, "kafka_network_requestmetrics_totaltimems", times);
-    let connections = door.connections();
+    let connections = frontend.connections();
     for name in ["socketservermetrics", "socket_server_metrics"] {
         let samples = connections.iter().map(|(listener, count)| ([("listener", &**listener)], *count));
         out.family(Kind::Gauge, &format!("kafka_server_{name}_connection_count"), samples);

@@ -11,7 +11,7 @@ mod session;
 
 use crate::ErrorCode;
 use crate::cold_reads::{ColdReads, Prefetch};
-use crate::partition::{PartitionRead, Portion, Reader};
+use crate::partition::{PartitionRead, ReadOptions, Reader};
 use crate::requests::{FetchPartition, FetchedPartition};
 use crate::source::Source;
 use crate::waiters::{Mark, Waiter, Woken};
@@ -303,7 +303,7 @@ fn read_one(
 ) -> Outcome {
     let may_block = prefetch.is_exhausted(request.fetch_offset);
     let max_bytes = left.min(request.max_bytes.max(0).unsigned_abs() as usize);
-    let portion = Portion { max_bytes, at_least_one, takes_files: limits.takes_files, may_block };
+    let portion = ReadOptions { max_bytes, at_least_one, takes_files: limits.takes_files, may_block };
     let read = source.as_ref().map_err(|error| *error);
     match read.and_then(|source| source.read(request, limits, portion, fresh)) {
         Err(error) => {

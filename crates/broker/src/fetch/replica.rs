@@ -28,7 +28,7 @@ const SESSION_PARTITIONS_MAX: usize = 200_000;
 /// How long a request that has overtaken the one before it waits for that: a fetcher's two requests under way have a connection each.
 const OVERTAKEN_WAIT: Duration = Duration::from_millis(100);
 /// What a follower knows of a partition that is new to the session, or whose last read was refused.
-const UNTOLD: (i64, i64) = (-1, -1);
+const UNREPORTED: (i64, i64) = (-1, -1);
 
 /// The sessions of all brokers that fetch from this one.
 #[derive(Default)]
@@ -39,14 +39,14 @@ pub(crate) struct ReplicaSessions {
 struct Entry {
     replica: Replica,
     used_ms: AtomicU64,
-    turn: Mutex<Turn>,
+    turn: Mutex<FetchRound>,
     /// Tells a request that came too early that the turn has moved.
     turned: Notify,
     session: tokio::sync::Mutex<Session>,
 }
 
 /// Whose turn it is.
-struct Turn {
+struct FetchRound {
     next_epoch: i32,
     /// Tells the request under way that the next one has come.
     superseded: Arc<Notify>,
@@ -150,7 +150,7 @@ impl ReplicaSessions {
         let entry = Arc::new(Entry {
             replica,
             used_ms: AtomicU64::new(now_ms),
-            turn: Mutex::new(Turn { next_epoch: 1, superseded: superseded.clone() }),
+            turn: Mutex::new(FetchRound { next_epoch: 1, superseded: superseded.clone() }),
             turned: Notify::new(),
             session: tokio::sync::Mutex::new(Session::new(limits.clone())),
         });
@@ -233,7 +233,8 @@ impl Session {
             return;
         }
         let place = self.take_place();
-        let slot = Slot { request, source, place, fresh: true, told: UNTOLD, prefetch: Prefetch::default() };
+        let slot =
+            Slot { request, source, place, fresh: true, told: UNREPORTED, prefetch: Prefetch::default() };
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
@@ -251,7 +252,7 @@ impl Session {
     fn look_again(&mut self, resolve: &impl Fn(&FetchPartition) -> Result<Source, ErrorCode>) {
         for index in &self.again {
             if let Some(Some(slot)) = self.slots.get_mut(*index)
-                && slot.told == UNTOLD
+                && slot.told == UNREPORTED
             {
                 slot.source = resolve(&slot.request);
             }
@@ -348,7 +349,7 @@ impl Session {
                 continue;
             }
             // After an error the follower is told everything again.
-            let told = if result.error == ErrorCode::NONE { now } else { UNTOLD };
+            let told = if result.error == ErrorCode::NONE { now } else { UNREPORTED };
             answer.is_due |= complete || slot.told != now;
             answer.size += result.records.len();
             slot.told = told;

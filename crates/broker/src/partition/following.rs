@@ -17,7 +17,7 @@ pub(crate) struct Upstream {
 
 /// What came from the leader for one partition.
 #[derive(Clone, Debug)]
-pub(crate) struct Copied {
+pub(crate) struct FetchedData {
     /// The epoch in which it was asked for.
     pub(crate) leader_epoch: i32,
     /// The offset that was asked for.
@@ -44,7 +44,7 @@ impl Partition {
     pub(crate) fn upstream(&self) -> Option<Upstream> {
         let role = &self.leadership.read().role;
         let follows = role.leader >= 0
-            && role.leader != self.neighbours.node_id()
+            && role.leader != self.peer_brokers.node_id()
             && !self.gone.load(Ordering::Acquire)
             && self.log.offline_reason().is_none();
         follows.then_some(Upstream { leader: role.leader, leader_epoch: role.leader_epoch })
@@ -53,7 +53,7 @@ impl Partition {
     /// Whether what this replica copies is throttled: it is listed, and not in sync.
     pub(crate) fn copies_throttled(&self) -> bool {
         let leadership = self.leadership.read();
-        leadership.terms.copies_throttled && !leadership.role.isr.contains(&self.neighbours.node_id())
+        leadership.terms.copies_throttled && !leadership.role.isr.contains(&self.peer_brokers.node_id())
     }
 
     /// Where this replica stands. A corrupt one claims only what it is going to keep.
@@ -103,7 +103,7 @@ impl Partition {
     ///
     /// # Errors
     /// Batches that don't continue the log or are damaged, and a disk that fails.
-    pub(crate) fn copy(&self, copied: Copied) -> Result<bool, LogError> {
+    pub(crate) fn copy(&self, copied: FetchedData) -> Result<bool, LogError> {
         let before = (self.log.high_watermark(), self.log.log_start_offset());
         let done = self.as_follower(copied.leader_epoch, || {
             if self.log.log_end_offset() != copied.offset {
@@ -234,7 +234,7 @@ impl Partition {
         let flushed = self.log.flushed_offset();
         let done = cut();
         if self.log.flushed_offset() < flushed {
-            self.neighbours.recovery_point_lowered.notify_one();
+            self.peer_brokers.recovery_point_lowered.notify_one();
         }
         self.cuts.fetch_add(1, Ordering::AcqRel);
         done

@@ -50,7 +50,7 @@ impl Role {
 
 /// What a topic's settings say of a replica beside its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct ReplicaSettings {
     /// `min.insync.replicas`.
     pub(crate) min_insync: usize,
     /// Whether what it sends as leader is throttled (`leader.replication.throttled.replicas`).
@@ -59,9 +59,9 @@ pub(crate) struct Terms {
     pub(crate) copies_throttled: bool,
 }
 
-impl Default for Terms {
-    fn default() -> Terms {
-        Terms { min_insync: 1, sends_throttled: false, copies_throttled: false }
+impl Default for ReplicaSettings {
+    fn default() -> ReplicaSettings {
+        ReplicaSettings { min_insync: 1, sends_throttled: false, copies_throttled: false }
     }
 }
 
@@ -127,7 +127,7 @@ struct Pending {
 
 /// What taking over a role changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Turn {
+pub(crate) struct RoleChange {
     /// This node leads and did not before.
     pub(crate) begun_to_lead: bool,
     /// This node led and does no more.
@@ -147,7 +147,7 @@ pub(crate) struct Leadership {
     pub(crate) since_epoch: i32,
     /// Where this leader's epoch began.
     pub(crate) epoch_start: i64,
-    pub(crate) terms: Terms,
+    pub(crate) terms: ReplicaSettings,
     pub(crate) followers: BTreeMap<i32, FollowerState>,
     pending: Option<Pending>,
 }
@@ -159,7 +159,7 @@ impl Leadership {
             role: Role::UNKNOWN,
             since_epoch: -1,
             epoch_start: 0,
-            terms: Terms::default(),
+            terms: ReplicaSettings::default(),
             followers: BTreeMap::new(),
             pending: None,
         }
@@ -171,7 +171,7 @@ impl Leadership {
 
     /// Takes over what the controller decided. A state that is older than the one known is ignored, but the assignment, which has
     /// no epoch, always counts.
-    pub(crate) fn take_over(&mut self, mut role: Role, log_end: i64, now_ms: u64) -> Turn {
+    pub(crate) fn take_over(&mut self, mut role: Role, log_end: i64, now_ms: u64) -> RoleChange {
         let old = &self.role;
         let stale = role.leader_epoch < old.leader_epoch
             || (role.leader_epoch == old.leader_epoch && role.partition_epoch < old.partition_epoch);
@@ -179,11 +179,11 @@ impl Leadership {
             role = Role { replicas: role.replicas, ..old.clone() };
         }
         if role == *old {
-            return Turn::default();
+            return RoleChange::default();
         }
         let led = self.is_leader();
         let leads = role.leader == self.node_id;
-        let turn = Turn {
+        let turn = RoleChange {
             begun_to_lead: leads && !led,
             resigned: led && !leads,
             new_epoch: role.leader_epoch != old.leader_epoch,
@@ -725,7 +725,7 @@ mod tests {
         fetch(&mut leadership, 3, 0, 0, 1);
         assert!(leadership.propose_expansion(3, 0, alive, before));
         assert!(leadership.accept(5, &[1, 2, 3], 8));
-        assert_eq!(leadership.take_over(role(5, 7, &[1, 2]), 0, 1), Turn::default());
+        assert_eq!(leadership.take_over(role(5, 7, &[1, 2]), 0, 1), RoleChange::default());
         assert_eq!(leadership.role.isr, [1, 2, 3]);
         let mut moved = role(5, 7, &[1, 2]);
         moved.replicas = vec![1, 3];

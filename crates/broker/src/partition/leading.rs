@@ -11,13 +11,13 @@ use std::sync::atomic::Ordering;
 impl Partition {
     /// Raises the high watermark as far as the in-sync replicas allow, and wakes whom that concerns.
     pub(super) fn advance(&self) {
-        let neighbours = &self.neighbours;
+        let peer_brokers = &self.peer_brokers;
         // Held until the high watermark is set, so that no change of role and no truncation comes between.
         let leadership = self.leadership.read();
         let end = self.log.log_end_offset();
-        let may_join = |id, follower: &_| neighbours.may_join(id, follower);
-        let now = neighbours.now_ms();
-        let Some(committed) = leadership.committed(end, now, neighbours.lag_max_ms(), may_join) else {
+        let may_join = |id, follower: &_| peer_brokers.may_join(id, follower);
+        let now = peer_brokers.now_ms();
+        let Some(committed) = leadership.committed(end, now, peer_brokers.lag_max_ms(), may_join) else {
             return;
         };
         let before = self.log.high_watermark();
@@ -45,7 +45,7 @@ impl Partition {
             }
         }
         if now > before {
-            match neighbours.selects_by_rack() {
+            match peer_brokers.selects_by_rack() {
                 // Consumers read from followers, which should hear at once of what has become visible (KIP-392).
                 true => self.followers.changed(),
                 false => self.followers.hinted(),
@@ -55,11 +55,11 @@ impl Partition {
 
     /// Before an append: followers that have everything up to now are noted as caught up until their brokers' last fetches.
     pub(super) fn note_idle_followers(&self) {
-        let neighbours = &self.neighbours;
+        let peer_brokers = &self.peer_brokers;
         let end = self.log.log_end_offset();
-        let is_due = self.leadership.read().has_idle(end, neighbours.now_ms(), neighbours.lag_max_ms());
+        let is_due = self.leadership.read().has_idle(end, peer_brokers.now_ms(), peer_brokers.lag_max_ms());
         if is_due {
-            self.leadership.write().note_idle(end, |id| neighbours.fetched_ms(id));
+            self.leadership.write().note_idle(end, |id| peer_brokers.fetched_ms(id));
         }
     }
 
@@ -68,14 +68,14 @@ impl Partition {
         if self.log.offline_reason().is_some() {
             return self.propose();
         }
-        let may_join = |id, follower: &_| self.neighbours.may_join(id, follower);
+        let may_join = |id, follower: &_| self.peer_brokers.may_join(id, follower);
         let mut leadership = self.leadership.write();
         if !leadership.is_leader() || leadership.followers.len() < leadership.role.isr.len() {
             return;
         }
         let ids: Vec<i32> = leadership.followers.keys().copied().collect();
         let high_watermark = self.log.high_watermark();
-        let registered = |id| self.neighbours.epoch_of(id);
+        let registered = |id| self.peer_brokers.epoch_of(id);
         let expands =
             ids.into_iter().any(|id| leadership.propose_expansion(id, high_watermark, may_join, registered));
         drop(leadership);
@@ -91,11 +91,11 @@ impl Partition {
     pub(super) fn note_fetch(&self, id: i32, fetch: FollowerFetch) -> Result<(), ErrorCode> {
         let mut leadership = self.leadership.write();
         let before = leadership.followers.get(&id).copied();
-        if !leadership.is_leader() || !leadership.note_fetch(id, fetch, self.neighbours.now_ms()) {
+        if !leadership.is_leader() || !leadership.note_fetch(id, fetch, self.peer_brokers.now_ms()) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
-        let may_join = |id, follower: &_| self.neighbours.may_join(id, follower);
-        let registered = |id| self.neighbours.epoch_of(id);
+        let may_join = |id, follower: &_| self.peer_brokers.may_join(id, follower);
+        let registered = |id| self.peer_brokers.epoch_of(id);
         let expands = leadership.propose_expansion(id, self.log.high_watermark(), may_join, registered);
         let lost = leadership.role.isr.contains(&id) && fetch.offset < self.log.high_watermark();
         let must_wait = leadership.counts_on_withdrawn_records(id, self.log.high_watermark());
@@ -111,7 +111,7 @@ impl Partition {
             self.advance();
         } else if before.is_some_and(|before| fetch.offset < before.leader_end_at_fetch) {
             // The follower may have rejected what it was sent.
-            self.neighbours.suspect_offsets.put(self, (self.topic.clone(), self.index, fetch.offset));
+            self.peer_brokers.suspect_offsets.put(self, (self.topic.clone(), self.index, fetch.offset));
         }
         if before.is_none_or(|before| before.log_start < fetch.log_start) {
             // Somebody may wait until all replicas have deleted records.
@@ -129,11 +129,11 @@ impl Partition {
         let mut leadership = self.leadership.write();
         let open = leadership.proposed().is_some();
         let end = self.log.log_end_offset();
-        let registered = |id| self.neighbours.epoch_of(id);
+        let registered = |id| self.peer_brokers.epoch_of(id);
         let shrinks = leadership.propose_shrinking(
             (end, self.log.high_watermark()),
-            self.neighbours.now_ms(),
-            self.neighbours.lag_max_ms(),
+            self.peer_brokers.now_ms(),
+            self.peer_brokers.lag_max_ms(),
             registered,
         );
         if shrinks {
@@ -160,7 +160,7 @@ impl Partition {
     }
 
     pub(super) fn propose(&self) {
-        self.neighbours.propose((self.topic.clone(), self.index));
+        self.peer_brokers.propose((self.topic.clone(), self.index));
     }
 
     /// The change of in-sync replicas that is to be carried out, if there is one. A leader whose disk has failed leaves itself out, so that
@@ -203,7 +203,7 @@ impl Partition {
                 }
             }
             Err(error @ (IsrError::Fenced | IsrError::Conflict)) => {
-                let registered = |id| self.neighbours.epoch_of(id);
+                let registered = |id| self.peer_brokers.epoch_of(id);
                 let high_watermark = self.log.high_watermark();
                 let settles = leadership.refuse(change.leader_epoch, &change.isr, high_watermark, registered);
                 drop(leadership);
@@ -226,8 +226,10 @@ impl Partition {
 
     /// The in-sync replica of the consumer's rack that it should read from, unless that is this one (KIP-392).
     pub(super) fn nearer_replica(&self, leadership: &Leadership, rack: &str, offset: i64) -> Option<i32> {
-        let neighbours = &self.neighbours;
-        if rack.is_empty() || !neighbours.selects_by_rack() || neighbours.rack_is(neighbours.node_id(), rack)
+        let peer_brokers = &self.peer_brokers;
+        if rack.is_empty()
+            || !peer_brokers.selects_by_rack()
+            || peer_brokers.rack_is(peer_brokers.node_id(), rack)
         {
             return None;
         }
@@ -236,7 +238,7 @@ impl Partition {
             leadership.role.isr.contains(id)
                 && follower.log_end >= offset
                 && follower.log_start <= offset
-                && neighbours.rack_is(**id, rack)
+                && peer_brokers.rack_is(**id, rack)
         });
         let best =
             holders.max_by_key(|(id, follower)| (follower.log_end, follower.caught_up_ms, Reverse(**id)));
@@ -274,7 +276,7 @@ impl Partition {
         self.check_role(&leadership, -1, true)?;
         let followers = leadership.followers.iter();
         let starts =
-            followers.filter(|(id, _)| self.neighbours.is_alive(**id)).map(|(_, state)| state.log_start);
+            followers.filter(|(id, _)| self.peer_brokers.is_alive(**id)).map(|(_, state)| state.log_start);
         Ok(starts.fold(self.log.log_start_offset(), i64::min))
     }
 }

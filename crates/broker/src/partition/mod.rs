@@ -17,14 +17,16 @@ mod transactions;
 
 use crate::ErrorCode;
 use crate::cold_reads::PARTITION_PREFETCHES_MAX;
-use crate::replication::Neighbours;
+use crate::replication::PeerBrokers;
 use crate::requests::{Acks, ProducedPartition};
 use crate::traffic::Traffic;
 use crate::waiters::{Waiter, Waiters};
 use base::RwLock;
 use bytes::Bytes;
 use controller::view::ClusterView;
-use log::{AppendInfo, Batch, BatchBuilder, BatchError, Codec, Log, LogConfig, LogError, Origin, Rules};
+use log::{
+    AppendInfo, AppendOrigin, Batch, BatchBuilder, BatchError, Codec, Log, LogConfig, LogError, Rules,
+};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -32,12 +34,12 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-pub(crate) use following::Copied;
+pub(crate) use following::FetchedData;
 use integrity::Integrity;
 use leadership::Leadership;
-pub(crate) use leadership::{FollowerFetch, FollowerState, Role, Terms, Turn};
+pub(crate) use leadership::{FollowerFetch, FollowerState, ReplicaSettings, Role, RoleChange};
 pub(crate) use log::{Guard, Marker};
-pub use reading::{PartitionRead, Portion, Reader};
+pub use reading::{PartitionRead, ReadOptions, Reader};
 
 /// A replica on this node.
 pub struct Partition {
@@ -45,7 +47,7 @@ pub struct Partition {
     index: i32,
     topic_id: Uuid,
     log: Arc<Log>,
-    neighbours: Arc<Neighbours>,
+    peer_brokers: Arc<PeerBrokers>,
     leadership: RwLock<Leadership>,
     /// Who waits for committed records.
     waiters: Waiters,
@@ -89,15 +91,15 @@ impl Partition {
         index: i32,
         topic_id: Uuid,
         log: Arc<Log>,
-        neighbours: Arc<Neighbours>,
+        peer_brokers: Arc<PeerBrokers>,
     ) -> Partition {
-        let leadership = RwLock::new(Leadership::new(neighbours.node_id()));
+        let leadership = RwLock::new(Leadership::new(peer_brokers.node_id()));
         Partition {
             topic,
             index,
             topic_id,
             log,
-            neighbours,
+            peer_brokers,
             leadership,
             waiters: Waiters::default(),
             followers: Waiters::default(),
@@ -154,7 +156,7 @@ impl Partition {
 
     /// The newest picture of the cluster.
     pub fn view(&self) -> Arc<ClusterView> {
-        self.neighbours.view()
+        self.peer_brokers.view()
     }
 
     /// The offset after the last committed record.
@@ -178,11 +180,11 @@ impl Partition {
     }
 
     /// Takes over what the controller decided. A new leader notes where its epoch begins.
-    pub(crate) fn follow(&self, role: Role, config: Arc<LogConfig>, terms: Terms) -> Turn {
+    pub(crate) fn follow(&self, role: Role, config: Arc<LogConfig>, terms: ReplicaSettings) -> RoleChange {
         self.log.set_config(config);
         let mut leadership = self.leadership.write();
         leadership.terms = terms;
-        let turn = leadership.take_over(role, self.log.log_end_offset(), self.neighbours.now_ms());
+        let turn = leadership.take_over(role, self.log.log_end_offset(), self.peer_brokers.now_ms());
         if turn.new_epoch {
             let outcome = match leadership.is_leader() {
                 true => self.log.start_epoch(leadership.role.leader_epoch),
@@ -342,8 +344,9 @@ impl Partition {
         if batch.size() as u64 > self.log.config().max_message_bytes {
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
-        let appended =
-            self.append(Acks::All, |epoch| self.log.append_guarded(batch, epoch, Origin::Coordinator, guard));
+        let appended = self.append(Acks::All, |epoch| {
+            self.log.append_guarded(batch, epoch, AppendOrigin::Coordinator, guard)
+        });
         appended.map(|(appended, _)| appended.last_offset).map_err(|(code, _)| code)
     }
 

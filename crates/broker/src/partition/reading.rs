@@ -6,7 +6,7 @@ use crate::ErrorCode;
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset, Replica};
 use base::page_cache;
 use kafka_wire::{BatchFile, FileRange, Records};
-use log::{FetchData, Lending, LentData, LentFile, LogError, ReadLimits};
+use log::{FetchData, LogError, ReadLimits, ZeroCopyData, ZeroCopyFile, ZeroCopyRead};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl Reader {
 
 /// How much a read may give, and in which form.
 #[derive(Clone, Copy, Debug)]
-pub struct Portion {
+pub struct ReadOptions {
     /// The most bytes; 0 reads offsets only.
     pub max_bytes: usize,
     /// Whether the first batch may be larger than that.
@@ -64,7 +64,7 @@ pub struct Portion {
     pub may_block: bool,
 }
 
-impl Portion {
+impl ReadOptions {
     /// Runs `read`; none if it needs the disk and must not block.
     #[inline]
     pub(crate) fn attempt<T>(self, read: impl FnOnce() -> T) -> Option<T> {
@@ -73,7 +73,7 @@ impl Portion {
 }
 
 /// A file of the log on its way to a socket.
-struct Lent(LentFile);
+struct Lent(ZeroCopyFile);
 
 impl AsFd for Lent {
     fn as_fd(&self) -> BorrowedFd<'_> {
@@ -122,15 +122,15 @@ impl PartitionRead {
     }
 
     /// Takes what the log gave; how many bytes that is.
-    fn take(&mut self, lending: Lending) -> usize {
+    fn take(&mut self, lending: ZeroCopyRead) -> usize {
         match lending {
-            Lending::Copied(FetchData { chunks, size, next_offset }) => {
+            ZeroCopyRead::Copied(FetchData { chunks, size, next_offset }) => {
                 self.records = chunks.into_iter().collect();
                 self.next_offset = next_offset;
                 size
             }
-            Lending::Lent(LentData { file, position, size, next_offset }) => {
-                // `sendfile` would wait for the disk. `Portion::attempt` reports the miss.
+            ZeroCopyRead::Lent(ZeroCopyData { file, position, size, next_offset }) => {
+                // `sendfile` would wait for the disk. `ReadOptions::attempt` reports the miss.
                 let _cached = page_cache::check(file.as_fd(), position, size);
                 self.records = FileRange { file: Arc::new(Lent(file)), position, len: size }.into();
                 self.next_offset = Some(next_offset);
@@ -150,7 +150,7 @@ impl Partition {
         &self,
         request: &FetchPartition,
         reader: &Reader,
-        portion: Portion,
+        portion: ReadOptions,
         fresh: bool,
     ) -> Result<PartitionRead, ErrorCode> {
         let (read, leader_end) = self.read_as(request, reader, portion)?;
@@ -174,7 +174,7 @@ impl Partition {
         &self,
         request: &FetchPartition,
         reader: &Reader,
-        portion: Portion,
+        portion: ReadOptions,
     ) -> Result<(PartitionRead, i64), ErrorCode> {
         let leadership = self.leadership.read();
         let leads = leadership.is_leader();
@@ -184,7 +184,7 @@ impl Partition {
             }
             Reader::Replica(replica) => {
                 self.check_role(&leadership, request.current_leader_epoch, true)?;
-                self.neighbours.check_epoch(*replica)?;
+                self.peer_brokers.check_epoch(*replica)?;
                 if !leadership.followers.contains_key(&replica.id) {
                     // With an epoch it is the assignment that one of the two has not heard of yet.
                     let known = request.current_leader_epoch >= 0;
@@ -246,14 +246,14 @@ impl Partition {
             Reader::Consumer { .. } => false,
         };
         // What is held back is there all the same, so an offset outside of the log is still found out.
-        let held_back = throttled && self.neighbours.may_not_send();
-        let Portion { max_bytes, at_least_one, takes_files, may_block } = portion;
+        let held_back = throttled && self.peer_brokers.may_not_send();
+        let ReadOptions { max_bytes, at_least_one, takes_files, may_block } = portion;
         let (max_bytes, at_least_one) = if held_back { (0, false) } else { (max_bytes, at_least_one) };
         let limits = ReadLimits { max_bytes, at_least_one, until };
         let size = portion.attempt(|| {
             let size = read.take(match takes_files && !may_block {
                 true => self.log.lend(request.fetch_offset, limits)?,
-                false => Lending::Copied(self.log.read(request.fetch_offset, limits)?),
+                false => ZeroCopyRead::Copied(self.log.read(request.fetch_offset, limits)?),
             });
             if size > 0 && reader.is_read_committed() {
                 self.add_aborted(&mut read, request.fetch_offset)?;
@@ -264,7 +264,7 @@ impl Partition {
         match size {
             Ok(size) => {
                 if throttled {
-                    self.neighbours.note_sent(size);
+                    self.peer_brokers.note_sent(size);
                 }
                 Ok((read, log_end))
             }

@@ -14,7 +14,7 @@ impl Partition {
 
     /// Whether this replica should leave the ISR because it is corrupt and another member is running.
     pub(super) fn leaves_isr_for_repair(&self, leadership: &Leadership) -> bool {
-        let is_any_alive = |others: Vec<i32>| others.iter().any(|id| self.neighbours.is_alive(*id));
+        let is_any_alive = |others: Vec<i32>| others.iter().any(|id| self.peer_brokers.is_alive(*id));
         self.is_corrupt() && leadership.role.leader >= 0 && leadership.successors().is_some_and(is_any_alive)
     }
 
@@ -34,7 +34,7 @@ impl Partition {
     /// # Errors
     /// A disk that fails.
     pub(crate) fn repair(&self, leader_epoch: i32, offset: i64, leader_start: i64) -> Result<bool, LogError> {
-        if self.leadership.read().role.isr.contains(&self.neighbours.node_id()) {
+        if self.leadership.read().role.isr.contains(&self.peer_brokers.node_id()) {
             self.propose();
             return Ok(false);
         }

@@ -55,7 +55,7 @@ pub(super) type DueFlush = (Weak<Partition>, i64);
 impl Partitions {
     /// Does what the state of a partition asks of this replica, which has just applied it.
     pub(super) fn note_state(&self, partition: &Arc<Partition>, state: &PartitionView, view: &ClusterView) {
-        let node_id = self.neighbours.node_id();
+        let node_id = self.peer_brokers.node_id();
         let Some(epoch) = view.brokers.get(&node_id).map(|own| own.epoch) else { return };
         let evidence = &state.evidence;
         if evidence.awaits_reports() {
@@ -132,7 +132,7 @@ impl Partitions {
     /// Whether a clean shutdown may count as proof that the replicas here are complete. It may not while a partition still has this broker in
     /// its ISR or ELR for records that the broker may have lost: the next process would not know of the loss.
     pub(crate) fn can_prove_completeness(&self) -> bool {
-        let (view, node_id) = (self.view(), self.neighbours.node_id());
+        let (view, node_id) = (self.view(), self.peer_brokers.node_id());
         let Some(epoch) = view.brokers.get(&node_id).map(|own| own.epoch) else { return false };
         let is_doubtful = |state: &PartitionView, hosted: &Hosted| {
             let Hosted::Online(replica) = hosted else { return false };

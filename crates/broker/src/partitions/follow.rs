@@ -1,7 +1,7 @@
 //! Following the view: which partitions this node has, whom they follow, and how they are configured.
-use super::folders::{Folder, Wanted};
+use super::log_dirs::{LogDirectory, LogSpec};
 use super::{Absence, Hosted, Partitions, Replica, Topic, log_config};
-use crate::partition::{Partition, Role, Terms};
+use crate::partition::{Partition, ReplicaSettings, Role};
 use crate::znodes::ZNODES_TOPIC;
 use base::Workers;
 use controller::view::{ClusterView, PartitionView, TopicView};
@@ -31,8 +31,8 @@ pub(crate) enum Change {
 struct Opening {
     topic: Arc<str>,
     index: i32,
-    wanted: Wanted,
-    folder: Arc<Folder>,
+    wanted: LogSpec,
+    folder: Arc<LogDirectory>,
     /// Whether it had a folder that isn't there any more.
     is_lost: bool,
 }
@@ -45,7 +45,7 @@ impl Partitions {
             return Vec::new();
         }
         let before = self.view();
-        self.neighbours.show(view.clone());
+        self.peer_brokers.show(view.clone());
         let mut changes = Vec::new();
         let all = || view.topics.values().map(|topic| &**topic).collect::<Vec<_>>();
         let changed = view.topics.unshared(&before.topics);
@@ -66,7 +66,7 @@ impl Partitions {
             // old one's start would be removed. Nothing is appended to new logs before this.
             self.checkpoint_all();
         }
-        let own = |view: &ClusterView| view.brokers.get(&self.neighbours.node_id()).cloned();
+        let own = |view: &ClusterView| view.brokers.get(&self.peer_brokers.node_id()).cloned();
         let registered_anew = own(&before) != own(view);
         let settings_changed = first || !Arc::ptr_eq(&before.broker_config, &view.broker_config);
         for topic in if settings_changed || registered_anew { all() } else { changed } {
@@ -108,7 +108,7 @@ impl Partitions {
                     if matches!(hosted, Hosted::Offline(_)) {
                         // Nobody misses it any more.
                         self.folders.forget_broken(&TopicPartition::new(&**name, index));
-                        self.neighbours.propose((name.clone(), index));
+                        self.peer_brokers.propose((name.clone(), index));
                     }
                     dropped.push(hosted);
                     changes.push(Change::Resigned { topic: name.clone(), index });
@@ -143,19 +143,19 @@ impl Partitions {
     /// Whether this node has a replica. Who leads or is in sync on record keeps it, whatever the assignment says, until the record changes:
     /// it can be elected until then, and nobody else may have what it holds.
     fn is_ours(&self, partition: &PartitionView) -> bool {
-        partition.replicas.contains(&self.neighbours.node_id()) || self.is_on_record(partition)
+        partition.replicas.contains(&self.peer_brokers.node_id()) || self.is_on_record(partition)
     }
 
     /// Whether this node leads or is in sync on record.
     fn is_on_record(&self, partition: &PartitionView) -> bool {
-        let id = self.neighbours.node_id();
+        let id = self.peer_brokers.node_id();
         partition.leader == id || partition.isr.contains(&id)
     }
 
     /// Whether a partition must have a folder here. What was created since this node registered has none yet; what is assigned and not in sync
     /// may never have had one, and is copied from the others.
     fn must_be_there(&self, view: &ClusterView, partition: &PartitionView, name: &TopicPartition) -> bool {
-        let registered = view.brokers.get(&self.neighbours.node_id()).map(|own| own.epoch);
+        let registered = view.brokers.get(&self.peer_brokers.node_id()).map(|own| own.epoch);
         self.is_on_record(partition)
             && registered.is_some_and(|epoch| partition.created_zxid < epoch)
             && self.folders.made.had(name, partition.created_zxid)
@@ -261,7 +261,7 @@ impl Partitions {
                 let name = TopicPartition::new(&*topic.name, index);
                 let is_found = self.folders.has_found(&name, topic.id);
                 let is_lost = !is_found && self.must_be_there(view, partition, &name);
-                let wanted = Wanted {
+                let wanted = LogSpec {
                     partition: name,
                     topic_id: topic.id,
                     config: log_config(&topic.config, &view.broker_config),
@@ -281,7 +281,7 @@ impl Partitions {
 
     /// How many partitions each folder has. Where there is no choice, nothing is counted.
     fn load_of_folders(&self, topics: &HashMap<Arc<str>, Topic>) -> Vec<usize> {
-        let count = |folder: &Arc<Folder>| {
+        let count = |folder: &Arc<LogDirectory>| {
             let hosted = topics.values().flat_map(|topic| topic.partitions.values());
             hosted.filter(|hosted| matches!(hosted, Hosted::Online(replica) if Arc::ptr_eq(&replica.folder, folder))).count()
         };
@@ -297,8 +297,8 @@ impl Partitions {
         let hosted = match self.folders.open_log(&wanted, &folder) {
             Ok(opened) => {
                 let log = Arc::new(opened.log);
-                let neighbours = self.neighbours.clone();
-                let partition = Partition::new(topic.clone(), index, wanted.topic_id, log, neighbours);
+                let peer_brokers = self.peer_brokers.clone();
+                let partition = Partition::new(topic.clone(), index, wanted.topic_id, log, peer_brokers);
                 if is_found {
                     opened.folder.check_against_checkpoints(&partition);
                 }
@@ -320,7 +320,7 @@ impl Partitions {
         let entry =
             topics.entry(topic.clone()).or_insert_with(|| Topic { id: topic_id, partitions: HashMap::new() });
         if entry.partitions.insert(index, hosted).is_some() {
-            self.neighbours.propose((topic.clone(), index));
+            self.peer_brokers.propose((topic.clone(), index));
         }
     }
 
@@ -328,7 +328,7 @@ impl Partitions {
     fn note_lost(&self, view: &ClusterView, lost: Vec<Opening>) {
         let mut elsewhere = 0;
         for Opening { topic, index, wanted, folder, is_lost: _ } in lost {
-            let id = self.neighbours.node_id();
+            let id = self.peer_brokers.node_id();
             let isr = view.partition(&topic, index).map(|partition| &partition.isr);
             if let Some(dir) = self.folders.found_dir(&wanted.partition) {
                 tracing::error!(
@@ -361,7 +361,7 @@ impl Partitions {
     /// Gives a topic's partitions their roles and settings.
     pub(super) fn lead_or_follow(&self, topic: &TopicView, view: &ClusterView, changes: &mut Vec<Change>) {
         let config = Arc::new(log_config(&topic.config, &view.broker_config));
-        let node_id = self.neighbours.node_id();
+        let node_id = self.peer_brokers.node_id();
         for (index, state) in (0..).zip(&topic.partitions) {
             let Some(partition) = self.get(&topic.name, index) else { continue };
             // A leadership that was given to an earlier incarnation of this broker has ended: what that one had may be gone, and
@@ -378,7 +378,7 @@ impl Partitions {
                 recovering: state.recovering,
                 has_elr: !state.evidence.elr.is_empty(),
             };
-            let terms = Terms {
+            let terms = ReplicaSettings {
                 min_insync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
                 sends_throttled: topic.config.leader_throttled_replicas.contains(index, node_id),
                 copies_throttled: topic.config.follower_throttled_replicas.contains(index, node_id),
@@ -406,7 +406,7 @@ impl Partitions {
 }
 
 /// Removes a folder after a delay, without blocking the runtime.
-pub(super) fn remove_later(workers: Workers, folder: Arc<Folder>, path: PathBuf, delay: Duration) {
+pub(super) fn remove_later(workers: Workers, folder: Arc<LogDirectory>, path: PathBuf, delay: Duration) {
     let dir = folder.dir.clone();
     let remove = move || {
         if let Err(error) = dir.remove_folder(&path) {

@@ -1,36 +1,36 @@
 //! All partitions of this node: following the cluster's view, and the work on their logs in the background.
 //!
-//! `follow` opens, closes and reconfigures partitions when a view arrives; `upkeep` runs retention, compaction, flushes and
-//! checkpoints; `evidence` reports logs for elections; `made` tells a folder that has gone from one that never was. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
+//! `follow` opens, closes and reconfigures partitions when a view arrives; `maintenance` runs retention, compaction, flushes and
+//! checkpoints; `evidence` reports logs for elections; `created` tells a folder that has gone from one that never was. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
 //! the partitions follow it; a partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and no other suffers.
-mod clean;
+mod compaction;
+mod created;
 mod evidence;
-mod folders;
 mod follow;
-mod made;
-mod marks;
+mod log_dirs;
+mod maintenance;
 mod moving;
 mod scrub;
 mod settings;
 mod space;
-mod upkeep;
+mod topic_id_files;
 
 use crate::ErrorCode;
 use crate::cold_reads::ColdReads;
 use crate::lease::BrokerLease;
 use crate::partition::Partition;
-use crate::replication::Neighbours;
+use crate::replication::PeerBrokers;
 use crate::requests::{LogDirDescription, ReplicaSize, TopicKey};
 use crate::source::Source;
-use crate::traffic::PartitionNumbers;
+use crate::traffic::PartitionMetrics;
 use crate::znodes::{ZNODES_TOPIC, Znodes};
 use base::{Mutex, RwLock, World};
 use controller::layout::OfflineReplicas;
 use controller::view::{ClusterView, PartitionView};
 use controller::{IsrChange, ReplicaLog};
-use folders::{Folder, Folders};
 use hashbrown::HashMap;
 use log::{Log, LogDir, LogError, TailBudget, TopicPartition};
+use log_dirs::{LogDirectories, LogDirectory};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -64,7 +64,7 @@ enum Absence {
 /// A partition with the folder that it is in.
 struct Replica {
     partition: Arc<Partition>,
-    folder: Arc<Folder>,
+    folder: Arc<LogDirectory>,
 }
 
 type Replicas = Arc<[Arc<Replica>]>;
@@ -80,18 +80,18 @@ pub struct Partitions {
     world: World,
     /// Where reads wait for the disk.
     pub cold_reads: Arc<ColdReads>,
-    neighbours: Arc<Neighbours>,
-    folders: Folders,
+    peer_brokers: Arc<PeerBrokers>,
+    folders: LogDirectories,
     znodes: Option<Arc<Znodes>>,
     topics: RwLock<HashMap<Arc<str>, Topic>>,
     /// Those of them that are open, until that changes; emptied and filled under their lock.
     listed: Mutex<Option<Replicas>>,
-    checkpointed: upkeep::Checkpointed,
+    checkpointed: maintenance::Checkpointed,
     /// False if none of them is [`Hosted::Offline`]. It changes under their lock.
     has_absent: AtomicBool,
-    cleaner: clean::CleanerState,
+    cleaner: compaction::CleanerState,
     moves: moving::Moves,
-    marks: marks::Marks,
+    marks: topic_id_files::Marks,
     due_reports: evidence::Queue<ReplicaLog>,
     due_flushes: evidence::Queue<evidence::DueFlush>,
     lease: BrokerLease,
@@ -108,27 +108,27 @@ impl Partitions {
     /// A folder of `log.dirs` that cannot be read.
     pub(crate) fn new(
         world: World,
-        neighbours: Arc<Neighbours>,
+        peer_brokers: Arc<PeerBrokers>,
         dirs: Vec<Arc<LogDir>>,
         tail: Arc<TailBudget>,
         znodes: Option<Arc<Znodes>>,
     ) -> Result<Partitions, LogError> {
-        let folders = Folders::open(world.clone(), dirs, tail)?;
+        let folders = LogDirectories::open(world.clone(), dirs, tail)?;
         let (applied, _) = watch::channel(Arc::new(ClusterView::default()));
         Ok(Partitions {
             cold_reads: ColdReads::new(world.workers),
             lease: BrokerLease::new(world.clock.clone()),
             world,
-            neighbours,
+            peer_brokers,
             folders,
             znodes,
             topics: RwLock::new(HashMap::new()),
             listed: Mutex::default(),
             checkpointed: Mutex::default(),
             has_absent: AtomicBool::new(false),
-            cleaner: clean::CleanerState::default(),
+            cleaner: compaction::CleanerState::default(),
             moves: moving::Moves::default(),
-            marks: marks::Marks::new(),
+            marks: topic_id_files::Marks::new(),
             due_reports: evidence::Queue::default(),
             due_flushes: evidence::Queue::default(),
             changing: Mutex::new(false),
@@ -225,7 +225,7 @@ impl Partitions {
                 topic.partitions.iter().filter(|(_, hosted)| matches!(hosted, Hosted::Offline(_)))
             {
                 has_absent = true;
-                self.neighbours.propose((name.clone(), *index));
+                self.peer_brokers.propose((name.clone(), *index));
             }
         }
         self.has_absent.store(has_absent, Ordering::Relaxed);
@@ -236,7 +236,7 @@ impl Partitions {
     pub(crate) fn resignation(&self, topic: &str, index: i32) -> Option<IsrChange> {
         let is_unopened =
             matches!(self.topics.read().get(topic)?.partitions.get(&index), Some(Hosted::Offline(_)));
-        let (view, node_id) = (self.neighbours.view(), self.neighbours.node_id());
+        let (view, node_id) = (self.peer_brokers.view(), self.peer_brokers.node_id());
         let counts = |state: &&PartitionView| state.leader == node_id || state.isr.contains(&node_id);
         let state = view.partition(topic, index).filter(|state| is_unopened && counts(state))?;
         let isr: Vec<i32> = state.isr.iter().copied().filter(|id| *id != node_id).collect();
@@ -275,8 +275,8 @@ impl Partitions {
     }
 
     /// What the partitions know of the other brokers.
-    pub fn neighbours(&self) -> &Arc<Neighbours> {
-        &self.neighbours
+    pub fn peer_brokers(&self) -> &Arc<PeerBrokers> {
+        &self.peer_brokers
     }
 
     /// Does something with every partition that is open.
@@ -307,11 +307,11 @@ impl Partitions {
     }
 
     /// The numbers of everything that is open, in the order of the names.
-    pub(crate) fn numbers(&self) -> Vec<PartitionNumbers> {
+    pub(crate) fn numbers(&self) -> Vec<PartitionMetrics> {
         let numbers = |replica: &Arc<Replica>| {
             let partition = &replica.partition;
             let log = partition.log();
-            PartitionNumbers {
+            PartitionMetrics {
                 topic: partition.topic().clone(),
                 partition: partition.index(),
                 size: log.size(),

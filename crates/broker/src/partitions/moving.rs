@@ -3,8 +3,8 @@
 //! A copy grows in the other folder under Kafka's name for it, `<topic>-<partition>.<32 hex digits>-future`. Once it has everything, the replica's role
 //! is held for a moment, the copy takes the name, and the old folder goes. Invariants: one replica moves at a time; until the copy has the name, the
 //! old folder alone counts, also after a crash; a log that was cut or lost its beginning meanwhile is copied anew.
-use super::folders::Folder;
 use super::follow::{Change, remove_later};
+use super::log_dirs::LogDirectory;
 use super::{Absence, Hosted, Partitions, Replica};
 use crate::ErrorCode;
 use crate::partition::Partition;
@@ -24,14 +24,14 @@ const PIECE_BYTES: usize = 1 << 20;
 /// How many pieces are copied before others have their turn.
 const PIECES: usize = 16;
 /// How long a copy rests whose limit is used up.
-const REST: Duration = Duration::from_millis(100);
+const THROTTLE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The replicas that are to move.
 #[derive(Default)]
 pub(super) struct Moves {
     wanted: Mutex<BTreeMap<TopicPartition, Move>>,
     /// Where replicas are to be made that this node hasn't got yet.
-    preferred: Mutex<BTreeMap<TopicPartition, Arc<Folder>>>,
+    preferred: Mutex<BTreeMap<TopicPartition, Arc<LogDirectory>>>,
     asked: Notify,
     throttle: Throttle,
 }
@@ -39,7 +39,7 @@ pub(super) struct Moves {
 /// One replica on its way.
 #[derive(Clone)]
 struct Move {
-    to: Arc<Folder>,
+    to: Arc<LogDirectory>,
     copy: Option<Copy>,
 }
 
@@ -64,12 +64,12 @@ pub(crate) enum Step {
 
 impl Moves {
     /// The folder that an operator wants a new replica in.
-    pub(super) fn take_preferred(&self, partition: &TopicPartition) -> Option<Arc<Folder>> {
+    pub(super) fn take_preferred(&self, partition: &TopicPartition) -> Option<Arc<LogDirectory>> {
         self.preferred.lock().remove(partition)
     }
 
     /// The replicas on their way into a folder, with the ends of their copies.
-    pub(super) fn coming_to(&self, folder: &Arc<Folder>) -> Vec<(TopicPartition, Option<Arc<Log>>)> {
+    pub(super) fn coming_to(&self, folder: &Arc<LogDirectory>) -> Vec<(TopicPartition, Option<Arc<Log>>)> {
         let wanted = self.wanted.lock();
         let there = wanted.iter().filter(|(_, one)| Arc::ptr_eq(&one.to, folder));
         there.map(|(name, one)| (name.clone(), one.copy.as_ref().map(|copy| copy.log.clone()))).collect()
@@ -137,14 +137,14 @@ impl Partitions {
     /// Puts the copy of a replica in its place. Blocks on the disk.
     pub(crate) fn complete_move(&self, name: &TopicPartition) -> Step {
         let found = self.moves.wanted.lock().get(name).cloned();
-        let Some(Move { to, copy: Some(copy) }) = found else { return Step::Rest(REST) };
+        let Some(Move { to, copy: Some(copy) }) = found else { return Step::Rest(THROTTLE_PAUSE) };
         match self.put_in_place(&to, &copy) {
             Ok(Some(changes)) => {
                 self.moves.wanted.lock().remove(name);
                 Step::Done(changes)
             }
             // Something came between; what was copied is judged again.
-            Ok(None) => Step::Rest(REST),
+            Ok(None) => Step::Rest(THROTTLE_PAUSE),
             Err(error) => self.fail_move(name, &error),
         }
     }
@@ -180,7 +180,7 @@ impl Partitions {
         for _ in 0..PIECES {
             let rate = self.view().broker_config.replication.alter_log_dirs_bytes_per_second;
             if self.moves.throttle.is_exhausted(rate, self.world.clock.monotonic_ms()) {
-                return Ok(Step::Rest(REST));
+                return Ok(Step::Rest(THROTTLE_PAUSE));
             }
             match copy_piece(replica.partition.log(), &copy.log)? {
                 0 => {
@@ -217,7 +217,7 @@ impl Partitions {
     }
 
     /// Lets the copy take the replica's place; what that changes. None if the copy has to go on, or to begin anew.
-    fn put_in_place(&self, to: &Arc<Folder>, copy: &Copy) -> Result<Option<Vec<Change>>, LogError> {
+    fn put_in_place(&self, to: &Arc<LogDirectory>, copy: &Copy) -> Result<Option<Vec<Change>>, LogError> {
         let closed = self.changing.lock();
         let (partition, source) = (&copy.of, copy.of.log());
         let (name, topic, index) = (source.partition(), partition.topic(), partition.index());
@@ -240,8 +240,8 @@ impl Partitions {
         let mut changes = vec![Change::Resigned { topic: topic.clone(), index }];
         let hosted = match self.folders.open_moved(to, place, source) {
             Ok(log) => {
-                let (id, neighbours) = (partition.topic_id(), self.neighbours.clone());
-                let anew = Partition::new(topic.clone(), index, id, Arc::new(log), neighbours);
+                let (id, peer_brokers) = (partition.topic_id(), self.peer_brokers.clone());
+                let anew = Partition::new(topic.clone(), index, id, Arc::new(log), peer_brokers);
                 Hosted::Online(Arc::new(Replica { partition: Arc::new(anew), folder: to.clone() }))
             }
             Err(error) => {
@@ -257,7 +257,7 @@ impl Partitions {
         }
         // After a crash the checkpoints must not bring back what was deleted from the log's beginning.
         self.checkpoint_all();
-        let view = self.neighbours.view();
+        let view = self.peer_brokers.view();
         if let Some(topic) = view.topic(topic) {
             self.lead_or_follow(topic, &view, &mut changes);
         }
@@ -266,7 +266,7 @@ impl Partitions {
     }
 
     /// Gives the folder of a copy the partition's name, for good or not at all.
-    fn give_name(&self, to: &Folder, copy: &Path, place: &Path) -> Result<(), LogError> {
+    fn give_name(&self, to: &LogDirectory, copy: &Path, place: &Path) -> Result<(), LogError> {
         let failed = |source| LogError::Io { action: "renaming", path: copy.to_owned(), source };
         self.world.disk.rename(copy, place).map_err(failed)?;
         let settled = self.folders.settle(to);

@@ -2,7 +2,7 @@
 //!
 //! Invariant: it holds no partition and no thread while it pauses.
 use super::Partitions;
-use super::upkeep::millis;
+use super::maintenance::millis;
 use crate::partition::Partition;
 use log::{LogError, Scrubbed};
 use std::sync::{Arc, Weak};
@@ -53,7 +53,7 @@ impl Partitions {
     /// Verifies records that followers may have rejected, until the future is dropped. Reads do not verify the newest records.
     pub(super) async fn scrub_suspects(&self) {
         loop {
-            for (topic, index, offset) in self.neighbours.suspect_offsets.take_all().await {
+            for (topic, index, offset) in self.peer_brokers.suspect_offsets.take_all().await {
                 let Some(partition) = self.get(&topic, index) else { continue };
                 let bytes = self.view().broker_config.replication.fetch_max_bytes.unsigned_abs();
                 self.scrub_step(partition, offset, bytes.into()).await;

@@ -6,11 +6,11 @@
 //! refuses, are asked again after a pause that doubles up to `replica.fetch.backoff.ms`; a new role of the partition ends the pause. A leader
 //! that isn't at the first place where it may be is looked for at the next one.
 //! Throttled partitions pause, too. Until a leader that failed has answered again, it is asked for a few partitions only.
-use super::neighbours::Neighbours;
-use super::patience::Patience;
-use super::session::{Asked, FollowerSession, Key, Replaced};
+use super::fetch_timeout::FetchTimeout;
+use super::peer_brokers::PeerBrokers;
+use super::session::{FollowerSession, Key, Replaced, SessionPartition};
 use crate::ErrorCode;
-use crate::partition::{Copied, Partition};
+use crate::partition::{FetchedData, Partition};
 use base::Mutex;
 use controller::view::ClusterView;
 use kafka_wire::messages::FetchRequest;
@@ -20,7 +20,7 @@ use kafka_wire::{Records, Request, Response, Str};
 use log::Batch;
 use log::batch::ParseFault;
 use log::header::HeaderFault;
-use net::{Address, CallError, Calling, Lane, Peers};
+use net::{Address, CallError, Lane, Peers, PendingCall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,12 +78,12 @@ struct Followed {
 
 impl State {
     /// Lets a throttled partition pause while the limit is used up.
-    fn hold_back(&mut self, key: Key, now: u64, neighbours: &Neighbours) {
+    fn hold_back(&mut self, key: Key, now: u64, peer_brokers: &PeerBrokers) {
         let Some(followed) = self.followed.get_mut(&key).filter(|followed| followed.resume_ms.is_none())
         else {
             return;
         };
-        if followed.partition.copies_throttled() && neighbours.may_not_copy() {
+        if followed.partition.copies_throttled() && peer_brokers.may_not_copy() {
             let at = now + THROTTLED_PAUSE_MS;
             followed.resume_ms = Some(at);
             self.pausing.insert((at, key));
@@ -93,12 +93,12 @@ impl State {
 
 impl Fetcher {
     /// Starts a conversation with a leader; there is nothing to say yet.
-    pub(crate) fn start(leader: i32, number: u16, neighbours: Arc<Neighbours>, peers: Peers) -> Fetcher {
+    pub(crate) fn start(leader: i32, number: u16, peer_brokers: Arc<PeerBrokers>, peers: Peers) -> Fetcher {
         let shared = Arc::new(Shared { state: Mutex::new(State::default()), urgent: Notify::new() });
-        let conversation = Conversation {
+        let conversation = FetchLoop {
             leader,
             number,
-            neighbours,
+            peer_brokers,
             peers,
             shared: shared.clone(),
             session: FollowerSession::default(),
@@ -107,7 +107,7 @@ impl Fetcher {
             failures: 0,
             place: 0,
             refusals: 0,
-            patience: Patience::default(),
+            time_limit: FetchTimeout::default(),
         };
         Fetcher { shared, task: tokio::spawn(conversation.run()) }
     }
@@ -154,7 +154,7 @@ impl Drop for Fetcher {
 
 /// A request under way.
 struct UnderWay {
-    calling: Calling,
+    calling: PendingCall,
     replaced: Replaced,
     sent_ms: u64,
     /// How long the leader may wait for records before it answers.
@@ -162,10 +162,10 @@ struct UnderWay {
 }
 
 /// What the fetcher's task owns.
-struct Conversation {
+struct FetchLoop {
     leader: i32,
     number: u16,
-    neighbours: Arc<Neighbours>,
+    peer_brokers: Arc<PeerBrokers>,
     peers: Peers,
     shared: Arc<Shared>,
     session: FollowerSession,
@@ -178,7 +178,7 @@ struct Conversation {
     place: usize,
     /// Answers in a row of a node that leads nothing that it was asked for.
     refusals: u32,
-    patience: Patience,
+    time_limit: FetchTimeout,
 }
 
 /// Why a conversation begins anew.
@@ -203,7 +203,7 @@ impl Interruption {
     }
 }
 
-impl Conversation {
+impl FetchLoop {
     async fn run(mut self) {
         loop {
             let may_interrupt = self.under_way.len() == 1 && self.session.is_established();
@@ -221,7 +221,7 @@ impl Conversation {
 
     fn is_urgent(&self) -> bool {
         let state = self.shared.state.lock();
-        let now = self.neighbours.now_ms();
+        let now = self.peer_brokers.now_ms();
         state.is_urgent || state.pausing.first().is_some_and(|(at, _)| *at <= now)
     }
 
@@ -231,7 +231,7 @@ impl Conversation {
             self.under_way.is_empty() || (self.under_way.len() == 1 && self.session.is_established());
         let resume = self.shared.state.lock().pausing.first().map(|(at, _)| *at);
         let resume =
-            resume.map(|at| Duration::from_millis(at.saturating_sub(self.neighbours.now_ms()).max(1)));
+            resume.map(|at| Duration::from_millis(at.saturating_sub(self.peer_brokers.now_ms()).max(1)));
         let answer = async {
             match self.under_way.front_mut() {
                 Some(first) => (&mut first.calling).await,
@@ -254,7 +254,7 @@ impl Conversation {
 
     /// Sends the next request, if there is anything to fetch and somebody to ask.
     fn say(&mut self) {
-        let view = self.neighbours.view();
+        let view = self.peer_brokers.view();
         let wanted = self.wanted(&view);
         let (delta, replaced) = self.session.next(wanted);
         if self.session.is_empty() {
@@ -263,10 +263,10 @@ impl Conversation {
             return;
         }
         let settings = &view.broker_config.replication;
-        let own_epoch = view.brokers.get(&self.neighbours.node_id()).map_or(-1, |broker| broker.epoch);
+        let own_epoch = view.brokers.get(&self.peer_brokers.node_id()).map_or(-1, |broker| broker.epoch);
         let request = FetchRequest {
             cluster_id: Some(Str::from(&*view.cluster_id)),
-            replica_state: ReplicaState { replica_id: self.neighbours.node_id(), replica_epoch: own_epoch },
+            replica_state: ReplicaState { replica_id: self.peer_brokers.node_id(), replica_epoch: own_epoch },
             max_wait_ms: settings.fetch_wait_max_ms,
             min_bytes: settings.fetch_min_bytes,
             max_bytes: settings.fetch_response_max_bytes,
@@ -277,8 +277,8 @@ impl Conversation {
             ..FetchRequest::default()
         };
         let wait_ms = u64::from(settings.fetch_wait_max_ms.max(0).unsigned_abs());
-        let timeout = Duration::from_millis(self.patience.limit_ms(wait_ms, socket_timeout_ms(&view)));
-        let places = self.neighbours.places_of(self.leader);
+        let timeout = Duration::from_millis(self.time_limit.limit_ms(wait_ms, socket_timeout_ms(&view)));
+        let places = self.peer_brokers.places_of(self.leader);
         let calling = match places.get(self.place % places.len().max(1)) {
             Some(address) => {
                 self.in_second_lane = !self.under_way.is_empty() && !self.in_second_lane;
@@ -290,7 +290,7 @@ impl Conversation {
                 Box::pin(std::future::ready(Err(CallError::Refused(nowhere))))
             }
         };
-        let sent_ms = self.neighbours.now_ms();
+        let sent_ms = self.peer_brokers.now_ms();
         self.under_way.push_back(UnderWay { calling, replaced, sent_ms, wait_ms });
     }
 
@@ -299,20 +299,20 @@ impl Conversation {
         let Some(ended) = self.under_way.pop_front() else { return };
         match error {
             None => {
-                let took_ms = self.neighbours.now_ms().saturating_sub(ended.sent_ms);
-                self.patience.answered(took_ms, ended.wait_ms);
+                let took_ms = self.peer_brokers.now_ms().saturating_sub(ended.sent_ms);
+                self.time_limit.answered(took_ms, ended.wait_ms);
             }
             Some(CallError::Lost { .. }) => {
-                self.patience.missed(socket_timeout_ms(&self.neighbours.view()));
+                self.time_limit.missed(socket_timeout_ms(&self.peer_brokers.view()));
             }
             Some(_) => {}
         }
     }
 
     /// How the partitions that may have changed are to be asked for.
-    fn wanted(&self, view: &ClusterView) -> BTreeMap<Key, Option<Asked>> {
+    fn wanted(&self, view: &ClusterView) -> BTreeMap<Key, Option<SessionPartition>> {
         let max_bytes = view.broker_config.replication.fetch_max_bytes;
-        let now = self.neighbours.now_ms();
+        let now = self.peer_brokers.now_ms();
         let mut state = self.shared.state.lock();
         state.is_urgent = false;
         while let Some((at, key)) = state.pausing.first().copied().filter(|(at, _)| *at <= now) {
@@ -327,7 +327,7 @@ impl Conversation {
         while room > 0
             && let Some(key) = state.touched.pop_first()
         {
-            state.hold_back(key, now, &self.neighbours);
+            state.hold_back(key, now, &self.peer_brokers);
             // A replica whose disk failed, or whose role has changed since, asks for nothing.
             let follows = |followed: &&Followed| {
                 followed.resume_ms.is_none()
@@ -337,7 +337,7 @@ impl Conversation {
             let followed = state.followed.get(&key).filter(follows);
             let asked = followed.map(|followed| {
                 let position = followed.partition.position();
-                Asked {
+                SessionPartition {
                     leader_epoch: followed.leader_epoch,
                     offset: position.log_end,
                     last_epoch: position.last_epoch,
@@ -363,7 +363,7 @@ impl Conversation {
         }
         if self.failures > 0 {
             self.failures = 0;
-            self.neighbours.note_back(self.leader);
+            self.peer_brokers.note_back(self.leader);
         }
         self.take_partitions(&response);
         if self.is_of_another_node(&response) {
@@ -392,7 +392,7 @@ impl Conversation {
         let mut answered = response.responses.iter().flat_map(|topic| &topic.partitions).peekable();
         let leads_nothing = answered.peek().is_some() && answered.all(is_foreign);
         self.refusals = if leads_nothing { self.refusals + 1 } else { 0 };
-        if self.refusals < REFUSALS_MAX || self.neighbours.places_of(self.leader).len() < 2 {
+        if self.refusals < REFUSALS_MAX || self.peer_brokers.places_of(self.leader).len() < 2 {
             return false;
         }
         self.refusals = 0;
@@ -416,7 +416,7 @@ impl Conversation {
                 };
                 let Some(partition) = followed else { continue };
                 if partition.copies_throttled() {
-                    self.neighbours.note_copied(data.records.as_ref().map_or(0, Records::len));
+                    self.peer_brokers.note_copied(data.records.as_ref().map_or(0, Records::len));
                 }
                 let outcome = take_data(&partition, asked, data);
                 self.note(key, asked, outcome);
@@ -425,9 +425,9 @@ impl Conversation {
     }
 
     /// Notes how it went with a partition, so that it is asked for next as it stands, or after a pause.
-    fn note(&self, key: Key, asked: Asked, outcome: Result<(), String>) {
-        let backoff = self.neighbours.view().broker_config.replication.fetch_backoff_ms;
-        let resume = |failures| self.neighbours.now_ms() + pause_ms(failures, backoff);
+    fn note(&self, key: Key, asked: SessionPartition, outcome: Result<(), String>) {
+        let backoff = self.peer_brokers.view().broker_config.replication.fetch_backoff_ms;
+        let resume = |failures| self.peer_brokers.now_ms() + pause_ms(failures, backoff);
         let mut state = self.shared.state.lock();
         state.touched.insert(key);
         let Some(followed) = state.followed.get_mut(&key) else { return };
@@ -469,14 +469,14 @@ impl Conversation {
         if reason.is_of_a_place() {
             self.place += 1;
         }
-        let backoff = self.neighbours.view().broker_config.replication.fetch_backoff_ms;
+        let backoff = self.peer_brokers.view().broker_config.replication.fetch_backoff_ms;
         let pause = pause_ms(self.failures, backoff);
         match self.failures {
             0 => tracing::info!(leader = self.leader, %reason, "replication is interrupted"),
             _ => tracing::debug!(leader = self.leader, %reason, "replication is still interrupted"),
         }
         if self.failures == 0 && reason.is_of_a_process_that_ends() {
-            self.neighbours.note_gone(self.leader);
+            self.peer_brokers.note_gone(self.leader);
         }
         self.failures = self.failures.saturating_add(1);
         tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS)).await;
@@ -498,7 +498,7 @@ fn pause_ms(failures: u32, backoff_ms: i32) -> u64 {
 }
 
 /// Takes what came for one partition; why not, if it has to be asked for again after a pause.
-fn take_data(partition: &Partition, asked: Asked, data: &PartitionData) -> Result<(), String> {
+fn take_data(partition: &Partition, asked: SessionPartition, data: &PartitionData) -> Result<(), String> {
     let epoch = asked.leader_epoch;
     let (diverging_epoch, diverging_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
     let done = match data.error_code {
@@ -514,7 +514,7 @@ fn take_data(partition: &Partition, asked: Asked, data: &PartitionData) -> Resul
         }
         ErrorCode::NONE => {
             let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
-            let copied = Copied {
+            let copied = FetchedData {
                 leader_epoch: epoch,
                 offset: asked.offset,
                 batches: whole_batches(bytes, epoch).inspect_err(|reason| {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a partition is with at most one fetcher, the one of its present leader; it is given away before another gets it.
 use super::fetcher::Fetcher;
-use super::neighbours::Neighbours;
+use super::peer_brokers::PeerBrokers;
 use super::session::Key;
 use crate::partition::Partition;
 use base::Mutex;
@@ -18,7 +18,7 @@ const FETCHERS_MAX: u16 = 1_000;
 
 /// All fetchers of this node.
 pub(crate) struct Fetchers {
-    neighbours: Arc<Neighbours>,
+    peer_brokers: Arc<PeerBrokers>,
     peers: Peers,
     inner: Mutex<Inner>,
 }
@@ -31,8 +31,8 @@ struct Inner {
 }
 
 impl Fetchers {
-    pub(crate) fn new(neighbours: Arc<Neighbours>, peers: Peers) -> Fetchers {
-        Fetchers { neighbours, peers, inner: Mutex::new(Inner::default()) }
+    pub(crate) fn new(peer_brokers: Arc<PeerBrokers>, peers: Peers) -> Fetchers {
+        Fetchers { peer_brokers, peers, inner: Mutex::new(Inner::default()) }
     }
 
     /// A partition's role has changed: it goes to the fetcher of its leader, or to none.
@@ -53,7 +53,7 @@ impl Fetchers {
         if let (Some(upstream), Some(place)) = (upstream, place) {
             inner.places.insert(key, place);
             let fetcher = inner.fetchers.entry(place).or_insert_with(|| {
-                Fetcher::start(place.0, place.1, self.neighbours.clone(), self.peers.clone())
+                Fetcher::start(place.0, place.1, self.peer_brokers.clone(), self.peers.clone())
             });
             fetcher.put(key, partition.clone(), upstream.leader_epoch);
         }
@@ -61,7 +61,7 @@ impl Fetchers {
 
     /// Spreads partitions over a leader's fetchers.
     fn number(&self, (topic_id, index): Key) -> u16 {
-        let configured = self.neighbours.view().broker_config.replication.fetchers.max(1).unsigned_abs();
+        let configured = self.peer_brokers.view().broker_config.replication.fetchers.max(1).unsigned_abs();
         let count = configured.min(u32::from(FETCHERS_MAX));
         let (high, low) = topic_id.as_u64_pair();
         let spread = (high ^ low).wrapping_add(u64::from(index.unsigned_abs()));

@@ -38,11 +38,11 @@ const LAG_CHECK_MS_MIN: u64 = 10;
 
 /// Carries proposals until the future is dropped.
 pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn InSyncReplicas>) {
-    let neighbours = partitions.neighbours().clone();
+    let peer_brokers = partitions.peer_brokers().clone();
     let mut pause = RETRY_MIN;
     let mut offline = OfflineReplicas::new();
     loop {
-        let names = neighbours.proposing().await;
+        let names = peer_brokers.proposing().await;
         if !offline.is_empty() || !names.iter().all(|(topic, index)| partitions.serves(topic, *index)) {
             let now = partitions.offline();
             if now != offline {
@@ -86,7 +86,7 @@ pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn
 /// Looks for replicas that lag, twice per `replica.lag.time.max.ms`, until the future is dropped.
 pub(crate) async fn watch_lag(partitions: Arc<Partitions>) {
     loop {
-        let interval = (partitions.neighbours().lag_max_ms() / 2).max(LAG_CHECK_MS_MIN);
+        let interval = (partitions.peer_brokers().lag_max_ms() / 2).max(LAG_CHECK_MS_MIN);
         tokio::time::sleep(Duration::from_millis(interval)).await;
         partitions.each_partition(|partition| partition.check_lag());
         partitions.leave_unopened();

@@ -12,7 +12,7 @@ pub(crate) type Key = (Uuid, i32);
 
 /// What the leader is asked for, for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct SessionPartition {
     pub(crate) leader_epoch: i32,
     pub(crate) offset: i64,
     pub(crate) last_epoch: i32,
@@ -31,7 +31,7 @@ pub(crate) struct Delta {
 
 /// A request's memory of what it replaced in the session: how its predecessor was asked.
 #[derive(Debug, Default)]
-pub(crate) struct Replaced(BTreeMap<Key, Option<Asked>>);
+pub(crate) struct Replaced(BTreeMap<Key, Option<SessionPartition>>);
 
 /// A session with one leader.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub(crate) struct FollowerSession {
     id: i32,
     /// The epoch of the next request.
     epoch: i32,
-    known: BTreeMap<Key, Asked>,
+    known: BTreeMap<Key, SessionPartition>,
 }
 
 impl FollowerSession {
@@ -66,7 +66,7 @@ impl FollowerSession {
     }
 
     /// Takes in what partitions should be asked from now on (none: not at all), and says what the leader must hear of it.
-    pub(crate) fn next(&mut self, wanted: BTreeMap<Key, Option<Asked>>) -> (Delta, Replaced) {
+    pub(crate) fn next(&mut self, wanted: BTreeMap<Key, Option<SessionPartition>>) -> (Delta, Replaced) {
         let mut delta = Delta { session_id: self.id, session_epoch: self.epoch, ..Delta::default() };
         let mut replaced = Replaced::default();
         for (key, asked) in wanted {
@@ -104,7 +104,7 @@ impl FollowerSession {
     }
 
     /// How a partition was asked for in a request; `later` is what the request behind it replaced, if there is one.
-    pub(crate) fn asked(&self, key: &Key, later: Option<&Replaced>) -> Option<Asked> {
+    pub(crate) fn asked(&self, key: &Key, later: Option<&Replaced>) -> Option<SessionPartition> {
         match later.and_then(|later| later.0.get(key)) {
             Some(before) => *before,
             None => self.known.get(key).copied(),
@@ -113,7 +113,7 @@ impl FollowerSession {
 }
 
 /// Keys come in order, so that a topic's partitions are neighbours.
-fn push_topic(topics: &mut Vec<FetchTopic>, (topic_id, partition): Key, asked: Asked) {
+fn push_topic(topics: &mut Vec<FetchTopic>, (topic_id, partition): Key, asked: SessionPartition) {
     let partition = FetchPartition {
         partition,
         current_leader_epoch: asked.leader_epoch,
@@ -146,8 +146,8 @@ mod tests {
         (Uuid::from_u128(7), index)
     }
 
-    fn at(offset: i64) -> Option<Asked> {
-        Some(Asked { leader_epoch: 1, offset, last_epoch: 0, log_start: 0, max_bytes: 100 })
+    fn at(offset: i64) -> Option<SessionPartition> {
+        Some(SessionPartition { leader_epoch: 1, offset, last_epoch: 0, log_start: 0, max_bytes: 100 })
     }
 
     fn said(delta: &Delta) -> (i32, i32, Vec<(i32, i64)>, Vec<i32>) {

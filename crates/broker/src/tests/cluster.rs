@@ -16,7 +16,7 @@ use kafka_wire::messages::FetchResponse;
 use kafka_wire::messages::fetch::{EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData};
 use kafka_wire::{Request, Response};
 use log::{LogDir, ReadLimits, TailBudget};
-use net::{Address, CallError, Calling, Lane, Transport};
+use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub struct Shared {
     /// How many partitions each fetch named that found nobody.
     pub named_in_vain: Mutex<Vec<usize>>,
     /// Whether changes of in-sync replicas get through: if not, they are lost before or after they take effect.
-    pub keeper: Mutex<Keeping>,
+    pub keeper: Mutex<IsrOutcome>,
     /// What was asked for, in order.
     pub altered: Mutex<Vec<IsrChange>>,
     /// The last log report of each node.
@@ -68,7 +68,7 @@ type Lanes = BTreeMap<(i32, i32, Lane), Arc<tokio::sync::Mutex<()>>>;
 
 /// What becomes of changes of in-sync replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keeping {
+pub enum IsrOutcome {
     Kept,
     LostBefore,
     LostAfter,
@@ -114,7 +114,7 @@ impl TestCluster {
             cut: Mutex::default(),
             fetches: Mutex::default(),
             named_in_vain: Mutex::default(),
-            keeper: Mutex::new(Keeping::Kept),
+            keeper: Mutex::new(IsrOutcome::Kept),
             altered: Mutex::default(),
             reported: Mutex::default(),
             broken: Mutex::default(),
@@ -451,12 +451,12 @@ impl InSyncReplicas for Keeper {
             tokio::time::sleep(Duration::from_millis(1)).await;
             let keeping = *self.shared.keeper.lock();
             let alter = |change: IsrChange| {
-                if keeping == Keeping::LostBefore {
+                if keeping == IsrOutcome::LostBefore {
                     return Err(IsrError::Unavailable);
                 }
                 let outcome = self.alter_one(&change);
                 self.shared.altered.lock().push(change);
-                if keeping == Keeping::LostAfter { Err(IsrError::Unavailable) } else { outcome }
+                if keeping == IsrOutcome::LostAfter { Err(IsrError::Unavailable) } else { outcome }
             };
             changes.into_iter().map(alter).collect()
         })
@@ -508,7 +508,14 @@ struct TestTransport {
 }
 
 impl Transport for TestTransport {
-    fn call(&self, to: &Address, lane: Lane, version: i16, request: Request, timeout: Duration) -> Calling {
+    fn call(
+        &self,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
         assert_eq!(version, 17);
         let (from, to, address) = (self.from, i32::from(to.port), to.clone());
         let shared = self.shared.clone();

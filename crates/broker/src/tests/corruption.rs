@@ -1,5 +1,5 @@
 //! Corrupt replicas leave the ISR and are fetched again; the last one stays.
-use super::cluster::{Keeping, TestCluster, consumer_fetch, record};
+use super::cluster::{IsrOutcome, TestCluster, consumer_fetch, record};
 use crate::ErrorCode;
 use crate::requests::Acks;
 use std::os::unix::fs::FileExt;
@@ -53,13 +53,13 @@ async fn a_leader_whose_batch_a_follower_rejects_hands_over_and_fetches_it_again
 #[tokio::test(start_paused = true)]
 async fn the_scrub_repairs_a_follower_but_only_outside_the_isr() {
     let cluster = with_records(&[1, 2, 3], SCRUB).await;
-    *cluster.shared.keeper.lock() = Keeping::LostBefore;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
     corrupt(&cluster, 2);
     let (good, replica) = (segment(&cluster, 1), cluster.broker(2).partition_for_test("t", 0));
     cluster.until("the scrub finds it", || replica.is_corrupt()).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(set_aside(&cluster, 2).is_empty());
-    *cluster.shared.keeper.lock() = Keeping::Kept;
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
     let is_repaired = || {
         let is_member = cluster.isr().contains(&2);
         assert!(!is_member || cluster.log_end(2) == 5, "a truncated replica is in the ISR");

@@ -1,5 +1,5 @@
 //! Followers copy, leaders commit: positions, the high watermark, in-sync replicas, truncation, deletion.
-use super::cluster::{Keeping, TestCluster, consumer_fetch, record};
+use super::cluster::{IsrOutcome, TestCluster, consumer_fetch, record};
 use crate::ErrorCode;
 use crate::requests::{Acks, DeleteRecords, Replica};
 use net::Address;
@@ -166,13 +166,13 @@ async fn a_change_of_unknown_outcome_is_asked_for_until_it_is_known() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.shared.blind(1, true);
-    *cluster.shared.keeper.lock() = Keeping::LostAfter;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostAfter;
     cluster.shared.cut(1, 2, true);
     let waiting = cluster.produce(1, Acks::All, record("a")).await;
     assert_eq!(waiting.error, ErrorCode::REQUEST_TIMED_OUT, "nobody has said that 2 is out");
     assert_eq!(cluster.isr(), [1], "though it is");
     assert_eq!(cluster.high_watermark(1), 0);
-    *cluster.shared.keeper.lock() = Keeping::Kept;
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
     cluster.shared.blind(1, false);
     cluster.until("the picture says it", || cluster.high_watermark(1) == 1).await;
 }
@@ -181,11 +181,11 @@ async fn a_change_of_unknown_outcome_is_asked_for_until_it_is_known() {
 async fn a_shrinking_that_does_not_get_through_commits_nothing() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
-    *cluster.shared.keeper.lock() = Keeping::LostBefore;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
     cluster.shared.cut(1, 2, true);
     assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::REQUEST_TIMED_OUT);
     assert_eq!((cluster.high_watermark(1), cluster.isr()), (0, vec![1, 2]));
-    *cluster.shared.keeper.lock() = Keeping::Kept;
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
     cluster.until("2 leaves", || cluster.isr() == [1] && cluster.high_watermark(1) == 1).await;
 }
 

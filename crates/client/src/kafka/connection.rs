@@ -85,7 +85,7 @@ pub(super) struct Connection {
     offered: Vec<ApiVersion>,
     client_id: &'static str,
     last_id: i32,
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl Connection {
@@ -96,7 +96,7 @@ impl Connection {
     ) -> Result<Connection, Error> {
         let link = Link::open(to, access).await?;
         let mut connection =
-            Connection { link, offered: Vec::new(), client_id, last_id: 0, patience: access.timeout };
+            Connection { link, offered: Vec::new(), client_id, last_id: 0, time_limit: access.timeout };
         let versions = connection.exchange(&ApiVersionsRequest::default(), 0).await?;
         check(versions.error_code, None, to)?;
         connection.offered = versions.api_keys;
@@ -132,7 +132,7 @@ impl Connection {
         let chunks = encode_request(&header, request)
             .map_err(|error| Error::unfit(&self.link.to, format!("the request cannot be sent: {error}")))?;
         chunks.iter().for_each(|chunk| self.link.outbox().extend_from_slice(chunk));
-        let frame = self.link.receive(self.patience).await?;
+        let frame = self.link.receive(self.time_limit).await?;
         let decoded = decode_response(C::API, version, frame).ok().filter(|(id, _)| *id == self.last_id);
         decoded.and_then(|(_, response)| C::answer(response)).ok_or_else(|| {
             Error::unfit(&self.link.to, format!("invalid response to {}; check the port", C::API.name()))

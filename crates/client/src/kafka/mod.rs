@@ -4,7 +4,6 @@
 //! `configs` and `quorum` are what administrators do. Invariants: a connection carries one call at a time, and is kept only after a whole
 //! answer; a cluster that has never answered is not waited for.
 mod broker_client;
-mod carrier;
 mod cluster;
 mod configs;
 mod connection;
@@ -16,19 +15,20 @@ mod offsets;
 mod quorum;
 mod reader;
 mod topics;
+mod transport;
 mod writer;
 
 pub use broker_client::BrokerClient;
-pub use carrier::Carrier;
 pub use cluster::{Broker, Cluster, Partition, Topic};
 pub use configs::{Resource, Setting, Source};
 pub use connection::Call;
 pub use groups::{Committed, Group, GroupOffsets, ListedGroup, Member};
 pub use levels::{Levels, NodeLevel};
-pub use offsets::{Isolation, Moment};
+pub use offsets::{Isolation, OffsetSpec};
 pub use quorum::{Quorum, Replica};
 pub use reader::{Fetched, Reader, Span};
 pub use topics::NewTopic;
+pub use transport::Transport;
 pub use writer::{Record, Writer, partition_of};
 
 use crate::{Access, Error, KafkaLogin};
@@ -56,7 +56,7 @@ pub struct Kafka {
     access: Access<KafkaLogin>,
     client_id: &'static str,
     /// Who takes the requests in place of connections.
-    carrier: Option<Arc<dyn Carrier>>,
+    carrier: Option<Arc<dyn Transport>>,
     known: Arc<Mutex<Known>>,
 }
 
@@ -77,7 +77,7 @@ impl Kafka {
     }
 
     /// A client that opens no connection: somebody else carries its requests, and decides as whom.
-    pub fn carried(bootstrap: Address, carrier: Arc<dyn Carrier>) -> Kafka {
+    pub fn carried(bootstrap: Address, carrier: Arc<dyn Transport>) -> Kafka {
         Kafka { carrier: Some(carrier), ..Kafka::new(vec![bootstrap], Access::default()) }
     }
 
@@ -110,7 +110,7 @@ impl Kafka {
     /// There is no answer. What an answer refuses is for the caller to see.
     pub async fn call<C: Call>(&self, to: &Address, request: &C) -> Result<C::Answer, Error> {
         if let Some(carrier) = &self.carrier {
-            return carrier::call(&**carrier, to, request, C::VERSION_MAX).await;
+            return transport::call(&**carrier, to, request, C::VERSION_MAX).await;
         }
         let mut connection = self.connection(to).await?;
         let answer = connection.call(request).await?;
@@ -126,7 +126,7 @@ impl Kafka {
         version: i16,
     ) -> Result<C::Answer, Error> {
         if let Some(carrier) = &self.carrier {
-            return carrier::call(&**carrier, to, request, version).await;
+            return transport::call(&**carrier, to, request, version).await;
         }
         let mut connection = self.connection(to).await?;
         let response = connection.exchange(request, version).await?;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// A place in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum OffsetSpec {
     /// The first record that is kept.
     Start,
     /// Behind the last one.
@@ -36,14 +36,14 @@ impl Kafka {
         &self,
         topic: &str,
         partitions: &[i32],
-        moment: Moment,
+        moment: OffsetSpec,
         isolation: Isolation,
     ) -> Result<BTreeMap<i32, i64>, Error> {
         let at = |timestamp| self.persist(move || self.ask_leaders(topic, partitions, timestamp, isolation));
         match moment {
-            Moment::Start => at(-2).await,
-            Moment::End => at(-1).await,
-            Moment::Time(ms) => {
+            OffsetSpec::Start => at(-2).await,
+            OffsetSpec::End => at(-1).await,
+            OffsetSpec::Time(ms) => {
                 // The end is asked for first, so that a record which comes in between is not passed over.
                 let mut offsets = at(-1).await?;
                 offsets.extend(at(ms.max(0)).await?.into_iter().filter(|(_, offset)| *offset >= 0));

@@ -112,7 +112,7 @@ impl Reader {
 
     async fn fetch(&mut self) -> Result<(), Error> {
         while self.arrived.is_empty() && !self.cursors.is_empty() {
-            self.check_patience()?;
+            self.check_time_limit()?;
             if self.cluster.is_none() {
                 if self.trouble.is_some() {
                     tokio::time::sleep(PAUSE_MAX / 5).await;
@@ -138,7 +138,7 @@ impl Reader {
         Ok(())
     }
 
-    fn check_patience(&mut self) -> Result<(), Error> {
+    fn check_time_limit(&mut self) -> Result<(), Error> {
         let is_late = |cursor: &Cursor| cursor.served.elapsed() > self.kafka.access.timeout;
         let late = self.cursors.iter().find(|(_, cursor)| !cursor.is_asked_for && is_late(cursor));
         let Some((partition, cursor)) = late else { return Ok(()) };

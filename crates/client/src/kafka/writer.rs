@@ -15,7 +15,7 @@ use net::Address;
 use std::collections::BTreeMap;
 
 /// How often a topic is looked for that a broker may just be creating for this producer.
-const LOOKS_AT_NEW_TOPIC: u32 = 8;
+const NEW_TOPIC_ATTEMPTS: u32 = 8;
 
 /// A record to be written.
 #[derive(Clone, Debug, Default)]
@@ -61,7 +61,7 @@ impl Writer {
         let cluster = loop {
             looks += 1;
             match kafka.persist(|| async { kafka.look(Some(&[topic]), true).await }).await {
-                Err(Error::Missing(_)) if looks < LOOKS_AT_NEW_TOPIC => {
+                Err(Error::Missing(_)) if looks < NEW_TOPIC_ATTEMPTS => {
                     tokio::time::sleep(super::PAUSE_MAX / 2).await
                 }
                 found => break found?,

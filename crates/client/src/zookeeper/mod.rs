@@ -26,7 +26,7 @@ pub const EVENTS_MAX: usize = 100_000;
 /// The timeout that a session asks for, as zkCli's does.
 const SESSION_TIMEOUT_MS: i32 = 30_000;
 /// The longest answer to a four-letter word that is read.
-const WORD_ANSWER_BYTES_MAX: usize = 1 << 20;
+const COMMAND_RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// What a connect string says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct ZooKeeper {
     link: Link,
     id: i64,
     chroot: String,
-    patience: Duration,
+    time_limit: Duration,
     ping_interval: Duration,
     last_sent: Instant,
     last_heard: Instant,
@@ -111,7 +111,7 @@ impl ZooKeeper {
             link,
             id: granted.session_id,
             chroot: chroot.to_owned(),
-            patience: access.timeout,
+            time_limit: access.timeout,
             ping_interval: Duration::from_millis(granted.timeout_ms.unsigned_abs().div_ceil(3).into()),
             last_sent: Instant::now(),
             last_heard: Instant::now(),
@@ -215,7 +215,7 @@ impl ZooKeeper {
     /// Waits for the answer to a request. Those to earlier ones, which nobody waits for any more, are passed over.
     async fn answer(&mut self, xid: i32, request: &Request, path: &str) -> Result<Response, Error> {
         loop {
-            let (header, mut body) = self.receive(self.patience).await?;
+            let (header, mut body) = self.receive(self.time_limit).await?;
             if header.xid != xid {
                 continue;
             }
@@ -232,8 +232,8 @@ impl ZooKeeper {
     }
 
     /// The next frame; an event is put aside, too.
-    async fn receive(&mut self, patience: Duration) -> Result<(ReplyHeader, Bytes), Error> {
-        let mut frame = self.link.receive(patience).await?;
+    async fn receive(&mut self, time_limit: Duration) -> Result<(ReplyHeader, Bytes), Error> {
+        let mut frame = self.link.receive(time_limit).await?;
         self.last_heard = Instant::now();
         let header = ReplyHeader::decode(&mut frame).map_err(|_| self.strange())?;
         if header.xid == xid::WATCH_EVENT {
@@ -275,6 +275,6 @@ pub async fn four_letters(
 ) -> Result<String, Error> {
     let mut link = Link::open(to, access).await?;
     link.outbox().extend_from_slice(word.as_bytes());
-    let said = link.receive_all(WORD_ANSWER_BYTES_MAX, access.timeout).await?;
+    let said = link.receive_all(COMMAND_RESPONSE_BYTES_MAX, access.timeout).await?;
     Ok(String::from_utf8_lossy(&said).into_owned())
 }

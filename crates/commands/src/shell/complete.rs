@@ -7,7 +7,7 @@ use client::zookeeper::child_of;
 use std::time::Duration;
 
 /// How long a cluster may take to give names.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// How many choices are listed.
 const LISTED_MAX: usize = 100;
 
@@ -17,7 +17,7 @@ pub(super) async fn choices(line: &str, context: &mut Context) -> (String, Vec<S
     let mut before = words::split(&format!("{line}x")).unwrap_or_default();
     let mut word = before.pop().unwrap_or_default();
     word.pop();
-    let found = tokio::time::timeout(PATIENCE, candidates(&before, &word, context)).await;
+    let found = tokio::time::timeout(TIMEOUT, candidates(&before, &word, context)).await;
     let mut choices = found.ok().and_then(Result::ok).unwrap_or_default();
     choices.retain(|choice| choice.starts_with(&word));
     (word, choices)

@@ -7,9 +7,9 @@ mod words;
 
 use crate::failure::Failure;
 use crate::output::{note, printable};
+use crate::subcommand::{ClientCommand, Known, until_interrupted};
 use crate::target::{Context, Target};
-use crate::terminal::{self, Keys, prompt};
-use crate::verb::{Known, Verb, until_interrupted};
+use crate::terminal::{self, RawMode, prompt};
 use crate::znodes::keep_alive;
 use clap::Parser;
 use client::zookeeper::ZooKeeper;
@@ -24,7 +24,7 @@ const INTERRUPTED: u8 = 130;
 #[command(name = "", no_binary_name = true, override_usage = "COMMAND [OPTIONS]")]
 struct Line {
     #[command(subcommand)]
-    verb: Verb,
+    verb: ClientCommand,
 }
 
 pub(crate) async fn run(context: &mut Context) -> Result<(), Failure> {
@@ -73,7 +73,7 @@ async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
         }
     };
     if verb.target().is_some_and(|target| *target != Target::default())
-        && !matches!(verb, Verb::Any(Known::Shell(_)))
+        && !matches!(verb, ClientCommand::Any(Known::Shell(_)))
     {
         return Err(Failure::Usage(
             "connection flags cannot change within a shell; pass them to `zoolog shell`".to_owned(),
@@ -120,7 +120,7 @@ async fn scripted_line(context: &mut Context) -> Result<Option<String>, Failure>
 }
 
 async fn typed_line(editor: &mut Editor, context: &mut Context) -> Option<String> {
-    let _keys = Keys::one_by_one().ok()?;
+    let _keys = RawMode::one_by_one().ok()?;
     loop {
         prompt(&editor.drawing(terminal::columns()));
         let key =

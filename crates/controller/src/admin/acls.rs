@@ -4,8 +4,8 @@
 //! left to whoever wrote it, because a Deny may be in it.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::duties::create;
 use crate::layout;
+use crate::reconcile::create;
 use crate::registration::create_quietly;
 use crate::view::ClusterView;
 use bytes::Bytes;

@@ -1,8 +1,8 @@
 //! Taking a broker out for good.
 use super::{AdminError, WantedReassignment};
 use crate::controller::Controller;
-use crate::election::{Electorate, NextState};
-use crate::guarded::{Done, Guarded};
+use crate::election::{ElectionContext, NextState};
+use crate::fenced_writes::{Done, FencedSession};
 use crate::view::{BrokerView, ClusterView, PartitionView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,7 +67,8 @@ impl Controller {
             self.check_gone(id)?;
             let view = self.view();
             let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
-            let guarded = Guarded::by_present_controller(coordinator.clone()).await?.ok_or_else(none)?;
+            let guarded =
+                FencedSession::by_present_controller(coordinator.clone()).await?.ok_or_else(none)?;
             let done = guarded
                 .as_of(&view)
                 .rewrite_assignment(ensemble::ZNODES_TOPIC, |assignment| {
@@ -89,7 +90,7 @@ impl Controller {
 /// The states of the partitions that wait for the log of a broker, without that broker.
 fn states_without(view: &ClusterView, gone: i32) -> Vec<NextState> {
     let leaving = BTreeSet::new();
-    let electorate = Electorate { view, leaving: &leaving };
+    let electorate = ElectionContext { view, leaving: &leaving };
     let mut states = Vec::new();
     for topic in view.topics.values() {
         for (index, partition) in (0..).zip(&topic.partitions) {

@@ -5,8 +5,8 @@ use crate::config::{
     idle_overrides, replace_all,
 };
 use crate::controller::Controller;
-use crate::duties::create;
 use crate::layout::{self, ConfigChange, ConfigEntity, DEFAULT_ENTITY};
+use crate::reconcile::create;
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use std::sync::Arc;

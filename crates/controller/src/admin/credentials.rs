@@ -5,8 +5,8 @@
 use super::AdminError;
 use super::configs::notification;
 use crate::controller::Controller;
-use crate::duties::create_closed;
 use crate::layout::{self, ConfigEntity, UsersSecret};
+use crate::reconcile::create_closed;
 use base::Random;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use security::sasl::ScramMechanism;

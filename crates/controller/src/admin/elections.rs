@@ -1,9 +1,9 @@
 //! Elections on request (KIP-460), from any node.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::election::{Electorate, NextState, NoElection};
+use crate::election::{ElectionContext, NextState, NoElection};
 use crate::executor::set;
-use crate::guarded::{Done, Guarded};
+use crate::fenced_writes::{Done, FencedSession};
 use crate::view::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ impl Controller {
         states: &[NextState],
     ) -> Result<Done, AdminError> {
         let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
-        let guarded = Guarded::by_present_controller(self.coordinator()?).await?.ok_or_else(none)?;
+        let guarded = FencedSession::by_present_controller(self.coordinator()?).await?.ok_or_else(none)?;
         Ok(guarded.as_of(view).each(states.iter().map(set).collect()).await?)
     }
 }
@@ -124,7 +124,7 @@ fn judge(view: &ClusterView, kind: ElectionKind, key: &(Arc<str>, i32)) -> Resul
     let partition =
         topic.partition(*index).ok_or_else(|| AdminError::UnknownPartition(name.to_string(), *index))?;
     let leaving = BTreeSet::new();
-    let electorate = Electorate { view, leaving: &leaving };
+    let electorate = ElectionContext { view, leaving: &leaving };
     let elected = match kind {
         ElectionKind::Preferred => electorate.preferred(topic, partition),
         ElectionKind::Unclean => electorate.unclean(topic, partition),

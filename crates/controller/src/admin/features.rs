@@ -1,9 +1,9 @@
 //! Changing the levels of features, by compare-and-set of `/feature`.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::duties::create;
 use crate::features::{FeatureLevels, METADATA_VERSION, SUPPORTED};
 use crate::layout::{self, FEATURES};
+use crate::reconcile::create;
 use ensemble::Write;
 use std::collections::HashSet;
 use tree::TreeError;

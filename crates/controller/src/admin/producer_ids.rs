@@ -4,8 +4,8 @@
 //! acknowledge the records of the second owner and drop them as duplicates.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::duties::create;
 use crate::layout::{self, PRODUCER_ID_BLOCK, ProducerIdBlock};
+use crate::reconcile::create;
 use ensemble::{Coordinator, CoordinatorError, Write, Written, ZNODES_TOPIC};
 use std::ops::Range;
 use tree::{Stat, TreeError, Zxid};

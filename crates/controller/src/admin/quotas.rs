@@ -2,9 +2,9 @@
 use super::AdminError;
 use crate::config::ConfigMap;
 use crate::controller::Controller;
-use crate::duties::{create, create_closed};
 use crate::layout::{self, ConfigChange, ConfigEntity};
 use crate::quotas::{QuotaEntity, values_in};
+use crate::reconcile::{create, create_closed};
 use ensemble::{Coordinator, CoordinatorError, Write};
 use security::quota::{ClientQuotaType, IpQuotas};
 use tree::{CreateMode, TreeError};

@@ -2,7 +2,7 @@
 //! assignment says, and the controller completes it.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::guarded::{Done, Guarded};
+use crate::fenced_writes::{Done, FencedSession};
 use crate::layout::{self, TopicAssignment};
 use crate::reassignment::{Assignment, check_target};
 use crate::view::{ClusterView, PartitionView, TopicView};
@@ -138,7 +138,8 @@ impl Controller {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.view();
             let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
-            let guarded = Guarded::by_present_controller(coordinator.clone()).await?.ok_or_else(none)?;
+            let guarded =
+                FencedSession::by_present_controller(coordinator.clone()).await?.ok_or_else(none)?;
             let request = request_without(&*coordinator, &view, topic, wanted).await?;
             let mut results = Vec::new();
             let done = guarded

@@ -1,7 +1,7 @@
 //! Controlled shutdown: before a broker stops, its leaderships go to others.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::live::{Command, Partitions};
+use crate::event_loop::{Command, Partitions};
 use tokio::sync::oneshot;
 
 impl Controller {

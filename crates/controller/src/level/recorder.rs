@@ -5,8 +5,8 @@
 //! Invariant: the znode is written by compare-and-set, and only if no broker has registered since the view that it was computed from.
 use super::{ClusterLevel, LevelRecord, MemberLevel, VERSION};
 use crate::controller::{Controller, Shared};
-use crate::duties::create;
 use crate::layout::{self, BROKER_IDS, CLUSTER_LEVEL};
+use crate::reconcile::create;
 use crate::registration::create_quietly;
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write};

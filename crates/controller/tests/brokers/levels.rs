@@ -81,7 +81,7 @@ async fn a_cluster_of_the_second_release_keeps_level_2_while_a_member_is_down() 
     old.session.close().await;
     let second = cluster.broker(1).await;
     assert_eq!(second.controller.view().level, ClusterLevel::TRANSACTIONS);
-    second.controller.unregister_broker(2, PATIENCE_MS).await.unwrap();
+    second.controller.unregister_broker(2, TIMEOUT_MS).await.unwrap();
     first.until(|view| view.level == ClusterLevel::LATEST).await;
     cluster.stop().await;
 }

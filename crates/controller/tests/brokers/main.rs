@@ -11,8 +11,8 @@ use controller::layout::{self, PartitionState, TopicAssignment};
 use controller::view::{ClusterView, PartitionView};
 use controller::{ClusterLevel, Connector, Controller, ControllerOptions, IsrChange, IsrError};
 use ensemble::{
-    Answer, Coordinator, EmbeddedClient, Ensemble, EnsembleConfig, RunningEnsemble, WatchEvent, Write,
-    Written,
+    Coordinator, CoordinatorFuture, EmbeddedClient, Ensemble, EnsembleConfig, RunningEnsemble, WatchEvent,
+    Write, Written,
 };
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -21,7 +21,7 @@ use std::time::Duration;
 use tree::CreateMode;
 
 /// Long enough for the slowest machine; only failures take it.
-const PATIENCE_MS: u64 = 20_000;
+const TIMEOUT_MS: u64 = 20_000;
 
 /// One tree that all brokers share.
 struct Cluster {
@@ -156,7 +156,7 @@ impl Broker {
 
     async fn until(&self, wanted: impl FnMut(&Arc<ClusterView>) -> bool) -> Arc<ClusterView> {
         let mut views = self.controller.subscribe();
-        let waited = tokio::time::timeout(Duration::from_millis(PATIENCE_MS), views.wait_for(wanted)).await;
+        let waited = tokio::time::timeout(Duration::from_millis(TIMEOUT_MS), views.wait_for(wanted)).await;
         waited.expect("the view follows").expect("the controller lives").clone()
     }
 
@@ -177,7 +177,7 @@ impl Broker {
             assignments: vec![(0, replicas.to_vec())],
             configs: Vec::new(),
         };
-        self.controller.create_topic(&topic, false, PATIENCE_MS).await.expect("the topic is created");
+        self.controller.create_topic(&topic, false, TIMEOUT_MS).await.expect("the topic is created");
     }
 
     /// What the leader does when replicas have caught up or fallen behind.
@@ -201,13 +201,13 @@ impl Broker {
     async fn reassign(&self, topic: &str, replicas: Option<&[i32]>) -> Result<(), AdminError> {
         let wanted =
             WantedReassignment { topic: topic.into(), partition: 0, replicas: replicas.map(<[i32]>::to_vec) };
-        let results = self.controller.alter_partition_reassignments(vec![wanted], true, PATIENCE_MS).await;
+        let results = self.controller.alter_partition_reassignments(vec![wanted], true, TIMEOUT_MS).await;
         results.expect("the tree can be written").remove(0).result
     }
 
     async fn elect(&self, kind: ElectionKind, topic: &str) -> Result<(), AdminError> {
         let named = Some(vec![(Arc::from(topic), vec![0])]);
-        let results = self.controller.elect_leaders(kind, named, PATIENCE_MS).await;
+        let results = self.controller.elect_leaders(kind, named, TIMEOUT_MS).await;
         results.expect("the tree can be written").remove(0).result
     }
 }
@@ -311,7 +311,7 @@ async fn kip_460_preferred_leaders_are_elected_on_request_from_any_node() {
     assert_eq!(cluster.json::<PartitionState>("/brokers/topics/t/partitions/0/state").await.leader, 0);
     assert_eq!(first.elect(ElectionKind::Unclean, "t").await.unwrap_err().code(), 84);
     assert_eq!(first.elect(ElectionKind::Preferred, "none").await.unwrap_err().code(), 3);
-    let all = first.controller.elect_leaders(ElectionKind::Preferred, None, PATIENCE_MS).await.unwrap();
+    let all = first.controller.elect_leaders(ElectionKind::Preferred, None, TIMEOUT_MS).await.unwrap();
     let elected: Vec<_> = all.iter().map(|one| (&*one.topic, one.result.clone())).collect();
     assert_eq!(elected.iter().filter(|(topic, _)| *topic == "u").count(), 1);
     assert!(!elected.iter().any(|(topic, _)| *topic == "t"), "what needs no election is left out");
@@ -362,7 +362,7 @@ async fn kip_455_replicas_move_when_the_new_ones_are_in_sync() {
     third.until_partition("t", |partition| partition.adding == [2]).await;
     let ongoing = third.controller.list_partition_reassignments(None);
     assert_eq!((ongoing.len(), ongoing[0].replicas.as_slice()), (1, &[2, 1, 0][..]));
-    let grown = third.controller.create_partitions("t", 2, None, false, PATIENCE_MS).await;
+    let grown = third.controller.create_partitions("t", 2, None, false, TIMEOUT_MS).await;
     assert_eq!(grown, Ok(()), "a topic can grow meanwhile");
     assert_eq!(third.controller.view().partition("t", 1).map(|added| added.replicas.len()), Some(2));
     first.until_partition("t", |partition| partition.adding == [2]).await;
@@ -481,7 +481,7 @@ impl Coordinator for Troubled {
     fn session(&self) -> tree::SessionId {
         self.client.session()
     }
-    fn multi(&self, writes: Vec<Write>) -> Answer<'_, (tree::Zxid, Vec<Written>)> {
+    fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (tree::Zxid, Vec<Written>)> {
         let is_state = |write: &Write| matches!(write, Write::Set { path, .. } if path.ends_with("/state"));
         let held = self.held.clone().filter(|_| writes.iter().any(is_state));
         Box::pin(async move {
@@ -492,16 +492,19 @@ impl Coordinator for Troubled {
             self.client.multi(writes).await
         })
     }
-    fn get<'a>(&'a self, path: &'a str) -> Answer<'a, Option<(Option<bytes::Bytes>, tree::Stat)>> {
+    fn get<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<(Option<bytes::Bytes>, tree::Stat)>> {
         self.client.get(path)
     }
-    fn children<'a>(&'a self, path: &'a str) -> Answer<'a, Option<Vec<String>>> {
+    fn children<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<Vec<String>>> {
         self.client.children(path)
     }
-    fn watch<'a>(&'a self, path: &'a str) -> Answer<'a, tokio::sync::mpsc::UnboundedReceiver<WatchEvent>> {
+    fn watch<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> CoordinatorFuture<'a, tokio::sync::mpsc::UnboundedReceiver<WatchEvent>> {
         self.client.watch(path)
     }
-    fn sync(&self) -> Answer<'_, ()> {
+    fn sync(&self) -> CoordinatorFuture<'_, ()> {
         self.client.sync()
     }
     fn valid_until_ms(&self) -> u64 {
@@ -530,7 +533,7 @@ async fn a_state_that_was_judged_before_a_registration_does_not_vouch_for_it() {
     // The controller is about to write [1, 2] when 2 goes and comes back, maybe without what it had.
     held.holds.send_replace(true);
     leaving.die().await;
-    tokio::time::timeout(Duration::from_millis(PATIENCE_MS), held.reached.notified()).await.unwrap();
+    tokio::time::timeout(Duration::from_millis(TIMEOUT_MS), held.reached.notified()).await.unwrap();
     member.die().await;
     let _member = cluster.broker(2).await;
     held.holds.send_replace(false);
@@ -638,18 +641,18 @@ async fn internal_topics_wait_for_the_brokers_that_are_known() {
         ..NewTopic::default()
     };
     first.controller.expect_brokers(3);
-    let early = first.controller.create_topic(&offsets("__consumer_offsets"), false, PATIENCE_MS).await;
+    let early = first.controller.create_topic(&offsets("__consumer_offsets"), false, TIMEOUT_MS).await;
     assert_eq!(early.unwrap_err().code(), 38);
     let second = cluster.broker(1).await;
     let third = cluster.broker(2).await;
     first.until(|view| view.brokers.len() == 3).await;
-    let created = first.controller.create_topic(&offsets("__consumer_offsets"), false, PATIENCE_MS).await;
+    let created = first.controller.create_topic(&offsets("__consumer_offsets"), false, TIMEOUT_MS).await;
     assert_eq!(created.unwrap().replication_factor, 3);
     // A broker that was there before is waited for as well.
     third.until_partition("__znodes", |partition| partition.replicas.len() == 3).await;
     second.die().await;
     third.until(|view| view.brokers.len() == 2).await;
-    let without = third.controller.create_topic(&offsets("__transaction_state"), false, PATIENCE_MS).await;
+    let without = third.controller.create_topic(&offsets("__transaction_state"), false, TIMEOUT_MS).await;
     assert_eq!(without.unwrap_err().code(), 38);
     cluster.stop().await;
 }
@@ -667,18 +670,18 @@ async fn topics_of_three_replicas_are_created_while_one_of_three_brokers_is_away
         replication_factor,
         ..NewTopic::default()
     };
-    let created = first.controller.create_topic(&topic("t", 3), false, PATIENCE_MS).await;
+    let created = first.controller.create_topic(&topic("t", 3), false, TIMEOUT_MS).await;
     assert_eq!(created.map(|created| created.replication_factor), Ok(3));
     let partition = second.until_partition("t", |partition| partition.leader >= 0).await;
     assert_eq!((partition.replicas.len(), partition.replicas[2], partition.isr.len()), (3, 2, 2));
-    assert_eq!(first.controller.create_partitions("t", 2, None, false, PATIENCE_MS).await, Ok(()));
-    let refused = first.controller.create_topic(&topic("u", 4), false, PATIENCE_MS).await;
+    assert_eq!(first.controller.create_partitions("t", 2, None, false, TIMEOUT_MS).await, Ok(()));
+    let refused = first.controller.create_topic(&topic("u", 4), false, TIMEOUT_MS).await;
     assert_eq!(refused.unwrap_err().code(), 38, "there never were four brokers");
-    let guest = cluster.broker(3).await;
+    let internal_client = cluster.broker(3).await;
     first.until_partition("__znodes", |partition| partition.replicas.len() == 4).await;
-    guest.die().await;
+    internal_client.die().await;
     first.until(|view| view.brokers.len() == 2).await;
-    first.controller.create_topic(&topic("v", 3), false, PATIENCE_MS).await.expect("a topic");
+    first.controller.create_topic(&topic("v", 3), false, TIMEOUT_MS).await.expect("a topic");
     let partition = first.until_partition("v", |partition| partition.leader >= 0).await;
     assert_eq!(partition.replicas[2], 2, "who holds nothing may have left for good");
     cluster.stop().await;
@@ -697,7 +700,7 @@ async fn thousands_of_leaderships_move_in_a_handful_of_transactions() {
             replication_factor: 3,
             ..NewTopic::default()
         };
-        first.controller.create_topic(&topic, false, PATIENCE_MS).await.unwrap();
+        first.controller.create_topic(&topic, false, TIMEOUT_MS).await.unwrap();
     }
     second.until(|view| view.topics.len() as i32 > TOPICS).await;
     let mut events = cluster.client.watch("/brokers/topics").await.unwrap();
@@ -761,7 +764,7 @@ async fn a_partition_can_be_moved_while_a_replica_that_stays_is_away() {
     assert_eq!((state.replicas, state.isr), (vec![1, 2], vec![2]));
     let nobody = NewTopic { assignments: vec![(0, vec![1])], ..NewTopic::default() };
     let nobody = NewTopic { name: "w".to_owned(), partitions: -1, replication_factor: -1, ..nobody };
-    let refused = first.controller.create_topic(&nobody, false, PATIENCE_MS).await;
+    let refused = first.controller.create_topic(&nobody, false, TIMEOUT_MS).await;
     assert_eq!(refused.map_err(|error| error.code()), Err(39), "one of them must be alive");
     cluster.stop().await;
 }
@@ -780,19 +783,19 @@ async fn a_reassignment_is_completed_although_another_of_the_topic_is_cancelled_
         assignments,
         configs: Vec::new(),
     };
-    leader.controller.create_topic(&topic, false, PATIENCE_MS).await.unwrap();
+    leader.controller.create_topic(&topic, false, TIMEOUT_MS).await.unwrap();
     let wanted = |partition, replicas| WantedReassignment { topic: "t".into(), partition, replicas };
     let both = vec![wanted(0, Some(vec![1, 2])), wanted(1, Some(vec![1, 0]))];
-    let started = leader.controller.alter_partition_reassignments(both, true, PATIENCE_MS).await.unwrap();
+    let started = leader.controller.alter_partition_reassignments(both, true, TIMEOUT_MS).await.unwrap();
     assert!(started.iter().all(|one| one.result.is_ok()), "{started:?}");
     leader.until_partition("t", |partition| partition.adding == [2]).await;
     other.until_partition("t", |partition| partition.adding == [2]).await;
     // The controller is about to complete the first when the second is cancelled.
     held.holds.send_replace(true);
     leader.set_isr("t", &[1, 0, 2]).await.unwrap();
-    tokio::time::timeout(Duration::from_millis(PATIENCE_MS), held.reached.notified()).await.unwrap();
+    tokio::time::timeout(Duration::from_millis(TIMEOUT_MS), held.reached.notified()).await.unwrap();
     let cancel = vec![wanted(1, None)];
-    let cancelled = other.controller.alter_partition_reassignments(cancel, true, PATIENCE_MS).await.unwrap();
+    let cancelled = other.controller.alter_partition_reassignments(cancel, true, TIMEOUT_MS).await.unwrap();
     assert_eq!(cancelled[0].result, Ok(()));
     held.holds.send_replace(false);
     leader
@@ -815,7 +818,7 @@ async fn an_internal_topic_without_a_factor_gets_the_default_one() {
         replication_factor: -1,
         ..NewTopic::default()
     };
-    let created = first.controller.create_topic(&topic, false, PATIENCE_MS).await;
+    let created = first.controller.create_topic(&topic, false, TIMEOUT_MS).await;
     assert_eq!(created.unwrap().replication_factor, 2);
     cluster.stop().await;
 }

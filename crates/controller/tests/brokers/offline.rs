@@ -1,5 +1,5 @@
 //! Brokers that live and can't serve some of their replicas: a disk has failed, or a folder has gone. And brokers that are gone for good.
-use super::{BTreeMap, Cluster, IsrChange, IsrError, PATIENCE_MS};
+use super::{BTreeMap, Cluster, IsrChange, IsrError, TIMEOUT_MS};
 use controller::admin::AdminError;
 use controller::layout::{BrokerRegistration, OfflineReplicas};
 use controller::view::BrokerView;
@@ -75,11 +75,11 @@ async fn kafka_a_broker_that_wont_come_back_is_taken_out_for_good() {
         first.create(topic, replicas).await;
     }
     let code = |done: Result<(), AdminError>| done.map_err(|error| error.code());
-    assert_eq!(code(first.controller.unregister_broker(7, PATIENCE_MS).await), Err(102));
-    assert_eq!(code(first.controller.unregister_broker(2, PATIENCE_MS).await), Err(42), "it is alive");
+    assert_eq!(code(first.controller.unregister_broker(7, TIMEOUT_MS).await), Err(102));
+    assert_eq!(code(first.controller.unregister_broker(2, TIMEOUT_MS).await), Err(42), "it is alive");
     third.die().await;
     second.until(|view| view.brokers.len() == 2).await;
-    assert_eq!(second.controller.unregister_broker(2, PATIENCE_MS).await, Ok(()));
+    assert_eq!(second.controller.unregister_broker(2, TIMEOUT_MS).await, Ok(()));
     let znodes = first.until_partition("__znodes", |partition| partition.replicas.len() == 2).await;
     assert_eq!(znodes.isr, [0, 1], "nothing is under-replicated for its sake");
     let shared = first.until_partition("shared", |partition| partition.adding == [1]).await;

@@ -1,5 +1,5 @@
 //! Clean shutdowns, log reports and leases, with real znodes (KIP-966).
-use super::{Broker, Cluster, PATIENCE_MS};
+use super::{Broker, Cluster, TIMEOUT_MS};
 use controller::admin::{AdminError, NewTopic};
 use controller::evidence::{LogExtent, LogReport};
 use controller::{Lease, ReplicaLog};
@@ -103,7 +103,7 @@ async fn an_election_does_not_wait_for_a_broker_that_was_unregistered() {
     let (watcher, _) = after_an_outage(&cluster).await;
     let survivor = restart(&cluster, 1, None).await;
     assert!(survivor.report(50).await.is_some(), "the partition waits for broker 2");
-    watcher.controller.unregister_broker(2, PATIENCE_MS).await.expect("it is gone");
+    watcher.controller.unregister_broker(2, TIMEOUT_MS).await.expect("it is gone");
     watcher.until_partition("t", |partition| partition.leader == 1).await;
     cluster.stop().await;
 }
@@ -133,7 +133,7 @@ async fn kip_115_a_configured_replication_factor_of_an_internal_topic_is_not_low
     let create = async |name: &str, replication_factor: i16| {
         let topic =
             NewTopic { name: name.to_owned(), partitions: 1, replication_factor, ..NewTopic::default() };
-        first.controller.create_topic(&topic, false, PATIENCE_MS).await?;
+        first.controller.create_topic(&topic, false, TIMEOUT_MS).await?;
         Ok(first.until_partition(name, |_| true).await.replicas.len())
     };
     let Err(AdminError::InvalidReplicationFactor(reason)) = create("__consumer_offsets", 2).await else {

@@ -3,9 +3,9 @@
 //! It registers at the log and at the share partition of each, and looks again only where there was news. Invariants: nothing is acquired
 //! before the fetch is answered with it, and nothing for a session that has ended; each request begins with another partition, so that a full
 //! one does not starve the others.
-use super::live::Live;
-use super::partition::Lot;
-use super::reading::Room;
+use super::loaded::LoadedPartition;
+use super::partition::Acquisition;
+use super::reading::FetchBudget;
 use super::sessions::SessionKey;
 use super::shares::{SharedRecords, Shares};
 use crate::share::PartitionId;
@@ -39,7 +39,7 @@ pub struct ShareFetch {
 /// One partition of a fetch.
 struct Slot {
     partition: PartitionId,
-    live: Result<Arc<Live>, ErrorCode>,
+    live: Result<Arc<LoadedPartition>, ErrorCode>,
     /// Whether there was news since the last look.
     is_stale: bool,
     /// How many bytes there were at the last look, if the fetch asks for more than any.
@@ -146,9 +146,14 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
         let (member, is_exact) = (self.key.1.clone(), self.wanted.is_exact);
         let batch_size =
             if is_exact || self.wanted.batch_size <= 0 { i64::MAX } else { self.wanted.batch_size.into() };
-        let mut lot =
-            Lot { member, batch_size, room: self.wanted.max_records.into(), is_exact, acquired: Vec::new() };
-        let mut room = Room { bytes_max: self.wanted.max_bytes, taken: 0 };
+        let mut lot = Acquisition {
+            member,
+            batch_size,
+            room: self.wanted.max_records.into(),
+            is_exact,
+            acquired: Vec::new(),
+        };
+        let mut room = FetchBudget { bytes_max: self.wanted.max_bytes, taken: 0 };
         for slot in self.slots.iter_mut().filter(|slot| slot.is_stale) {
             slot.is_stale = false;
             let taken = slot.live.as_ref().map_err(|error| *error).and_then(|live| {

@@ -5,10 +5,10 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `partition` | which member has acquired which record, without I/O |
-//! | `live`, `reading` | a loaded share partition with the task that persists its state; reading the log |
+//! | `loaded`, `reading` | a loaded share partition with the task that persists its state; reading the log |
 //! | `sessions`, `shares`, `fetch` | share sessions; the two requests; delayed fetches |
 mod fetch;
-mod live;
+mod loaded;
 mod partition;
 #[cfg(test)]
 mod partition_tests;

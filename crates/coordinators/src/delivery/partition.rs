@@ -4,7 +4,7 @@
 //! of a record counts once it is written, and until then the record is nobody else's and its lock doesn't run out; a write that fails gives the
 //! record back to the member. What happens without a member's word (a lock runs out, a record is none for consumers) counts at once and is
 //! written afterwards: if that is lost, a record is delivered once more than its count says, and nothing else.
-use crate::share::progress::{Delivery, Fate, Progress};
+use crate::share::progress::{Delivery, DeliveryState, Progress};
 use crate::share::spans::{Span, Spans};
 use controller::config::GroupConfig;
 use kafka_wire::ErrorCode;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// What a member says of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum AcknowledgeType {
     /// There is no record at this offset.
     Gap,
     Accept,
@@ -35,7 +35,7 @@ pub struct AcquiredRecords {
 
 /// What one fetch takes.
 #[derive(Debug)]
-pub(crate) struct Lot {
+pub(crate) struct Acquisition {
     pub(crate) member: Arc<str>,
     /// How many more records it wants.
     pub(crate) room: i64,
@@ -62,7 +62,7 @@ enum Slot {
     /// Its member has spoken; `is_sent` once that is in the write under way.
     Settling {
         lock: Lock,
-        fate: Fate,
+        fate: DeliveryState,
         is_sent: bool,
     },
 }
@@ -77,8 +77,12 @@ fn available(slot: Option<&Slot>) -> Option<i16> {
 }
 
 /// The fate of a record that comes back after so many deliveries.
-fn returned(count: i16, config: &GroupConfig) -> Fate {
-    if i32::from(count) >= config.share_delivery_count_limit { Fate::Archived } else { Fate::Available }
+fn returned(count: i16, config: &GroupConfig) -> DeliveryState {
+    if i32::from(count) >= config.share_delivery_count_limit {
+        DeliveryState::Archived
+    } else {
+        DeliveryState::Available
+    }
 }
 
 /// The records in flight.
@@ -133,7 +137,7 @@ impl SharePartition {
     pub(crate) fn acquire(
         &mut self,
         (first, last): (i64, i64),
-        lot: &mut Lot,
+        lot: &mut Acquisition,
         config: &GroupConfig,
         now_ms: u64,
     ) -> bool {
@@ -144,9 +148,9 @@ impl SharePartition {
         }
         for span in self.slots.cover(first.max(self.start), last) {
             let Some(count) = available(span.value.as_ref()) else { continue };
-            if returned(count, config) == Fate::Archived {
+            if returned(count, config) == DeliveryState::Archived {
                 // The limit was lowered since.
-                self.rest(span.with(Delivery { fate: Fate::Archived, count }));
+                self.rest(span.with(Delivery { fate: DeliveryState::Archived, count }));
                 self.advance();
                 continue;
             }
@@ -171,7 +175,7 @@ impl SharePartition {
         true
     }
 
-    fn lock(&mut self, span: Span<i16>, begins_batch: bool, lot: &mut Lot, until_ms: u64) {
+    fn lock(&mut self, span: Span<i16>, begins_batch: bool, lot: &mut Acquisition, until_ms: u64) {
         let Span { first, last, value: count } = span;
         self.slots.set(span.with(Slot::Locked(Lock { member: lot.member.clone(), until_ms, count })));
         lot.room -= span.offsets();
@@ -187,7 +191,7 @@ impl SharePartition {
     pub(crate) fn pass_over(&mut self, first: i64, last: i64) {
         for span in self.slots.cover(first.max(self.start), last) {
             if let Some(count) = available(span.value.as_ref()) {
-                self.rest(span.with(Delivery { fate: Fate::Archived, count }));
+                self.rest(span.with(Delivery { fate: DeliveryState::Archived, count }));
             }
         }
         self.advance();
@@ -207,7 +211,7 @@ impl SharePartition {
     pub(crate) fn acknowledge(
         &mut self,
         member: &str,
-        verdicts: &[Span<Verdict>],
+        verdicts: &[Span<AcknowledgeType>],
         config: &GroupConfig,
         now_ms: u64,
     ) -> Result<bool, ErrorCode> {
@@ -224,10 +228,10 @@ impl SharePartition {
                     _ => return Err(ErrorCode::INVALID_RECORD_STATE),
                 };
                 let fate = match verdict.value {
-                    Verdict::Accept => Fate::Acknowledged,
-                    Verdict::Gap | Verdict::Reject => Fate::Archived,
-                    Verdict::Release => returned(lock.count, config),
-                    Verdict::Renew => {
+                    AcknowledgeType::Accept => DeliveryState::Acknowledged,
+                    AcknowledgeType::Gap | AcknowledgeType::Reject => DeliveryState::Archived,
+                    AcknowledgeType::Release => returned(lock.count, config),
+                    AcknowledgeType::Renew => {
                         changes
                             .push(span.with(Slot::Locked(Lock { until_ms: until(now_ms, config), ..lock })));
                         continue;
@@ -288,7 +292,7 @@ impl SharePartition {
             let is_done = match &span.value {
                 Slot::Resting(delivery) => delivery.is_done(),
                 Slot::Locked(_) => false,
-                Slot::Settling { fate, .. } => *fate != Fate::Available,
+                Slot::Settling { fate, .. } => *fate != DeliveryState::Available,
             };
             if span.first > start || !is_done {
                 break;

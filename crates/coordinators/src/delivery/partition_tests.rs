@@ -1,5 +1,5 @@
 //! Tests of the share partition by itself: single rules, and its promises under any order of events.
-use super::partition::{AcquiredRecords, Lot, SharePartition, Verdict};
+use super::partition::{AcknowledgeType, AcquiredRecords, Acquisition, SharePartition};
 use crate::share::progress::Progress;
 use crate::share::spans::Span;
 use controller::config::{BrokerConfig, GroupConfig};
@@ -38,7 +38,7 @@ impl Bench {
     /// What a member gets: first offset, last offset, count of deliveries.
     fn fetch(&mut self, member: &str, room: i64, is_exact: bool) -> Vec<(i64, i64, i16)> {
         let mut lot =
-            Lot { member: member.into(), room, is_exact, batch_size: i64::MAX, acquired: Vec::new() };
+            Acquisition { member: member.into(), room, is_exact, batch_size: i64::MAX, acquired: Vec::new() };
         while let Some(next) = self.partition.next_offset(&self.config).filter(|next| *next < self.log_end) {
             let first = next - next % BATCH;
             if !self.partition.acquire((first, first + BATCH - 1), &mut lot, &self.config, self.now_ms) {
@@ -49,7 +49,13 @@ impl Bench {
         lot.acquired.into_iter().map(shown).collect()
     }
 
-    fn say(&mut self, member: &str, first: i64, last: i64, value: Verdict) -> Result<bool, ErrorCode> {
+    fn say(
+        &mut self,
+        member: &str,
+        first: i64,
+        last: i64,
+        value: AcknowledgeType,
+    ) -> Result<bool, ErrorCode> {
         self.partition.acknowledge(member, &[Span { first, last, value }], &self.config, self.now_ms)
     }
 
@@ -78,9 +84,12 @@ fn members_get_whole_batches_unless_they_want_no_more_than_they_ask_for() {
 fn each_verdict_has_its_consequence_once_it_is_written() {
     let mut bench = Bench::new(8);
     bench.fetch("a", 8, false);
-    for (first, verdict) in
-        [(0, Verdict::Accept), (2, Verdict::Release), (4, Verdict::Reject), (6, Verdict::Gap)]
-    {
+    for (first, verdict) in [
+        (0, AcknowledgeType::Accept),
+        (2, AcknowledgeType::Release),
+        (4, AcknowledgeType::Reject),
+        (6, AcknowledgeType::Gap),
+    ] {
         assert_eq!(bench.say("a", first, first + 1, verdict), Ok(true));
     }
     bench.wait(LOCK_MS);
@@ -95,9 +104,12 @@ fn a_member_speaks_only_of_his_own_records_and_of_all_or_none() {
     let mut bench = Bench::new(16);
     bench.fetch("a", 8, false);
     bench.fetch("b", 8, false);
-    assert_eq!(bench.say("a", 16, i64::MAX - 1, Verdict::Accept), Err(ErrorCode::INVALID_REQUEST));
+    assert_eq!(bench.say("a", 16, i64::MAX - 1, AcknowledgeType::Accept), Err(ErrorCode::INVALID_REQUEST));
     for (first, last) in [(8, 8), (0, 8)] {
-        assert_eq!(bench.say("a", first, last, Verdict::Accept), Err(ErrorCode::INVALID_RECORD_STATE));
+        assert_eq!(
+            bench.say("a", first, last, AcknowledgeType::Accept),
+            Err(ErrorCode::INVALID_RECORD_STATE)
+        );
     }
     assert_eq!(bench.partition.next_write(), None);
 }
@@ -107,7 +119,7 @@ fn a_renewed_lock_lasts_longer() {
     let mut bench = Bench::new(8);
     bench.fetch("a", 8, false);
     bench.wait(LOCK_MS - 1);
-    assert_eq!(bench.say("a", 0, 3, Verdict::Renew), Ok(false));
+    assert_eq!(bench.say("a", 0, 3, AcknowledgeType::Renew), Ok(false));
     bench.wait(1);
     assert_eq!(bench.partition.deadline(), Some(2 * LOCK_MS - 1));
     assert_eq!(bench.fetch("b", 8, false), [(4, 7, 2)]);
@@ -117,11 +129,11 @@ fn a_renewed_lock_lasts_longer() {
 fn a_write_that_fails_leaves_the_records_with_their_member() {
     let mut bench = Bench::new(8);
     bench.fetch("a", 8, false);
-    bench.say("a", 0, 7, Verdict::Accept).unwrap();
+    bench.say("a", 0, 7, AcknowledgeType::Accept).unwrap();
     let write = bench.partition.next_write().unwrap();
     bench.partition.written(&write, false);
     assert_eq!(bench.fetch("b", 8, false), []);
-    assert_eq!(bench.say("a", 0, 7, Verdict::Release), Ok(true));
+    assert_eq!(bench.say("a", 0, 7, AcknowledgeType::Release), Ok(true));
 }
 
 #[test]
@@ -134,7 +146,7 @@ fn a_record_that_kills_its_consumers_is_given_up_alone() {
             assert_eq!(count, tries);
             bench.wait(LOCK_MS);
         } else {
-            bench.say("a", first, last, Verdict::Accept).unwrap();
+            bench.say("a", first, last, AcknowledgeType::Accept).unwrap();
             accepted.extend(first..=last);
         }
         bench.write();
@@ -147,7 +159,7 @@ fn no_more_records_are_in_flight_than_the_group_allows() {
     let mut bench = Bench::new(64);
     bench.config.share_partition_max_record_locks = 20;
     assert_eq!(bench.fetch("a", 500, true), [(0, 19, 1)]);
-    bench.say("a", 1, 19, Verdict::Accept).unwrap();
+    bench.say("a", 1, 19, AcknowledgeType::Accept).unwrap();
     bench.write();
     assert_eq!(bench.fetch("b", 500, false), [], "the oldest record holds the others up");
     bench.partition.release("a", &bench.config);
@@ -160,7 +172,7 @@ fn what_is_not_in_the_log_is_passed_over() {
     bench.fetch("a", 8, false);
     bench.partition.pass_over(4, (1 << 40) - 1);
     bench.partition.follow_log_start(6);
-    assert_eq!(bench.say("a", 0, 7, Verdict::Accept), Ok(true));
+    assert_eq!(bench.say("a", 0, 7, AcknowledgeType::Accept), Ok(true));
     bench.write();
     assert_eq!(bench.stored, Progress::at(1 << 40));
 }
@@ -177,7 +189,7 @@ enum Event {
         member: usize,
         which: usize,
         count: i64,
-        verdict: Verdict,
+        verdict: AcknowledgeType,
     },
     BeginWrite,
     /// A write ends: it is confirmed, or not; and then it may still arrive, at any later time.
@@ -192,7 +204,7 @@ enum Event {
 
 fn event() -> impl Strategy<Value = Event> {
     let verdict = prop_oneof![
-        3 => Just(Verdict::Accept), 2 => Just(Verdict::Release), 1 => Just(Verdict::Reject), 1 => Just(Verdict::Renew)
+        3 => Just(AcknowledgeType::Accept), 2 => Just(AcknowledgeType::Release), 1 => Just(AcknowledgeType::Reject), 1 => Just(AcknowledgeType::Renew)
     ];
     prop_oneof![
         5 => (0..3usize, 1..12i64, any::<bool>()).prop_map(|(member, room, is_exact)| Event::Fetch { member, room, is_exact }),
@@ -237,12 +249,12 @@ impl Witness {
         offsets
     }
 
-    fn say(&mut self, bench: &mut Bench, member: usize, first: i64, last: i64, verdict: Verdict) {
+    fn say(&mut self, bench: &mut Bench, member: usize, first: i64, last: i64, verdict: AcknowledgeType) {
         let Ok(needs_write) = bench.say(&member.to_string(), first, last, verdict) else { return };
         let offsets = first..=last;
         match verdict {
-            Verdict::Release => self.holders.retain(|offset, _| !offsets.contains(offset)),
-            Verdict::Renew => {
+            AcknowledgeType::Release => self.holders.retain(|offset, _| !offsets.contains(offset)),
+            AcknowledgeType::Renew => {
                 self.holders.extend(offsets.map(|offset| (offset, (member, bench.now_ms + LOCK_MS))))
             }
             _ if needs_write => {
@@ -304,7 +316,7 @@ proptest! {
         bench.partition = SharePartition::new(&bench.stored);
         witness.holders.clear();
         while let offsets @ [_, ..] = &witness.fetch(&mut bench, 0, 500, false)[..] {
-            offsets.iter().for_each(|offset| witness.say(&mut bench, 0, *offset, *offset, Verdict::Accept));
+            offsets.iter().for_each(|offset| witness.say(&mut bench, 0, *offset, *offset, AcknowledgeType::Accept));
             bench.write();
         }
         bench.write();

@@ -2,10 +2,10 @@
 //!
 //! Invariants: a member gets whole batches, and only those of which he has acquired a record. Markers, what compaction has removed, and under
 //! `read_committed` aborted records are passed over and reach nobody.
-use super::live::Live;
-use super::partition::{Lot, SharePartition};
+use super::loaded::LoadedPartition;
+use super::partition::{Acquisition, SharePartition};
 use broker::{FetchPartition, Isolation, TopicKey};
-use broker::{PartitionRead, Portion, Reader, Source};
+use broker::{PartitionRead, ReadOptions, Reader, Source};
 use controller::config::GroupConfig;
 use kafka_wire::ErrorCode;
 use kafka_wire::Records;
@@ -19,12 +19,12 @@ const READ_BYTES: (usize, usize) = (16 << 10, 1 << 20);
 const READS_MAX: usize = 16;
 
 /// The bytes of a response.
-pub(super) struct Room {
+pub(super) struct FetchBudget {
     pub(super) bytes_max: usize,
     pub(super) taken: usize,
 }
 
-impl Room {
+impl FetchBudget {
     /// Whether a batch fits. The first always does, or a large one would stop its partition for ever.
     fn has(&self, size: usize) -> bool {
         self.taken == 0 || self.taken + size <= self.bytes_max
@@ -57,15 +57,15 @@ impl Aborted {
     }
 }
 
-impl Live {
+impl LoadedPartition {
     /// Acquires records for a lot; the batches that hold them.
     ///
     /// # Errors
     /// Why the log cannot be read, if nothing was acquired before that.
     pub(super) fn take(
         self: &Arc<Self>,
-        lot: &mut Lot,
-        room: &mut Room,
+        lot: &mut Acquisition,
+        room: &mut FetchBudget,
         config: &GroupConfig,
     ) -> Result<Records, ErrorCode> {
         let mut inner = self.inner.lock();
@@ -138,7 +138,7 @@ impl Live {
         let reader = Reader::Consumer { isolation, allows_follower: false, rack: Default::default() };
         let mut prefetch = self.prefetch.lock();
         let may_block = prefetch.is_exhausted(fetch_offset);
-        let portion = Portion { max_bytes, at_least_one: true, takes_files: false, may_block };
+        let portion = ReadOptions { max_bytes, at_least_one: true, takes_files: false, may_block };
         let read = self.partition.read(&request, &reader, portion, false);
         if read.as_ref().is_ok_and(|read| read.is_cold) {
             let (live, source) = (self.clone(), Source::Partition(self.partition.clone()));
@@ -161,7 +161,7 @@ impl Live {
         &self,
         share: &mut SharePartition,
         (mut next, read): (i64, PartitionRead),
-        (lot, room): (&mut Lot, &mut Room),
+        (lot, room): (&mut Acquisition, &mut FetchBudget),
         records: &mut Records,
         config: &GroupConfig,
     ) -> bool {

@@ -3,14 +3,14 @@
 //! Invariants: a group has one share partition for each partition that this node leads; an acknowledgement is answered once it is written;
 //! whatever is locked for a member comes back when his session ends, be it by a request or with its connection.
 use super::fetch::{self, ShareFetch};
-use super::live::{Live, Settled};
-use super::partition::{AcquiredRecords, Verdict};
+use super::loaded::{LoadedPartition, Settled};
+use super::partition::{AcknowledgeType, AcquiredRecords};
 use super::sessions::{CLOSING, OPENING, SessionKey, Sessions};
 use crate::share::PartitionId;
-use crate::share::calls::{Orders, Outcomes, StateRequest};
+use crate::share::calls::{Outcomes, StateOperations, StateRequest};
+use crate::share::persister::Persister;
 use crate::share::records::ShareKey;
 use crate::share::spans::Span;
-use crate::share::store::Store;
 use base::Mutex;
 use broker::Partition;
 use broker::Source;
@@ -81,15 +81,15 @@ impl Drop for ShareConnection {
 
 /// The share partitions and sessions of this node.
 pub struct Shares {
-    pub(crate) store: Arc<Store>,
+    pub(crate) store: Arc<Persister>,
     /// None once the node has stopped.
-    lives: Mutex<Option<BTreeMap<ShareKey, Arc<Live>>>>,
+    lives: Mutex<Option<BTreeMap<ShareKey, Arc<LoadedPartition>>>>,
     pub(super) sessions: Mutex<Sessions>,
     connections: AtomicU64,
 }
 
 impl Shares {
-    pub(crate) fn new(store: Arc<Store>) -> Arc<Shares> {
+    pub(crate) fn new(store: Arc<Persister>) -> Arc<Shares> {
         let (lives, sessions) = (Mutex::new(Some(BTreeMap::new())), Mutex::default());
         Arc::new(Shares { store, lives, sessions, connections: AtomicU64::new(0) })
     }
@@ -124,7 +124,7 @@ impl Shares {
 
     /// Answers a request about the state that this node coordinates.
     pub async fn serve<R: StateRequest>(&self, request: R) -> R::Response {
-        let Orders { group, orders } = request.orders();
+        let StateOperations { group, orders } = request.orders();
         let (mut outcomes, mut sound) = (Vec::new(), Vec::new());
         for (partition, order) in orders {
             match order {
@@ -250,7 +250,7 @@ impl Shares {
         key: ShareKey,
         is_new: bool,
         may_read: &impl Fn(Uuid) -> bool,
-    ) -> Result<Arc<Live>, ErrorCode> {
+    ) -> Result<Arc<LoadedPartition>, ErrorCode> {
         let partition = self.led(key.partition, may_read)?;
         let mut lives = self.lives.lock();
         let lives = lives.as_mut().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
@@ -260,7 +260,7 @@ impl Shares {
             }
             return Ok(live.clone());
         }
-        let live = Live::new(key.clone(), partition, self.store.clone());
+        let live = LoadedPartition::new(key.clone(), partition, self.store.clone());
         if let Some(former) = lives.insert(key, live.clone()) {
             former.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
@@ -282,7 +282,7 @@ impl Shares {
         let of_group = key((Uuid::nil(), i32::MIN))..=key((Uuid::max(), i32::MAX));
         let lives = self.lives.lock();
         let all = lives.iter().flat_map(|lives| lives.range(of_group.clone()));
-        let all: Vec<Arc<Live>> = all.map(|(_, live)| live.clone()).collect();
+        let all: Vec<Arc<LoadedPartition>> = all.map(|(_, live)| live.clone()).collect();
         drop(lives);
         all.iter().for_each(|live| live.release(member));
     }
@@ -312,8 +312,8 @@ fn verdicts(
     said: &[Acknowledgement],
     is_renewal: bool,
     config: &GroupConfig,
-) -> Result<Vec<Span<Verdict>>, ErrorCode> {
-    let mut verdicts: Vec<Span<Verdict>> = Vec::new();
+) -> Result<Vec<Span<AcknowledgeType>>, ErrorCode> {
+    let mut verdicts: Vec<Span<AcknowledgeType>> = Vec::new();
     for Acknowledgement { first, last, types } in said {
         let free_from = verdicts.last().map_or(0, |before| before.last);
         let is_range = free_from <= *first && first <= last && *last < i64::MAX;
@@ -327,11 +327,11 @@ fn verdicts(
         let mut next = *first;
         for same in types.chunk_by(i8::eq) {
             let value = match same[0] {
-                0 => Verdict::Gap,
-                1 => Verdict::Accept,
-                2 => Verdict::Release,
-                3 => Verdict::Reject,
-                4 if is_renewal && config.share_renew_acknowledge_enable => Verdict::Renew,
+                0 => AcknowledgeType::Gap,
+                1 => AcknowledgeType::Accept,
+                2 => AcknowledgeType::Release,
+                3 => AcknowledgeType::Reject,
+                4 if is_renewal && config.share_renew_acknowledge_enable => AcknowledgeType::Renew,
                 4 if is_renewal => return Err(ErrorCode::INVALID_RECORD_STATE),
                 _ => return Err(ErrorCode::INVALID_REQUEST),
             };

@@ -136,7 +136,7 @@ pub struct HeartbeatRequest {
 
 /// Who leaves, in LeaveGroup; and how that went, in the reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leaver {
+pub struct LeavingMember {
     /// The member's id; empty when an administrator removes a static member by its instance id.
     pub member_id: Arc<str>,
     /// Its instance id, if it is static.
@@ -149,7 +149,7 @@ pub struct LeaveReply {
     /// A failure of the whole request. Versions below 3, which name one member, report that member's error here.
     pub error: ErrorCode,
     /// Each leaver with its own result.
-    pub members: Vec<(Leaver, ErrorCode)>,
+    pub members: Vec<(LeavingMember, ErrorCode)>,
 }
 
 /// OffsetCommit.

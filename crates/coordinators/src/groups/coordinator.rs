@@ -4,7 +4,7 @@
 //! beyond a request are copies, so that no network frame stays in memory for a group's sake.
 use super::api::{
     CommitRequest, DescribedGroup, FetchedOffset, HeartbeatRequest, JoinReply, JoinRequest, LeaveReply,
-    Leaver, ListedGroup, OffsetFetchRequest, SyncReply, SyncRequest,
+    LeavingMember, ListedGroup, OffsetFetchRequest, SyncReply, SyncRequest,
 };
 use super::classic::State;
 use super::entry::Entry;
@@ -12,9 +12,9 @@ use super::members::Reply;
 use crate::effects::Effects;
 use crate::internal_topics::InternalTopics;
 use crate::machine::Context;
-use crate::shard::{Errands, Shard, Sweep};
+use crate::shard::{Shard, Sweep, TaskRunner};
 use crate::shards::Shards;
-use crate::share::Store;
+use crate::share::Persister;
 use base::{Counter, World};
 use broker::Partition;
 use broker::Partitions;
@@ -31,7 +31,7 @@ pub struct Groups {
     pub(super) world: World,
     pub(super) partitions: Arc<Partitions>,
     pub(super) shards: Shards<Entry>,
-    pub(super) share_store: Arc<Store>,
+    pub(super) share_store: Arc<Persister>,
     /// Committed offsets that were found beyond the end of their partition.
     pub(super) beyond_log_end: Counter,
 }
@@ -41,10 +41,10 @@ impl Groups {
         world: World,
         partitions: Arc<Partitions>,
         topics: Arc<dyn InternalTopics>,
-        share_store: Arc<Store>,
+        share_store: Arc<Persister>,
     ) -> Arc<Groups> {
         let store = share_store.clone();
-        let errands: Errands<Entry> =
+        let errands: TaskRunner<Entry> =
             Arc::new(move |shard, id, chores| Box::pin(super::share::tend(shard, store.clone(), id, chores)));
         let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
         Arc::new(Groups { world, partitions, shards, share_store, beyond_log_end: Counter::default() })
@@ -174,7 +174,7 @@ impl Groups {
     }
 
     /// LeaveGroup of one or more members.
-    pub async fn leave(&self, group_id: Arc<str>, leavers: Vec<Leaver>) -> LeaveReply {
+    pub async fn leave(&self, group_id: Arc<str>, leavers: Vec<LeavingMember>) -> LeaveReply {
         let left = async {
             self.shards
                 .ask(named(&group_id)?, |entry, context, effects| entry.leave(leavers, context, effects))

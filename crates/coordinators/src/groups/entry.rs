@@ -2,7 +2,7 @@
 //!
 //! Invariant: offsets are independent of the members' records. They outlive the tombstone that a change of the kind writes.
 use super::api::{CommitRequest, FetchedOffset, OffsetFetchRequest};
-use super::classic::{Classic, Group, Then};
+use super::classic::{AfterCommit, Classic, Group};
 use super::coordinator::OFFSETS_TOPIC;
 use super::kind::Kind;
 use super::offsets::{Offsets, tombstone};
@@ -10,7 +10,7 @@ use super::records::{GroupRecord, OffsetValue};
 use super::share;
 use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
-use crate::machine::{Context, Event, Machine, Now, Origin, StateTopic};
+use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
 use controller::config::BrokerConfig;
 use kafka_wire::ErrorCode;
 use log::{Codec, Compression};
@@ -31,8 +31,8 @@ impl Machine for Entry {
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
     type Record = GroupRecord;
-    type Then = Then;
-    type Errand = share::Chores;
+    type Then = AfterCommit;
+    type Errand = share::StateTasks;
 
     fn topic(config: &BrokerConfig) -> StateTopic {
         let settings = &config.offsets;
@@ -58,11 +58,11 @@ impl Machine for Entry {
         Entry { kind: Kind::new(id.clone(), now), id, offsets: Offsets::default(), is_founded: false }
     }
 
-    fn handle(&mut self, event: Event<Then>, context: &Context<'_>, effects: &mut Effects<Entry>) {
+    fn handle(&mut self, event: Event<AfterCommit>, context: &Context<'_>, effects: &mut Effects<Entry>) {
         self.kind.handle(&self.id, event, context, effects);
     }
 
-    fn apply(&mut self, record: GroupRecord, origin: Origin) {
+    fn apply(&mut self, record: GroupRecord, origin: RecordPosition) {
         match record {
             GroupRecord::Group { group_id, value: Some(value) } => {
                 let mut group = Group::from_value(group_id, value, origin.now);

@@ -1,5 +1,5 @@
 //! The requests of consumer groups and streams groups on their way to the entry of their group, which may have to change its kind for them.
-use super::consumer::{self, Beat, ConsumerGroup, Heartbeat, Matched};
+use super::consumer::{self, ConsumerGroup, Heartbeat, HeartbeatResult, Matched};
 use super::coordinator::Groups;
 use super::entry::Entry;
 use super::kind::Kind;
@@ -43,8 +43,8 @@ impl Groups {
                 Ok(entry.consumer_heartbeat(beat, context, effects))
             });
             match beaten.await?? {
-                Beat::Answered(response) => return Ok(response),
-                Beat::Unmatched(pattern) => {
+                HeartbeatResult::Answered(response) => return Ok(response),
+                HeartbeatResult::Unmatched(pattern) => {
                     matched = Some(Matched::find(pattern, &self.partitions.view(), &may_describe).await?);
                 }
             }
@@ -159,12 +159,12 @@ impl Entry {
         beat: Heartbeat<'_>,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
-    ) -> Result<Beat, Refusal> {
+    ) -> Result<HeartbeatResult, Refusal> {
         let classic = match &mut self.kind {
             Kind::Consumer(group) => {
                 let mut draft = Draft::of(&mut **group);
                 let beaten = draft.heartbeat(beat, context)?;
-                if matches!(beaten, Beat::Answered(_)) {
+                if matches!(beaten, HeartbeatResult::Answered(_)) {
                     record_consumers(&self.id, draft, context, effects);
                 }
                 return Ok(beaten);
@@ -178,7 +178,7 @@ impl Entry {
             draft.upgrade(&classic.group, context.view)?;
         }
         let beaten = draft.heartbeat(beat, context)?;
-        if matches!(beaten, Beat::Answered(_)) {
+        if matches!(beaten, HeartbeatResult::Answered(_)) {
             classic.step(context, effects, |group, now, _, moves| group.send_back(now, moves));
             self.record_classic_end(effects);
             record_consumers(&self.id, draft, context, effects);

@@ -1,6 +1,6 @@
 //! The kinds of groups, and what all of them answer in their own way.
 use super::api::{CommitRequest, DescribedGroup, ListedGroup};
-use super::classic::{CONSUMER_PROTOCOL_TYPE, Classic, Group, State, Then};
+use super::classic::{AfterCommit, CONSUMER_PROTOCOL_TYPE, Classic, Group, State};
 use super::consumer::{ConsumerGroup, ConsumerRecord};
 use super::entry::Entry;
 use super::heartbeats::record_consumers;
@@ -33,7 +33,7 @@ impl Kind {
     pub(super) fn handle(
         &mut self,
         id: &Arc<str>,
-        event: Event<Then>,
+        event: Event<AfterCommit>,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) {

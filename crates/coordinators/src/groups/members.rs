@@ -1,5 +1,5 @@
 //! The requests of the classic protocol at the entry of their group. A classic group and a consumer group serve them, each in its way.
-use super::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
+use super::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};
 use super::entry::Entry;
 use super::heartbeats::record_consumers;
 use super::kind::Kind;
@@ -91,10 +91,10 @@ impl Entry {
     /// LeaveGroup of one or more members.
     pub(super) fn leave(
         &mut self,
-        leavers: Vec<Leaver>,
+        leavers: Vec<LeavingMember>,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
-    ) -> Result<Vec<(Leaver, ErrorCode)>, ErrorCode> {
+    ) -> Result<Vec<(LeavingMember, ErrorCode)>, ErrorCode> {
         match &mut self.kind {
             Kind::Classic(classic) => Ok(classic.step(context, effects, |group, now, limits, moves| {
                 group.leave(now, limits, leavers, moves)

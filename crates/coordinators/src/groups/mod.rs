@@ -16,10 +16,10 @@ mod modern;
 mod offsets;
 mod records;
 pub mod share;
-mod staging;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod transactional_offsets;
 
 pub use classic::Protocol;
 pub use coordinator::{Groups, OFFSETS_TOPIC};

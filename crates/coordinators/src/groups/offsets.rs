@@ -4,7 +4,7 @@
 //! the one which compaction keeps.
 use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
-use crate::machine::Origin;
+use crate::machine::RecordPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ impl Offsets {
         topic: Arc<str>,
         partition: i32,
         value: Option<OffsetValue>,
-        origin: Origin,
+        origin: RecordPosition,
     ) {
         let Some(value) = value else {
             for table in self.staged.values_mut().chain([&mut self.committed]) {
@@ -169,8 +169,8 @@ mod tests {
         Kind::Classic(Classic::new(group))
     }
 
-    fn origin(offset: i64, producer_id: Option<i64>) -> Origin {
-        Origin { offset, producer_id, now: NOW }
+    fn origin(offset: i64, producer_id: Option<i64>) -> RecordPosition {
+        RecordPosition { offset, producer_id, now: NOW }
     }
 
     fn offsets(values: &[(&str, OffsetValue)]) -> Offsets {

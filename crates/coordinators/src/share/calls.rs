@@ -4,7 +4,7 @@
 use super::PartitionId;
 use super::progress::Progress;
 use super::spans::Span;
-use super::state::{ANY_EPOCH, Found, Order};
+use super::state::{ANY_EPOCH, StateOperation, StateResult};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What became of an order.
-pub(crate) type Outcome = Result<Found, ErrorCode>;
+pub(crate) type Outcome = Result<StateResult, ErrorCode>;
 
 /// A request about the state of a share group.
 pub trait StateRequest {
@@ -24,7 +24,7 @@ pub trait StateRequest {
     type Response;
 
     /// What it asks; no order where its numbers make no sense.
-    fn orders(&self) -> Orders;
+    fn orders(&self) -> StateOperations;
 
     /// The response that says this.
     fn response(outcomes: Outcomes) -> Self::Response;
@@ -36,9 +36,9 @@ pub trait StateRequest {
 }
 
 /// What a request asks.
-pub struct Orders {
+pub struct StateOperations {
     pub(crate) group: Arc<str>,
-    pub(crate) orders: Vec<(PartitionId, Option<Order>)>,
+    pub(crate) orders: Vec<(PartitionId, Option<StateOperation>)>,
 }
 
 /// What a response says.
@@ -91,14 +91,14 @@ macro_rules! served {
         impl StateRequest for $module::$request {
             type Response = $module::$response;
 
-            fn orders(&self) -> Orders {
+            fn orders(&self) -> StateOperations {
                 let orders = self.topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(|asked| {
                         let $it = asked;
                         ((topic.topic_id, asked.partition), $order)
                     })
                 });
-                Orders { group: Arc::from(&*self.group_id), orders: orders.collect() }
+                StateOperations { group: Arc::from(&*self.group_id), orders: orders.collect() }
             }
 
             fn response(Outcomes(outcomes): Outcomes) -> $module::$response {
@@ -122,19 +122,19 @@ macro_rules! served {
 
 served! {
     initialize::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse, InitializeStateResult},
-        |it| Some(Order::Initialize { state_epoch: it.state_epoch, start: it.start_offset }),
+        |it| Some(StateOperation::Initialize { state_epoch: it.state_epoch, start: it.start_offset }),
         |_| {};
     read::{ReadShareGroupStateRequest, ReadShareGroupStateResponse, ReadStateResult},
-        |it| Some(Order::Read { leader_epoch: it.leader_epoch }),
+        |it| Some(StateOperation::Read { leader_epoch: it.leader_epoch }),
         |found| { state_epoch: found.state_epoch, start_offset: found.progress.start, state_batches: batches!(read, found.progress) };
     write::{WriteShareGroupStateRequest, WriteShareGroupStateResponse, WriteStateResult},
-        |it| progress!(it).map(|change| Order::Write { state_epoch: it.state_epoch, leader_epoch: it.leader_epoch, change }),
+        |it| progress!(it).map(|change| StateOperation::Write { state_epoch: it.state_epoch, leader_epoch: it.leader_epoch, change }),
         |_| {};
     delete::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, DeleteStateResult},
-        |_| Some(Order::Delete),
+        |_| Some(StateOperation::Delete),
         |_| {};
     summary::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, ReadStateSummaryResult},
-        |_| Some(Order::Summarize),
+        |_| Some(StateOperation::Summarize),
         |found| {
             state_epoch: found.state_epoch,
             leader_epoch: found.leader_epoch,
@@ -144,7 +144,7 @@ served! {
 }
 
 /// The request for those orders that are of the kind of the first.
-pub(crate) fn request(group: &str, orders: &[(PartitionId, Order)]) -> Option<Request> {
+pub(crate) fn request(group: &str, orders: &[(PartitionId, StateOperation)]) -> Option<Request> {
     macro_rules! of {
         ($module:ident::{$request:ident, $topic:ident}, $order:pat => { $($field:ident: $value:expr),* }) => {{
             let partitions = orders.iter().filter_map(|(id, order)| match order {
@@ -157,22 +157,26 @@ pub(crate) fn request(group: &str, orders: &[(PartitionId, Order)]) -> Option<Re
         }};
     }
     let request = match orders.first()?.1 {
-        Order::Initialize { .. } => of!(initialize::{InitializeShareGroupStateRequest, InitializeStateData},
-            Order::Initialize { state_epoch, start } => { state_epoch: *state_epoch, start_offset: *start }),
-        Order::Read { .. } => of!(read::{ReadShareGroupStateRequest, ReadStateData},
-            Order::Read { leader_epoch } => { leader_epoch: *leader_epoch }),
+        StateOperation::Initialize { .. } => {
+            of!(initialize::{InitializeShareGroupStateRequest, InitializeStateData},
+            StateOperation::Initialize { state_epoch, start } => { state_epoch: *state_epoch, start_offset: *start })
+        }
+        StateOperation::Read { .. } => of!(read::{ReadShareGroupStateRequest, ReadStateData},
+            StateOperation::Read { leader_epoch } => { leader_epoch: *leader_epoch }),
         // The coordinator counts for itself what is done with.
-        Order::Write { .. } => of!(write::{WriteShareGroupStateRequest, WriteStateData},
-        Order::Write { state_epoch, leader_epoch, change } => {
+        StateOperation::Write { .. } => of!(write::{WriteShareGroupStateRequest, WriteStateData},
+        StateOperation::Write { state_epoch, leader_epoch, change } => {
             state_epoch: *state_epoch,
             leader_epoch: *leader_epoch,
             start_offset: change.start,
             delivery_complete_count: -1,
             state_batches: batches!(write, change)
         }),
-        Order::Delete => of!(delete::{DeleteShareGroupStateRequest, DeleteStateData}, Order::Delete => {}),
-        Order::Summarize => of!(summary::{ReadShareGroupStateSummaryRequest, ReadStateSummaryData},
-            Order::Summarize => { leader_epoch: ANY_EPOCH }),
+        StateOperation::Delete => {
+            of!(delete::{DeleteShareGroupStateRequest, DeleteStateData}, StateOperation::Delete => {})
+        }
+        StateOperation::Summarize => of!(summary::{ReadShareGroupStateSummaryRequest, ReadStateSummaryData},
+            StateOperation::Summarize => { leader_epoch: ANY_EPOCH }),
     };
     Some(request)
 }
@@ -193,18 +197,18 @@ pub(crate) fn outcomes(response: &Response) -> BTreeMap<PartitionId, Outcome> {
         }};
     }
     match response {
-        Response::InitializeShareGroupState(response) => each!(response, |_| Some(Found::default())),
-        Response::WriteShareGroupState(response) => each!(response, |_| Some(Found::default())),
-        Response::DeleteShareGroupState(response) => each!(response, |_| Some(Found::default())),
+        Response::InitializeShareGroupState(response) => each!(response, |_| Some(StateResult::default())),
+        Response::WriteShareGroupState(response) => each!(response, |_| Some(StateResult::default())),
+        Response::DeleteShareGroupState(response) => each!(response, |_| Some(StateResult::default())),
         Response::ReadShareGroupState(response) => {
-            each!(response, |it| progress!(it).map(|progress| Found {
+            each!(response, |it| progress!(it).map(|progress| StateResult {
                 state_epoch: it.state_epoch,
                 leader_epoch: ANY_EPOCH,
                 done_count: progress.done_count(),
                 progress,
             }))
         }
-        Response::ReadShareGroupStateSummary(response) => each!(response, |it| Some(Found {
+        Response::ReadShareGroupStateSummary(response) => each!(response, |it| Some(StateResult {
             state_epoch: it.state_epoch,
             leader_epoch: it.leader_epoch,
             progress: Progress::at(it.start_offset),

@@ -6,9 +6,10 @@
 //! |---|---|
 //! | `spans`, `progress` | values for offset ranges; a group's persistent state for one partition |
 //! | `records`, `state` | the records of `__share_group_state`, and their state machine |
-//! | `store`, `calls` | access to that state machine on any node; its requests |
+//! | `persister`, `calls` | access to that state machine on any node; its requests |
 //! | `repair` | corrections after a power loss |
 pub(crate) mod calls;
+pub(crate) mod persister;
 pub(crate) mod progress;
 pub(crate) mod records;
 mod repair;
@@ -16,15 +17,14 @@ pub(crate) mod spans;
 pub(crate) mod state;
 #[cfg(test)]
 mod state_tests;
-pub(crate) mod store;
 
-pub use calls::{Orders, Outcomes, StateRequest};
+pub use calls::{Outcomes, StateOperations, StateRequest};
+pub(crate) use persister::Persister;
+pub use persister::ShareOffset;
 pub(crate) use progress::NO_START;
-pub(crate) use state::{Order, STATE_TOPIC};
+pub(crate) use state::{STATE_TOPIC, StateOperation};
 #[cfg(test)]
 pub(crate) use state_tests::view_of;
-pub use store::ShareOffset;
-pub(crate) use store::Store;
 
 /// A partition by its topic's id.
 pub type PartitionId = (uuid::Uuid, i32);

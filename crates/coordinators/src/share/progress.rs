@@ -9,7 +9,7 @@ pub(crate) const NO_START: i64 = -1;
 
 /// What became of a record, with Kafka's numbers. That a member has it at the moment is never written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fate {
+pub(crate) enum DeliveryState {
     /// It is to be delivered again.
     Available = 0,
     /// A member has accepted it.
@@ -21,18 +21,18 @@ pub(crate) enum Fate {
 /// A record's fate, and how often it was delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delivery {
-    pub(crate) fate: Fate,
+    pub(crate) fate: DeliveryState,
     pub(crate) count: i16,
 }
 
 impl Delivery {
     /// Whether the record is never delivered again.
     pub(crate) fn is_done(self) -> bool {
-        self.fate != Fate::Available
+        self.fate != DeliveryState::Available
     }
 
     /// What is later in a record's life is greater.
-    fn rank(self) -> (bool, i16, Fate) {
+    fn rank(self) -> (bool, i16, DeliveryState) {
         (self.is_done(), self.count, self.fate)
     }
 }
@@ -41,10 +41,10 @@ impl Span<Delivery> {
     /// A batch as requests and records have it; none if its offsets are no range.
     pub(crate) fn from_wire(first: i64, last: i64, state: i8, count: i16) -> Option<Span<Delivery>> {
         let fate = match state {
-            2 => Fate::Acknowledged,
+            2 => DeliveryState::Acknowledged,
             // 3 is a record on its way to the archive.
-            3 | 4 => Fate::Archived,
-            _ => Fate::Available,
+            3 | 4 => DeliveryState::Archived,
+            _ => DeliveryState::Available,
         };
         let value = Delivery { fate, count };
         (0 <= first && first <= last && last < i64::MAX).then_some(Span { first, last, value })

@@ -5,15 +5,15 @@
 //!
 //! Invariant: a repair can cause records to be delivered again, and never marks a record as done.
 use super::PartitionId;
+use super::persister::Persister;
 use super::progress::NO_START;
 use super::records::ShareKey;
-use super::state::{ANY_EPOCH, Found, Order};
-use super::store::Store;
+use super::state::{ANY_EPOCH, StateOperation, StateResult};
 use broker::Partition;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
 
-impl Store {
+impl Persister {
     /// Before a leader since `epoch` first reads a state: moves it back if a former leader had delivered offsets that this log doesn't have
     /// from that time.
     pub(crate) async fn rewind_if_ahead(
@@ -27,15 +27,15 @@ impl Store {
         if inherited_end < 0 {
             return Ok(());
         }
-        let Found { state_epoch, progress, .. } =
-            self.carry_one(key, Order::Read { leader_epoch: ANY_EPOCH }).await?;
+        let StateResult { state_epoch, progress, .. } =
+            self.carry_one(key, StateOperation::Read { leader_epoch: ANY_EPOCH }).await?;
         let is_delivered_beyond =
             progress.deliveries.iter().next_back().is_some_and(|span| span.last >= inherited_end);
         if progress.start <= inherited_end && !is_delivered_beyond {
             return Ok(());
         }
         // Asked second, so that the progress above is known to be a former leader's.
-        if !(0..epoch).contains(&self.carry_one(key, Order::Summarize).await?.leader_epoch) {
+        if !(0..epoch).contains(&self.carry_one(key, StateOperation::Summarize).await?.leader_epoch) {
             return Ok(());
         }
         let (group, start) = (&*key.group, progress.start);
@@ -51,7 +51,7 @@ impl Store {
             return Ok(());
         }
         let new_start = start.min(inherited_end);
-        self.carry_one(key, Order::Initialize { state_epoch, start: new_start }).await?;
+        self.carry_one(key, StateOperation::Initialize { state_epoch, start: new_start }).await?;
         self.inconsistent.add(1);
         tracing::warn!(
             group, %partition, start, new_start,
@@ -68,11 +68,11 @@ impl Store {
     ) -> Result<Vec<PartitionId>, ErrorCode> {
         let view = self.partitions.view();
         partitions.retain(|(topic, _)| view.topic_by_id(*topic).is_some());
-        let orders = partitions.into_iter().map(|partition| (partition, Order::Summarize)).collect();
+        let orders = partitions.into_iter().map(|partition| (partition, StateOperation::Summarize)).collect();
         let mut missing = Vec::new();
         for (partition, found) in self.carry(group, orders).await {
             // A state that exists has a start, or the leader epoch of one that was never read, or the epoch of its group.
-            if found? == Found::default() {
+            if found? == StateResult::default() {
                 missing.push(partition);
             }
         }
@@ -85,7 +85,7 @@ impl Store {
         group: &Arc<str>,
         partitions: Vec<PartitionId>,
     ) -> Result<(), ErrorCode> {
-        let order = Order::Initialize { state_epoch: ANY_EPOCH, start: NO_START };
+        let order = StateOperation::Initialize { state_epoch: ANY_EPOCH, start: NO_START };
         let orders = partitions.into_iter().map(|partition| (partition, order.clone())).collect();
         for ((topic, partition), outcome) in self.carry(group, orders).await {
             outcome?;

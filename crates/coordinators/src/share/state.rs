@@ -6,7 +6,7 @@ use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
 use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
-use crate::machine::{Context, Event, Machine, Now, Origin, StateTopic};
+use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
 use controller::config::BrokerConfig;
 use kafka_wire::ErrorCode;
 use log::{Codec, Compression};
@@ -27,7 +27,7 @@ const UNREAD: i32 = -1;
 
 /// What is asked of the state.
 #[derive(Clone, Debug)]
-pub(crate) enum Order {
+pub(crate) enum StateOperation {
     /// Makes it begin at `start`. Without a start it only makes sure that there is a state.
     Initialize {
         state_epoch: i32,
@@ -49,7 +49,7 @@ pub(crate) enum Order {
 
 /// What an order has found; orders that don't read find nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct StateResult {
     pub(crate) state_epoch: i32,
     pub(crate) leader_epoch: i32,
     pub(crate) progress: Progress,
@@ -57,9 +57,9 @@ pub(crate) struct Found {
     pub(crate) done_count: i32,
 }
 
-impl Default for Found {
-    fn default() -> Found {
-        Found { state_epoch: 0, leader_epoch: 0, progress: Progress::at(NO_START), done_count: -1 }
+impl Default for StateResult {
+    fn default() -> StateResult {
+        StateResult { state_epoch: 0, leader_epoch: 0, progress: Progress::at(NO_START), done_count: -1 }
     }
 }
 
@@ -115,7 +115,7 @@ impl Machine for ShareState {
 
     fn handle(&mut self, _: Event<Infallible>, _: &Context<'_>, _: &mut Effects<ShareState>) {}
 
-    fn apply(&mut self, StateRecord { key, change }: StateRecord, origin: Origin) {
+    fn apply(&mut self, StateRecord { key, change }: StateRecord, origin: RecordPosition) {
         match change {
             StateChange::Snapshot(now, _) => {
                 let (snapshot_offset, snapshot_ms) = (origin.offset, origin.now.monotonic);
@@ -149,20 +149,21 @@ impl ShareState {
     pub(crate) fn obey(
         &self,
         key: &ShareKey,
-        order: &Order,
+        order: &StateOperation,
         context: &Context<'_>,
         effects: &mut Effects<ShareState>,
-    ) -> Result<Found, ErrorCode> {
+    ) -> Result<StateResult, ErrorCode> {
         let (topic, index) = key.partition;
         let exists = context.view.topic_by_id(topic).is_some_and(|topic| topic.partition(index).is_some());
         let mut record = |change| effects.records.push(StateRecord { key: key.clone(), change });
         match (order, &self.0) {
-            (Order::Delete, None) => {}
-            (Order::Delete, Some(_)) => record(StateChange::Removal),
+            (StateOperation::Delete, None) => {}
+            (StateOperation::Delete, Some(_)) => record(StateChange::Removal),
             _ if !exists => return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             // The group may ask twice; the second time must not undo what members have done since.
-            (Order::Initialize { start: NO_START, .. }, Some(_)) | (Order::Summarize, None) => {}
-            (&Order::Initialize { state_epoch, start }, kept) => {
+            (StateOperation::Initialize { start: NO_START, .. }, Some(_))
+            | (StateOperation::Summarize, None) => {}
+            (&StateOperation::Initialize { state_epoch, start }, kept) => {
                 let before = kept.as_ref().map(|kept| &kept.now);
                 if state_epoch != ANY_EPOCH && before.is_some_and(|before| before.state_epoch > state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
@@ -175,16 +176,20 @@ impl ShareState {
                 };
                 record(StateChange::Snapshot(snapshot, context.now.wall));
             }
-            (Order::Read { .. } | Order::Write { .. }, None) => return Err(ErrorCode::INVALID_REQUEST),
-            (Order::Summarize, Some(kept)) => return Ok(kept.found(Progress::at(kept.now.progress.start))),
-            (&Order::Read { leader_epoch }, Some(kept)) => {
+            (StateOperation::Read { .. } | StateOperation::Write { .. }, None) => {
+                return Err(ErrorCode::INVALID_REQUEST);
+            }
+            (StateOperation::Summarize, Some(kept)) => {
+                return Ok(kept.found(Progress::at(kept.now.progress.start)));
+            }
+            (&StateOperation::Read { leader_epoch }, Some(kept)) => {
                 kept.check_leader(leader_epoch)?;
                 if leader_epoch > kept.now.leader_epoch {
                     record(kept.change(leader_epoch, &Progress::at(kept.now.progress.start), context));
                 }
                 return Ok(kept.found(kept.now.progress.clone()));
             }
-            (Order::Write { state_epoch, leader_epoch, change }, Some(kept)) => {
+            (StateOperation::Write { state_epoch, leader_epoch, change }, Some(kept)) => {
                 kept.check_leader(*leader_epoch)?;
                 // Epochs begin again with a group that is made anew, so they can't tell a leader that still has the deleted one's state.
                 let is_unread = kept.now.leader_epoch == UNREAD && *leader_epoch != ANY_EPOCH;
@@ -194,7 +199,7 @@ impl ShareState {
                 record(kept.change(*leader_epoch, change, context));
             }
         }
-        Ok(Found::default())
+        Ok(StateResult::default())
     }
 
     /// Where the log must go back to for this state's sake.
@@ -225,9 +230,9 @@ impl Kept {
         if is_old { Err(ErrorCode::FENCED_LEADER_EPOCH) } else { Ok(()) }
     }
 
-    fn found(&self, progress: Progress) -> Found {
+    fn found(&self, progress: Progress) -> StateResult {
         let Snapshot { state_epoch, leader_epoch, .. } = self.now;
-        Found { state_epoch, leader_epoch, progress, done_count: self.now.progress.done_count() }
+        StateResult { state_epoch, leader_epoch, progress, done_count: self.now.progress.done_count() }
     }
 
     /// The record of a change: an update, or a snapshot if there are enough of those.

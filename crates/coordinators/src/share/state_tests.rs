@@ -2,9 +2,9 @@
 use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, StateRecord};
 use super::spans::Span;
-use super::state::{ANY_EPOCH, Found, Order, ShareState};
+use super::state::{ANY_EPOCH, ShareState, StateOperation, StateResult};
 use crate::effects::Effects;
-use crate::machine::{Context, Encoded, Machine, Now, Origin, Record};
+use crate::machine::{Context, Encoded, Machine, Now, Record, RecordPosition};
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::view::{ClusterView, PartitionView, TopicView};
 use kafka_wire::ErrorCode;
@@ -58,19 +58,19 @@ impl Bench {
             self.log.push(record.encode().unwrap());
             self.state.apply(
                 record,
-                Origin { offset: self.log.len() as i64 - 1, producer_id: None, now: self.now },
+                RecordPosition { offset: self.log.len() as i64 - 1, producer_id: None, now: self.now },
             );
         }
         decided
     }
 
-    fn obey(&mut self, order: &Order) -> Result<Found, ErrorCode> {
+    fn obey(&mut self, order: &StateOperation) -> Result<StateResult, ErrorCode> {
         let key = ShareKey { group: "a:b".into(), partition: (Uuid::from_u128(7), 0) };
         self.step(|state, context, effects| state.obey(&key, order, context, effects))
     }
 
-    fn read(&mut self) -> Result<Found, ErrorCode> {
-        self.obey(&Order::Read { leader_epoch: ANY_EPOCH })
+    fn read(&mut self) -> Result<StateResult, ErrorCode> {
+        self.obey(&StateOperation::Read { leader_epoch: ANY_EPOCH })
     }
 
     fn tidy(&mut self, is_long: bool) {
@@ -82,32 +82,32 @@ impl Bench {
         let mut loaded = Bench::new();
         for (offset, Encoded { key, value }) in (0..).zip(&self.log).skip(start) {
             let record = StateRecord::decode(key, value.as_deref()).unwrap().unwrap();
-            loaded.state.apply(record, Origin { offset, producer_id: None, now: self.now });
+            loaded.state.apply(record, RecordPosition { offset, producer_id: None, now: self.now });
         }
         loaded
     }
 }
 
-fn write(state_epoch: i32, leader_epoch: i32, start: i64) -> Order {
-    Order::Write { state_epoch, leader_epoch, change: Progress::at(start) }
+fn write(state_epoch: i32, leader_epoch: i32, start: i64) -> StateOperation {
+    StateOperation::Write { state_epoch, leader_epoch, change: Progress::at(start) }
 }
 
 #[test]
 fn only_the_newest_leader_writes_and_only_what_it_has_read() {
     let mut bench = Bench::new();
     assert_eq!(bench.obey(&write(0, 0, 1)), Err(ErrorCode::INVALID_REQUEST));
-    bench.obey(&Order::Initialize { state_epoch: 3, start: NO_START }).unwrap();
-    bench.obey(&Order::Read { leader_epoch: 5 }).unwrap();
+    bench.obey(&StateOperation::Initialize { state_epoch: 3, start: NO_START }).unwrap();
+    bench.obey(&StateOperation::Read { leader_epoch: 5 }).unwrap();
     assert_eq!(bench.obey(&write(3, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
-    assert_eq!(bench.obey(&Order::Read { leader_epoch: 4 }), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    assert_eq!(bench.obey(&StateOperation::Read { leader_epoch: 4 }), Err(ErrorCode::FENCED_LEADER_EPOCH));
     bench.obey(&write(3, 5, 7)).unwrap();
-    bench.obey(&Order::Initialize { state_epoch: 4, start: NO_START }).unwrap();
+    bench.obey(&StateOperation::Initialize { state_epoch: 4, start: NO_START }).unwrap();
     assert_eq!(bench.read().unwrap().progress.start, 7, "being asked to begin twice undoes nothing");
     assert_eq!(
-        bench.obey(&Order::Initialize { state_epoch: 2, start: 0 }),
+        bench.obey(&StateOperation::Initialize { state_epoch: 2, start: 0 }),
         Err(ErrorCode::FENCED_STATE_EPOCH)
     );
-    bench.obey(&Order::Initialize { state_epoch: 4, start: 2 }).unwrap();
+    bench.obey(&StateOperation::Initialize { state_epoch: 4, start: 2 }).unwrap();
     assert_eq!(bench.obey(&write(3, 5, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
     assert_eq!(bench.obey(&write(4, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert_eq!(bench.read().unwrap().progress.start, 2);
@@ -116,8 +116,10 @@ fn only_the_newest_leader_writes_and_only_what_it_has_read() {
 #[test]
 fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
     let mut bench = Bench::new();
-    let begin = Order::Initialize { state_epoch: 1, start: NO_START };
-    for order in [&begin, &Order::Read { leader_epoch: 0 }, &write(1, 0, 7), &Order::Delete, &begin] {
+    let begin = StateOperation::Initialize { state_epoch: 1, start: NO_START };
+    for order in
+        [&begin, &StateOperation::Read { leader_epoch: 0 }, &write(1, 0, 7), &StateOperation::Delete, &begin]
+    {
         bench.obey(order).unwrap();
     }
     assert_eq!(bench.obey(&write(1, 0, 8)), Err(ErrorCode::FENCED_STATE_EPOCH));
@@ -127,7 +129,7 @@ fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
 #[test]
 fn a_cold_state_is_written_anew_if_that_helps_and_removed_with_its_topic() {
     let mut bench = Bench::new();
-    bench.obey(&Order::Initialize { state_epoch: 1, start: 0 }).unwrap();
+    bench.obey(&StateOperation::Initialize { state_epoch: 1, start: 0 }).unwrap();
     bench.tidy(true);
     bench.now.monotonic += 300_000;
     bench.tidy(false);
@@ -148,12 +150,12 @@ fn change() -> impl Strategy<Value = Progress> {
         .prop_map(|(start, batches)| Progress::of(start, batches).unwrap())
 }
 
-fn order() -> impl Strategy<Value = Order> {
+fn order() -> impl Strategy<Value = StateOperation> {
     prop_oneof![
-        2 => (0..4, -1..9i64).prop_map(|(state_epoch, start)| Order::Initialize { state_epoch, start }),
-        2 => (0..6).prop_map(|leader_epoch| Order::Read { leader_epoch }),
-        20 => change().prop_map(|change| Order::Write { state_epoch: ANY_EPOCH, leader_epoch: ANY_EPOCH, change }),
-        1 => Just(Order::Delete),
+        2 => (0..4, -1..9i64).prop_map(|(state_epoch, start)| StateOperation::Initialize { state_epoch, start }),
+        2 => (0..6).prop_map(|leader_epoch| StateOperation::Read { leader_epoch }),
+        20 => change().prop_map(|change| StateOperation::Write { state_epoch: ANY_EPOCH, leader_epoch: ANY_EPOCH, change }),
+        1 => Just(StateOperation::Delete),
     ]
 }
 

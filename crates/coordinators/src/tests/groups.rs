@@ -3,8 +3,8 @@ use super::{Node, Setup, loaded, node_with_groups};
 use crate::groups::OFFSETS_TOPIC;
 use crate::groups::Protocol;
 use crate::groups::api::{
-    CommitRequest, FetchedOffset, HeartbeatRequest, JoinReply, JoinRequest, Leaver, OffsetFetchRequest,
-    OffsetToCommit, SyncReply, SyncRequest,
+    CommitRequest, FetchedOffset, HeartbeatRequest, JoinReply, JoinRequest, LeavingMember,
+    OffsetFetchRequest, OffsetToCommit, SyncReply, SyncRequest,
 };
 use bytes::Bytes;
 use controller::view::PartitionView;
@@ -201,7 +201,7 @@ async fn a_consumer_joins_syncs_beats_commits_and_leaves() {
     };
     assert_eq!(fetched, [committed, missing], "kafka_2_24: metadata comes back as it was");
     assert_eq!(groups.fetch_offsets(offset_fetch(None)).await.expect("stable").len(), 2);
-    let leaver = Leaver { member_id: joined.member_id.clone(), instance_id: None };
+    let leaver = LeavingMember { member_id: joined.member_id.clone(), instance_id: None };
     let left = groups.leave("g".into(), vec![leaver]).await;
     assert_eq!((left.error, left.members[0].1), (ErrorCode::NONE, ErrorCode::NONE));
     assert_eq!(groups.heartbeat(&beat(&joined)), ErrorCode::UNKNOWN_MEMBER_ID);

@@ -6,15 +6,15 @@ use super::admission::Candidate;
 use super::api::{InTransaction, Joining, PartitionName, Producer, Status};
 use super::hanging::Hanging;
 use super::markers::Markers;
-use super::transaction::{Hindrance, Transaction};
+use super::transaction::{RequestBlocked, Transaction};
 use crate::brokers::Brokers;
-use crate::effects::{Effects, Within};
+use crate::effects::{Effects, OpenTransaction};
 use crate::groups::Groups;
 use crate::groups::api::CommitRequest;
 use crate::internal_topics::InternalTopics;
 use crate::machine::Context;
 use crate::producer_ids::ProducerIds;
-use crate::shard::Errands;
+use crate::shard::TaskRunner;
 use crate::shards::Shards;
 use base::World;
 use broker::Partitions;
@@ -50,7 +50,7 @@ impl Transactions {
         let markers =
             Arc::new(Markers { partitions: partitions.clone(), groups, brokers, workers: world.workers });
         let carrier = markers.clone();
-        let errands: Errands<Transaction> =
+        let errands: TaskRunner<Transaction> =
             Arc::new(move |shard, id, decision| Box::pin(carrier.clone().deliver(shard, id, decision)));
         let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
         Arc::new(Transactions {
@@ -166,7 +166,10 @@ impl Transactions {
             let admitted = self.admit(within, &[Candidate { partition, producer, first_sequence: 0 }]).await;
             let guard = admitted.into_iter().next().unwrap_or(Ok(None))?;
             groups
-                .stage(request, Within { producer_id: producer.id, producer_epoch: producer.epoch, guard })
+                .stage(
+                    request,
+                    OpenTransaction { producer_id: producer.id, producer_epoch: producer.epoch, guard },
+                )
                 .await
         };
         staged.await.unwrap_or_else(|error| match error {
@@ -223,15 +226,15 @@ impl Transactions {
             Option<i64>,
             &Context<'_>,
             &mut Effects<Transaction>,
-        ) -> Result<T, Hindrance>,
+        ) -> Result<T, RequestBlocked>,
     ) -> Result<T, ErrorCode> {
         check_id(id)?;
         if !self.are_enabled() {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
-        let patience_ms =
+        let time_limit_ms =
             self.partitions.view().broker_config.transactions.add_partitions_retry_backoff_max_ms;
-        let deadline = Instant::now() + Duration::from_millis(patience_ms.unsigned_abs().into());
+        let deadline = Instant::now() + Duration::from_millis(time_limit_ms.unsigned_abs().into());
         let mut fresh_id = None;
         loop {
             match self
@@ -240,9 +243,9 @@ impl Transactions {
                 .await?
             {
                 Ok(result) => return Ok(result),
-                Err(Hindrance::Refused(error)) => return Err(error),
-                Err(Hindrance::NeedsId) => fresh_id = Some(self.producer_ids.next().await?),
-                Err(Hindrance::Ending(ended)) => {
+                Err(RequestBlocked::Refused(error)) => return Err(error),
+                Err(RequestBlocked::NeedsId) => fresh_id = Some(self.producer_ids.next().await?),
+                Err(RequestBlocked::Ending(ended)) => {
                     let waited = tokio::time::timeout_at(deadline, ended).await;
                     let _ended = waited.map_err(|_| ErrorCode::CONCURRENT_TRANSACTIONS)?;
                 }

@@ -30,7 +30,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// How often the operator hears of a transaction that cannot end: it holds up readers of committed records.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Carries markers to partitions, of this node and of others.
 pub(super) struct Markers {
@@ -61,7 +61,7 @@ impl Markers {
         };
         let named = topics.iter().flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index)));
         let mut left: Vec<PartitionName> = named.collect();
-        let (mut pause, mut complain_at) = (PAUSE_MIN, Instant::now() + COMPLAINT_INTERVAL);
+        let (mut pause, mut complain_at) = (PAUSE_MIN, Instant::now() + WARNING_INTERVAL);
         loop {
             let mut failed = self.send(marker, left, shard.partition().index()).await;
             // A partition that knows a later epoch of the producer has seen the end of this transaction.
@@ -84,7 +84,7 @@ impl Markers {
                     transactional_id = &*id, topic = &**topic, partition, %error,
                     "cannot write a transaction marker, so the transaction stays open; check the partition's leader and ISR"
                 );
-                complain_at = Instant::now() + COMPLAINT_INTERVAL;
+                complain_at = Instant::now() + WARNING_INTERVAL;
             }
             left = failed.into_iter().map(|(name, _)| name).collect();
             tokio::time::sleep(pause).await;
@@ -182,8 +182,8 @@ impl Markers {
                         .flatten()
                         .ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
                 }
-                let patience = deadline.saturating_duration_since(Instant::now());
-                partition.wait_for_commit(last_offset, leader_epoch, patience).await
+                let time_limit = deadline.saturating_duration_since(Instant::now());
+                partition.wait_for_commit(last_offset, leader_epoch, time_limit).await
             };
             errors.push(committed.await.err().unwrap_or(ErrorCode::NONE));
         }

@@ -1,9 +1,9 @@
 //! Stories of one transactional id: time is a number, the log is a list, and markers arrive when the story says so.
 use super::api::{Joining, Producer, Status, TransactionState};
 use super::record::TransactionRecord;
-use super::transaction::{Decision, EPOCH_MAX, Hindrance, Transaction};
+use super::transaction::{Decision, EPOCH_MAX, RequestBlocked, Transaction};
 use crate::effects::Effects;
-use crate::machine::{Context, Encoded, Event, Machine, Now, Origin, Record};
+use crate::machine::{Context, Encoded, Event, Machine, Now, Record, RecordPosition};
 use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
 use proptest::prelude::*;
@@ -53,7 +53,7 @@ impl Story {
             decide(&mut self.transaction, &Context { now: self.now, view: &self.view }, &mut effects);
         for record in effects.records {
             self.log.push(record.encode().expect("short strings"));
-            self.transaction.apply(record, Origin { offset: 0, producer_id: None, now: self.now });
+            self.transaction.apply(record, RecordPosition { offset: 0, producer_id: None, now: self.now });
         }
         self.decisions.extend(effects.errands);
         result
@@ -67,15 +67,15 @@ impl Story {
             Option<i64>,
             &Context<'_>,
             &mut Effects<Transaction>,
-        ) -> Result<T, Hindrance>,
+        ) -> Result<T, RequestBlocked>,
     ) -> Result<T, ErrorCode> {
         let mut fresh_id = None;
         loop {
             match self.step(|it, context, effects| decide(it, fresh_id, context, effects)) {
                 Ok(result) => return Ok(result),
-                Err(Hindrance::Refused(error)) => return Err(error),
-                Err(Hindrance::Ending(_)) => return Err(ENDING),
-                Err(Hindrance::NeedsId) => {
+                Err(RequestBlocked::Refused(error)) => return Err(error),
+                Err(RequestBlocked::Ending(_)) => return Err(ENDING),
+                Err(RequestBlocked::NeedsId) => {
                     self.ids += 1;
                     fresh_id = Some(self.ids);
                 }
@@ -124,7 +124,7 @@ impl Story {
         if let Some(Encoded { key, value }) = self.log.last() {
             let record =
                 TransactionRecord::decode(key, value.as_deref()).expect("own bytes").expect("a known kind");
-            self.transaction.apply(record, Origin { offset: 0, producer_id: None, now: self.now });
+            self.transaction.apply(record, RecordPosition { offset: 0, producer_id: None, now: self.now });
         }
         self.step(|it, context, effects| it.handle(Event::Loaded, context, effects));
     }

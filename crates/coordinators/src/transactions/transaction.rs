@@ -14,7 +14,7 @@ use super::coordinator::TRANSACTIONS_TOPIC;
 use super::record::TransactionRecord;
 use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
-use crate::machine::{Context, Event, Machine, Now, Origin, StateTopic};
+use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
 use controller::config::BrokerConfig;
 use kafka_wire::ErrorCode;
 use log::Compression;
@@ -54,7 +54,7 @@ pub(crate) struct Decision {
 
 /// Why a request has no result yet, or none at all.
 #[derive(Debug)]
-pub(super) enum Hindrance {
+pub(super) enum RequestBlocked {
     Refused(ErrorCode),
     /// It is to come again with a producer id that nobody has.
     NeedsId,
@@ -62,9 +62,9 @@ pub(super) enum Hindrance {
     Ending(oneshot::Receiver<()>),
 }
 
-impl From<ErrorCode> for Hindrance {
-    fn from(error: ErrorCode) -> Hindrance {
-        Hindrance::Refused(error)
+impl From<ErrorCode> for RequestBlocked {
+    fn from(error: ErrorCode) -> RequestBlocked {
+        RequestBlocked::Refused(error)
     }
 }
 
@@ -107,7 +107,7 @@ impl Machine for Transaction {
         }
     }
 
-    fn apply(&mut self, record: TransactionRecord, origin: Origin) {
+    fn apply(&mut self, record: TransactionRecord, origin: RecordPosition) {
         let is_open = record.status.as_ref().is_some_and(|status| status.state == TransactionState::Ongoing);
         self.open_since = is_open.then(|| self.open_since.unwrap_or(origin.now.monotonic));
         self.status = record.status;
@@ -135,9 +135,9 @@ impl Transaction {
         fresh_id: Option<i64>,
         context: &Context<'_>,
         effects: &mut Effects<Transaction>,
-    ) -> Result<Producer, Hindrance> {
+    ) -> Result<Producer, RequestBlocked> {
         self.check_not_ending()?;
-        let fresh = || fresh_id.map(|id| Producer { id, epoch: 0 }).ok_or(Hindrance::NeedsId);
+        let fresh = || fresh_id.map(|id| Producer { id, epoch: 0 }).ok_or(RequestBlocked::NeedsId);
         let current = self.status.as_ref().map(|status| (status.producer, status.state));
         let producer = match current {
             None => fresh()?,
@@ -181,7 +181,7 @@ impl Transaction {
         joining: Joining,
         context: &Context<'_>,
         effects: &mut Effects<Transaction>,
-    ) -> Result<Vec<ErrorCode>, Hindrance> {
+    ) -> Result<Vec<ErrorCode>, RequestBlocked> {
         self.check_not_ending()?;
         let status = self.status_of(producer)?;
         let has =
@@ -214,7 +214,7 @@ impl Transaction {
         commits: bool,
         context: &Context<'_>,
         effects: &mut Effects<Transaction>,
-    ) -> Result<Producer, Hindrance> {
+    ) -> Result<Producer, RequestBlocked> {
         self.check_not_ending()?;
         let status = self.status_of(producer)?;
         if status.state == TransactionState::Ongoing {
@@ -237,7 +237,7 @@ impl Transaction {
         fresh_id: Option<i64>,
         context: &Context<'_>,
         effects: &mut Effects<Transaction>,
-    ) -> Result<Producer, Hindrance> {
+    ) -> Result<Producer, RequestBlocked> {
         self.check_not_ending()?;
         if let Some(status) = self.status.as_ref().filter(|status| has_just_ended(status, producer)) {
             return match status.state == completed(commits) {
@@ -252,7 +252,8 @@ impl Transaction {
             return Err(ErrorCode::INVALID_TXN_STATE.into());
         }
         let raised = Producer { id: producer.id, epoch: producer.epoch + 1 };
-        let next_id = (raised.epoch > EPOCH_MAX).then(|| fresh_id.ok_or(Hindrance::NeedsId)).transpose()?;
+        let next_id =
+            (raised.epoch > EPOCH_MAX).then(|| fresh_id.ok_or(RequestBlocked::NeedsId)).transpose()?;
         let next = Status {
             producer: raised,
             previous_id: None,
@@ -357,15 +358,15 @@ impl Transaction {
         matches!(state, Some(TransactionState::PrepareCommit | TransactionState::PrepareAbort))
     }
 
-    fn check_not_ending(&mut self) -> Result<(), Hindrance> {
+    fn check_not_ending(&mut self) -> Result<(), RequestBlocked> {
         if self.is_ending() { Err(self.wait()) } else { Ok(()) }
     }
 
-    fn wait(&mut self) -> Hindrance {
+    fn wait(&mut self) -> RequestBlocked {
         self.waiting.retain(|waiter| !waiter.is_closed());
         let (waiter, ended) = oneshot::channel();
         self.waiting.push(waiter);
-        Hindrance::Ending(ended)
+        RequestBlocked::Ending(ended)
     }
 }
 

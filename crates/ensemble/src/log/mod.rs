@@ -1,28 +1,28 @@
 //! `__znodes` on the disk: what a transaction looks like as records, the log of them, the snapshots that stand for its beginning.
 //!
 //! [`ZnodeLog`] is all that the other folders use: it is appended to, flushed, cut and read. `records` and `control` say what the bytes
-//! mean, `snapshot` is the head of the topic, and [`Upcoming`] reads what the tree is to apply next. Nothing here knows a tree that runs, a
+//! mean, `snapshot` is the head of the topic, and [`ApplyQueue`] reads what the tree is to apply next. Nothing here knows a tree that runs, a
 //! session's connection, or another node; no other lock is taken under one of this folder. `view` is what a client gets to see of it all.
+mod acl_horizon;
+mod apply_queue;
 mod committed;
 mod control;
-mod damage;
+mod corruption;
 mod fetched;
 mod origin;
 mod records;
-mod secrecy;
 mod snapshot;
 mod text;
-mod upcoming;
 mod view;
 mod znode_log;
 
+pub(crate) use acl_horizon::AclHorizon;
+pub(crate) use apply_queue::{ApplyQueue, Content, Logged};
 pub(crate) use origin::Origin;
 pub(crate) use records::{EncodeMemory, Entry, RecordFault, SnapshotRecord, encode_txn};
-pub(crate) use secrecy::Secrecy;
 pub(crate) use snapshot::{SnapshotFile, SnapshotReceiver, SnapshotWriter, Summary};
-pub(crate) use upcoming::{Content, Logged, Upcoming};
 pub(crate) use view::View;
-pub(crate) use znode_log::{FOLDER, Restoring, ZnodeLog};
+pub(crate) use znode_log::{DIR, Restoring, ZnodeLog};
 
 /// The name of the topic.
 pub const ZNODES_TOPIC: &str = "__znodes";

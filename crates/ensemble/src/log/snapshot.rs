@@ -3,7 +3,7 @@
 //! Invariants: a file under its final name is whole (it is written beside, flushed, then renamed) and says in its first batch
 //! how many records it holds; its records lie in offset order, so that it can be served as the head of the topic; a
 //! znode or session occurs once, at the offset of its last change.
-use crate::log::Secrecy;
+use crate::log::AclHorizon;
 use crate::log::control;
 use crate::log::records::{HeaderText, SnapshotRecord, append_node, append_session, decode_snapshot_record};
 use base::{Disk, File, OpenMode};
@@ -55,7 +55,7 @@ pub(crate) struct Summary {
     /// The voter set as of its end, with the offset of its record, if the log had one by then.
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records before its end need a look before a client may read them.
-    pub(crate) secrecy: Secrecy,
+    pub(crate) secrecy: AclHorizon,
 }
 
 /// A whole snapshot that can be read.
@@ -69,7 +69,7 @@ pub(crate) struct SnapshotFile {
     /// The voter set as of its end, with the offset of its record.
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records before its end need a look before a client may read them.
-    pub(crate) secrecy: Secrecy,
+    pub(crate) secrecy: AclHorizon,
     /// Its size in bytes.
     pub(crate) size: u64,
     file: Arc<dyn File>,
@@ -103,7 +103,7 @@ impl SnapshotFile {
             path: path.to_owned(),
             last_zxid: Zxid::NONE,
             voters: None,
-            secrecy: Secrecy::unknown(end),
+            secrecy: AclHorizon::unknown(end),
             size,
             file,
             places: Vec::new(),
@@ -506,8 +506,8 @@ fn declared_summary(batch: &Batch, end: LogOffset, scratch: &mut Scratch) -> Opt
     };
     // Version 0.1.0 took no note of it.
     let secrecy = match record.header(b"secrecy") {
-        Some(text) => Secrecy::parse(std::str::from_utf8(text?).ok()?)?,
-        None => Secrecy::unknown(end),
+        Some(text) => AclHorizon::parse(std::str::from_utf8(text?).ok()?)?,
+        None => AclHorizon::unknown(end),
     };
     let time_ms = record.timestamp;
     let voters = at.and_then(|at| Some((at, control::voters(batch)?.1)));
@@ -527,7 +527,7 @@ mod tests {
     #[test]
     fn large_znodes_lie_in_batches_of_few_so_that_a_snapshot_never_holds_many() {
         let folder = tempfile::tempdir().expect("a folder");
-        let secrecy = Secrecy { secret_below: 5, told_from: 2 };
+        let secrecy = AclHorizon { secret_below: 5, told_from: 2 };
         let summary = Summary { records: 3, last_zxid: Zxid(9), time_ms: 7, voters: None, secrecy };
         let mut writer = SnapshotWriter::create(&SystemDisk, folder.path(), LogOffset::new(10, 1), &summary)
             .expect("a new snapshot");

@@ -5,7 +5,7 @@
 //! over takes one with `snapCount` offsets of the log behind it, so that every replica holds that much of the change feed.
 use crate::log::committed;
 use crate::log::control;
-use crate::log::damage::{self, IsOnlyVoter, Known, Verdict};
+use crate::log::corruption::{self, IsOnlyVoter, Known, RecoveryAction};
 use crate::log::fetched::Fetched;
 use crate::log::records::SnapshotRecord;
 use crate::log::snapshot::{self, SnapshotFile, SnapshotWriter, Summary};
@@ -41,7 +41,7 @@ const FLUSHED_MARK_BYTES_MAX: u64 = 64;
 /// content, so that more would only take memory from the partitions; and new pages for every write cost more than writing into them.
 const PAGE_CACHE_BYTES: u64 = 16 << 20;
 /// The folder of the topic's only partition.
-pub(crate) const FOLDER: &str = "__znodes-0";
+pub(crate) const DIR: &str = "__znodes-0";
 
 /// What the tree is restored from.
 pub(crate) enum Restoring {
@@ -79,7 +79,7 @@ impl ZnodeLog {
         is_only_voter: IsOnlyVoter<'_>,
         restore: impl FnMut(Restoring) -> io::Result<()>,
     ) -> io::Result<ZnodeLog> {
-        let (parent, dir) = (dir, dir.join(FOLDER));
+        let (parent, dir) = (dir, dir.join(DIR));
         let disk = &*world.disk;
         disk.create_dir_all(&dir)?;
         // Each time, because whoever made it may have been killed before this.
@@ -117,7 +117,7 @@ impl ZnodeLog {
         }
         let was_damaged = disk.exists(&dir.join(DAMAGE_MARK));
         let snapshot = snapshots.last().map(|snapshot| &**snapshot);
-        let verdict = damage::judge(
+        let verdict = corruption::judge(
             &examined,
             &Known { disk, dir: &dir, snapshot, flushed, was_damaged },
             is_only_voter,
@@ -139,7 +139,7 @@ impl ZnodeLog {
         let fetched = Mutex::default();
         let noting = Mutex::new(true);
         let znode_log = ZnodeLog { world, dir, log, snapshots, fetched, noting, history, appended };
-        if verdict == Verdict::Fetch {
+        if verdict == RecoveryAction::Fetch {
             tracing::error!(
                 end = znode_log.end(),
                 flushed,
@@ -147,13 +147,13 @@ impl ZnodeLog {
             );
             znode_log.note_damage()?;
         }
-        if verdict != Verdict::Whole {
+        if verdict != RecoveryAction::Whole {
             znode_log.note_flushed()?;
         }
         for path in damaged {
             snapshot::set_aside(&*znode_log.world.disk, &path)?;
         }
-        if let Verdict::Accepted(acceptance) = verdict {
+        if let RecoveryAction::Accepted(acceptance) = verdict {
             tracing::warn!(
                 end = znode_log.end(),
                 "continuing without the lost __znodes entries, as the operator confirmed"
@@ -605,7 +605,7 @@ impl LogView for ZnodeLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::Secrecy;
+    use crate::log::AclHorizon;
     use tree::Zxid;
 
     fn open(folder: &Path) -> ZnodeLog {
@@ -643,7 +643,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let log =
             ZnodeLog::open(World::system(), folder.path(), 1 << 20, 100, &|_| true, |_| Ok(())).unwrap();
-        let secrecy = Secrecy::default();
+        let secrecy = AclHorizon::default();
         let summary = Summary { records: 0, last_zxid: Zxid(0), time_ms: 1, voters: None, secrecy };
         let snapshot = |end| log.begin_snapshot(end, &summary).unwrap().finish().unwrap();
         log.add_snapshot(snapshot(5), 1).unwrap();

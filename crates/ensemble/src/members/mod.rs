@@ -7,30 +7,30 @@
 //! |---|---|
 //! | `member` | one line |
 //! | `list` | all of them: the znode's text, and what is true of it |
-//! | `telling` | keeps the znode true, on the node that leads |
+//! | `config_znode` | keeps the znode true, on the node that leads |
 //! | `reconfig` | what ZooKeeper's operation reconfig makes of a list |
 //! | `votes` | the way from one set of voters to another one |
-//! | `changing` | carries a reconfig out, on the node that leads |
-//! | `asking` | brings one to that node |
+//! | `apply_reconfig` | carries a reconfig out, on the node that leads |
+//! | `forward_reconfig` | brings one to that node |
 //! | `watch` | the committed membership, for the task that applies it to files and listeners |
 //! | `rejoin` | restores this node's vote after a forced recovery |
-mod asking;
-mod changing;
+mod apply_reconfig;
+mod config_znode;
+mod forward_reconfig;
 mod list;
 mod member;
 mod reconfig;
 mod rejoin;
-mod telling;
 mod votes;
 mod watch;
 
-pub(crate) use asking::serve;
-pub(crate) use changing::Changing;
-pub use changing::ReconfigError;
+pub use apply_reconfig::ReconfigError;
+pub(crate) use apply_reconfig::ReconfigState;
+pub(crate) use config_znode::tell;
+pub(crate) use forward_reconfig::serve;
 pub use list::Members;
 pub use member::{Member, Role};
 pub(crate) use rejoin::rejoin_after_recovery;
-pub(crate) use telling::tell;
 pub use watch::{MemberList, MembershipWatch};
 
 /// What a server is told about the members of its ensemble.

@@ -4,8 +4,8 @@
 //! removed from the membership stays removed.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
+use crate::forced_quorum::EPOCHS_AHEAD;
 use crate::members::{MemberList, Role};
-use crate::survivor::EPOCHS_AHEAD;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! Invariant: a watch yields neither the past memberships that a starting node replays nor the intermediate steps of a reconfig.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::members::telling::List;
+use crate::members::config_znode::List;
 use crate::members::{Members, Membership};
 use net::Address;
 use quorum::{Voter, VoterSet};

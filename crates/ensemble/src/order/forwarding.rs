@@ -1,7 +1,7 @@
 //! The forwarder's side: what is due to be sent to the leader, and what its answers mean.
 use crate::order::Order;
-use crate::order::asks::Verdict;
 use crate::order::forwards::Outgoing;
+use crate::order::requests::LeaderDecision;
 use crate::state::{State, complete};
 use std::sync::atomic::Ordering;
 
@@ -26,7 +26,7 @@ impl Order {
         state: &State,
         leader_epoch: i32,
         number: i64,
-        verdicts: Vec<Verdict>,
+        verdicts: Vec<LeaderDecision>,
         reported_ms: u64,
     ) {
         let mut sequencer = self.sequencer.lock();

@@ -6,9 +6,9 @@
 //! Invariants: numbers rise without gaps in the order of submission; answers are given in that order; an ask is sent again only
 //! after the log of a new epoch has shown that it was not executed; an answer of a leader is given only once what it rests
 //! on is applied here.
-use crate::order::asks::{Ask, Verdict, encode_asks};
+use crate::order::requests::{LeaderDecision, LeaderRequest, encode_asks};
 use crate::state::{Completion, OpResult, Refusal};
-use kafka_wire::messages::forwarded::ForwardedAsk;
+use kafka_wire::messages::forwarded::ForwardedWrite;
 use std::collections::VecDeque;
 use tree::Plan;
 
@@ -20,9 +20,9 @@ const GATHERED: i64 = 32;
 
 /// An ask on its way.
 struct Forward {
-    ask: Ask,
+    ask: LeaderRequest,
     done: Completion,
-    verdict: Option<Verdict>,
+    verdict: Option<LeaderDecision>,
 }
 
 /// The asks of one node, oldest first.
@@ -52,7 +52,7 @@ pub(crate) struct Due {
 pub(crate) struct Outgoing {
     pub(crate) leader_epoch: i32,
     pub(crate) first: i64,
-    pub(crate) asks: Vec<ForwardedAsk>,
+    pub(crate) asks: Vec<ForwardedWrite>,
 }
 
 /// What an own transaction of the log means for whoever waits for it.
@@ -84,7 +84,7 @@ impl Forwards {
     }
 
     /// Takes an ask, or gives back its completion if too many wait.
-    pub(crate) fn push(&mut self, ask: Ask, done: Completion) -> Result<(), Completion> {
+    pub(crate) fn push(&mut self, ask: LeaderRequest, done: Completion) -> Result<(), Completion> {
         if self.waiting.len() >= WAITING_MAX {
             return Err(done);
         }
@@ -135,7 +135,7 @@ impl Forwards {
         let from = usize::try_from(self.unsent - self.first).ok()?;
         let unsent = self.waiting.iter().skip(from).take(most).map(|forward| &forward.ask);
         let mut bytes = 0;
-        let fits = |ask: &&Ask| {
+        let fits = |ask: &&LeaderRequest| {
             bytes += ask.weight();
             bytes <= most_bytes
         };
@@ -162,7 +162,7 @@ impl Forwards {
     }
 
     /// Takes the verdicts about the asks from `number` on; whether the tree may have waited for one of them.
-    pub(crate) fn decide(&mut self, leader_epoch: i32, number: i64, verdicts: Vec<Verdict>) -> bool {
+    pub(crate) fn decide(&mut self, leader_epoch: i32, number: i64, verdicts: Vec<LeaderDecision>) -> bool {
         if self.leader_epoch != Some(leader_epoch) {
             return false;
         }
@@ -182,10 +182,10 @@ impl Forwards {
             return None;
         }
         let result = match &self.waiting.front()?.verdict {
-            Some(Verdict::Answer { position, result }) if *position <= applied_end => result.clone(),
+            Some(LeaderDecision::Answer { position, result }) if *position <= applied_end => result.clone(),
             // It was not logged before this position, or its transaction would have taken it from here: it was refused, and why is
             // not known any more.
-            Some(Verdict::Seen { position }) if *position <= applied_end => Err(Refusal::NotServing),
+            Some(LeaderDecision::Seen { position }) if *position <= applied_end => Err(Refusal::NotServing),
             _ => return None,
         };
         let forward = self.pop()?;
@@ -207,7 +207,7 @@ impl Forwards {
         for _ in 0..index {
             if let Some(Forward { done, verdict, .. }) = self.pop() {
                 let result = match verdict {
-                    Some(Verdict::Answer { result, .. }) => result,
+                    Some(LeaderDecision::Answer { result, .. }) => result,
                     _ => Err(Refusal::NotServing),
                 };
                 due.push(Due { done, result });
@@ -217,7 +217,7 @@ impl Forwards {
             None => Matched::Nobody,
             Some(Forward { done, verdict, .. }) => {
                 let plan = match verdict {
-                    Some(Verdict::Sequenced { plan, .. }) => Some(plan),
+                    Some(LeaderDecision::Sequenced { plan, .. }) => Some(plan),
                     _ => None,
                 };
                 Matched::Waiting(due, done, plan)
@@ -235,7 +235,7 @@ impl Forwards {
     }
 
     /// Hands out what waits, because this node leads now and judges it itself.
-    pub(crate) fn take_all(&mut self) -> Vec<(Ask, Completion)> {
+    pub(crate) fn take_all(&mut self) -> Vec<(LeaderRequest, Completion)> {
         self.leader_epoch = None;
         let mut all = Vec::with_capacity(self.waiting.len());
         while let Some(forward) = self.pop() {
@@ -260,17 +260,17 @@ mod tests {
     fn forwards(count: usize) -> Forwards {
         let mut forwards = Forwards::new();
         for _ in 0..count {
-            assert!(forwards.push(Ask::Sync, Box::new(|_, _| {})).is_ok());
+            assert!(forwards.push(LeaderRequest::Sync, Box::new(|_, _| {})).is_ok());
         }
         forwards
     }
 
-    fn sequenced(zxid: i64) -> Verdict {
-        Verdict::Sequenced { zxid: Zxid(zxid), plan: [Planned::Check].into() }
+    fn sequenced(zxid: i64) -> LeaderDecision {
+        LeaderDecision::Sequenced { zxid: Zxid(zxid), plan: [Planned::Check].into() }
     }
 
-    fn answer(position: i64) -> Verdict {
-        Verdict::Answer { position, result: Ok(Vec::new()) }
+    fn answer(position: i64) -> LeaderDecision {
+        LeaderDecision::Answer { position, result: Ok(Vec::new()) }
     }
 
     #[test]
@@ -292,13 +292,13 @@ mod tests {
         assert_eq!(forwards.take_due(None, 100, 1 << 20).unwrap().asks.len(), 1);
         assert!(forwards.take_due(Some(4), 100, 1 << 20).is_none());
         for _ in 1..GATHERED {
-            assert!(forwards.push(Ask::Sync, Box::new(|_, _| {})).is_ok());
+            assert!(forwards.push(LeaderRequest::Sync, Box::new(|_, _| {})).is_ok());
             assert!(!forwards.is_due(), "they leave with the answer");
         }
         assert_eq!(forwards.take_due(Some(3), 1, 1 << 20).unwrap().first, 2, "that leader is gone");
         assert!(forwards.take_due(Some(4), 100, 1 << 20).is_none());
         for _ in 0..2 {
-            assert!(forwards.push(Ask::Sync, Box::new(|_, _| {})).is_ok());
+            assert!(forwards.push(LeaderRequest::Sync, Box::new(|_, _| {})).is_ok());
         }
         assert!(forwards.is_due(), "there are enough of them");
         assert_eq!(forwards.take_due(Some(4), 100, 1 << 20).unwrap().asks.len() as i64, GATHERED);
@@ -362,7 +362,11 @@ mod tests {
         forwards.take_unsent(2, 1 << 20);
         forwards.send_again(1, 1);
         assert_eq!(forwards.take_unsent(2, 1 << 20).unwrap().first, 1);
-        forwards.decide(1, 1, vec![Verdict::Seen { position: 20 }, Verdict::Seen { position: 20 }]);
+        forwards.decide(
+            1,
+            1,
+            vec![LeaderDecision::Seen { position: 20 }, LeaderDecision::Seen { position: 20 }],
+        );
         let Matched::Waiting(due, _, _) = forwards.matched(2) else { panic!("it is in the log") };
         assert_eq!(due.len(), 1);
         assert_eq!(forwards.len(), 0);
@@ -375,7 +379,7 @@ mod tests {
             let data = Some(bytes::Bytes::from(vec![0; size]));
             let op = tree::Op::SetData { path: "/a".into(), data, version: -1 };
             let request = tree::Request::Op(op);
-            let ask = Ask::Write { session: None, auth: Default::default(), request };
+            let ask = LeaderRequest::Write { session: None, auth: Default::default(), request };
             assert!(forwards.push(ask, Box::new(|_, _| {})).is_ok());
         }
         forwards.resume(1);

@@ -1,36 +1,36 @@
 //! The order of writes: judge, queue, answer in order.
 //!
 //! [`Order`] owns one lock, that of the `sequencer`. A leader judges each request under it against the tree and the writes in flight, and gives
-//! it the next place in the log. A node that doesn't lead keeps what it asks the leader there (`forwards`, in the words of `asks`). So whoever
+//! it the next place in the log. A node that doesn't lead keeps what it asks the leader there (`forwards`, in the words of `requests`). So whoever
 //! submits first is answered first, on every node.
 //!
-//! Find your room: `asking` takes requests of this node's clients, `judging` those that other nodes forward, `answering` applies what is
-//! committed and answers, `forwarding` is what the forwarder does with the leader's verdicts, `roles` begins and ends to lead, `sure` knows whether a
+//! Find your room: `submission` takes requests of this node's clients, `forwarded` those that other nodes forward, `completion` applies what is
+//! committed and answers, `forwarding` is what the forwarder does with the leader's verdicts, `roles` begins and ends to lead, `leader_check` knows whether a
 //! refusal may be given. Where batches go from
 //! the queue, and who is woken, the caller decides.
 //!
 //! Lock order: what is applied next (`upcoming`), the sequencer, then those of `state`.
-mod answering;
-mod asking;
-mod asks;
+mod completion;
+mod forwarded;
 mod forwarding;
 mod forwards;
-mod judging;
+mod leader_check;
+mod requests;
 mod roles;
 mod sequencer;
 mod service;
-mod sure;
+mod submission;
 
-pub(crate) use answering::Halt;
-pub(crate) use asks::{Verdict, decode_asks, decode_verdict, encode_verdict};
+pub(crate) use completion::Halt;
+pub(crate) use forwarded::{ForwardRejection, Forwarded};
 pub(crate) use forwards::Outgoing;
-pub(crate) use judging::{Forwarded, Unjudged};
+pub(crate) use requests::{LeaderDecision, decode_asks, decode_verdict, encode_verdict};
 pub(crate) use service::Service;
 
-use crate::log::Upcoming;
-use crate::measures::Measures;
+use crate::log::ApplyQueue;
+use crate::metrics::Metrics;
 use crate::state::{Owner, State};
-use crate::wakes::Wakes;
+use crate::wakeups::Wakeups;
 use base::{Clock, Mutex};
 use log::Batch;
 use sequencer::Sequencer;
@@ -53,10 +53,10 @@ pub(crate) struct Place {
 pub(crate) struct Order {
     clock: Arc<dyn Clock>,
     place: Place,
-    wakes: Arc<Wakes>,
-    measures: Arc<Measures>,
+    wakes: Arc<Wakeups>,
+    measures: Arc<Metrics>,
     /// What of the log is applied next, while that is another node's.
-    upcoming: Mutex<Upcoming>,
+    upcoming: Mutex<ApplyQueue>,
     sequencer: Mutex<Sequencer>,
     /// The epoch that this node was elected for, and the offset behind which the tree must have come before writes are taken.
     elected: Mutex<Option<(i32, i64)>>,
@@ -79,8 +79,8 @@ impl Order {
     pub(crate) fn new(
         clock: Arc<dyn Clock>,
         place: Place,
-        wakes: Arc<Wakes>,
-        measures: Arc<Measures>,
+        wakes: Arc<Wakeups>,
+        measures: Arc<Metrics>,
     ) -> Order {
         Order {
             contact_ms: AtomicU64::new(clock.monotonic_ms()),
@@ -88,7 +88,7 @@ impl Order {
             place,
             wakes,
             measures,
-            upcoming: Mutex::new(Upcoming::new()),
+            upcoming: Mutex::new(ApplyQueue::new()),
             sequencer: Mutex::new(Sequencer::new()),
             elected: Mutex::new(None),
             leading: watch::Sender::new(None),
@@ -106,7 +106,7 @@ impl Order {
     }
 
     /// What this node measures of its own work.
-    pub(crate) fn measures(&self) -> &Measures {
+    pub(crate) fn measures(&self) -> &Metrics {
         &self.measures
     }
 

@@ -3,7 +3,7 @@
 //! Invariant: a node takes writes as the leader only once its tree holds everything before its epoch; it says that it leads only after it
 //! does, and that it doesn't before it stops.
 use crate::order::Order;
-use crate::order::asks::Ask;
+use crate::order::requests::LeaderRequest;
 use crate::order::sequencer::Sequencer;
 use crate::state::{Completion, State};
 use std::sync::atomic::Ordering;
@@ -52,11 +52,13 @@ impl Order {
         }
         for (ask, done) in sequencer.forwards.take_all() {
             match ask {
-                Ask::Write { session, auth, request } => {
+                LeaderRequest::Write { session, auth, request } => {
                     self.judge(&mut sequencer, state, session, &auth, &request, done)?;
                 }
-                Ask::Sync => self.answer(&mut sequencer, state, Ok(Vec::new()), done),
-                Ask::Attach { session, .. } => self.attach_here(&mut sequencer, state, session, done),
+                LeaderRequest::Sync => self.answer(&mut sequencer, state, Ok(Vec::new()), done),
+                LeaderRequest::Attach { session, .. } => {
+                    self.attach_here(&mut sequencer, state, session, done)
+                }
             }
         }
         if sequencer.has_queued() {
@@ -126,7 +128,7 @@ impl Order {
         let service = self.service.clone();
         let done: Completion = Box::new(move |outcome, _| service.asked(outcome.result.is_ok()));
         // A full queue is emptied by its answers, after which this is tried again.
-        if sequencer.forwards.push(Ask::Sync, done).is_err() {
+        if sequencer.forwards.push(LeaderRequest::Sync, done).is_err() {
             self.service.asked(false);
         }
         self.wakes.forward();

@@ -5,8 +5,8 @@
 //! waits is answered in the order of submission; a refusal is answered only once everything it was judged against is
 //! applied (reference 3.39). While the node does not lead, nothing is queued.
 use crate::log::{EncodeMemory, Origin, encode_txn};
-use crate::order::asks::Verdict;
 use crate::order::forwards::Forwards;
+use crate::order::requests::LeaderDecision;
 use crate::state::{Completion, OpResult, Refusal};
 use hashbrown::HashMap;
 use log::Batch;
@@ -21,9 +21,9 @@ const ORIGINS_MAX: usize = 10_000;
 
 /// So many requests on their way are few. Measured with 32 clients: at 15,000 writes per second a write costs a quarter less than with
 /// none, at full load the same.
-const CALM_MAX: usize = 32;
-/// A busy time fades by this part of itself with each group that follows. It must be less than [`CALM_MAX`], or the time would never end.
-const CALM_FADING: usize = 16;
+const LOW_LOAD_MAX: usize = 32;
+/// A busy time fades by this part of itself with each group that follows. It must be less than [`LOW_LOAD_MAX`], or the time would never end.
+const LOAD_DECAY: usize = 16;
 
 /// For how many transactions at most the queue has room before they come.
 const QUEUE_ROOM_MAX: usize = 1_024;
@@ -66,7 +66,7 @@ pub(crate) enum Work {
 }
 
 /// Who asks for a write, and when.
-pub(crate) struct Asker<'a> {
+pub(crate) struct Requester<'a> {
     pub(crate) session: Option<SessionId>,
     pub(crate) auth: &'a [AuthId],
     pub(crate) time_ms: i64,
@@ -118,9 +118,9 @@ impl Sequencer {
     /// asked for each group that is committed. Clients that send whole groups and wait for their answers make moments of calm in
     /// between; those don't count, because the groups would fall apart and cost more each.
     pub(crate) fn is_calm(&mut self) -> bool {
-        let faded = self.lately_outstanding - self.lately_outstanding / CALM_FADING;
+        let faded = self.lately_outstanding - self.lately_outstanding / LOAD_DECAY;
         self.lately_outstanding = faded.max(self.outstanding());
-        self.lately_outstanding <= CALM_MAX
+        self.lately_outstanding <= LOW_LOAD_MAX
     }
 
     /// Begins to take writes, the first of which goes to `next_offset`. The tree must hold everything below it.
@@ -159,7 +159,7 @@ impl Sequencer {
     pub(crate) fn submit(
         &mut self,
         tree: &Tree,
-        asker: &Asker<'_>,
+        asker: &Requester<'_>,
         request: &Request,
         done: Completion,
     ) -> Submitted {
@@ -179,16 +179,18 @@ impl Sequencer {
     pub(crate) fn submit_forwarded(
         &mut self,
         tree: &Tree,
-        asker: &Asker<'_>,
+        asker: &Requester<'_>,
         request: &Request,
         origin: Origin,
-    ) -> Result<Verdict, String> {
+    ) -> Result<LeaderDecision, String> {
         match self.judge(tree, asker, request) {
-            Judged::Answer(result) => Ok(Verdict::Answer { position: self.next_offset, result }),
+            Judged::Answer(result) => Ok(LeaderDecision::Answer { position: self.next_offset, result }),
             Judged::Txn(epoch, mut prepared) => {
                 // Nobody waits here for results.
-                let verdict =
-                    Verdict::Sequenced { zxid: prepared.txn.zxid, plan: std::mem::take(&mut prepared.plan) };
+                let verdict = LeaderDecision::Sequenced {
+                    zxid: prepared.txn.zxid,
+                    plan: std::mem::take(&mut prepared.plan),
+                };
                 self.queue_txn(epoch, prepared, None, Some(origin))?;
                 Ok(verdict)
             }
@@ -212,7 +214,7 @@ impl Sequencer {
         ask.number <= last
     }
 
-    fn judge(&mut self, tree: &Tree, asker: &Asker<'_>, request: &Request) -> Judged {
+    fn judge(&mut self, tree: &Tree, asker: &Requester<'_>, request: &Request) -> Judged {
         let Some(epoch) = self.epoch else {
             return Judged::Answer(Err(Refusal::NotServing));
         };
@@ -378,7 +380,7 @@ mod tests {
     #[test]
     fn a_moment_between_two_groups_is_no_calm_and_a_while_is() {
         let mut sequencer = Sequencer::new();
-        submit(&mut sequencer, CALM_MAX);
+        submit(&mut sequencer, LOW_LOAD_MAX);
         assert!(sequencer.is_calm());
         submit(&mut sequencer, 1_000);
         assert!(!sequencer.is_calm());

@@ -1,5 +1,5 @@
 //! How the nodes that fetch from this leader catch up with it: from its log, or from a snapshot. `mntr` shows both.
-use crate::measures::Measures;
+use crate::metrics::Metrics;
 use quorum::ReplicaId;
 
 /// So many are told apart; beyond that some count again.
@@ -13,7 +13,7 @@ pub(super) struct Learners {
 
 impl Learners {
     /// A node gets entries of the log, or is told to begin with a snapshot.
-    pub(super) fn answered(&mut self, replica: ReplicaId, by_snapshot: bool, measures: &Measures) {
+    pub(super) fn answered(&mut self, replica: ReplicaId, by_snapshot: bool, measures: &Metrics) {
         let is_new = !self.known.contains(&replica);
         match (by_snapshot, is_new) {
             (true, _) => measures.caught_up_by_snapshot.add(1),
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_node_counts_once_by_log_and_each_time_by_snapshot() {
-        let (mut learners, measures) = (Learners::default(), Measures::default());
+        let (mut learners, measures) = (Learners::default(), Metrics::default());
         for (id, by_snapshot) in [(2, false), (2, false), (3, true), (3, false), (3, false), (2, true)] {
             learners.answered(ReplicaId::new(id, Uuid::from_u128(id as u128)), by_snapshot, &measures);
         }

@@ -3,13 +3,13 @@
 //! Invariant: every request of the core ends in one response or one failure.
 use crate::config::ClusterConfig;
 use crate::log::ZnodeLog;
-use crate::replica::pace::Answered;
-use crate::replica::turn::{Received, Turn};
-use crate::replica::wire::{self, Answer};
+use crate::replica::catch_up_throttle::Answered;
+use crate::replica::driver::{QuorumDriver, Received};
+use crate::replica::wire::{self, QuorumResponse};
 use crate::replica::{Consensus, Replica};
 use kafka_wire::{ErrorCode, Records};
 use log::Batch;
-use net::{Address, CallError, Calling, Lane};
+use net::{Address, CallError, Lane, PendingCall};
 use quorum::message::{RecordRange, Request, Response};
 use quorum::{Event, Failure, Peer};
 use std::collections::{BTreeSet, HashMap};
@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// The most addresses that are kept of nodes that no voter set names.
-const LEARNT_MAX: usize = 64;
+const DISCOVERED_ADDRESSES_MAX: usize = 64;
 
 /// Whether another voter can be asked for its vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Links {
     /// Somebody says where nodes listen. Anybody could name nodes that don't exist; a node that is forgotten here is named again.
     pub(crate) fn learn(&mut self, endpoints: impl IntoIterator<Item = (i32, Address)>) {
         for (node, address) in endpoints {
-            if self.learnt.len() >= LEARNT_MAX {
+            if self.learnt.len() >= DISCOVERED_ADDRESSES_MAX {
                 self.learnt.clear();
             }
             self.learnt.insert(node, address);
@@ -69,7 +69,7 @@ impl Links {
 
     /// Nobody answered where a node should be.
     fn missed(&mut self, node: i32, at: &Address, is_refused: bool) {
-        if self.silent.len() >= LEARNT_MAX {
+        if self.silent.len() >= DISCOVERED_ADDRESSES_MAX {
             self.silent.clear();
         }
         self.silent.insert((node, at.clone()), is_refused);
@@ -152,14 +152,14 @@ impl Consensus {
 
 /// An answer, and the entries of the log that it brought.
 struct Taken {
-    answer: Answer,
+    answer: QuorumResponse,
     /// `None` if one of them is not what its sender wrote.
     batches: Option<Vec<Batch>>,
 }
 
 impl Taken {
     /// Judges the entries of an answer; those of a snapshot are judged when it is whole.
-    fn of(mut answer: Answer) -> Taken {
+    fn of(mut answer: QuorumResponse) -> Taken {
         let batches = match answer.response {
             Response::Fetch(_) => whole_batches(&std::mem::replace(&mut answer.records, Records::EMPTY)),
             _ => Some(Vec::new()),
@@ -173,7 +173,7 @@ pub(crate) struct Call {
     to: Peer,
     at: Address,
     correlation: u64,
-    calling: Calling,
+    calling: PendingCall,
 }
 
 /// What came of a call.
@@ -224,7 +224,7 @@ impl Replica {
             consensus.links.note(to, false);
             return Err(Event::RequestFailed { to, correlation, failure: Failure::Lost });
         };
-        let (lane, patience) = match &request {
+        let (lane, time_limit) = match &request {
             Request::Fetch(fetch) => (Lane::ZnodeFetch, config.request_timeout_ms + fetch.max_wait_ms),
             Request::FetchSnapshot(_) => (Lane::ZnodeFetch, config.request_timeout_ms),
             _ => (Lane::Quorum, config.request_timeout_ms),
@@ -232,7 +232,7 @@ impl Replica {
         let (version, request) =
             wire::request(self.cluster_id.read().as_deref(), config.advertised.as_ref(), request);
         let (peers, at) = (peers.clone(), address.clone());
-        let call = move || peers.call(&address, lane, version, request, Duration::from_millis(patience));
+        let call = move || peers.call(&address, lane, version, request, Duration::from_millis(time_limit));
         let calling = match lane {
             // There is one fetch at a time, so that nothing can overtake it. Calling from the task wakes one thread, not two.
             Lane::ZnodeFetch => Box::pin(async move { call().await }),
@@ -275,9 +275,9 @@ impl Replica {
         to: &Address,
         version: i16,
         envelope: kafka_wire::Request,
-    ) -> Option<Calling> {
-        let patience = Duration::from_millis(self.cluster.request_timeout_ms);
-        Some(self.peers.as_ref()?.call(to, Lane::Forward, version, envelope, patience))
+    ) -> Option<PendingCall> {
+        let time_limit = Duration::from_millis(self.cluster.request_timeout_ms);
+        Some(self.peers.as_ref()?.call(to, Lane::Forward, version, envelope, time_limit))
     }
 
     /// Sends an envelope that may take long, so that no ask waits behind it; `None` on a node that is alone.
@@ -286,17 +286,17 @@ impl Replica {
         to: &Address,
         version: i16,
         envelope: kafka_wire::Request,
-        patience: Duration,
-    ) -> Option<Calling> {
-        Some(self.peers.as_ref()?.call(to, Lane::Broker, version, envelope, patience))
+        time_limit: Duration,
+    ) -> Option<PendingCall> {
+        Some(self.peers.as_ref()?.call(to, Lane::Broker, version, envelope, time_limit))
     }
 
     /// Asks a node something that any process answers; `None` if it isn't known where that is.
-    pub(crate) fn probe(&self, node: i32) -> Option<Calling> {
+    pub(crate) fn probe(&self, node: i32) -> Option<PendingCall> {
         let address = self.consensus.lock().address_to_try(&self.cluster, node)?;
-        let patience = Duration::from_millis(self.cluster.request_timeout_ms);
+        let time_limit = Duration::from_millis(self.cluster.request_timeout_ms);
         let (version, request) = wire::request(None, None, Request::DescribeQuorum);
-        Some(self.peers.as_ref()?.call(&address, Lane::Quorum, version, request, patience))
+        Some(self.peers.as_ref()?.call(&address, Lane::Quorum, version, request, time_limit))
     }
 
     /// Nobody is at this address. Whether the node may be at another one.
@@ -332,7 +332,7 @@ impl Replica {
     }
 }
 
-impl Turn<'_> {
+impl QuorumDriver<'_> {
     /// Takes what came of a call: the event that it is for the quorum.
     pub(crate) fn heard(&mut self, ended: Ended) -> Result<Event, String> {
         let Ended { to, at, correlation, answer } = ended;
@@ -459,7 +459,7 @@ mod tests {
         let mut links = Links::default();
         for node in 0..10_000 {
             links.learn([(node, Address { host: "nowhere".to_owned(), port: 1 })]);
-            assert!(links.learnt.len() <= LEARNT_MAX);
+            assert!(links.learnt.len() <= DISCOVERED_ADDRESSES_MAX);
             assert!(links.learnt.contains_key(&node), "the newest is known");
         }
     }

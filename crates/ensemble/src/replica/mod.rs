@@ -1,40 +1,40 @@
 //! This node's part in the quorum: events go in, news come out.
 //!
 //! [`Replica`] owns the consensus core (crate `quorum`) and what it needs: the vote file, the ways to other nodes, the snapshot that is being
-//! fetched. A [`Turn`] holds it while it takes an event. It carries out what the core asks for, in that order, and stops at each piece of
-//! [`News`] that concerns the rest of the node; the caller sees to that and goes on. So this folder knows no sequencer, no tree that runs, and
+//! fetched. A [`QuorumDriver`] holds it while it takes an event. It carries out what the core asks for, in that order, and stops at each piece of
+//! [`QuorumUpdate`] that concerns the rest of the node; the caller sees to that and goes on. So this folder knows no sequencer, no tree that runs, and
 //! no thread.
 //!
-//! Find your room: `turn` is the step, `links` where nodes are and what came of a call, `serving` the answers to other nodes, `wire` their
-//! translation to Kafka's messages, `install` a snapshot of another node, `pace` how fast this node catches up, `learners` how others do.
+//! Find your room: `driver` is the step, `links` where nodes are and what came of a call, `serving` the answers to other nodes, `wire` their
+//! translation to Kafka's messages, `install` a snapshot of another node, `catch_up_throttle` how fast this node catches up, `learners` how others do.
 //!
 //! The lock of the quorum comes before all others of the ensemble, and spans a step and all its actions.
+mod catch_up_throttle;
 mod confirmed;
+mod driver;
 mod install;
 mod learners;
 mod links;
-mod pace;
 mod serving;
-mod turn;
 mod vote_file;
 mod wire;
 
+pub(crate) use driver::{QuorumDriver, QuorumUpdate};
 pub(crate) use install::judge;
 pub(crate) use links::Call;
 pub use links::{OtherVoter, Presence};
-pub(crate) use serving::Asked;
-pub(crate) use turn::{News, Turn};
+pub(crate) use serving::QuorumRequest;
 pub(crate) use wire::{LISTENER, Refuser};
 
 use crate::config::{ClusterConfig, EnsembleConfig};
 use crate::log::{SnapshotReceiver, ZnodeLog};
-use crate::measures::Measures;
+use crate::metrics::Metrics;
 use base::{Disk, Mutex, RwLock, World};
+use catch_up_throttle::CatchUpThrottle;
 use confirmed::Confirmed;
 use learners::Learners;
 use links::Links;
 use net::Peers;
-use pace::Pace;
 use quorum::message::Response;
 use quorum::{Action, Config, ConfigError, Millis, Quorum, ReplicaId, RoleName, Start, VoteState};
 use std::collections::HashMap;
@@ -55,8 +55,8 @@ pub(crate) struct Replica {
     /// The id of the cluster, once it is known.
     cluster_id: RwLock<Option<String>>,
     /// How fast this node catches up. Its lock may be taken under any other, and no other under it.
-    pace: Mutex<Pace>,
-    measures: Arc<Measures>,
+    pace: Mutex<CatchUpThrottle>,
+    measures: Arc<Metrics>,
     /// When the quorum's timer is due, in monotonic milliseconds.
     timer: watch::Sender<u64>,
     consensus: Mutex<Consensus>,
@@ -93,7 +93,7 @@ struct Waiting {
 }
 
 /// What this node is in the quorum.
-pub(crate) struct Standing {
+pub(crate) struct QuorumStatus {
     pub(crate) epoch: i32,
     pub(crate) role: RoleName,
     pub(crate) leader: Option<i32>,
@@ -119,7 +119,7 @@ impl Replica {
         peers: Option<Peers>,
         log: &ZnodeLog,
         start: Start,
-        measures: Arc<Measures>,
+        measures: Arc<Metrics>,
     ) -> Result<Replica, ConfigError> {
         let now = Millis(world.clock.monotonic_ms());
         let local = quorum.local;
@@ -144,7 +144,7 @@ impl Replica {
             far_behind: config.far_behind,
             local,
             peers,
-            pace: Mutex::new(Pace::default()),
+            pace: Mutex::new(CatchUpThrottle::default()),
             measures,
             timer: watch::Sender::new(Millis::NEVER.0),
             consensus: Mutex::new(consensus),
@@ -152,8 +152,8 @@ impl Replica {
     }
 
     /// Takes the quorum for a step, or several.
-    pub(crate) fn turn<'a>(&'a self, log: &'a ZnodeLog) -> Turn<'a> {
-        Turn::new(self, self.consensus.lock(), log)
+    pub(crate) fn turn<'a>(&'a self, log: &'a ZnodeLog) -> QuorumDriver<'a> {
+        QuorumDriver::new(self, self.consensus.lock(), log)
     }
 
     /// This node as the quorum knows it.
@@ -166,10 +166,10 @@ impl Replica {
         self.peers.is_none()
     }
 
-    pub(crate) fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> QuorumStatus {
         let consensus = self.consensus.lock();
         let quorum = &consensus.quorum;
-        Standing {
+        QuorumStatus {
             epoch: quorum.epoch(),
             role: quorum.role(),
             leader: quorum.leader(),

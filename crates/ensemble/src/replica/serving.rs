@@ -2,23 +2,23 @@
 //!
 //! Invariant: the bytes of an answer are those of the leadership that the answer speaks of.
 use crate::log::ZnodeLog;
-use crate::replica::turn::Turn;
+use crate::replica::driver::QuorumDriver;
 use crate::replica::{Consensus, Refuser, Replica, Waiting, wire};
 use kafka_wire::{ErrorCode, Records, Request, Response};
 use quorum::{Event, Millis, message};
 use tokio::sync::oneshot;
 
 /// A request of another node, as the quorum takes it.
-pub(crate) struct Asked {
+pub(crate) struct QuorumRequest {
     request: message::Request,
     /// Where a leader says that it listens.
     leader: Option<(i32, net::Address)>,
 }
 
-impl Asked {
+impl QuorumRequest {
     /// What this node wants of its own quorum.
-    pub(crate) fn own(request: message::Request) -> Asked {
-        Asked { request, leader: None }
+    pub(crate) fn own(request: message::Request) -> QuorumRequest {
+        QuorumRequest { request, leader: None }
     }
 
     /// A fetch takes everything that was sequenced with it.
@@ -37,11 +37,11 @@ impl Asked {
 
 impl Replica {
     /// Reads a request that came in. An error is the answer.
-    pub(crate) fn parse(&self, request: Request) -> Result<Asked, ErrorCode> {
+    pub(crate) fn parse(&self, request: Request) -> Result<QuorumRequest, ErrorCode> {
         let leader = wire::leader_named_in(&request);
         let (cluster, request) = wire::parse_request(request).ok_or(ErrorCode::INVALID_REQUEST)?;
         match self.is_of_this_cluster(cluster.as_deref()) {
-            true => Ok(Asked { request, leader }),
+            true => Ok(QuorumRequest { request, leader }),
             false => Err(ErrorCode::INCONSISTENT_CLUSTER_ID),
         }
     }
@@ -53,7 +53,7 @@ impl Replica {
             return refuser.with(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
         }
         let asked = match self.parse(request) {
-            Ok(Asked { request, .. }) => request,
+            Ok(QuorumRequest { request, .. }) => request,
             Err(error) => return refuser.with(error),
         };
         let (leader, voters) = {
@@ -130,9 +130,9 @@ impl Replica {
     }
 }
 
-impl Turn<'_> {
+impl QuorumDriver<'_> {
     /// The event that a request is for the quorum, and where its answer comes. Its sender goes when the node stops, or starts over.
-    pub(crate) fn asked(&mut self, asked: Asked) -> (Event, oneshot::Receiver<message::Response>) {
+    pub(crate) fn asked(&mut self, asked: QuorumRequest) -> (Event, oneshot::Receiver<message::Response>) {
         let (send, answer) = oneshot::channel();
         let consensus = &mut *self.consensus;
         consensus.links.learn(asked.leader);

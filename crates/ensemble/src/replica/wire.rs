@@ -565,7 +565,7 @@ fn forget_what_is_new(described: &mut DescribeQuorumResponse) {
 }
 
 /// An answer that came in: the core's part of it, the bytes that it carries, and the addresses that it names.
-pub(crate) struct Answer {
+pub(crate) struct QuorumResponse {
     pub(crate) response: core::Response,
     pub(crate) records: Records,
     pub(crate) endpoints: Vec<(i32, net::Address)>,
@@ -573,9 +573,9 @@ pub(crate) struct Answer {
 
 /// Reads an answer; an error code stands for one that is about the whole request, such as another cluster's id. The range of a fetch's
 /// records is left open: the shell reads the batches.
-pub(crate) fn parse_response(response: Response) -> Result<Answer, ErrorCode> {
+pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, ErrorCode> {
     let malformed = ErrorCode::UNKNOWN_SERVER_ERROR;
-    let answer = |response| Answer { response, records: Records::EMPTY, endpoints: Vec::new() };
+    let answer = |response| QuorumResponse { response, records: Records::EMPTY, endpoints: Vec::new() };
     match response {
         Response::Vote(message) => {
             refuse(message.error_code)?;
@@ -590,7 +590,7 @@ pub(crate) fn parse_response(response: Response) -> Result<Answer, ErrorCode> {
             let endpoints = endpoints
                 .map(|node| (node.node_id, net::Address { host: node.host.to_string(), port: node.port }))
                 .collect();
-            Ok(Answer { endpoints, ..answer(response) })
+            Ok(QuorumResponse { endpoints, ..answer(response) })
         }
         Response::BeginQuorumEpoch(message) => {
             refuse(message.error_code)?;
@@ -643,7 +643,7 @@ fn membership(error: ErrorCode, text: Option<Str>) -> core::MembershipResponse {
     }
 }
 
-fn parse_fetch_response(message: FetchResponse) -> Option<Result<Answer, ErrorCode>> {
+fn parse_fetch_response(message: FetchResponse) -> Option<Result<QuorumResponse, ErrorCode>> {
     if message.error_code.is_error() {
         return Some(Err(message.error_code));
     }
@@ -662,10 +662,16 @@ fn parse_fetch_response(message: FetchResponse) -> Option<Result<Answer, ErrorCo
         let port = u16::try_from(node.port).ok()?;
         Some((node.node_id, net::Address { host: node.host.to_string(), port }))
     });
-    Some(Ok(Answer { response, records: it.records.unwrap_or_default(), endpoints: endpoints.collect() }))
+    Some(Ok(QuorumResponse {
+        response,
+        records: it.records.unwrap_or_default(),
+        endpoints: endpoints.collect(),
+    }))
 }
 
-fn parse_fetch_snapshot_response(message: FetchSnapshotResponse) -> Option<Result<Answer, ErrorCode>> {
+fn parse_fetch_snapshot_response(
+    message: FetchSnapshotResponse,
+) -> Option<Result<QuorumResponse, ErrorCode>> {
     if message.error_code.is_error() {
         return Some(Err(message.error_code));
     }
@@ -678,7 +684,7 @@ fn parse_fetch_snapshot_response(message: FetchSnapshotResponse) -> Option<Resul
         position: u64::try_from(it.position).ok()?,
         bytes: u32::try_from(it.unaligned_records.len()).ok()?,
     });
-    Some(Ok(Answer { response, records: it.unaligned_records, endpoints: Vec::new() }))
+    Some(Ok(QuorumResponse { response, records: it.unaligned_records, endpoints: Vec::new() }))
 }
 
 /// Knows how a request is refused as a whole.

@@ -5,16 +5,16 @@
 //! that other nodes don't know. Nothing here knows who leads, what is in flight, or where the log lies.
 //!
 //! Lock order: the tree, watches, sessions, then a subscriber's own outbox.
-mod audience;
 mod clients;
 mod local;
 mod outcome;
 mod reading;
 mod session_ids;
 mod sessions;
-mod sieve;
 mod subscriber;
+mod watch_filter;
 mod watched;
+mod watchers;
 mod watches;
 mod writing;
 
@@ -32,7 +32,7 @@ pub use watches::{WatchKind, WatcherId, WatcherType, Watches, WatchesSummary};
 pub(crate) use writing::Writing;
 
 use crate::level::ClusterLevel;
-use crate::log::Secrecy;
+use crate::log::AclHorizon;
 use base::{Clock, Mutex, RwLock};
 use local::LocalSessions;
 use quorum::{LogOffset, VoterSet};
@@ -52,7 +52,7 @@ pub(crate) struct Shared {
     /// The last voter set below it, with the offset of its record; `None` while the configuration's is in effect.
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records below it need a look before a client may read them.
-    pub(crate) secrecy: Secrecy,
+    pub(crate) secrecy: AclHorizon,
     /// What applying the last transaction gave; kept for its memory.
     applied: Applied,
 }
@@ -77,7 +77,7 @@ pub(crate) struct Restored {
     /// The voter set as of then, with the offset of its record.
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records before it need a look before a client may read them.
-    pub(crate) secrecy: Secrecy,
+    pub(crate) secrecy: AclHorizon,
 }
 
 /// A snapshot that was begun.
@@ -87,7 +87,7 @@ pub(crate) struct Begun {
     /// The voter set as of then, with the offset of its record.
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records before it need a look before a client may read them.
-    pub(crate) secrecy: Secrecy,
+    pub(crate) secrecy: AclHorizon,
     /// What is collected from now on.
     pub(crate) snapshot: Snapshot,
 }
@@ -126,7 +126,7 @@ pub(crate) struct State {
 pub type LeftBehind = Box<dyn Fn(SessionId, &str) + Send + Sync>;
 
 /// Figures of the tree and its clients.
-pub(crate) struct Figures {
+pub(crate) struct StateStats {
     pub(crate) last_zxid: Zxid,
     pub(crate) znodes: usize,
     pub(crate) ephemerals: usize,
@@ -226,13 +226,13 @@ impl State {
         self.applied_count.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn figures(&self) -> Figures {
+    pub(crate) fn figures(&self) -> StateStats {
         let shared = self.shared.read();
         let (sessions, local_sessions) = {
             let sessions = self.sessions.lock();
             (sessions.of_clients(), sessions.local.as_ref().map_or(0, |local| local.count()))
         };
-        Figures {
+        StateStats {
             last_zxid: shared.last_zxid(),
             znodes: shared.tree.node_count(),
             ephemerals: shared.tree.ephemeral_count(),

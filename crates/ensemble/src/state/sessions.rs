@@ -84,7 +84,7 @@ impl Tracked {
 
     /// How long it may be silent. The node that serves it may do so for the time of a lease since it was last heard of, which may be as much
     /// later than the client's last word as clients are silent between two pings: a third of their timeout. That matters to short timeouts.
-    fn patience_ms(&self, lease_ms: u64) -> u64 {
+    fn time_limit_ms(&self, lease_ms: u64) -> u64 {
         let timeout_ms = self.timeout_ms();
         match self.voice {
             Voice::Elsewhere(_) => timeout_ms.max(timeout_ms / 3 + lease_ms),
@@ -413,7 +413,7 @@ impl Sessions {
         {
             for id in entry.remove() {
                 let Some(tracked) = self.tracked.get_mut(&id) else { continue };
-                let deadline = tracked.heard_ms() + tracked.patience_ms(self.lease_ms);
+                let deadline = tracked.heard_ms() + tracked.time_limit_ms(self.lease_ms);
                 let bucket_ms = (deadline / self.tick_ms + 1) * self.tick_ms;
                 if bucket_ms <= now_ms && !tracked.closing {
                     tracked.closing = true;

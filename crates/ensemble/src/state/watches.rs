@@ -2,9 +2,9 @@
 //!
 //! Invariants: a watch belongs to a connection, never to the log; both directions (path to watcher, watcher to paths) always
 //! agree; a one-shot watch is used up by the first event that matches it, also when READ permission keeps the event back.
-use super::audience::Audience;
-use super::sieve::Sieve;
+use super::watch_filter::WatchFilter;
 use super::watched::Watched;
+use super::watchers::Watchers;
 use crate::state::subscriber::{Subscriber, WatchEvent};
 use base::Tally;
 use hashbrown::{HashMap, HashSet};
@@ -90,13 +90,13 @@ struct Watcher {
 /// The table. The caller holds the tree's lock, so that tables and tree move together.
 #[derive(Default)]
 pub struct Watches {
-    by_path: HashMap<Arc<str>, Audience>,
+    by_path: HashMap<Arc<str>, Watchers>,
     /// The keys of `by_path`.
-    sieve: Sieve,
+    watch_filter: WatchFilter,
     by_watcher: DenseMap<WatcherId, Watcher>,
     next: u64,
     /// The [top](top_of) of each recursive watch. Every broker has some, and most writes are below none of them.
-    recursive: Sieve,
+    recursive: WatchFilter,
     /// In how many tables of ZooKeeper's the pairs would be together, as `mntr` counts them.
     count: usize,
     /// Watchers that are no clients, of which there are a few at most.
@@ -150,7 +150,7 @@ impl Watches {
         let key: Arc<str> = match self.by_path.get_key_value(path) {
             Some((key, _)) => key.clone(),
             None => {
-                self.sieve.add(path);
+                self.watch_filter.add(path);
                 Arc::from(path)
             }
         };
@@ -191,12 +191,12 @@ impl Watches {
             EventKind::ChildrenChanged => CHILDREN | PERSISTENT,
         };
         let mut targets = Vec::new();
-        if !self.sieve.rules_out(path) {
+        if !self.watch_filter.rules_out(path) {
             self.collect(path, exact, &mut targets);
         }
         if kind != EventKind::ChildrenChanged && self.may_be_watched_from_above(path) {
             for ancestor in ancestors_of(path) {
-                if !self.sieve.rules_out(ancestor) {
+                if !self.watch_filter.rules_out(ancestor) {
                     self.collect(ancestor, RECURSIVE, &mut targets);
                 }
             }
@@ -292,7 +292,7 @@ impl Watches {
         });
         if audience.is_empty() {
             self.by_path.remove(path);
-            self.sieve.remove(path);
+            self.watch_filter.remove(path);
         }
     }
 
@@ -306,7 +306,7 @@ impl Watches {
         }
         if audience.is_empty() {
             self.by_path.remove(path);
-            self.sieve.remove(path);
+            self.watch_filter.remove(path);
         }
         before & bits != 0
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tree::Request;
 
 /// After so many ticks without a look at the sessions it was this node that stood still, and not its clients.
-const STOOD_STILL_TICKS: u64 = 2;
+const STALL_TICKS: u64 = 2;
 
 /// Looks at the sessions until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -16,7 +16,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     while !core.stopped() {
         interval.tick().await;
         let now = core.world.clock.monotonic_ms();
-        let stood_still = now.saturating_sub(looked_ms) > STOOD_STILL_TICKS * tick_ms;
+        let stood_still = now.saturating_sub(looked_ms) > STALL_TICKS * tick_ms;
         looked_ms = now;
         core.state.expire_here(stood_still);
         let Some(epoch) = core.order.leading() else { continue };

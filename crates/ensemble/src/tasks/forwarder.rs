@@ -3,13 +3,13 @@
 //! Invariants: envelopes leave in the order of the asks and are answered in that order; at most [`IN_FLIGHT_MAX`] are under way; one that
 //! got no answer is sent again, and the leader knows by the asks' numbers which it has seen, and whether one before them got lost.
 use crate::core::Core;
-use crate::order::{Outgoing, Verdict, decode_verdict};
+use crate::order::{LeaderDecision, Outgoing, decode_verdict};
 use crate::tasks::lease;
 use crate::tasks::reports::Reports;
 use kafka_wire::messages::EnvelopeRequest;
-use kafka_wire::messages::forwarded::{ForwardedAsks, ForwardedVerdicts};
+use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrites};
 use kafka_wire::{Request, Response, Str};
-use net::Calling;
+use net::PendingCall;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tokio::time::MissedTickBehavior;
 /// How many envelopes may be under way.
 const IN_FLIGHT_MAX: usize = 8;
 /// How many asks an envelope takes at most.
-const ASKS_MAX: usize = 1_000;
+const FORWARDED_REQUESTS_MAX: usize = 1_000;
 /// How many bytes an envelope takes, unless one ask alone is larger: all that are under way fit what a lane may hold.
 const BYTES_MAX: usize = 4 << 20;
 /// A leader that answers within this time is near: it is worth waiting for its answer before a few more asks are sent.
@@ -36,7 +36,7 @@ struct Flight {
     sent_ms: u64,
     /// When the last report left, with it or before it.
     reported_ms: u64,
-    calling: Calling,
+    calling: PendingCall,
 }
 
 /// Forwards until stopped.
@@ -64,7 +64,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let may_send = tokio::time::Instant::now() >= pause_until;
         while may_send && flights.len() < IN_FLIGHT_MAX {
             let asked = flights.back().filter(|_| is_near).map(|last| last.leader_epoch);
-            let due = core.order.take_due(asked, ASKS_MAX, BYTES_MAX);
+            let due = core.order.take_due(asked, FORWARDED_REQUESTS_MAX, BYTES_MAX);
             let Some(outgoing) = due else { break };
             let after = last_sent(&flights, outgoing.leader_epoch);
             let Some(flight) = send(&core, &mut reports, outgoing, after) else {
@@ -107,14 +107,14 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// The oldest envelope's answer; waits for ever while none is under way.
-async fn next_answer(flights: &mut VecDeque<Flight>) -> Option<(Flight, Option<ForwardedVerdicts>)> {
+async fn next_answer(flights: &mut VecDeque<Flight>) -> Option<(Flight, Option<ForwardedResults>)> {
     let Some(oldest) = flights.front_mut() else { return std::future::pending().await };
     let answer = (&mut oldest.calling).await;
     let flight = flights.pop_front()?;
     let verdicts = match answer {
         Ok(Response::Envelope(envelope)) if !envelope.error_code.is_error() => envelope
             .response_data
-            .and_then(|data| kafka_wire::decode_prefixed::<ForwardedVerdicts>(data).ok())
+            .and_then(|data| kafka_wire::decode_prefixed::<ForwardedResults>(data).ok())
             .map(|(_, verdicts)| verdicts)
             .filter(|verdicts| !verdicts.error_code.is_error() && verdicts.verdicts.len() == flight.count),
         Ok(_) => None,
@@ -146,7 +146,7 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
     let sent_ms = core.world.clock.monotonic_ms();
     let (heard_of, reported_ms) = reports.next(leader_epoch, sent_ms, || core.state.take_heard_of());
     let own = core.order.own();
-    let message = ForwardedAsks {
+    let message = ForwardedWrites {
         cluster_id: core.replica.cluster_id().as_deref().map(Str::from),
         node_id: own.node,
         incarnation: own.incarnation,
@@ -172,8 +172,8 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
 }
 
 /// Takes an envelope's answer; false if there is none.
-fn settle(core: &Arc<Core>, flight: &Flight, answer: Option<ForwardedVerdicts>) -> bool {
-    let verdicts: Option<Vec<Verdict>> =
+fn settle(core: &Arc<Core>, flight: &Flight, answer: Option<ForwardedResults>) -> bool {
+    let verdicts: Option<Vec<LeaderDecision>> =
         answer.and_then(|answer| answer.verdicts.iter().map(decode_verdict).collect());
     let Some(verdicts) = verdicts else {
         if flight.count > 0 {

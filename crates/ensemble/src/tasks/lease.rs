@@ -11,7 +11,7 @@ use std::time::Duration;
 const LEASE_SHARE: (u64, u64) = (3, 4);
 
 /// For how long a node may go without its leader.
-fn patience_ms(config: &EnsembleConfig) -> u64 {
+fn time_limit_ms(config: &EnsembleConfig) -> u64 {
     config.session_timeout_min_ms.max(1) as u64 * LEASE_SHARE.0 / LEASE_SHARE.1
 }
 
@@ -22,12 +22,12 @@ pub(crate) fn look_ms(config: &EnsembleConfig) -> u64 {
 
 /// For how long a node serves its clients at most since the leader heard of them.
 pub(crate) fn lease_ms(config: &EnsembleConfig) -> u64 {
-    patience_ms(config) + 2 * look_ms(config)
+    time_limit_ms(config) + 2 * look_ms(config)
 }
 
 /// Looks after the lease until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
-    let patience = patience_ms(&core.config);
+    let time_limit = time_limit_ms(&core.config);
     let mut interval = tokio::time::interval(Duration::from_millis(look_ms(&core.config)));
     while !core.stopped() {
         interval.tick().await;
@@ -36,7 +36,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         // Looked at second: a leader that stops notes its last contact before it says so.
         let silent_for = core.order.silent_for();
-        if silent_for <= patience {
+        if silent_for <= time_limit {
             continue;
         }
         tracing::warn!(

@@ -1,4 +1,4 @@
-//! The threads and tasks of a node, one a file. Each waits for its signal (see `wakes`) or its time, and has the parts of the node do one thing.
+//! The threads and tasks of a node, one a file. Each waits for its signal (see `wakeups`) or its time, and has the parts of the node do one thing.
 //!
 //! | runs on a thread of its own | does |
 //! |---|---|
@@ -11,18 +11,18 @@
 //! | `timer` | calls the quorum when its timer is due |
 //! | `expiry`, `reaper`, `probes`, `members` | a leader's duties: end sessions, remove containers, notice dead processes, say who belongs to the ensemble |
 //! | `forwarder`, `lease` | a follower's: bring asks to the leader, let clients go when it is cut off |
-//! | `settling` | notes what is flushed and committed, gives memory back |
+//! | `housekeeping` | notes what is flushed and committed, gives memory back |
 //!
 //! Invariant: nothing here changes the tree; it proposes what a client could have asked for, and the log decides.
 mod applier;
 mod expiry;
 mod forwarder;
+mod housekeeping;
 mod lease;
 mod members;
 mod probes;
 mod reaper;
 mod reports;
-mod settling;
 mod snapshots;
 mod timer;
 mod writer;
@@ -52,8 +52,8 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         tokio::spawn(timer::run(core.clone())),
         tokio::spawn(expiry::run(core.clone())),
         tokio::spawn(reaper::run(core.clone())),
-        tokio::spawn(settling::note_flushed(core.clone())),
-        tokio::spawn(settling::settle(core.clone())),
+        tokio::spawn(housekeeping::note_flushed(core.clone())),
+        tokio::spawn(housekeeping::settle(core.clone())),
         tokio::spawn(members::run(core.clone())),
     ];
     if !core.replica.is_alone() {

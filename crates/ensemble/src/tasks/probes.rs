@@ -11,7 +11,7 @@ use tree::Request;
 /// How often a leader looks.
 const PROBE_MS: u64 = 100;
 /// After a pause of this length between two looks it was this node that stood still, and not the others.
-const STOOD_STILL_MS: u64 = 1_000;
+const STALL_MS: u64 = 1_000;
 
 /// What is known of the other nodes' processes.
 #[derive(Default)]
@@ -34,7 +34,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let now_ms = core.world.clock.monotonic_ms();
         let before = looked.replace((epoch, now_ms));
         let stood_still =
-            before.is_some_and(|(led, at_ms)| led == epoch && now_ms.saturating_sub(at_ms) > STOOD_STILL_MS);
+            before.is_some_and(|(led, at_ms)| led == epoch && now_ms.saturating_sub(at_ms) > STALL_MS);
         for id in core.state.expired_of_nodes(stood_still) {
             tracing::info!(session = %id, "the session of a node expired");
             core.submit_in_epoch(epoch, &Request::CloseSession { id });

@@ -8,7 +8,7 @@ use ensemble::{
     Write, ZnodeTopic,
 };
 use kafka_wire::messages::EnvelopeRequest;
-use kafka_wire::messages::forwarded::{ForwardedAsk, ForwardedAsks, ForwardedVerdicts};
+use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrite, ForwardedWrites};
 use kafka_wire::{ErrorCode, Response};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -184,8 +184,8 @@ async fn what_a_node_forwards_behind_a_gap_waits_for_what_is_missing() {
     let leader = cluster.leader_node();
     let (node_id, incarnation, leader_epoch) = (77, 5, leader.status().epoch);
     let forward = async |first_seq, after_seq| {
-        let sync = ForwardedAsk { kind: 4, ..Default::default() };
-        let asks = ForwardedAsks {
+        let sync = ForwardedWrite { kind: 4, ..Default::default() };
+        let asks = ForwardedWrites {
             node_id,
             incarnation,
             leader_epoch,
@@ -198,7 +198,7 @@ async fn what_a_node_forwards_behind_a_gap_waits_for_what_is_missing() {
         let envelope = EnvelopeRequest { request_data, ..Default::default() };
         let Response::Envelope(response) = leader.serve_peer(envelope.into(), 0).await else { panic!() };
         let verdicts = response.response_data.ok_or(response.error_code)?;
-        let (_, verdicts) = kafka_wire::decode_prefixed::<ForwardedVerdicts>(verdicts).unwrap();
+        let (_, verdicts) = kafka_wire::decode_prefixed::<ForwardedResults>(verdicts).unwrap();
         Ok(verdicts.verdicts[0].kind)
     };
     const ANSWER: i8 = 1;
@@ -913,13 +913,16 @@ async fn a_node_without_a_majority_knows_who_is_missing() {
         cluster.kill(*index).await;
     }
     let missing = |node: &Ensemble| {
-        let others = node.outlook().others.into_iter();
+        let others = node.election_status().others.into_iter();
         others.filter(|voter| voter.presence == Presence::Silent).map(|voter| voter.id).collect::<Vec<_>>()
     };
     let ids: Vec<i32> = others.iter().map(|index| *index as i32 + 1).collect();
     eventually(|| missing(cluster.node(last)) == ids).await;
-    let outlook = cluster.node(last).outlook();
-    assert!(outlook.has_data && !outlook.needs_everybody && !outlook.lacks_data, "{outlook:?}");
+    let election_status = cluster.node(last).election_status();
+    assert!(
+        election_status.has_data && !election_status.needs_everybody && !election_status.lacks_data,
+        "{election_status:?}"
+    );
     cluster.restart(others[0]).await;
     eventually(|| missing(cluster.node(last)) == ids[1..]).await;
     cluster.stop().await;

@@ -1,7 +1,7 @@
 //! Several nodes in one process: a transport of queues that can be cut, folders that can be emptied, nodes that can be killed.
 use ensemble::{ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig, Mode, RunningEnsemble};
 use kafka_wire::{Request, RequestHeader, Response};
-use net::{Address, CallError, Calling, Lane, Transport};
+use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,7 +26,14 @@ struct Wire {
 }
 
 impl Transport for Wire {
-    fn call(&self, to: &Address, lane: Lane, version: i16, request: Request, timeout: Duration) -> Calling {
+    fn call(
+        &self,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
         let lost = CallError::Lost { to: to.clone(), reason: "cut".to_owned() };
         let mut wires = self.wires.lock().unwrap();
         if wires.cut.contains(&to.port) || wires.cut.contains(&self.from) {

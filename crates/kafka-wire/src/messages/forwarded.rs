@@ -6,14 +6,14 @@ use crate::table::messages;
 use crate::{Bytes, ErrorCode, Few, Str};
 
 messages! {
-    ForwardedAsks [0] flexible [0+] {
+    ForwardedWrites [0] flexible [0+] {
         cluster_id: Option<Str> [0+] null[0+];
         node_id: i32 [0+];
         incarnation: i64 [0+];
         leader_epoch: i32 [0+];
         heard_of: Vec<i64> [0+];
         first_seq: i64 [0+];
-        asks: Vec<ForwardedAsk> [0+];
+        asks: Vec<ForwardedWrite> [0+];
         after_seq: i64 [0+] tag 0 [0+];
         reconfigs: Vec<ForwardedReconfig> [0+] tag 1 [0+];
     }
@@ -26,7 +26,7 @@ messages! {
         config_id: i64 [0+];
     }
 
-    ForwardedAsk {
+    ForwardedWrite {
         kind: i8 [0+];
         session: i64 [0+];
         auth: Few<ForwardedId> [0+];
@@ -58,12 +58,12 @@ messages! {
         id: Bytes [0+];
     }
 
-    ForwardedVerdicts [0] flexible [0+] {
+    ForwardedResults [0] flexible [0+] {
         error_code: ErrorCode [0+];
-        verdicts: Vec<ForwardedVerdict> [0+];
+        verdicts: Vec<ForwardedResult> [0+];
     }
 
-    ForwardedVerdict {
+    ForwardedResult {
         kind: i8 [0+];
         position: i64 [0+];
         error: i32 [0+];

@@ -14,7 +14,7 @@ pub(super) async fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest) -> 
 }
 
 async fn add(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
-    let (rights, coordinators) = (call.rights(), &call.door.node.coordinators);
+    let (rights, coordinators) = (call.rights(), &call.frontend.node.coordinators);
     if !rights.on_transactional_id(AclOperation::Write, &request.transactional_id) {
         return ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
     }

@@ -31,7 +31,7 @@ pub(super) async fn handle(
             ..Default::default()
         };
     }
-    let transactions = call.door.node.coordinators.transactions();
+    let transactions = call.frontend.node.coordinators.transactions();
     let mut results = Vec::with_capacity(request.transactions.len());
     for one in request.transactions {
         let producer = Producer { id: one.producer_id, epoch: one.producer_epoch };
@@ -67,7 +67,7 @@ async fn announce(call: &Call<'_>, request: &AddPartitionsToTxnRequest) -> Vec<E
     let id = Arc::from(&*request.v3_and_below_transactional_id);
     let producer =
         Producer { id: request.v3_and_below_producer_id, epoch: request.v3_and_below_producer_epoch };
-    call.door.node.coordinators.transactions().join(&id, producer, &names, Joining::Announce).await
+    call.frontend.node.coordinators.transactions().join(&id, producer, &names, Joining::Announce).await
 }
 
 fn names(topics: &[AddPartitionsToTxnTopic]) -> Vec<PartitionName> {

@@ -36,7 +36,7 @@ pub(super) async fn handle(call: &Call<'_>, request: AlterClientQuotasRequest) -
         });
     }
     // They count from the answer on.
-    call.door.quotas.refresh(&call.door.node.controller).await;
+    call.frontend.quotas.refresh(&call.frontend.node.controller).await;
     AlterClientQuotasResponse { entries, ..Default::default() }
 }
 
@@ -74,7 +74,8 @@ async fn alter(
     }
     let changes: Vec<QuotaChange<'_>> =
         entry.ops.iter().map(|op| (&*op.key, (!op.remove).then_some(op.value))).collect();
-    let altered = call.door.node.controller.alter_quotas(entity, &changes, validate_only, TIMEOUT_MS).await;
+    let altered =
+        call.frontend.node.controller.alter_quotas(entity, &changes, validate_only, TIMEOUT_MS).await;
     Ok(altered?)
 }
 

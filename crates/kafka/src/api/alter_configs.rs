@@ -50,7 +50,7 @@ pub(super) async fn apply(
     changes: ConfigChanges<'_>,
     validate_only: bool,
 ) -> Result<(), Failure> {
-    let (door, controller) = (call.door, &call.door.node.controller);
+    let (frontend, controller) = (call.frontend, &call.frontend.node.controller);
     let is_own = *resource == ConfigResource::Broker(Some(controller.node_id()));
     if is_own {
         validate_security(call, &changes)
@@ -59,15 +59,15 @@ pub(super) async fn apply(
     }
     controller.alter_configs(resource, changes, validate_only, TIMEOUT_MS).await?;
     if is_own && !validate_only {
-        door.tls.refresh(controller).await;
-        door.tls.reload_files().await;
+        frontend.tls.refresh(controller).await;
+        frontend.tls.reload_files().await;
     }
     Ok(())
 }
 
 /// Checks that the listeners can use the configuration that results from a change.
 async fn validate_security(call: &Call<'_>, changes: &ConfigChanges<'_>) -> Result<(), String> {
-    let view = call.door.node.controller.view();
+    let view = call.frontend.node.controller.view();
     let config = &view.broker_config;
     let (kind, stored) = (AlteredResource::Broker, config.per_broker_values());
     let wanted = match changes {
@@ -77,8 +77,8 @@ async fn validate_security(call: &Call<'_>, changes: &ConfigChanges<'_>) -> Resu
     // The controller reports all other errors.
     let Ok(wanted) = wanted else { return Ok(()) };
     let (wanted, _conflicts) = config.with_dynamic(config.cluster_default_values(), &wanted);
-    call.door.logins.validate(config, &wanted)?;
-    call.door.tls.validate(config, &Arc::new(wanted), !view.has_one_broker()).await
+    call.frontend.logins.validate(config, &wanted)?;
+    call.frontend.tls.validate(config, &Arc::new(wanted), !view.has_one_broker()).await
 }
 
 /// The resources that a request names more than once.

@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments: starts and cancels the move of replicas (KIP-455, KIP-860).
 use super::Call;
-use super::create_topics::patience_ms;
+use super::create_topics::time_limit_ms;
 use super::topics;
 use crate::errors::Failure;
 use controller::admin::WantedReassignment;
@@ -28,8 +28,8 @@ pub(super) async fn handle(
         allow_replication_factor_change: may_change_factor,
         ..Default::default()
     };
-    let controller = &call.door.node.controller;
-    let timeout_ms = patience_ms(request.timeout_ms);
+    let controller = &call.frontend.node.controller;
+    let timeout_ms = time_limit_ms(request.timeout_ms);
     let altered =
         controller.alter_partition_reassignments(wanted.collect(), may_change_factor, timeout_ms).await;
     let mut results = match altered {

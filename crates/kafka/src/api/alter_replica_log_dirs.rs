@@ -14,7 +14,7 @@ pub(super) async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     answer(request, |topic, partition, folder| {
-        call.door.node.broker.move_replica(topic, partition, folder).err().unwrap_or(ErrorCode::NONE)
+        call.frontend.node.broker.move_replica(topic, partition, folder).err().unwrap_or(ErrorCode::NONE)
     })
 }
 

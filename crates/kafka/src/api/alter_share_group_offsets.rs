@@ -50,7 +50,7 @@ async fn alter(call: &Call<'_>, request: AlterShareGroupOffsetsRequest) -> Resul
     }
     let mut outcomes = BTreeMap::new();
     if !starts.is_empty() {
-        let altered = call.door.node.coordinators.groups().alter_share_offsets(&group, &starts).await;
+        let altered = call.frontend.node.coordinators.groups().alter_share_offsets(&group, &starts).await;
         outcomes = altered.map_err(|error| share::failure(error, &group))?;
     }
     for topic in &mut topics {

@@ -102,7 +102,7 @@ async fn alter(call: &Call<'_>, user: &str, wanted: Wanted) -> Result<(), Failur
     if let Some(failure) = wanted.failure {
         return Err(failure);
     }
-    Ok(call.door.node.controller.alter_credentials(user, &wanted.changes, TIMEOUT_MS).await?)
+    Ok(call.frontend.node.controller.alter_credentials(user, &wanted.changes, TIMEOUT_MS).await?)
 }
 
 fn mechanism(code: i8) -> Result<ScramMechanism, Failure> {

@@ -11,7 +11,7 @@ const LEVEL_ZERO_SINCE: i16 = 4;
 
 pub(super) async fn handle(call: &Call<'_>, request: ApiVersionsRequest) -> ApiVersionsResponse {
     call.peer.software.note(&request);
-    answer(call.version, &request, Some(call.door.node.controller.view().features))
+    answer(call.version, &request, Some(call.frontend.node.controller.view().features))
 }
 
 /// The answer, which is the same for everybody, also before a login. The levels of features aren't known before the node serves.

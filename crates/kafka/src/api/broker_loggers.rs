@@ -113,7 +113,7 @@ fn shown(level: Option<Level>) -> &'static str {
 }
 
 fn check_broker(call: &Call<'_>, broker: &str) -> Result<(), Failure> {
-    let own = call.door.node.controller.node_id();
+    let own = call.frontend.node.controller.node_id();
     if broker.parse() == Ok(own) {
         return Ok(());
     }

@@ -1,5 +1,5 @@
 //! Resources with settings, as the wire names them: a type's number and a name.
-use crate::access::Rights;
+use crate::access::Permissions;
 use crate::errors::Failure;
 use controller::admin::ConfigResource;
 use kafka_wire::{ErrorCode, Str};
@@ -32,7 +32,7 @@ pub(super) fn from_wire(resource_type: i8, name: &str) -> Result<ConfigResource,
 /// Refuses what the client may not do with the settings of a resource. Those of brokers and clients are the cluster's; a type that there isn't is
 /// refused elsewhere.
 pub(super) fn check(
-    rights: &Rights<'_>,
+    rights: &Permissions<'_>,
     operation: AclOperation,
     resource_type: i8,
     name: &str,

@@ -42,5 +42,5 @@ async fn beat(
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let rights = rights.quietly();
     let may_describe = |name: &str| rights.on_topic(AclOperation::Describe, name);
-    Ok(call.door.node.coordinators.groups().consumer_heartbeat(request, client, may_describe).await?)
+    Ok(call.frontend.node.coordinators.groups().consumer_heartbeat(request, client, may_describe).await?)
 }

@@ -9,7 +9,7 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: ControlledShutdownRequest,
 ) -> ControlledShutdownResponse {
-    let controller = &call.door.node.controller;
+    let controller = &call.frontend.node.controller;
     match controller.controlled_shutdown(request.broker_id, request.broker_epoch).await {
         Ok(remaining) => {
             let remaining = remaining.into_iter().map(|(topic, partition_index)| RemainingPartition {

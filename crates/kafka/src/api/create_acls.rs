@@ -16,7 +16,7 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> Creat
     let wanted: Vec<_> =
         request.creations.iter().map(|it| binding(it).and_then(|it| check_level(call, it))).collect();
     let good = wanted.iter().flatten().cloned().collect();
-    let mut created = call.door.node.controller.create_acls(good, TIMEOUT_MS).await.into_iter();
+    let mut created = call.frontend.node.controller.create_acls(good, TIMEOUT_MS).await.into_iter();
     let results = wanted.into_iter().map(|wanted| {
         let outcome = match wanted {
             Ok(_) => created.next().unwrap_or(Ok(())).map_err(Failure::from),

@@ -42,15 +42,15 @@ async fn create(
     let renewers =
         request.renewers.iter().map(|renewer| user(&renewer.principal_type, &renewer.principal_name));
     let renewers = renewers.collect::<Result<Vec<_>, _>>()?;
-    let now_ms = call.door.node.world.clock.wall_ms();
+    let now_ms = call.frontend.node.world.clock.wall_ms();
     let lifetime_ms =
         if request.max_lifetime_ms <= 0 { lifetime_ms } else { lifetime_ms.min(request.max_lifetime_ms) };
     let max_ms = now_ms.saturating_add(lifetime_ms);
     let expires_ms = max_ms.min(now_ms.saturating_add(renewal_ms));
-    let id = call.door.node.controller.new_token_id();
+    let id = call.frontend.node.controller.new_token_id();
     let hmac = Bytes::from(secret.sign(&id));
     let token = DelegationToken::new(id, [owner, requester], renewers, [now_ms, expires_ms, max_ms]);
-    let created = call.door.node.controller.create_token(&token, TIMEOUT_MS).await;
+    let created = call.frontend.node.controller.create_token(&token, TIMEOUT_MS).await;
     created.map_err(|error| code(&error))?;
     Ok(CreateDelegationTokenResponse {
         principal_type: Str::from(token.owner.principal_type()),

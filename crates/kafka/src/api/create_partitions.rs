@@ -1,6 +1,6 @@
 //! CreatePartitions: topics grow (KIP-195).
 use super::Call;
-use super::create_topics::patience_ms;
+use super::create_topics::time_limit_ms;
 use crate::errors::Failure;
 use crate::quotas::Mutations;
 use controller::ClusterView;
@@ -33,7 +33,7 @@ pub(super) async fn handle(call: &Call<'_>, request: CreatePartitionsRequest) ->
                 Err(Failure::from(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
             }
             Some(1) => {
-                let timeout_ms = patience_ms(request.timeout_ms);
+                let timeout_ms = time_limit_ms(request.timeout_ms);
                 grow(call, &topic, request.validate_only, timeout_ms, &mut mutations).await
             }
             _ => Err(Failure::new(ErrorCode::INVALID_REQUEST, "Duplicate topic in request.")),
@@ -59,7 +59,7 @@ async fn grow(
         .assignments
         .as_ref()
         .map(|assignments| assignments.iter().map(|assignment| assignment.broker_ids.clone()).collect());
-    let controller = &call.door.node.controller;
+    let controller = &call.frontend.node.controller;
     let (name, count) = (&*topic.name, topic.count);
     if !validate_only && mutations.are_limited() {
         let present = controller.view().topic(name).map_or(0, |topic| topic.partitions.len() as i32);
@@ -71,7 +71,7 @@ async fn grow(
     if !validate_only {
         let shows =
             |view: &Arc<ClusterView>| view.partition(name, count - 1).is_some_and(|last| last.leader >= 0);
-        call.door.wait_for_view(Duration::from_millis(timeout_ms), shows).await;
+        call.frontend.wait_for_view(Duration::from_millis(timeout_ms), shows).await;
     }
     Ok(())
 }

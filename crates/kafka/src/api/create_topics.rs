@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 /// How long a change may take to show, for clients that set no time of their own.
-const PATIENCE_MS: u64 = 5_000;
+const TIMEOUT_MS: u64 = 5_000;
 
 /// How many topics of a request are created or deleted side by side. Each new view of the cluster costs as much as it has topics, and these share theirs.
 pub(super) const AT_A_TIME: usize = 200;
@@ -25,8 +25,8 @@ const ENTRIES_MAX: usize = 500_000;
 const STRICT_SINCE: i16 = 6;
 
 /// How long a change may take to show, given a request's timeout.
-pub(super) fn patience_ms(timeout_ms: i32) -> u64 {
-    u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).unwrap_or(PATIENCE_MS)
+pub(super) fn time_limit_ms(timeout_ms: i32) -> u64 {
+    u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).unwrap_or(TIMEOUT_MS)
 }
 
 pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -36,7 +36,7 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> Cre
     }
     let rights = call.rights();
     let mut mutations = call.mutations(STRICT_SINCE);
-    let (timeout_ms, validate_only) = (patience_ms(request.timeout_ms), request.validate_only);
+    let (timeout_ms, validate_only) = (time_limit_ms(request.timeout_ms), request.validate_only);
     let mut entries_left = ENTRIES_MAX;
     let mut topics = Vec::with_capacity(times.len());
     let mut wanted = request.topics.into_iter().peekable();
@@ -99,7 +99,7 @@ async fn admit(
     if !validate_only && mutations.are_limited() {
         // What is refused anyway costs nothing.
         mutations
-            .take(call.door.node.controller.create_topic(&topic, true, PATIENCE_MS).await?.partitions)?;
+            .take(call.frontend.node.controller.create_topic(&topic, true, TIMEOUT_MS).await?.partitions)?;
     }
     Ok(topic)
 }
@@ -110,14 +110,14 @@ async fn create(
     validate_only: bool,
     timeout_ms: u64,
 ) -> Result<CreatedTopic, Failure> {
-    let created = call.door.node.controller.create_topic(&admitted?, validate_only, timeout_ms).await?;
+    let created = call.frontend.node.controller.create_topic(&admitted?, validate_only, timeout_ms).await?;
     if !validate_only {
         let shows = |view: &std::sync::Arc<controller::ClusterView>| {
             view.topic(&created.name).is_some_and(|topic| {
                 topic.id == created.id && topic.partitions.iter().all(|partition| partition.leader >= 0)
             })
         };
-        call.door.wait_for_view(Duration::from_millis(timeout_ms), shows).await;
+        call.frontend.wait_for_view(Duration::from_millis(timeout_ms), shows).await;
     }
     Ok(created)
 }

@@ -14,7 +14,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteAclsRequest) -> Delet
     }
     let wanted: Vec<_> = request.filters.iter().map(to_domain).collect();
     let good: Vec<_> = wanted.iter().flatten().cloned().collect();
-    let mut deleted = call.door.node.controller.delete_acls(&good, TIMEOUT_MS).await.into_iter();
+    let mut deleted = call.frontend.node.controller.delete_acls(&good, TIMEOUT_MS).await.into_iter();
     let filter_results = wanted.into_iter().map(|wanted| {
         let outcome = match wanted {
             Ok(_) => deleted.next().unwrap_or_else(|| Ok(Vec::new())).map_err(Failure::from),

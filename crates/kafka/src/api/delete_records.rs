@@ -31,7 +31,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest) -
             offset: partition.offset,
         })
     });
-    let deleted = call.door.node.broker.delete_records(wanted.collect(), request.timeout_ms).await;
+    let deleted = call.frontend.node.broker.delete_records(wanted.collect(), request.timeout_ms).await;
     let mut deleted = deleted.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let of_topic = topic.partitions.iter().zip(&mut deleted);

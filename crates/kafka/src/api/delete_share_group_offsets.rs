@@ -31,7 +31,7 @@ async fn delete(call: &Call<'_>, mut request: DeleteShareGroupOffsetsRequest) ->
     let ids: std::collections::BTreeSet<Uuid> = topics.iter().filter_map(|(id, _)| id.ok()).collect();
     let mut outcomes = Default::default();
     if !ids.is_empty() || topics.is_empty() {
-        let deleted = call.door.node.coordinators.groups().delete_share_offsets(&group, &ids).await;
+        let deleted = call.frontend.node.coordinators.groups().delete_share_offsets(&group, &ids).await;
         outcomes = deleted.map_err(|error| share::failure(error, &group))?;
     }
     let topics = topics.into_iter().map(|(id, topic_name)| {

@@ -1,7 +1,7 @@
 //! DeleteTopics: by name, or from version 6 on by id.
 use super::Call;
-use super::create_topics::{AT_A_TIME, patience_ms};
-use crate::access::Rights;
+use super::create_topics::{AT_A_TIME, time_limit_ms};
+use crate::access::Permissions;
 use crate::errors::Failure;
 use controller::admin::AdminError;
 use controller::view::ClusterView;
@@ -54,7 +54,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
         });
         admitted.push((DeletableTopicResult { name, topic_id, ..Default::default() }, paid));
     }
-    let (timeout_ms, mut responses) = (patience_ms(request.timeout_ms), Vec::with_capacity(admitted.len()));
+    let (timeout_ms, mut responses) = (time_limit_ms(request.timeout_ms), Vec::with_capacity(admitted.len()));
     let mut admitted = admitted.into_iter().peekable();
     while admitted.peek().is_some() {
         let deleting = admitted.by_ref().take(AT_A_TIME).map(|(result, paid)| async move {
@@ -75,7 +75,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
 /// The name of a topic that is to be deleted, and the id if the request has one. Who may not delete it gets no name that he didn't give.
 fn resolve(
     view: &ClusterView,
-    rights: &Rights<'_>,
+    rights: &Permissions<'_>,
     name: Option<Str>,
     topic_id: Uuid,
 ) -> Result<(Str, Option<Uuid>), Failure> {
@@ -114,11 +114,11 @@ async fn delete(
     let (name, id) = admitted?;
     let name = name.as_str();
     let doomed = id.or_else(|| call.view().topic(name).map(|topic| topic.id));
-    match call.door.node.controller.delete_topic(name, id, timeout_ms).await {
+    match call.frontend.node.controller.delete_topic(name, id, timeout_ms).await {
         Ok(()) => {
             let gone =
                 |view: &Arc<ClusterView>| view.topic(name).is_none_or(|topic| Some(topic.id) != doomed);
-            call.door.wait_for_view(Duration::from_millis(timeout_ms), gone).await;
+            call.frontend.wait_for_view(Duration::from_millis(timeout_ms), gone).await;
             Ok(())
         }
         Err(AdminError::TopicDeletionDisabled) if call.version < DELETION_DISABLED_SINCE => {

@@ -20,7 +20,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeAclsRequest) -> Des
         Ok(wanted) => wanted,
         Err(failure) => return refused(call, request, failure),
     };
-    let view = call.door.node.controller.view();
+    let view = call.frontend.node.controller.view();
     let bindings = view.access.authorizer.bindings(&wanted).map(|binding| (binding.pattern, binding.entry));
     let resources =
         super::topics::group(bindings, |pattern: ResourcePattern, entries| DescribeAclsResource {

@@ -22,7 +22,7 @@ pub(super) async fn handle(
         Err(failure) => return refused(call, request, failure),
     };
     // The node's own picture is ahead of that of its partitions: it shows each change that was answered.
-    let quotas = call.door.node.controller.view().quotas.clone();
+    let quotas = call.frontend.node.controller.view().quotas.clone();
     let mut entries: Vec<_> = quotas.entries().filter(|(entity, _)| filter.fits(entity)).collect();
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
     let entries = entries.into_iter().map(|(entity, values)| EntryData {

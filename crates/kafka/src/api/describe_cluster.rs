@@ -52,7 +52,7 @@ fn levels(call: &Call<'_>) -> DescribeClusterResponse {
     if !call.rights().quietly().on_cluster(AclOperation::Describe) {
         return DescribeClusterResponse::default();
     }
-    let (view, cluster) = (call.view(), &call.door.ensemble.config().cluster);
+    let (view, cluster) = (call.view(), &call.frontend.ensemble.config().cluster);
     let members = view.member_levels().into_iter().map(|(node_id, member)| DescribeClusterNodeLevel {
         node_id,
         supported_level: member.level.0,

@@ -66,7 +66,7 @@ fn entries(
         BROKER_LOGGER => broker_loggers::describe(call, name, keys.as_deref())?,
         kind => {
             let resource = config_resources::from_wire(kind, name)?;
-            call.door.node.controller.describe_configs(&resource, keys.as_deref())?
+            call.frontend.node.controller.describe_configs(&resource, keys.as_deref())?
         }
     };
     *left = left.saturating_sub(entries.len());

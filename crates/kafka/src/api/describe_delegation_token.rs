@@ -30,7 +30,7 @@ pub(super) async fn handle(
             })
         })
     };
-    let view = call.door.node.controller.view();
+    let view = call.frontend.node.controller.view();
     let tokens = view.access.tokens().filter(|token| is_asked_for(token));
     let (subject, rights) = (&call.peer.subject, call.rights().quietly());
     let tokens = tokens.filter(|token| {

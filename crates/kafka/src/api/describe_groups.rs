@@ -22,7 +22,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DescribeGroupsRequest) 
             ..Default::default()
         });
     let ids: Vec<Arc<str>> = request.groups.iter().map(|id| Arc::from(&**id)).collect();
-    let groups = call.door.node.coordinators.groups().describe(&ids);
+    let groups = call.frontend.node.coordinators.groups().describe(&ids);
     let groups = groups.into_iter().map(|group| {
         let mut group = to_wire(call.version, group);
         let is_shown = request.include_authorized_operations && !group.error_code.is_error();

@@ -17,8 +17,9 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> 
         None => true,
         Some(wanted) => wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)),
     };
-    let folders = call.door.node.broker.describe_log_dirs(&is_wanted);
-    let reserves = call.door.node.world.disk.reserves().iter().filter(|_| request.include_data_directories);
+    let folders = call.frontend.node.broker.describe_log_dirs(&is_wanted);
+    let reserves =
+        call.frontend.node.world.disk.reserves().iter().filter(|_| request.include_data_directories);
     DescribeLogDirsResponse {
         results: folders.into_iter().map(to_wire).collect(),
         data_directories: reserves.filter_map(|reserve| data_directory(reserve)).collect(),

@@ -23,7 +23,8 @@ pub(super) async fn handle(
         } else {
             Ok(())
         };
-        let producers = |index| refusal.and_then(|()| call.door.node.broker.producers_of(&topic.name, index));
+        let producers =
+            |index| refusal.and_then(|()| call.frontend.node.broker.producers_of(&topic.name, index));
         let partitions =
             topic.partition_indexes.iter().map(|index| partition(*index, producers(*index))).collect();
         TopicResponse { name: topic.name, partitions }

@@ -40,7 +40,7 @@ pub(super) async fn handle(
 /// All topics of a group that the client may describe.
 async fn describe_all(call: &Call<'_>, id: &str) -> Result<Vec<Topic>, Failure> {
     let group = share::group(call, AclOperation::Describe, id)?;
-    let offsets = call.door.node.coordinators.groups().share_offsets(&group, None).await;
+    let offsets = call.frontend.node.coordinators.groups().share_offsets(&group, None).await;
     let offsets = offsets.map_err(|error| share::failure(error, id))?;
     let (view, rights) = (call.view(), call.rights().quietly());
     let partitions = offsets.into_iter().map(|((topic, index), offset)| (topic, to_wire(index, offset)));
@@ -72,7 +72,7 @@ async fn describe_some(
         wanted.iter().flat_map(|topic| topic.partitions.iter().filter_map(|index| known(topic, *index)));
     let partitions: std::collections::BTreeSet<PartitionId> = partitions.collect();
     let offsets = call
-        .door
+        .frontend
         .node
         .coordinators
         .groups()

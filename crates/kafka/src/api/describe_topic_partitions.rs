@@ -48,7 +48,7 @@ pub(super) async fn handle(
         }
         match view.topic(name) {
             Some(topic) => page.add(topic, first),
-            None if !call.door.node.broker.has_lease() => {
+            None if !call.frontend.node.broker.has_lease() => {
                 page.topics.push(refused(name, ErrorCode::LEADER_NOT_AVAILABLE))
             }
             None => page.topics.push(refused(name, unknown(name))),

@@ -26,7 +26,7 @@ async fn describe(call: &Call<'_>, id: &str) -> Result<TransactionState, ErrorCo
     if !rights.on_transactional_id(AclOperation::Describe, id) {
         return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
-    let status = call.door.node.coordinators.transactions().describe(&Arc::from(id)).await?;
+    let status = call.frontend.node.coordinators.transactions().describe(&Arc::from(id)).await?;
     let shown = status
         .topics
         .into_iter()

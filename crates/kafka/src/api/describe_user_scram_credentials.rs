@@ -15,7 +15,7 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let view = call.door.node.controller.view();
+    let view = call.frontend.node.controller.view();
     let named = request.users.unwrap_or_default().into_iter().map(|user| user.name).collect::<Vec<_>>();
     let results = match named.is_empty() {
         true => {

@@ -1,6 +1,6 @@
 //! ElectLeaders: preferred and unclean elections on request (KIP-183, KIP-460).
 use super::Call;
-use super::create_topics::patience_ms;
+use super::create_topics::time_limit_ms;
 use super::topics;
 use crate::errors::Failure;
 use controller::admin::{ElectionKind, ElectionResult};
@@ -37,8 +37,8 @@ async fn elect(call: &Call<'_>, request: &ElectLeadersRequest) -> Result<Vec<Ele
     let wanted = request.topic_partitions.as_ref().map(|wanted| {
         wanted.iter().map(|topic| (topics::name(&view, &topic.topic), topic.partitions.clone())).collect()
     });
-    let controller = &call.door.node.controller;
-    Ok(controller.elect_leaders(kind, wanted, patience_ms(request.timeout_ms)).await?)
+    let controller = &call.frontend.node.controller;
+    Ok(controller.elect_leaders(kind, wanted, time_limit_ms(request.timeout_ms)).await?)
 }
 
 fn to_wire(results: Vec<ElectionResult>) -> Vec<ReplicaElectionResult> {

@@ -17,7 +17,9 @@ pub(super) async fn handle(call: &Call<'_>, request: EndTxnRequest) -> EndTxnRes
     };
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let ended = match call.rights().on_transactional_id(AclOperation::Write, &within.id) {
-        true => call.door.node.coordinators.transactions().end(&within, producer, request.committed).await,
+        true => {
+            call.frontend.node.coordinators.transactions().end(&within, producer, request.committed).await
+        }
         false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
     };
     match ended {

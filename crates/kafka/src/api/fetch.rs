@@ -1,6 +1,6 @@
 //! Fetch: records go out as the log hands them over, without a copy: slices of its memory, or ranges of its files.
 use super::{Call, nodes, topics};
-use crate::access::Rights;
+use crate::access::Permissions;
 use crate::errors::for_version;
 use crate::quotas::Fetched;
 use base::Mutex;
@@ -39,7 +39,7 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
     }
     let readable = Readable::new(call, &rights, is_replica);
     let view = call.view();
-    let (mut request, quotas) = (to_domain(call, &view, request), &call.door.quotas);
+    let (mut request, quotas) = (to_domain(call, &view, request), &call.frontend.quotas);
     if !is_replica {
         request.max_bytes = request.max_bytes.min(quotas.fetch_bytes(call.client()));
     }
@@ -56,7 +56,7 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
         throttle_time_ms = wait_ms;
         is_given
     };
-    let mut reply = call.door.node.broker.fetch_as(request, |key| readable.has(key), may_have).await;
+    let mut reply = call.frontend.node.broker.fetch_as(request, |key| readable.has(key), may_have).await;
     if !is_replica
         && reply.partitions.iter().any(|partition| partition.error == ErrorCode::OFFSET_OUT_OF_RANGE)
     {
@@ -99,7 +99,7 @@ async fn confirm_out_of_range(call: &Call<'_>, view: &ClusterView, fetched: &mut
             Some(((topic.name.clone(), partition.partition, epoch), partition))
         })
         .unzip();
-    let confirmed = call.door.node.controller.confirm_leader_epochs(&epochs).await;
+    let confirmed = call.frontend.node.controller.confirm_leader_epochs(&epochs).await;
     for (partition, _) in partitions.into_iter().zip(confirmed).filter(|(_, is_confirmed)| !is_confirmed) {
         let (topic, index) = (partition.topic.clone(), partition.partition);
         *partition = FetchedPartition::refused(topic, index, ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -134,7 +134,7 @@ fn refuse(request: FetchRequest) -> FetchResponse {
 
 /// The topics that one request may read. Each is looked up once, however many partitions it has, and none where nothing is forbidden.
 struct Readable<'a> {
-    rights: &'a Rights<'a>,
+    rights: &'a Permissions<'a>,
     looked_up: Option<LookedUp>,
 }
 
@@ -144,7 +144,7 @@ struct LookedUp {
 }
 
 impl<'a> Readable<'a> {
-    fn new(call: &Call<'_>, rights: &'a Rights<'a>, may_read_all: bool) -> Readable<'a> {
+    fn new(call: &Call<'_>, rights: &'a Permissions<'a>, may_read_all: bool) -> Readable<'a> {
         let is_limited = rights.are_limited() && !may_read_all;
         let looked_up = is_limited.then(|| LookedUp { view: call.view(), known: Mutex::default() });
         Readable { rights, looked_up }
@@ -191,7 +191,7 @@ fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> brok
         let key = key(&topic.topic, topic.topic_id);
         topic.partitions.iter().map(move |partition| (key.clone(), *partition))
     });
-    let room = i32::try_from(call.door.budget.fetch_bytes()).unwrap_or(i32::MAX);
+    let room = i32::try_from(call.frontend.budget.fetch_bytes()).unwrap_or(i32::MAX);
     broker::FetchRequest {
         max_wait_ms: request.max_wait_ms,
         min_bytes: request.min_bytes,

@@ -39,7 +39,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: FindCoordinatorRequest)
 }
 
 async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, Failure> {
-    let (rights, coordinators) = (call.rights(), &call.door.node.coordinators);
+    let (rights, coordinators) = (call.rights(), &call.frontend.node.coordinators);
     let require_level = |features| {
         let allowed = call.view().level.require(ClusterLevel::TRANSACTIONS, features);
         allowed.map_err(|reason| Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, reason))

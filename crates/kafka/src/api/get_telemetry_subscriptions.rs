@@ -9,7 +9,7 @@ pub(super) async fn handle(
     request: GetTelemetrySubscriptionsRequest,
 ) -> GetTelemetrySubscriptionsResponse {
     let view = call.view();
-    match call.door.node.telemetry.subscribe(&view, client(call, request.client_instance_id)) {
+    match call.frontend.node.telemetry.subscribe(&view, client(call, request.client_instance_id)) {
         Ok(wanted) => GetTelemetrySubscriptionsResponse {
             client_instance_id: wanted.instance_id,
             subscription_id: wanted.subscription_id,

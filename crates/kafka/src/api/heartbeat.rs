@@ -11,7 +11,7 @@ pub(super) async fn handle(call: &Call<'_>, request: HeartbeatRequest) -> Heartb
         return HeartbeatResponse { error_code, ..Default::default() };
     }
     let error_code =
-        call.door.node.coordinators.groups().heartbeat(&coordinators::groups::api::HeartbeatRequest {
+        call.frontend.node.coordinators.groups().heartbeat(&coordinators::groups::api::HeartbeatRequest {
             group_id: Arc::from(&*request.group_id),
             generation: request.generation_id,
             member_id: Arc::from(&*request.member_id),

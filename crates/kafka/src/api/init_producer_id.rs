@@ -1,6 +1,6 @@
 //! InitProducerId: an id and an epoch for an idempotent or a transactional producer.
 use super::Call;
-use crate::access::Rights;
+use crate::access::Permissions;
 use crate::errors::for_version;
 use coordinators::InitProducerId;
 use kafka_wire::ErrorCode;
@@ -17,7 +17,7 @@ pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> I
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
         };
-        call.door.node.coordinators.init_producer_id(&request).await
+        call.frontend.node.coordinators.init_producer_id(&request).await
     };
     match given.await {
         Ok(given) => InitProducerIdResponse {
@@ -33,7 +33,7 @@ pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> I
 }
 
 /// Whoever may write to any topic may do so with idempotence (KIP-679).
-fn check(rights: &Rights<'_>, transactional_id: Option<&str>) -> Result<(), ErrorCode> {
+fn check(rights: &Permissions<'_>, transactional_id: Option<&str>) -> Result<(), ErrorCode> {
     let (is_allowed, error) = match transactional_id {
         Some(id) => (
             rights.on_transactional_id(AclOperation::Write, id),

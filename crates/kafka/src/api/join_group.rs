@@ -25,7 +25,7 @@ pub(super) async fn handle(call: &Call<'_>, request: JoinGroupRequest) -> JoinGr
             ..Default::default()
         };
     }
-    let reply = call.door.node.coordinators.groups().join(to_domain(call, &request)).await;
+    let reply = call.frontend.node.coordinators.groups().join(to_domain(call, &request)).await;
     to_wire(call.version, reply)
 }
 

@@ -1,6 +1,6 @@
 //! LeaveGroup: one member leaves, or from version 3 on any number of them.
 use super::Call;
-use coordinators::groups::api::{LeaveReply, Leaver};
+use coordinators::groups::api::{LeaveReply, LeavingMember};
 use kafka_wire::messages::leave_group::MemberResponse;
 use kafka_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -16,17 +16,17 @@ pub(super) async fn handle(call: &Call<'_>, request: LeaveGroupRequest) -> Leave
         return LeaveGroupResponse { error_code, ..Default::default() };
     }
     let leavers = match call.version < BATCHED_SINCE {
-        true => vec![Leaver { member_id: Arc::from(&*request.member_id), instance_id: None }],
+        true => vec![LeavingMember { member_id: Arc::from(&*request.member_id), instance_id: None }],
         false => request
             .members
             .iter()
-            .map(|member| Leaver {
+            .map(|member| LeavingMember {
                 member_id: Arc::from(&*member.member_id),
                 instance_id: member.group_instance_id.as_deref().map(Arc::from),
             })
             .collect(),
     };
-    let reply = call.door.node.coordinators.groups().leave(Arc::from(&*request.group_id), leavers).await;
+    let reply = call.frontend.node.coordinators.groups().leave(Arc::from(&*request.group_id), leavers).await;
     to_wire(call.version, reply)
 }
 
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn kafka_2_22_leave_group_v3_is_a_batch_and_v2_reports_its_only_member() {
-        let leaver = Leaver { member_id: "m".into(), instance_id: None };
+        let leaver = LeavingMember { member_id: "m".into(), instance_id: None };
         let reply =
             LeaveReply { error: ErrorCode::NONE, members: vec![(leaver, ErrorCode::UNKNOWN_MEMBER_ID)] };
         let old = to_wire(2, reply.clone());

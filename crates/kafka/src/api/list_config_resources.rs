@@ -20,7 +20,7 @@ pub(super) async fn handle(
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         return ListConfigResourcesResponse { error_code, ..Default::default() };
     }
-    let resources = call.door.node.controller.list_config_resources();
+    let resources = call.frontend.node.controller.list_config_resources();
     // Every broker has loggers.
     let view = call.view();
     let loggers = view.brokers.keys().map(|id| (BROKER_LOGGER, Str::from(id.to_string())));

@@ -8,7 +8,7 @@ use security::authorizer::AclOperation;
 pub(super) async fn handle(call: &Call<'_>, request: ListGroupsRequest) -> ListGroupsResponse {
     let names = |names: Vec<Str>| names.into_iter().map(String::from).collect::<Vec<_>>();
     let (states, types) = (names(request.states_filter), names(request.types_filter));
-    match call.door.node.coordinators.groups().list(&states, &types) {
+    match call.frontend.node.coordinators.groups().list(&states, &types) {
         Err(error_code) => ListGroupsResponse { error_code, ..Default::default() },
         Ok(mut groups) => {
             let rights = call.rights().quietly();

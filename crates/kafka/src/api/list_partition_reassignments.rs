@@ -18,7 +18,7 @@ pub(super) async fn handle(
         let topics = wanted.into_iter();
         topics.map(|topic| (topics::name(&view, &topic.name), topic.partition_indexes)).collect()
     });
-    let ongoing = call.door.node.controller.list_partition_reassignments(wanted.as_deref());
+    let ongoing = call.frontend.node.controller.list_partition_reassignments(wanted.as_deref());
     let items = ongoing.into_iter().map(|one: OngoingReassignment| {
         let partition = OngoingPartitionReassignment {
             partition_index: one.partition,

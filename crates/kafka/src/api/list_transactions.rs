@@ -23,7 +23,7 @@ fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<Transa
     let pattern = pattern.map(coordinators::Pattern::new).transpose()?;
     let states: HashSet<&str> = request.state_filters.iter().map(Str::as_str).collect();
     let producers: HashSet<i64> = request.producer_id_filters.iter().copied().collect();
-    let now = call.door.node.world.clock.wall_ms();
+    let now = call.frontend.node.world.clock.wall_ms();
     let passes = |status: &Status| {
         (states.is_empty() || states.contains(status.state.name()))
             && (producers.is_empty() || producers.contains(&status.producer.id))
@@ -31,10 +31,11 @@ fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<Transa
                 || now.saturating_sub(status.started_at) > request.duration_filter)
     };
     let rights = call.rights().quietly();
-    let listed = call.door.node.coordinators.transactions().list(passes)?.into_iter().filter(|(id, _)| {
-        pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
-            && rights.on_transactional_id(AclOperation::Describe, id)
-    });
+    let listed =
+        call.frontend.node.coordinators.transactions().list(passes)?.into_iter().filter(|(id, _)| {
+            pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
+                && rights.on_transactional_id(AclOperation::Describe, id)
+        });
     let states = listed.map(|(id, status)| TransactionState {
         transactional_id: Str::from(&*id),
         producer_id: status.producer.id,

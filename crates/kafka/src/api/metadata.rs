@@ -30,7 +30,7 @@ pub(super) const NO_LEADER: i32 = -1;
 const CREATION_TIMEOUT_MS: u64 = 5_000;
 /// How long an answer that names other brokers waits before it looks who is there. When a broker dies, its clients see their connections
 /// break at the same moment as this node does, and librdkafka asks at once, only once; told of the dead broker it would wait for a second.
-const NEWS_MS: u64 = 2;
+const FAILURE_DETECTION_WAIT_MS: u64 = 2;
 /// How long an answer waits for the successors of a leader that has just gone; usually they are there after a tenth of a second.
 const SUCCESSOR_MS: u64 = 500;
 
@@ -40,7 +40,7 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Metadat
         Some(topics) => call.version == 0 && topics.is_empty(),
     };
     if call.view().brokers.len() > 1 {
-        tokio::time::sleep(Duration::from_millis(NEWS_MS)).await;
+        tokio::time::sleep(Duration::from_millis(FAILURE_DETECTION_WAIT_MS)).await;
         await_successors(call, request.topics.as_deref().filter(|_| !wants_all)).await;
     }
     let (view, rights) = (call.view(), call.rights());
@@ -56,7 +56,7 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Metadat
         let name = topic.name.as_deref().unwrap_or_default();
         topic.topic_authorized_operations = operations::on_topic(&rights, asked, name);
     }
-    let (broker, own) = (&call.door.node.broker, call.door.node.controller.node_id());
+    let (broker, own) = (&call.frontend.node.broker, call.frontend.node.controller.node_id());
     let mut brokers = nodes::all_of_late(&view, &broker.just_departed(), &call.peer.listener);
     if !broker.has_lease() && brokers.len() > 1 {
         // As a fenced broker in Kafka, it is not listed, so that clients send their next requests to the others.
@@ -86,7 +86,7 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Metadat
 
 /// Waits until what a broker led that has just gone has other leaders, but not for long: the client would only ask again and again.
 async fn await_successors(call: &Call<'_>, wanted: Option<&[MetadataRequestTopic]>) {
-    let broker = &call.door.node.broker;
+    let broker = &call.frontend.node.broker;
     let is_led =
         |topic: &TopicView| !topic.partitions.iter().any(|partition| broker.has_just_gone(partition.leader));
     let all_led = |view: &Arc<ClusterView>| match wanted {
@@ -100,7 +100,7 @@ async fn await_successors(call: &Call<'_>, wanted: Option<&[MetadataRequestTopic
             known.is_none_or(|topic| is_led(topic))
         }),
     };
-    call.door.wait_for_view(Duration::from_millis(SUCCESSOR_MS), all_led).await;
+    call.frontend.wait_for_view(Duration::from_millis(SUCCESSOR_MS), all_led).await;
 }
 
 /// The topics that a request names, each once. One that the client may not describe looks the same whether it exists or not; ids are no secret, but
@@ -133,7 +133,7 @@ async fn named(
                     refused(closed, None, topic_id)
                 }
                 Some(topic) => describe(call, view, topic, false),
-                None if !call.door.node.broker.has_lease() => {
+                None if !call.frontend.node.broker.has_lease() => {
                     refused(ErrorCode::LEADER_NOT_AVAILABLE, None, topic_id)
                 }
                 None => refused(ErrorCode::UNKNOWN_TOPIC_ID, None, topic_id),
@@ -153,7 +153,7 @@ async fn missing(call: &Call<'_>, view: &ClusterView, name: Str, may_create: boo
     let error = match validate_topic_name(&name) {
         Err(error) => code(&error),
         // The topic may have been created since this broker lost contact with the quorum.
-        Ok(()) if !call.door.node.broker.has_lease() => ErrorCode::LEADER_NOT_AVAILABLE,
+        Ok(()) if !call.frontend.node.broker.has_lease() => ErrorCode::LEADER_NOT_AVAILABLE,
         Ok(()) if may_create && !call.rights().on_cluster_or_topic(AclOperation::Create, &name) => {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
         }
@@ -172,7 +172,7 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
     };
     if &*name == coordinators::groups::OFFSETS_TOPIC {
         // Its settings are the coordinator's affair.
-        let _found = call.door.node.coordinators.groups().find("").await;
+        let _found = call.frontend.node.coordinators.groups().find("").await;
     }
     if is_internal_topic(&name) {
         return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
@@ -183,7 +183,7 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
     }
     let topic =
         NewTopic { name: name.to_string(), partitions: -1, replication_factor: -1, ..NewTopic::default() };
-    match call.door.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
+    match call.frontend.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
         Ok(_) | Err(AdminError::TopicExists(_) | AdminError::RequestTimedOut(_)) => {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         }
@@ -206,14 +206,14 @@ struct Creating<'a> {
 
 impl<'a> Creating<'a> {
     fn begin(call: &'a Call<'a>, name: &Arc<str>) -> Option<Creating<'a>> {
-        let is_first = call.door.auto_creating.lock().insert(name.clone());
+        let is_first = call.frontend.auto_creating.lock().insert(name.clone());
         is_first.then(|| Creating { call, name: name.clone() })
     }
 }
 
 impl Drop for Creating<'_> {
     fn drop(&mut self) {
-        self.call.door.auto_creating.lock().remove(&self.name);
+        self.call.frontend.auto_creating.lock().remove(&self.name);
     }
 }
 
@@ -258,7 +258,7 @@ pub(super) fn leaders<'a>(
     let is_znode_log = &*topic.name == broker::znodes::ZNODES_TOPIC;
     (0..).zip(&topic.partitions).map(move |(index, partition)| {
         let key = || TopicKey::Name(topic.name.clone());
-        let owned = is_znode_log.then(|| call.door.node.broker.current_leader(&key(), index)).flatten();
+        let owned = is_znode_log.then(|| call.frontend.node.broker.current_leader(&key(), index)).flatten();
         let epoch = owned.map_or(partition.leader_epoch, |(_, epoch)| epoch);
         // Who has just lost its disk leads no more, though nobody else may do so yet.
         let leader = if partition.offline.contains(&partition.leader) { NO_LEADER } else { partition.leader };
@@ -268,11 +268,11 @@ pub(super) fn leaders<'a>(
 
 /// What is wrong with a partition's leader from the client's point of view.
 pub(super) fn leader_error(call: &Call<'_>, view: &ClusterView, leader: i32) -> ErrorCode {
-    let broker = view.brokers.get(&leader).filter(|_| call.door.node.broker.has_lease());
+    let broker = view.brokers.get(&leader).filter(|_| call.frontend.node.broker.has_lease());
     match broker {
         None => ErrorCode::LEADER_NOT_AVAILABLE,
         // Sent back to the broker that is gone, a client would ask again only after a while; told that there is no leader, it asks soon.
-        Some(_) if call.door.node.broker.has_just_gone(leader) => ErrorCode::LEADER_NOT_AVAILABLE,
+        Some(_) if call.frontend.node.broker.has_just_gone(leader) => ErrorCode::LEADER_NOT_AVAILABLE,
         Some(broker) if broker.endpoint(&call.peer.listener).is_some() => ErrorCode::NONE,
         Some(_) if call.version < LISTENER_NOT_FOUND_SINCE => ErrorCode::LEADER_NOT_AVAILABLE,
         Some(_) => ErrorCode::LISTENER_NOT_FOUND,

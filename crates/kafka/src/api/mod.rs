@@ -87,10 +87,10 @@ mod write_txn_markers;
 pub use api_versions::advertised as served_apis;
 pub(crate) use api_versions::answer as versions;
 
-use crate::access::Rights;
-use crate::door::Door;
+use crate::access::Permissions;
 use crate::errors::Failure;
-use crate::exchange::{Answering, Peer};
+use crate::exchange::{HandlerFuture, Peer};
+use crate::frontend::Frontend;
 use crate::quorum;
 use crate::quotas::{Client, Mutations};
 use bytes::Bytes;
@@ -106,7 +106,7 @@ use std::sync::Arc;
 
 /// What a handler knows besides the request itself.
 pub(crate) struct Call<'a> {
-    pub(crate) door: &'a Door,
+    pub(crate) frontend: &'a Frontend,
     pub(crate) peer: &'a Peer,
     pub(crate) version: i16,
     api: ApiKey,
@@ -115,8 +115,8 @@ pub(crate) struct Call<'a> {
 
 impl<'a> Call<'a> {
     /// The surroundings of a request with this header.
-    pub(crate) fn new(door: &'a Door, peer: &'a Peer, header: &RequestHeader) -> Call<'a> {
-        Call { door, peer, version: header.version, api: header.api, client_id: header.client_id.clone() }
+    pub(crate) fn new(frontend: &'a Frontend, peer: &'a Peer, header: &RequestHeader) -> Call<'a> {
+        Call { frontend, peer, version: header.version, api: header.api, client_id: header.client_id.clone() }
     }
 
     /// The name that the client gives itself, or nothing.
@@ -131,17 +131,17 @@ impl<'a> Call<'a> {
 
     /// The changes of topics that the request makes. From version `strict_since` on clients know that they can be refused for a while.
     fn mutations(&self, strict_since: i16) -> Mutations<'_> {
-        self.door.quotas.mutations(self.client(), self.version >= strict_since)
+        self.frontend.quotas.mutations(self.client(), self.version >= strict_since)
     }
 
     /// The cluster as the partitions of this node follow it.
     fn view(&self) -> Arc<ClusterView> {
-        self.door.view()
+        self.frontend.view()
     }
 
     /// What the client may do at the moment.
-    fn rights(&self) -> Rights<'a> {
-        self.door.rights(self.peer, self.api).with_client_id(&self.client_id)
+    fn rights(&self) -> Permissions<'a> {
+        self.frontend.rights(self.peer, self.api).with_client_id(&self.client_id)
     }
 
     /// Takes out the topics with which the client may not do this. `named` gives a topic's name and its id, of which a request has one; what no
@@ -166,7 +166,7 @@ impl<'a> Call<'a> {
 
 /// What a handler decides.
 #[expect(clippy::large_enum_variant, reason = "a box would cost every response an allocation")]
-pub(crate) enum Answer {
+pub(crate) enum HandlerResult {
     /// The client gets this.
     Response(Response),
     /// The client wants no answer (reference 2.6). For so many milliseconds it is not to be listened to.
@@ -268,14 +268,14 @@ macro_rules! served {
     (@check $operation:ident, $name:ident, $module:ident, $call:ident, $request:ident) => {
         if !$call.rights().on_cluster(AclOperation::$operation) {
             let failure = Failure::from(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-            return Answer::Response(Response::$name($module::refused(&$call, $request, failure)));
+            return HandlerResult::Response(Response::$name($module::refused(&$call, $request, failure)));
         }
         if let Err(failure) = levels::check(&$call) {
-            return Answer::Response(Response::$name($module::refused(&$call, $request, failure)));
+            return HandlerResult::Response(Response::$name($module::refused(&$call, $request, failure)));
         }
     };
     (@answer $name:ident, $module:ident, $call:ident, $request:ident) => {
-        Answer::Response(Response::$name($module::handle(&$call, $request).await))
+        HandlerResult::Response(Response::$name($module::handle(&$call, $request).await))
     };
     (@answer $name:ident, $module:ident, $call:ident, $request:ident, answers) => {
         $module::handle(&$call, $request).await
@@ -285,7 +285,7 @@ macro_rules! served {
         const SERVED: &[ApiKey] = &[$( ApiKey::$name, )+];
 
         /// Has a request answered by the handler of its API.
-        pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> Answering<'a> {
+        pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
             match request {
                 $(
                     Request::$name(request) => Box::pin(async move {
@@ -293,7 +293,7 @@ macro_rules! served {
                         served!(@answer $name, $module, call, request $(, $answers)?)
                     }),
                 )+
-                _ => Box::pin(async { Answer::Close("the API is not served") }),
+                _ => Box::pin(async { HandlerResult::Close("the API is not served") }),
             }
         }
     };

@@ -45,7 +45,7 @@ pub(super) fn leader(
     partition: i32,
 ) -> Option<(i32, i32)> {
     if !matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH)
-        || !call.door.node.broker.has_lease()
+        || !call.frontend.node.broker.has_lease()
     {
         return None;
     }

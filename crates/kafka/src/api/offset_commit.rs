@@ -41,7 +41,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetCommitRequest) ->
     }
     let committed = match offsets.is_empty() {
         true => Vec::new(),
-        false => call.door.node.coordinators.groups().commit(to_domain(call, &request, offsets)).await,
+        false => call.frontend.node.coordinators.groups().commit(to_domain(call, &request, offsets)).await,
     };
     let mut committed = committed.into_iter();
     let mut errors =

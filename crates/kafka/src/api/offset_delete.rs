@@ -37,7 +37,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) ->
         }
     }
     let deleted =
-        call.door.node.coordinators.groups().delete_offsets(Arc::from(&*request.group_id), wanted).await;
+        call.frontend.node.coordinators.groups().delete_offsets(Arc::from(&*request.group_id), wanted).await;
     let deleted = match deleted {
         Ok(deleted) => deleted,
         Err(error_code) => return OffsetDeleteResponse { error_code, ..Default::default() },

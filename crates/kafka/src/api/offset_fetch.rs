@@ -105,7 +105,7 @@ async fn fetch(
     }
     let wants_all = partitions.is_none();
     let request = GroupRequest { group_id: Arc::from(group_id), partitions, require_stable };
-    let mut offsets = call.door.node.coordinators.groups().fetch_offsets_as(member, request).await?;
+    let mut offsets = call.frontend.node.coordinators.groups().fetch_offsets_as(member, request).await?;
     if wants_all && rights.are_limited() {
         let rights = rights.quietly();
         offsets.retain(|offset| rights.on_topic(AclOperation::Describe, &offset.topic));

@@ -44,7 +44,7 @@ pub(super) async fn handle(
             })
         })
         .collect();
-    let mut ends = call.door.node.broker.epoch_ends(&wanted).into_iter();
+    let mut ends = call.frontend.node.broker.epoch_ends(&wanted).into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let of_topic = topic.partitions.iter().zip(&mut ends);
         OffsetForLeaderTopicResult {

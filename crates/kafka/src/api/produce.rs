@@ -1,7 +1,7 @@
 //! Produce: batches go to the broker as they came, without a copy.
-use super::{Answer, Call, nodes, topics};
-use crate::door::Door;
+use super::{Call, HandlerResult, nodes, topics};
 use crate::errors::{for_version, text};
+use crate::frontend::Frontend;
 use broker::{Acks, ProducePartition, ProducedPartition};
 use coordinators::transactions::api::InTransaction;
 use kafka_wire::messages::produce::{
@@ -34,9 +34,9 @@ struct Admitted {
     acks: Result<Acks, ErrorCode>,
 }
 
-pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> Answer {
+pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> HandlerResult {
     if lacks_records(&request) {
-        return Answer::Close("a Produce request has a partition without records");
+        return HandlerResult::Close("a Produce request has a partition without records");
     }
     let admitted = Admitted::new(call, request);
     let results = match admitted.acks {
@@ -46,13 +46,13 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> Answer {
                 Some(id) => {
                     let within =
                         InTransaction { id: Arc::from(id), is_v2: call.version >= TRANSACTIONS_V2_SINCE };
-                    let transactions = call.door.node.coordinators.transactions();
+                    let transactions = call.frontend.node.coordinators.transactions();
                     // Boxed, so that the future of a non-transactional request stays small.
                     Box::pin(transactions.admit_batches(&within, &request.partitions)).await
                 }
                 None => Vec::new(),
             };
-            call.door.node.broker.append(request, &guards).replies().await
+            call.frontend.node.broker.append(request, &guards).replies().await
         }
         Err(error) => refuse_all(&admitted.request, error),
     };
@@ -61,19 +61,19 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> Answer {
 
 /// Whether a request can be handled together with others: nobody has to be asked before its appends.
 pub(crate) fn can_join(call: &Call<'_>, request: &ProduceRequest) -> bool {
-    let is_open = || call.door.node.coordinators.transactions().are_within_open(&batches(call, request));
+    let is_open = || call.frontend.node.coordinators.transactions().are_within_open(&batches(call, request));
     !lacks_records(request) && (request.transactional_id.is_none() || is_open())
 }
 
 /// Appends the batches of requests that [`can_join`]; their answers, which are to be waited for in their order.
 pub(crate) fn handle_together<'a>(
-    door: &'a Door,
+    frontend: &'a Frontend,
     requests: impl Iterator<Item = (Call<'a>, ProduceRequest)>,
-) -> impl Iterator<Item = impl Future<Output = Answer>> {
+) -> impl Iterator<Item = impl Future<Output = HandlerResult>> {
     let admitted: Vec<_> = requests.map(|(call, request)| (Admitted::new(&call, request), call)).collect();
     let for_broker =
         admitted.iter().filter_map(|(one, call)| Some(to_domain(call, &one.request, one.acks.ok()?)));
-    let mut productions = door.node.broker.produce_together(for_broker.collect()).into_iter();
+    let mut productions = frontend.node.broker.produce_together(for_broker.collect()).into_iter();
     admitted.into_iter().map(move |(one, call)| {
         let production = one.acks.and_then(|_| productions.next().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR));
         async move {
@@ -108,22 +108,22 @@ impl Admitted {
     }
 
     /// The answer, with a result for each partition that is left in the request.
-    fn answer(self, call: &Call<'_>, results: Vec<ProducedPartition>) -> Answer {
+    fn answer(self, call: &Call<'_>, results: Vec<ProducedPartition>) -> HandlerResult {
         let Admitted { request, closed, .. } = self;
         let bytes =
             || partitions(&request).filter_map(|partition| partition.records.as_ref()).map(Bytes::len).sum();
-        let wait_ms = call.door.quotas.produced(call.client(), bytes);
+        let wait_ms = call.frontend.quotas.produced(call.client(), bytes);
         if request.acks == 0 {
             return match !closed.is_empty() || results.iter().any(|result| result.error.is_error()) {
                 // The client hears of the failure only in this way (reference 2.6).
-                true => Answer::Close("a Produce request with acks=0 failed"),
-                false => Answer::Silence(wait_ms),
+                true => HandlerResult::Close("a Produce request with acks=0 failed"),
+                false => HandlerResult::Silence(wait_ms),
             };
         }
         let mut response = to_wire(call, request, results);
         response.throttle_time_ms = wait_ms;
         response.responses.extend(closed.into_iter().map(|topic| refuse(call, topic)));
-        Answer::Response(Response::from(response))
+        HandlerResult::Response(Response::from(response))
     }
 }
 

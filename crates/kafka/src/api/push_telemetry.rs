@@ -12,6 +12,7 @@ pub(super) async fn handle(call: &Call<'_>, request: PushTelemetryRequest) -> Pu
         codec: request.compression_type,
         metrics: &request.metrics,
     };
-    let pushed = call.door.node.telemetry.push(&call.view(), client(call, request.client_instance_id), push);
+    let pushed =
+        call.frontend.node.telemetry.push(&call.view(), client(call, request.client_instance_id), push);
     PushTelemetryResponse { error_code: pushed.err().unwrap_or(ErrorCode::NONE), ..Default::default() }
 }

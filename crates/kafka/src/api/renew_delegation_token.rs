@@ -20,11 +20,11 @@ pub(super) async fn handle(
 
 async fn renew(call: &Call<'_>, request: &RenewDelegationTokenRequest) -> Result<i64, ErrorCode> {
     let settings = settings_for(call)?;
-    let controller = &call.door.node.controller;
+    let controller = &call.frontend.node.controller;
     let view = controller.view();
     let found = shown(&view.access, &settings.secret, &request.hmac);
     let token = found.ok_or(ErrorCode::DELEGATION_TOKEN_NOT_FOUND)?;
-    let now_ms = call.door.node.world.clock.wall_ms();
+    let now_ms = call.frontend.node.world.clock.wall_ms();
     let period_ms = if request.renew_period_ms < 0 { settings.renewal_ms } else { request.renew_period_ms };
     let renewed = controller.change_token(&token.id, TIMEOUT_MS, |token| {
         if !may_change(&call.peer.subject, token) {

@@ -22,7 +22,7 @@ async fn acknowledge(
     let request = share_request!(call, request);
     let group = request.group.clone();
     let reply = call
-        .door
+        .frontend
         .node
         .coordinators
         .shares()

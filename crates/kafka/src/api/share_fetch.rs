@@ -25,12 +25,12 @@ pub(super) async fn handle(call: &Call<'_>, request: ShareFetchRequest) -> Share
 async fn fetch(call: &Call<'_>, request: ShareFetchRequest) -> Result<ShareFetchResponse, Failure> {
     let wanted = wanted(call, &request);
     let request = share_request!(call, request);
-    let (shares, group) = (call.door.node.coordinators.shares(), request.group.clone());
+    let (shares, group) = (call.frontend.node.coordinators.shares(), request.group.clone());
     let connection = call.peer.share_connection.get_or_init(|| Box::new(shares.connect()));
     let reply = shares.fetch(connection, request, wanted?, |topic| share::may_read(call, topic)).await?;
     // The records are locked for the member by now, so he gets them in any case, and waits afterwards.
     let bytes = || reply.values().map(|partition| partition.records.len()).sum();
-    let throttle_time_ms = call.door.quotas.acquired(call.client(), bytes);
+    let throttle_time_ms = call.frontend.quotas.acquired(call.client(), bytes);
     let view = call.view();
     let mut leaders = Leaders::new(call, &view);
     let partitions = reply.into_iter().map(|(id, answered)| (id.0, to_wire(id, answered, &mut leaders)));
@@ -59,13 +59,17 @@ fn wanted(call: &Call<'_>, request: &ShareFetchRequest) -> Result<ShareFetch, Fa
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
     }
     let count = |number: i32| number.max(0).unsigned_abs();
-    let allowed =
-        call.view().broker_config.network.fetch_max_bytes.min(call.door.quotas.fetch_bytes(call.client()));
+    let allowed = call
+        .view()
+        .broker_config
+        .network
+        .fetch_max_bytes
+        .min(call.frontend.quotas.fetch_bytes(call.client()));
     let forgotten = request.forgotten_topics_data.iter();
     Ok(ShareFetch {
         max_wait: Duration::from_millis(count(max_wait_ms).into()),
         min_bytes: count(min_bytes) as usize,
-        max_bytes: (count(max_bytes.min(allowed)) as usize).min(call.door.budget.fetch_bytes()),
+        max_bytes: (count(max_bytes.min(allowed)) as usize).min(call.frontend.budget.fetch_bytes()),
         max_records,
         batch_size: request.batch_size,
         is_exact: request.share_acquire_mode == RECORD_LIMIT,

@@ -35,7 +35,7 @@ pub(super) async fn handle(
 
 fn describe(call: &Call<'_>, id: &str) -> Result<DescribedGroup, Failure> {
     let group_id = share::group(call, AclOperation::Describe, id)?;
-    let group = call.door.node.coordinators.groups().describe_share_group(&group_id);
+    let group = call.frontend.node.coordinators.groups().describe_share_group(&group_id);
     let (group, view, rights) =
         (group.map_err(|error| share::failure(error, id))?, call.view(), call.rights());
     let members: Vec<Member> = group.members.into_iter().map(|member| to_wire(&view, member)).collect();

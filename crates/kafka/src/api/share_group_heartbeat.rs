@@ -40,7 +40,7 @@ async fn beat(
         client_id: call.client_id().into(),
         client_host: call.peer.host.clone(),
     };
-    let reply = call.door.node.coordinators.groups().share_heartbeat(heartbeat).await;
+    let reply = call.frontend.node.coordinators.groups().share_heartbeat(heartbeat).await;
     let reply = reply.map_err(|error| share::failure(error, &request.group_id))?;
     let assignment = reply.assignment.map(|assignment| {
         let topics = assignment.into_iter();

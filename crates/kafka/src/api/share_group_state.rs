@@ -5,7 +5,7 @@ use crate::errors::Failure;
 use coordinators::share::StateRequest;
 
 pub(super) async fn handle<R: StateRequest>(call: &Call<'_>, request: R) -> R::Response {
-    call.door.node.coordinators.shares().serve(request).await
+    call.frontend.node.coordinators.shares().serve(request).await
 }
 
 pub(super) fn refused<R: StateRequest>(_: &Call<'_>, request: R, failure: Failure) -> R::Response {

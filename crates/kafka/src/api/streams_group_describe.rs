@@ -36,7 +36,7 @@ fn describe(call: &Call<'_>, group_id: &str) -> Result<DescribedGroup, Failure> 
     if !rights.on_group(AclOperation::Describe, group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
-    let group = call.door.node.coordinators.groups().describe_streams_group(group_id)?;
+    let group = call.frontend.node.coordinators.groups().describe_streams_group(group_id)?;
     if !topics(&group).all(|name| rights.on_topic(AclOperation::Describe, name)) {
         let reason = "The group has topics that the client may not describe.";
         return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, reason));

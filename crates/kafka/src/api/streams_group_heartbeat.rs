@@ -9,9 +9,9 @@ use kafka_wire::messages::streams_group_heartbeat::{KeyValue, TopicInfo};
 use kafka_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use security::authorizer::AclOperation;
 
-/// How many topics one heartbeat creates. The next one goes on, and comes after [`SOON_MS`].
+/// How many topics one heartbeat creates. The next one goes on, and comes after [`SHORT_HEARTBEAT_MS`].
 const CREATIONS_MAX: usize = 16;
-const SOON_MS: i32 = 250;
+const SHORT_HEARTBEAT_MS: i32 = 250;
 
 /// How long a heartbeat waits until a topic shows.
 const CREATION_TIMEOUT_MS: u64 = 1_000;
@@ -42,13 +42,13 @@ async fn beat(
     }
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let StreamsReply { mut response, missing } =
-        call.door.node.coordinators.groups().streams_heartbeat(&request, client).await?;
+        call.frontend.node.coordinators.groups().streams_heartbeat(&request, client).await?;
     let mut failures = Vec::new();
     for topic in missing.iter().take(CREATIONS_MAX) {
         failures.extend(create(call, topic).await.err().map(|why| format!("{} ({why})", topic.name)));
     }
     if failures.is_empty() && !missing.is_empty() {
-        response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(SOON_MS);
+        response.heartbeat_interval_ms = response.heartbeat_interval_ms.min(SHORT_HEARTBEAT_MS);
     }
     if let Some(status) = response.status.iter_mut().flatten().last().filter(|_| !failures.is_empty()) {
         status.status_detail =
@@ -73,7 +73,7 @@ async fn create(call: &Call<'_>, wanted: &TopicInfo) -> Result<(), String> {
     if call.mutations(0).take(topic.partitions).is_err() {
         return Err("the controller mutation quota is exceeded".to_owned());
     }
-    match call.door.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
+    match call.frontend.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
         // Another member was quicker, or the topic is on its way.
         Ok(_) | Err(AdminError::TopicExists(_) | AdminError::RequestTimedOut(_)) => Ok(()),
         Err(error) => Err(error.to_string()),

@@ -21,7 +21,7 @@ pub(super) async fn handle(call: &Call<'_>, request: SyncGroupRequest) -> SyncGr
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return SyncGroupResponse { error_code, ..Default::default() };
     }
-    let reply = call.door.node.coordinators.groups().sync(to_domain(request)).await;
+    let reply = call.frontend.node.coordinators.groups().sync(to_domain(request)).await;
     let text = |text: Arc<str>| Str::from(&*text);
     SyncGroupResponse {
         error_code: reply.error,

@@ -96,5 +96,5 @@ async fn stage(
         knows_group_id_not_found: true,
         offsets,
     };
-    call.door.node.coordinators.transactions().commit_offsets(&within, producer, commit).await
+    call.frontend.node.coordinators.transactions().commit_offsets(&within, producer, commit).await
 }

@@ -9,9 +9,9 @@ const TIMEOUT_MS: u64 = 10_000;
 
 /// The vote goes first: a broker that is still registered can be unregistered again.
 async fn unregister(call: &Call<'_>, id: i32) -> Result<(), Failure> {
-    let controller = &call.door.node.controller;
+    let controller = &call.frontend.node.controller;
     controller.check_gone(id)?;
-    quorum::dismiss(&call.door.ensemble, call.door.peers.as_ref(), id).await?;
+    quorum::dismiss(&call.frontend.ensemble, call.frontend.peers.as_ref(), id).await?;
     Ok(controller.unregister_broker(id, TIMEOUT_MS).await?)
 }
 

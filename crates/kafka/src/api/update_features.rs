@@ -34,7 +34,7 @@ async fn update(call: &Call<'_>, request: &UpdateFeaturesRequest) -> Result<(), 
     let updates = request.feature_updates.iter().map(|update| to_domain(call.version, update));
     let updates: Vec<FeatureUpdate> = updates.collect::<Result<_, _>>()?;
     let timeout_ms = u64::try_from(request.timeout_ms).unwrap_or(0);
-    Ok(call.door.node.controller.update_features(&updates, request.validate_only, timeout_ms).await?)
+    Ok(call.frontend.node.controller.update_features(&updates, request.validate_only, timeout_ms).await?)
 }
 
 pub(super) async fn handle(call: &Call<'_>, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {

@@ -23,7 +23,9 @@ pub(super) async fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest) -> 
         });
         let names: Vec<PartitionName> = names.collect();
         let errors = match is_allowed {
-            true => call.door.node.coordinators.transactions().write_marker(to_domain(&marker), &names).await,
+            true => {
+                call.frontend.node.coordinators.transactions().write_marker(to_domain(&marker), &names).await
+            }
             false => vec![ErrorCode::CLUSTER_AUTHORIZATION_FAILED; names.len()],
         };
         markers.push(to_wire(marker, errors));

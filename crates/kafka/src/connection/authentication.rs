@@ -3,10 +3,10 @@
 //! Invariant: no request of a client is served on the basis of a SASL configuration that the broker's dynamic configuration had already
 //! replaced when the client authenticated.
 use super::{Connection, Fault, in_memory, last_stage};
+use crate::acceptor::Stage;
 use crate::api::Inbound;
 use crate::dynamic_tls::Startup;
-use crate::entrance::Stage;
-use crate::login::{Admission, Login, LoginFault, Registry, Then, Turn};
+use crate::login::{Admission, Login, LoginFault, Registry, SaslNext, SaslStep};
 use crate::quorum;
 use bytes::Bytes;
 use controller::access::AccessView;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a login may take. Clients themselves give up after 30 seconds.
-const LOGIN_PATIENCE: Duration = Duration::from_secs(30);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Connection {
     /// Whether a failed authentication looks like that of a node.
@@ -45,24 +45,26 @@ impl Connection {
             _ => {}
         }
         let Some(login) = &self.login else { return Admission::Served };
-        if login.is_superseded(&self.entrance, &self.peer.listener) {
+        if login.is_superseded(&self.acceptor, &self.peer.listener) {
             return Admission::Expired;
         }
-        login.admit(api, self.entrance.world.clock.monotonic_ms())
+        login.admit(api, self.acceptor.world.clock.monotonic_ms())
     }
 
     /// Answers nothing but a login until that is through, beginning with the request that asks for another one, if there is one; false if the client
     /// has gone or has to.
     pub(super) async fn log_in(&mut self, renewal: Option<Inbound>) -> Result<bool, Fault> {
-        let patience = LOGIN_PATIENCE.min(self.idle_patience());
-        let talked = tokio::time::timeout(patience, self.talk(renewal)).await;
-        let Some(Turn { response, then }) = talked.map_err(|_| LoginFault::Slow)?? else { return Ok(false) };
-        if let Then::Failed(fault) = then {
+        let time_limit = LOGIN_TIMEOUT.min(self.idle_time_limit());
+        let talked = tokio::time::timeout(time_limit, self.talk(renewal)).await;
+        let Some(SaslStep { response, then }) = talked.map_err(|_| LoginFault::Slow)?? else {
+            return Ok(false);
+        };
+        if let SaslNext::Failed(fault) = then {
             if Box::pin(self.may_succeed_later()).await {
                 return Ok(false);
             }
             // Whoever guesses passwords is to wait for each answer; he keeps nobody else waiting.
-            let delay = self.entrance.config().network.failed_authentication_delay_ms;
+            let delay = self.acceptor.config().network.failed_authentication_delay_ms;
             let delay = Duration::from_millis(u64::try_from(delay).unwrap_or(0));
             let leaving = self.stages.wait_for(|stage| *stage >= Stage::Closing);
             let _left = tokio::time::timeout(delay, leaving).await;
@@ -80,16 +82,16 @@ impl Connection {
         let Some(login) = self.login.take_if(|it| it.is_provisional && it.has_client_id) else {
             return false;
         };
-        let entrance = self.entrance.clone();
-        let served = tokio::time::timeout(LOGIN_PATIENCE, self.unless_left(entrance.served())).await;
-        served.is_err() || login.is_superseded(&entrance, &self.peer.listener)
+        let acceptor = self.acceptor.clone();
+        let served = tokio::time::timeout(LOGIN_TIMEOUT, self.unless_left(acceptor.served())).await;
+        served.is_err() || login.is_superseded(&acceptor, &self.peer.listener)
     }
 
     /// Answers the frames of a login up to the last, whose answer is given back; `None` if the client goes or has to before that.
-    async fn talk(&mut self, renewal: Option<Inbound>) -> Result<Option<Turn>, Fault> {
+    async fn talk(&mut self, renewal: Option<Inbound>) -> Result<Option<SaslStep>, Fault> {
         let Some(mut login) = self.login.take() else { return Ok(None) };
-        login.refresh(&self.entrance, &self.peer.listener);
-        let registry = Registry { entrance: &self.entrance, access: &AccessView::default() };
+        login.refresh(&self.acceptor, &self.peer.listener);
+        let registry = Registry { acceptor: &self.acceptor, access: &AccessView::default() };
         let mut begun = renewal.map(|request| login.renew(request, &registry)).transpose()?;
         loop {
             let turn = match begun.take() {
@@ -100,18 +102,18 @@ impl Connection {
                 },
             };
             match &turn.then {
-                Then::Continue => {
+                SaslNext::Continue => {
                     self.held.push(in_memory(turn.response));
                     self.flush().await?;
                 }
-                Then::Through(subject) => {
+                SaslNext::Through(subject) => {
                     self.peer.become_known(subject.clone());
-                    self.peer.can_be_node |= login.is_node && !self.entrance.config().access.has_authorizer;
+                    self.peer.can_be_node |= login.is_node && !self.acceptor.config().access.has_authorizer;
                     self.peer.software.adopt(&mut login.software);
                     self.login = Some(login);
                     return Ok(Some(turn));
                 }
-                Then::Failed(_) => {
+                SaslNext::Failed(_) => {
                     self.login = Some(login);
                     return Ok(Some(turn));
                 }
@@ -120,27 +122,29 @@ impl Connection {
     }
 
     /// The answer to the next frame of a login; `None` if the client has gone or has to.
-    async fn next_turn(&mut self, login: &mut Login) -> Result<Option<Turn>, Fault> {
+    async fn next_turn(&mut self, login: &mut Login) -> Result<Option<SaslStep>, Fault> {
         let Some(frame) = self.next_frame().await? else { return Ok(None) };
-        let entrance = self.entrance.clone();
-        login.refresh(&entrance, &self.peer.listener);
+        let acceptor = self.acceptor.clone();
+        login.refresh(&acceptor, &self.peer.listener);
         let mut access = Arc::default();
         if login.looks_into_the_tree() {
             // Nodes cannot wait for the tree: they must authenticate to elect its leader.
             let has_accounts =
-                entrance.inter_node.listener(&self.peer.listener).is_some_and(|it| it.has_credentials());
-            if (login.has_client_id || !has_accounts) && self.unless_left(entrance.served()).await.is_none() {
+                acceptor.inter_node.listener(&self.peer.listener).is_some_and(|it| it.has_credentials());
+            if (login.has_client_id || !has_accounts) && self.unless_left(acceptor.served()).await.is_none() {
                 return Ok(None);
             }
-            access =
-                entrance.door().map(|door| door.node.controller.view().access.clone()).unwrap_or_default();
+            access = acceptor
+                .frontend()
+                .map(|frontend| frontend.node.controller.view().access.clone())
+                .unwrap_or_default();
         }
         if let Some(oauth) = login.oauth()
             && self.unless_left(oauth.ready()).await.is_none()
         {
             return Ok(None);
         }
-        Ok(Some(login.take(frame, &Registry { entrance: &entrance, access: &access })?))
+        Ok(Some(login.take(frame, &Registry { acceptor: &acceptor, access: &access })?))
     }
 
     /// Reads until a whole frame of a login is there; `None` if the client has gone or has to.

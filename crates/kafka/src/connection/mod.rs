@@ -12,10 +12,10 @@ mod run;
 
 pub(crate) use placement::{Runtimes, Side, run};
 
+use crate::acceptor::{Acceptor, Refusal, Stage};
 use crate::api::{self, BadRequest, Inbound};
-use crate::budget::{Purse, RequestShare};
+use crate::budget::{MemoryPool, RequestShare};
 use crate::dynamic_tls::ListenerTls;
-use crate::entrance::{Entrance, Refusal, Stage};
 use crate::exchange::{self, Outcome, Peer};
 use crate::limits::Entry;
 use crate::login::{Admission, Login, LoginFault};
@@ -36,14 +36,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// How long a request may take to arrive after its first byte. Clients themselves give up after 30 (Java) or 60 seconds (librdkafka).
-const ARRIVAL_PATIENCE: Duration = Duration::from_secs(120);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(120);
 /// While others wait for the memory that a request was granted, it must come as fast as would bring it within this time, after which Java's
 /// clients give it up.
 const ARRIVAL_MS_WAITED_FOR: u64 = 30_000;
 /// No request need come faster than so many bytes within that time.
 const ARRIVAL_BYTES_WAITED_FOR: u64 = 2 << 20;
 /// How often that is looked at. Many may stand in line with requests that never come, and each gets so long; a lost packet takes less.
-const ARRIVAL_LOOK: Duration = Duration::from_millis(400);
+const ARRIVAL_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 /// Up to this size a frame of a login gets its whole memory at once: nobody knows yet who it is that asks for it.
 const LOGIN_UPFRONT_BYTES: usize = 4 << 10;
 /// Up to this size a request gets its whole memory at once, so that its bytes are never moved. Producers' batches are rarely larger.
@@ -60,13 +60,13 @@ const HELD_PIECES_MAX: usize = 8;
 /// Why the door closes a connection.
 #[derive(Debug, thiserror::Error)]
 enum Fault {
-    #[error("{}", crate::stranger::explain(.0))]
+    #[error("{}", crate::wrong_protocol::explain(.0))]
     Size(#[from] BadSize),
     #[error(transparent)]
     Request(#[from] BadRequest),
     #[error("the response cannot be written: {0}")]
     Encode(#[from] EncodeError),
-    #[error("a request of {size} bytes took longer than {ARRIVAL_PATIENCE:?} to arrive")]
+    #[error("a request of {size} bytes took longer than {ARRIVAL_TIMEOUT:?} to arrive")]
     Unfinished { size: usize },
     #[error(
         "a request of {size} bytes arrived too slowly while other requests waited for memory (queued.max.request.bytes)"
@@ -90,7 +90,7 @@ impl From<LoginFault> for Fault {
 }
 
 struct Connection {
-    entrance: Arc<Entrance>,
+    acceptor: Arc<Acceptor>,
     stream: Stream,
     peer: Peer,
     /// None where nobody logs in.
@@ -173,7 +173,7 @@ enum Step {
 impl Connection {
     /// A connection that has brought nothing yet; none if nobody knows whose certificate its client has shown.
     fn new(
-        entrance: Arc<Entrance>,
+        acceptor: Arc<Acceptor>,
         stream: Stream,
         remote: SocketAddr,
         listener: Arc<str>,
@@ -181,13 +181,13 @@ impl Connection {
         entry: Entry,
         provisional_tls: Option<Arc<ListenerTls>>,
     ) -> Option<Connection> {
-        let logins = entrance.logins.at(&listener);
-        let requires_sasl = logins.is_some() && !entrance.inter_node.sasl_is_optional(&listener);
+        let logins = acceptor.logins.at(&listener);
+        let requires_sasl = logins.is_some() && !acceptor.inter_node.sasl_is_optional(&listener);
         // SASL determines the principal, whatever the certificate says.
         let identity = if requires_sasl {
-            Ok((entrance.listeners.nobody(), false))
+            Ok((acceptor.listeners.nobody(), false))
         } else {
-            entrance.identify(&stream, &listener)
+            acceptor.identify(&stream, &listener)
         };
         let (subject, can_be_node) = match identity {
             Ok(identity) => identity,
@@ -196,15 +196,15 @@ impl Connection {
                 return None;
             }
         };
-        let mut peer = Peer::proven(remote, listener, &entrance.listeners, subject);
+        let mut peer = Peer::proven(remote, listener, &acceptor.listeners, subject);
         peer.identities = ensemble::with_transport(peer.identities, stream.tls().is_some());
         peer.takes_files = SENDS_FILES && stream.plain().is_some();
         peer.can_be_node = can_be_node;
         let frames = match logins.as_ref().filter(|_| requires_sasl) {
             Some(logins) => Frames::new(logins.frame_bytes_max, LOGIN_UPFRONT_BYTES),
-            None => Frames::new(request_bytes_max(&entrance), UPFRONT_BYTES),
+            None => Frames::new(request_bytes_max(&acceptor), UPFRONT_BYTES),
         };
-        let stages = entrance.stages();
+        let stages = acceptor.stages();
         Some(Connection {
             frames,
             arriving: Arriving::default(),
@@ -215,7 +215,7 @@ impl Connection {
             is_client: false,
             is_waited_for: false,
             is_turned_away: false,
-            entrance,
+            acceptor,
             stream,
             stages,
             side,
@@ -225,7 +225,7 @@ impl Connection {
     }
 
     async fn run(&mut self) {
-        let mut cut = self.entrance.stages();
+        let mut cut = self.acceptor.stages();
         let served = tokio::select! {
             served = self.serve() => served,
             _ = cut.wait_for(|stage| *stage == Stage::Cut) => Ok(()),
@@ -234,7 +234,7 @@ impl Connection {
             return;
         }
         // What was answered before the end goes out, unless the client doesn't even take that.
-        let _rest = write(&self.entrance, &self.stream, &mut self.held);
+        let _rest = write(&self.acceptor, &self.stream, &mut self.held);
         if self.stream.tls().is_some() {
             // Whoever has gone doesn't hear it, and a door that closes doesn't wait for who won't.
             tokio::select! {
@@ -250,12 +250,12 @@ impl Connection {
     async fn serve(&mut self) -> Result<(), Fault> {
         if self.login.is_some()
             && self.moving.is_none()
-            && !self.entrance.inter_node.sasl_is_optional(&self.peer.listener)
+            && !self.acceptor.inter_node.sasl_is_optional(&self.peer.listener)
         {
             if !Box::pin(self.log_in(None)).await? {
                 return Ok(());
             }
-            self.frames.allow(request_bytes_max(&self.entrance), UPFRONT_BYTES);
+            self.frames.allow(request_bytes_max(&self.acceptor), UPFRONT_BYTES);
         }
         // Everything is boxed, so that an idle connection keeps room neither for the largest request nor for the largest handler.
         let mut next = self.moving.take();
@@ -301,23 +301,23 @@ impl Connection {
         self.is_client = true;
         let Arrived { inbound, share } = arrived;
         let can_be_abandoned = api::can_be_abandoned(inbound.header.api);
-        let entrance = self.entrance.clone();
-        let door = match entrance.door() {
-            Some(door) => door,
+        let acceptor = self.acceptor.clone();
+        let frontend = match acceptor.frontend() {
+            Some(frontend) => frontend,
             None => {
                 self.flush().await?;
-                match self.unless_left(entrance.served()).await {
-                    Some(door) if self.admit(inbound.header.api) != Admission::Expired => door,
+                match self.unless_left(acceptor.served()).await {
+                    Some(frontend) if self.admit(inbound.header.api) != Admission::Expired => frontend,
                     _ => return Ok(false),
                 }
             }
         };
         let (outcome, pause) = {
-            let mut answering = pin!(exchange::with_client(&door, &self.peer, inbound));
+            let mut answering = pin!(exchange::with_client(&frontend, &self.peer, inbound));
             match answering.as_mut().now_or_never() {
                 Some(outcome) => outcome?,
                 None => {
-                    let sending = flush(&self.entrance, &self.stream, &mut self.held);
+                    let sending = flush(&self.acceptor, &self.stream, &mut self.held);
                     // Both go on together: the request has begun and may hold what other clients wait for, while this one may not read.
                     let both = join(sending, answering);
                     let (sent, outcome) = if can_be_abandoned {
@@ -338,7 +338,7 @@ impl Connection {
             }
         };
         drop(share);
-        self.entrance.counters.requests.fetch_add(1, Relaxed);
+        self.acceptor.counters.requests.fetch_add(1, Relaxed);
         match outcome {
             Outcome::Respond(pieces) => {
                 if self.held.push(pieces) {
@@ -382,10 +382,10 @@ impl Connection {
         if self.admit_to_ensemble(first.inbound.header.api) == Admission::Expired {
             return Err(LoginFault::Expired.into());
         }
-        let entrance = self.entrance.clone();
+        let acceptor = self.acceptor.clone();
         let start = |connection: &mut Connection, Arrived { inbound, share }: Arrived| {
             let refusal = connection.turns_away(inbound.header.api);
-            Box::pin(exchange::with_ensemble(entrance.clone(), inbound, refusal, share))
+            Box::pin(exchange::with_ensemble(acceptor.clone(), inbound, refusal, share))
         };
         let mut under_way = FuturesOrdered::new();
         under_way.push_back(start(self, first));
@@ -411,7 +411,7 @@ impl Connection {
                     }
                     self.held.push(in_memory(chunks));
                     self.flush().await?;
-                    self.entrance.counters.requests.fetch_add(count, Relaxed);
+                    self.acceptor.counters.requests.fetch_add(count, Relaxed);
                 }
                 Step::Answered(None) => return Ok(next),
                 Step::Arrived(Some(arrived))
@@ -430,7 +430,7 @@ impl Connection {
 
     /// Why the peer may not ask the ensemble this, if it may not.
     fn turns_away(&mut self, api: ApiKey) -> Option<Refusal> {
-        let refusal = self.entrance.refusal(&self.peer, api);
+        let refusal = self.acceptor.refusal(&self.peer, api);
         if refusal == Some(Refusal::WrongListener) && !std::mem::replace(&mut self.is_turned_away, true) {
             let Peer { remote, listener, subject, .. } = &self.peer;
             tracing::info!(%remote, user = %subject.principal(), %listener, %api, "rejected an inter-node request on a client listener");
@@ -468,11 +468,15 @@ impl Connection {
                     None => self.flush().await?,
                 }
             }
-            let patience = self.patience();
+            let time_limit = self.time_limit();
             if self.is_in_the_way() {
                 return Err(Fault::InTheWay { size: self.frames.partial_size().unwrap_or(0) });
             }
-            let wait = if self.arriving.share.is_some() { patience.min(ARRIVAL_LOOK) } else { patience };
+            let wait = if self.arriving.share.is_some() {
+                time_limit.min(ARRIVAL_CHECK_INTERVAL)
+            } else {
+                time_limit
+            };
             let stream = &self.stream;
             let leaving = self.stages.wait_for(|stage| *stage >= last_stage(self.is_client));
             let readable = tokio::select! {
@@ -482,7 +486,7 @@ impl Connection {
             };
             match readable {
                 Ok(ready) => ready?,
-                Err(_) if wait < patience => continue,
+                Err(_) if wait < time_limit => continue,
                 Err(_) if self.frames.is_empty() => return Err(Fault::Idle),
                 Err(_) => {
                     return Err(Fault::Unfinished { size: self.frames.partial_size().unwrap_or(0) });
@@ -498,7 +502,7 @@ impl Connection {
     fn has_share(&self) -> bool {
         let size = self.frames.partial_size().unwrap_or(0);
         self.arriving.share.is_some()
-            || !self.entrance.budget.is_charged(size)
+            || !self.acceptor.budget.is_charged(size)
             || self.frames.partial_start().len() < size_of::<i16>()
     }
 
@@ -508,25 +512,25 @@ impl Connection {
             return true;
         }
         let purse = self.purse();
-        if purse == Purse::Clients && self.entrance.door().is_none() {
+        if purse == MemoryPool::Clients && self.acceptor.frontend().is_none() {
             return false;
         }
         let size = self.frames.partial_size().unwrap_or(0);
-        let Some(share) = self.entrance.budget.request_at_once(purse, size) else { return false };
+        let Some(share) = self.acceptor.budget.request_at_once(purse, size) else { return false };
         self.arriving = Arriving { share: Some(share), begun_ms: None };
         true
     }
 
     /// Waits for the share of the request that is arriving; `None` if the connection has to end before that.
     async fn share(&mut self) -> Option<RequestShare> {
-        let (entrance, purse) = (self.entrance.clone(), self.purse());
+        let (acceptor, purse) = (self.acceptor.clone(), self.purse());
         let size = self.frames.partial_size().unwrap_or(0);
         let grant = async {
-            if purse == Purse::Clients {
+            if purse == MemoryPool::Clients {
                 // What nobody can answer yet is not read either.
-                entrance.served().await;
+                acceptor.served().await;
             }
-            entrance.budget.request(purse, size).await
+            acceptor.budget.request(purse, size).await
         };
         let last = last_stage(self.is_client);
         tokio::select! {
@@ -537,25 +541,25 @@ impl Connection {
     }
 
     /// Whose memory the request that is arriving takes.
-    fn purse(&self) -> Purse {
+    fn purse(&self) -> MemoryPool {
         let key = self.frames.partial_start().first_chunk().map(|key| i16::from_be_bytes(*key));
         match key.and_then(ApiKey::from_key) {
-            Some(api) if quorum::is_between_nodes(api) && self.entrance.takes_for_node(&self.peer) => {
-                Purse::Nodes
+            Some(api) if quorum::is_between_nodes(api) && self.acceptor.takes_for_node(&self.peer) => {
+                MemoryPool::Nodes
             }
-            _ => Purse::Clients,
+            _ => MemoryPool::Clients,
         }
     }
 
     /// How long the client may take to send something.
-    fn patience(&mut self) -> Duration {
+    fn time_limit(&mut self) -> Duration {
         if self.frames.is_empty() {
             self.arriving.begun_ms = None;
-            return if self.is_waited_for { Duration::MAX } else { self.idle_patience() };
+            return if self.is_waited_for { Duration::MAX } else { self.idle_time_limit() };
         }
-        let now_ms = self.entrance.world.clock.monotonic_ms();
+        let now_ms = self.acceptor.world.clock.monotonic_ms();
         let since = *self.arriving.begun_ms.get_or_insert(now_ms);
-        ARRIVAL_PATIENCE.saturating_sub(Duration::from_millis(now_ms.saturating_sub(since)))
+        ARRIVAL_TIMEOUT.saturating_sub(Duration::from_millis(now_ms.saturating_sub(since)))
     }
 
     /// Whether others wait for the memory of a request that hardly arrives.
@@ -563,12 +567,12 @@ impl Connection {
         let Some(begun_ms) = self.arriving.begun_ms.filter(|_| self.arriving.share.is_some()) else {
             return false;
         };
-        let elapsed_ms = self.entrance.world.clock.monotonic_ms().saturating_sub(begun_ms);
+        let elapsed_ms = self.acceptor.world.clock.monotonic_ms().saturating_sub(begun_ms);
         let arrived = self.frames.partial_start().len() as u64;
         let due = (self.frames.partial_size().unwrap_or(0) as u64).min(ARRIVAL_BYTES_WAITED_FOR);
-        u128::from(elapsed_ms) >= ARRIVAL_LOOK.as_millis()
+        u128::from(elapsed_ms) >= ARRIVAL_CHECK_INTERVAL.as_millis()
             && arrived * ARRIVAL_MS_WAITED_FOR < elapsed_ms * due
-            && self.entrance.budget.is_short(self.purse())
+            && self.acceptor.budget.is_short(self.purse())
     }
 
     /// Takes what has arrived; none if nothing has.
@@ -582,11 +586,11 @@ impl Connection {
 
     /// Writes the responses that are held.
     fn flush(&mut self) -> impl Future<Output = Result<(), Fault>> {
-        flush(&self.entrance, &self.stream, &mut self.held)
+        flush(&self.acceptor, &self.stream, &mut self.held)
     }
 
-    fn idle_patience(&self) -> Duration {
-        idle_patience(&self.entrance)
+    fn idle_time_limit(&self) -> Duration {
+        idle_time_limit(&self.acceptor)
     }
 
     /// Notes why the door closes the connection. Clients that just go are nobody's fault.
@@ -595,18 +599,18 @@ impl Connection {
         if let Fault::Login(reason) = fault
             && self.may_be_rejected_node(reason)
         {
-            self.entrance.rejections.handshake(remote, &self.peer.listener, reason);
+            self.acceptor.rejections.handshake(remote, &self.peer.listener, reason);
         }
         match fault {
             Fault::Idle | Fault::Io(_) => {
                 tracing::debug!(%remote, %fault, "Kafka client disconnected")
             }
             Fault::Encode(_) => {
-                self.entrance.counters.faults.fetch_add(1, Relaxed);
+                self.acceptor.counters.faults.fetch_add(1, Relaxed);
                 tracing::error!(%remote, %fault, "closing a connection");
             }
             _ => {
-                self.entrance.counters.faults.fetch_add(1, Relaxed);
+                self.acceptor.counters.faults.fetch_add(1, Relaxed);
                 tracing::info!(%remote, %fault, "closing a Kafka client connection");
             }
         }
@@ -616,21 +620,21 @@ impl Connection {
 /// Writes what is held from where its pieces lie; the future does the rest, if the socket doesn't take everything at once. Only then there is
 /// one, so that a connection does not keep room for what is rarely needed.
 fn write<'a>(
-    entrance: &'a Entrance,
+    acceptor: &'a Acceptor,
     stream: &'a Stream,
     held: &mut Held,
 ) -> Result<Option<Sending<'a>>, Fault> {
     if held.is_empty() {
         return Ok(None);
     }
-    let mut outgoing = Outgoing::new(&entrance.budget, std::mem::take(held).pieces);
+    let mut outgoing = Outgoing::new(&acceptor.budget, std::mem::take(held).pieces);
     let is_sent = send_at_once(&mut outgoing, stream)?;
-    Ok((!is_sent).then(|| Box::pin(send_on(entrance, stream, outgoing)) as Sending<'a>))
+    Ok((!is_sent).then(|| Box::pin(send_on(acceptor, stream, outgoing)) as Sending<'a>))
 }
 
 /// [`Connection::flush`] for who has lent other parts of the connection.
-async fn flush(entrance: &Entrance, stream: &Stream, held: &mut Held) -> Result<(), Fault> {
-    match write(entrance, stream, held)? {
+async fn flush(acceptor: &Acceptor, stream: &Stream, held: &mut Held) -> Result<(), Fault> {
+    match write(acceptor, stream, held)? {
         None => Ok(()),
         Some(rest) => rest.await,
     }
@@ -650,9 +654,9 @@ fn send_at_once(outgoing: &mut Outgoing<'_>, stream: &Stream) -> Result<bool, Se
 }
 
 /// Writes the rest whenever the socket takes something.
-async fn send_on(entrance: &Entrance, stream: &Stream, mut outgoing: Outgoing<'_>) -> Result<(), Fault> {
+async fn send_on(acceptor: &Acceptor, stream: &Stream, mut outgoing: Outgoing<'_>) -> Result<(), Fault> {
     loop {
-        let writable = tokio::time::timeout(idle_patience(entrance), stream.writable());
+        let writable = tokio::time::timeout(idle_time_limit(acceptor), stream.writable());
         writable.await.map_err(|_| Fault::Idle)??;
         if send_at_once(&mut outgoing, stream)? {
             return Ok(());
@@ -661,13 +665,13 @@ async fn send_on(entrance: &Entrance, stream: &Stream, mut outgoing: Outgoing<'_
 }
 
 /// `socket.request.max.bytes`
-fn request_bytes_max(entrance: &Entrance) -> usize {
-    usize::try_from(entrance.config().network.socket_request_max_bytes).unwrap_or(0)
+fn request_bytes_max(acceptor: &Acceptor) -> usize {
+    usize::try_from(acceptor.config().network.socket_request_max_bytes).unwrap_or(0)
 }
 
 /// `connections.max.idle.ms`; not positive means for ever.
-fn idle_patience(entrance: &Entrance) -> Duration {
-    let ms = entrance.config().network.connections_max_idle_ms;
+fn idle_time_limit(acceptor: &Acceptor) -> Duration {
+    let ms = acceptor.config().network.connections_max_idle_ms;
     u64::try_from(ms).ok().filter(|ms| *ms > 0).map_or(Duration::MAX, Duration::from_millis)
 }
 

@@ -7,10 +7,10 @@
 //! Invariant: no request that can wait for a partition's file or lock runs on the coordination runtime, and no request of the quorum waits
 //! for a thread of the broker's runtime.
 use super::{Arrived, Connection};
+use crate::acceptor::Acceptor;
 use crate::dynamic_tls::ListenerTls;
-use crate::entrance::Entrance;
 use crate::limits::Entry;
-use crate::{guests, quorum};
+use crate::{internal_client, quorum};
 use kafka_wire::Request;
 use net::Stream;
 use std::net::SocketAddr;
@@ -37,7 +37,7 @@ impl Runtimes {
     }
 }
 
-impl Entrance {
+impl Acceptor {
     /// Where a new connection to this listener starts; none if the node has only one runtime.
     pub(crate) fn first_side(&self, listener: &str) -> Option<Side> {
         self.runtimes.as_ref()?;
@@ -47,7 +47,7 @@ impl Entrance {
 
 /// Serves a connection until it ends or has moved to a task of the other runtime.
 pub(crate) fn run(
-    entrance: Arc<Entrance>,
+    acceptor: Arc<Acceptor>,
     stream: Stream,
     remote: SocketAddr,
     listener: Arc<str>,
@@ -56,7 +56,7 @@ pub(crate) fn run(
     provisional_tls: Option<Arc<ListenerTls>>,
 ) -> impl Future<Output = ()> + Send {
     // Made here and not in the future, which would keep room for what it is made of.
-    drive(Connection::new(entrance, stream, remote, listener, side, entry, provisional_tls))
+    drive(Connection::new(acceptor, stream, remote, listener, side, entry, provisional_tls))
 }
 
 #[expect(clippy::manual_async_fn, reason = "an async fn would store its argument twice")]
@@ -78,7 +78,7 @@ impl Connection {
         let is_for_broker = match &arrived.inbound.request {
             // Sent before any other request, so they say nothing about the connection.
             Request::ApiVersions(_) | Request::SaslHandshake(_) => return false,
-            Request::Envelope(envelope) => guests::is_of_guest(envelope),
+            Request::Envelope(envelope) => internal_client::is_of_internal_client(envelope),
             _ => !arrived.is_for_ensemble(),
         };
         match side {
@@ -86,13 +86,13 @@ impl Connection {
             Side::Broker => {
                 !is_for_broker
                     && quorum::is_for_nodes(arrived.inbound.header.api)
-                    && self.entrance.takes_for_node(&self.peer)
+                    && self.acceptor.takes_for_node(&self.peer)
             }
         }
     }
 
     fn move_to_other_side(mut self) {
-        let Some(runtimes) = &self.entrance.runtimes else { return };
+        let Some(runtimes) = &self.acceptor.runtimes else { return };
         let (side, runtime) = match self.side {
             Some(Side::Broker) => (Side::Coordination, runtimes.coordination.clone()),
             _ => (Side::Broker, runtimes.broker.clone()),

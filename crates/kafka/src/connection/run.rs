@@ -5,8 +5,8 @@
 //! run ends the connection only when the run is answered.
 use super::{Arrived, Connection, Fault, flush};
 use crate::api;
-use crate::door::Door;
 use crate::exchange::{self, Outcome};
+use crate::frontend::Frontend;
 use crate::login::Admission;
 use futures_util::FutureExt;
 use futures_util::future::join;
@@ -29,14 +29,16 @@ impl Connection {
 
     /// Answers a produce request and those that have arrived behind it; false if that ends the connection.
     pub(super) async fn answer_run(&mut self, first: Arrived) -> Result<bool, Fault> {
-        let Some(door) =
-            self.entrance.door().filter(|door| exchange::can_join(door, &self.peer, &first.inbound))
+        let Some(frontend) = self
+            .acceptor
+            .frontend()
+            .filter(|frontend| exchange::can_join(frontend, &self.peer, &first.inbound))
         else {
             return Box::pin(self.answer_client(first)).await;
         };
         let mut run = vec![first];
-        let behind = self.gather(&door, &mut run);
-        if !self.answer_together(&door, run).await? {
+        let behind = self.gather(&frontend, &mut run);
+        if !self.answer_together(&frontend, run).await? {
             return Ok(false);
         }
         match behind? {
@@ -46,13 +48,13 @@ impl Connection {
     }
 
     /// Adds what has arrived in full, up to a request that can't join, which is given back.
-    fn gather(&mut self, door: &Door, run: &mut Vec<Arrived>) -> Result<Option<Box<Arrived>>, Fault> {
+    fn gather(&mut self, frontend: &Frontend, run: &mut Vec<Arrived>) -> Result<Option<Box<Arrived>>, Fault> {
         let mut room = BYTES_MAX;
         while run.len() < REQUESTS_MAX
             && let Some(size) = self.upcoming_produce_bytes().filter(|size| *size <= room)
             && let Some(arrived) = self.produce_at_once()?
         {
-            if !exchange::can_join(door, &self.peer, &arrived.inbound) {
+            if !exchange::can_join(frontend, &self.peer, &arrived.inbound) {
                 return Ok(Some(Box::new(arrived)));
             }
             room -= size;
@@ -84,30 +86,30 @@ impl Connection {
         }
     }
 
-    async fn answer_together(&mut self, door: &Door, run: Vec<Arrived>) -> Result<bool, Fault> {
+    async fn answer_together(&mut self, frontend: &Frontend, run: Vec<Arrived>) -> Result<bool, Fault> {
         self.is_client = true;
-        let Connection { entrance, stream, peer, held, .. } = self;
+        let Connection { acceptor, stream, peer, held, .. } = self;
         let (requests, shares): (Vec<_>, Vec<_>) =
             run.into_iter().map(|one| (one.inbound, one.share)).unzip();
-        for (answering, share) in exchange::with_producer(door, peer, requests).zip(shares) {
+        for (answering, share) in exchange::with_producer(frontend, peer, requests).zip(shares) {
             let mut answering = pin!(answering);
             let outcome = match answering.as_mut().now_or_never() {
                 Some(outcome) => outcome?,
                 None => {
-                    let (sent, outcome) = join(flush(entrance, stream, held), answering).await;
+                    let (sent, outcome) = join(flush(acceptor, stream, held), answering).await;
                     sent?;
                     outcome?
                 }
             };
             drop(share);
-            entrance.counters.requests.fetch_add(1, Relaxed);
+            acceptor.counters.requests.fetch_add(1, Relaxed);
             let is_due = match outcome {
                 Outcome::Respond(pieces) => held.push(pieces),
                 Outcome::Silence => false,
                 Outcome::End => return Ok(false),
             };
             if is_due {
-                flush(entrance, stream, held).await?;
+                flush(acceptor, stream, held).await?;
             }
         }
         Ok(true)

@@ -22,9 +22,9 @@ const NODES_SINCE: i16 = 2;
 /// How the names begin that nodes give themselves.
 const NODE_CLIENT_ID: &str = "broker-";
 /// How long the leader may take to describe the quorum.
-const DESCRIBE_PATIENCE: Duration = Duration::from_secs(5);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the leader may take to change the voters: `request.timeout.ms` of Kafka's clients is not shorter.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Answers a request of a tool.
 pub(super) async fn answer(
@@ -56,7 +56,7 @@ async fn describe(
         && let Some(leader) = leader_of(ensemble)
     {
         let question = Request::from(DescribeQuorumRequest::default());
-        let calling = peers.call(&leader, Lane::Broker, DESCRIBE_VERSION, question, DESCRIBE_PATIENCE);
+        let calling = peers.call(&leader, Lane::Broker, DESCRIBE_VERSION, question, DESCRIBE_TIMEOUT);
         match calling.await {
             Ok(Response::DescribeQuorum(theirs)) => response = theirs,
             Ok(_) => {}
@@ -172,7 +172,7 @@ async fn change(ensemble: &Ensemble, peers: Option<&Peers>, request: Request, ve
         return response;
     }
     let Some(leader) = leader_of(ensemble) else { return response };
-    match peers.call(&leader, Lane::Broker, version, request, CHANGE_PATIENCE).await {
+    match peers.call(&leader, Lane::Broker, version, request, CHANGE_TIMEOUT).await {
         Ok(theirs) => theirs,
         Err(error) => {
             tracing::info!(%error, "cannot forward a voter change to the quorum leader");

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 
 /// From so many counters on they are looked through for those that nobody needs.
-const LOOKED_THROUGH_FROM: usize = 1_000;
+const CLEANUP_THRESHOLD: usize = 1_000;
 /// Beyond that nothing more is counted. It takes a client with a new client id for each request, whom a quota for client ids can't hold anyway.
 const COUNTERS_MAX: usize = 100_000;
 
@@ -45,7 +45,7 @@ impl Counters<TokenBucket> {
 
 impl<C> Counters<C> {
     fn new(windows: Windows, create: fn(Windows) -> C, is_over: fn(&C, f64, u64) -> bool) -> Counters<C> {
-        let kept = Kept { counters: HashMap::new(), enough: LOOKED_THROUGH_FROM, looked_through_again_ms: 0 };
+        let kept = Kept { counters: HashMap::new(), enough: CLEANUP_THRESHOLD, looked_through_again_ms: 0 };
         Counters { windows, create, is_over, hasher: RandomState::new(), kept: Mutex::new(kept) }
     }
 
@@ -66,7 +66,7 @@ impl<C> Counters<C> {
         if !kept.counters.contains_key(&who) {
             if kept.counters.len() >= kept.enough && now_ms >= kept.looked_through_again_ms {
                 kept.counters.retain(|_, (counter, limit)| !(self.is_over)(counter, *limit, now_ms));
-                kept.enough = (2 * kept.counters.len()).clamp(LOOKED_THROUGH_FROM, COUNTERS_MAX);
+                kept.enough = (2 * kept.counters.len()).clamp(CLEANUP_THRESHOLD, COUNTERS_MAX);
                 kept.looked_through_again_ms = now_ms.saturating_add(self.windows.length_ms);
             }
             if kept.counters.len() >= COUNTERS_MAX {

@@ -10,9 +10,9 @@ mod mutations;
 
 pub(crate) use mutations::Mutations;
 
-use crate::access::Rights;
-use crate::api::Answer;
-use crate::exchange::{Answering, Peer};
+use crate::access::Permissions;
+use crate::api::HandlerResult;
+use crate::exchange::{HandlerFuture, Peer};
 use base::{Clock, RwLock};
 use controller::Controller;
 use controller::config::BrokerConfig;
@@ -205,13 +205,13 @@ impl Quotas {
     }
 
     /// Whether the time that this request takes is counted.
-    pub(crate) fn times<'a>(&self, request: &Request, rights: impl FnOnce() -> Rights<'a>) -> bool {
+    pub(crate) fn times<'a>(&self, request: &Request, rights: impl FnOnce() -> Permissions<'a>) -> bool {
         self.has(ClientQuotaType::Request)
             && !(is_of_node(request) && rights().quietly().on_cluster(AclOperation::ClusterAction))
     }
 
     /// Has a request answered, and counts the microseconds that threads spend with it. Those that it waits don't count.
-    pub(crate) async fn timed(&self, mut answering: Answering<'_>) -> (Answer, u64) {
+    pub(crate) async fn timed(&self, mut answering: HandlerFuture<'_>) -> (HandlerResult, u64) {
         let mut spent_us = 0;
         let answer = std::future::poll_fn(|context| {
             let begun_us = self.clock.monotonic_us();
@@ -224,12 +224,17 @@ impl Quotas {
 
     /// Tells the client how long it has to wait, for all quotas together; for how long it is not to be listened to. `spent_us` is the time that
     /// its request took, if that is counted.
-    pub(crate) fn settle(&self, client: Client<'_>, answer: &mut Answer, spent_us: Option<u64>) -> Duration {
+    pub(crate) fn settle(
+        &self,
+        client: Client<'_>,
+        answer: &mut HandlerResult,
+        spent_us: Option<u64>,
+    ) -> Duration {
         let response = match answer {
-            Answer::Response(response) => response,
+            HandlerResult::Response(response) => response,
             // Without a response there is no quota for the time, as in Kafka.
-            Answer::Silence(wait_ms) => return from_wire(*wait_ms),
-            Answer::Close(_) => return Duration::ZERO,
+            HandlerResult::Silence(wait_ms) => return from_wire(*wait_ms),
+            HandlerResult::Close(_) => return Duration::ZERO,
         };
         let for_time = spent_us.map_or(0, |spent_us| {
             let percent = || spent_us as f64 * PERCENT_PER_US;

@@ -31,7 +31,7 @@ const SERIES_MAX: usize = 50_000;
 /// How many characters of a client's id, software and principal are shown.
 const LABEL_CHARS_MAX: usize = 200;
 /// A client is forgotten when it has been silent for three intervals, but no sooner than this.
-const SILENCE_MS_MIN: u64 = 60_000;
+const EXPIRY_MS_MIN: u64 = 60_000;
 /// How often silent clients are looked for, at most.
 const SWEEP_MS: u64 = 1_000;
 
@@ -87,7 +87,7 @@ pub struct ClientMetrics {
 
 /// What there is to show.
 #[derive(Clone, Debug)]
-pub struct TelemetryNumbers {
+pub struct TelemetryMetrics {
     /// The clients that are heard of.
     pub clients: Vec<ClientMetrics>,
     /// How many points were not kept, since the start.
@@ -191,7 +191,7 @@ impl Telemetry {
         client.next_push_ms = now_ms + wanted.interval() * 9 / 10;
         client.has_ended = push.is_last;
         if push.is_last {
-            client.forgotten_ms = now_ms + SILENCE_MS_MIN;
+            client.forgotten_ms = now_ms + EXPIRY_MS_MIN;
         }
         let before = client.metrics.readings.clone();
         drop(kept);
@@ -207,11 +207,11 @@ impl Telemetry {
     }
 
     /// What the clients have pushed.
-    pub fn numbers(&self) -> TelemetryNumbers {
+    pub fn numbers(&self) -> TelemetryMetrics {
         let mut kept = self.kept.lock();
         kept.sweep(self.world.clock.monotonic_ms());
         let clients = kept.clients.values().map(|client| client.metrics.clone()).collect();
-        TelemetryNumbers { clients, dropped: kept.dropped }
+        TelemetryMetrics { clients, dropped: kept.dropped }
     }
 
     fn wanted(&self, view: &ClusterView, who: TelemetryClient<'_>) -> Wanted {
@@ -289,7 +289,7 @@ impl Kept {
             (client.next_ask_ms, client.next_push_ms) = (0, 0);
         }
         if !client.has_ended {
-            client.forgotten_ms = now_ms + SILENCE_MS_MIN.max(3 * wanted.interval());
+            client.forgotten_ms = now_ms + EXPIRY_MS_MIN.max(3 * wanted.interval());
         }
         Some(client)
     }

@@ -9,7 +9,7 @@ pub(super) struct Malformed;
 
 /// How a number comes about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Nature {
+pub(super) struct MetricKind {
     /// Whether it only ever grows.
     pub(super) is_counter: bool,
     /// Whether it says what was added since the last push.
@@ -26,7 +26,7 @@ const ATTRIBUTES_MAX: usize = 16;
 #[derive(Debug, PartialEq)]
 pub(super) struct Point<'a, 'b> {
     pub(super) name: &'a str,
-    pub(super) nature: Nature,
+    pub(super) nature: MetricKind,
     /// Those of the resource, then its own, as far as they are texts.
     pub(super) attributes: &'b [Attribute<'a>],
     pub(super) value: f64,
@@ -57,7 +57,7 @@ fn read_metric<'a>(
             _ => {}
         }
     }
-    let mut nature = Nature { is_counter: false, is_delta: false };
+    let mut nature = MetricKind { is_counter: false, is_delta: false };
     for field in Fields(points) {
         match field? {
             (2, Value::Varint(temporality)) => nature.is_delta = temporality == 1,

@@ -141,7 +141,7 @@ fn only_what_is_wanted_is_kept_and_no_client_speaks_for_another() {
         bench.shown(),
         [r#"kafka_client_producer_sent_ [("node_id", "2")] 8"#, "kafka_client_producer_total [] 3"]
     );
-    bench.wait(SILENCE_MS_MIN);
+    bench.wait(EXPIRY_MS_MIN);
     assert!(bench.telemetry.numbers().clients.is_empty());
     bench.configure(&[]);
     let wanted = bench.ask(7).unwrap();

@@ -3,7 +3,7 @@ use crate::connections::wait_until;
 use crate::node::{Bound, Node};
 use crate::phases::describe;
 use crate::quotas;
-use crate::wire::{Client, PATIENCE, ask, batch, produce_request};
+use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
 use ensemble::ConfiguredVoter;
 use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use kafka_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
@@ -52,7 +52,7 @@ impl Cluster {
         }
         let mut nodes = Vec::new();
         for node in starting {
-            let node = tokio::time::timeout(PATIENCE, node).await.expect("the cluster forms in time");
+            let node = tokio::time::timeout(TIMEOUT, node).await.expect("the cluster forms in time");
             nodes.push(node.expect("no panic"));
         }
         let cluster = Cluster { nodes };
@@ -97,7 +97,7 @@ impl Cluster {
         // All at once: who stops last would wait for a quorum that is gone.
         let stopping: Vec<_> = self.nodes.into_iter().map(|node| tokio::spawn(node.stop())).collect();
         for stop in stopping {
-            tokio::time::timeout(PATIENCE, stop).await.expect("the node stops in time").expect("no panic");
+            tokio::time::timeout(TIMEOUT, stop).await.expect("the node stops in time").expect("no panic");
         }
     }
 }
@@ -381,7 +381,7 @@ async fn a_node_that_stops_waits_for_no_replica_and_is_missed_by_the_others() {
     let stopping = tokio::spawn(node.stop());
     wait_until(|| cluster.node(3).broker.applied().borrow().brokers.len() == 2).await;
     assert_eq!(brokers(&mut other).await, [1, 2, 3]);
-    let stopped = tokio::time::timeout(PATIENCE, stopping).await;
+    let stopped = tokio::time::timeout(TIMEOUT, stopping).await;
     stopped.expect("the node does not wait for the replica").expect("no panic");
     cluster.all_see(|node| node.broker.applied().borrow().brokers.len() == 2).await;
     cluster.all_see(|node| leader_of(node, "t") == Some(2)).await;

@@ -1,6 +1,6 @@
 //! The life of connections: order of responses, limits, idleness, the end of the door.
 use crate::node::{Bound, Node};
-use crate::wire::{Client, PATIENCE, ask, batch, produce_request};
+use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{
     ApiVersionsRequest, FetchRequest, HeartbeatRequest, ListGroupsRequest, MetadataRequest, VoteRequest,
@@ -185,7 +185,7 @@ async fn a_long_poll_ends_when_the_door_closes() {
     client.send(11, &long_poll("t", i32::MAX).into()).await;
     let mut idle = node.client().await;
     assert_eq!(ask!(idle, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
-    tokio::time::timeout(PATIENCE, node.stop()).await.expect("the door closes");
+    tokio::time::timeout(TIMEOUT, node.stop()).await.expect("the door closes");
     client.expect_close().await;
     idle.expect_close().await;
 }
@@ -303,7 +303,7 @@ pub(crate) async fn wait_until(mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait).await.expect("it happens in time");
+    tokio::time::timeout(TIMEOUT, wait).await.expect("it happens in time");
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use crate::connections::wait_until;
 use crate::node::Node;
 use crate::rights::AUTHORIZER;
 use crate::tls::{Office, call};
-use crate::wire::{Client, PATIENCE};
+use crate::wire::{Client, TIMEOUT};
 use controller::config::BrokerConfig;
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::{ControlledShutdownRequest, EnvelopeRequest, MetadataRequest};
@@ -208,7 +208,7 @@ async fn a_missing_dynamic_trust_store_does_not_bring_back_the_old_one() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, recovered).await.expect("the node tries again");
+    tokio::time::timeout(TIMEOUT, recovered).await.expect("the node tries again");
     node.stop().await;
 }
 

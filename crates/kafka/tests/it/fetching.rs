@@ -1,6 +1,6 @@
 //! Fetch, with and without sessions.
 use crate::node::Node;
-use crate::wire::{Client, PATIENCE, ask, batch, keyed_batch};
+use crate::wire::{Client, TIMEOUT, ask, batch, keyed_batch};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData};
 use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ApiKey, ErrorCode, Records, Response, Str, Uuid};
@@ -111,7 +111,7 @@ async fn kafka_2_11_a_long_poll_wakes_for_new_records_and_at_its_end() {
     // An error is told at once.
     request.max_wait_ms = 600_000;
     request.topics[0].partitions[0].fetch_offset = 99;
-    let response = tokio::time::timeout(PATIENCE, async { ask!(client, Fetch 11, request) }).await;
+    let response = tokio::time::timeout(TIMEOUT, async { ask!(client, Fetch 11, request) }).await;
     let response = response.expect("at once");
     assert_eq!(only(&response).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(only(&response).high_watermark, -1);

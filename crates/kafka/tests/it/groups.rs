@@ -183,7 +183,7 @@ async fn two_members_share_a_group_over_two_connections() {
     let rebalance = async {
         while ask!(one, Heartbeat 3, beat.clone()).error_code != ErrorCode::REBALANCE_IN_PROGRESS {}
     };
-    tokio::time::timeout(crate::wire::PATIENCE, rebalance).await.expect("a rebalance");
+    tokio::time::timeout(crate::wire::TIMEOUT, rebalance).await.expect("a rebalance");
     let again = ask!(one, JoinGroup 5, join("g", &first.member_id));
     assert_eq!((again.generation_id, again.members.len()), (2, 2));
     let (_, kafka_wire::Response::JoinGroup(second)) = two.receive(kafka_wire::ApiKey::JoinGroup, 5).await
@@ -398,6 +398,6 @@ async fn a_member_that_waits_for_others_holds_up_neither_the_door_nor_a_connecti
     stays.send(3, &join("h", "").into()).await;
     drop(gone);
     crate::connections::wait_until(|| node.stats().connections == connections).await;
-    tokio::time::timeout(crate::wire::PATIENCE, node.stop()).await.expect("the door closes");
+    tokio::time::timeout(crate::wire::TIMEOUT, node.stop()).await.expect("the door closes");
     stays.expect_close().await;
 }

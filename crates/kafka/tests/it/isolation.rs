@@ -6,7 +6,7 @@ use crate::connections::wait_until;
 use crate::fetching::fetch;
 use crate::node::{Bound, Node};
 use crate::stalling_disk::{Stall, Stalls};
-use crate::wire::{Client, PATIENCE, ask, batch, produce_request};
+use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
 use base::{Disk, OpenMode, SystemDisk, page_cache};
 use bytes::Bytes;
 use ensemble::{ConfiguredVoter, Coordinator, EmbeddedClient};
@@ -56,7 +56,7 @@ async fn cluster_on(disks: &[Stalls; 3], settings: &[(&str, &str)]) -> Cluster {
         let opening = node.among(voters.clone()).open_in(disk.world());
         async move { opening.await.serve().await }
     });
-    let cluster = Cluster { nodes: tokio::time::timeout(PATIENCE, join_all(starts)).await.unwrap() };
+    let cluster = Cluster { nodes: tokio::time::timeout(TIMEOUT, join_all(starts)).await.unwrap() };
     cluster.all_see(|node| node.broker.applied().borrow().brokers.len() == 3).await;
     cluster
 }
@@ -75,7 +75,7 @@ async fn http_get(node: &Node, path: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
-    tokio::time::timeout(PATIENCE, stream.read_to_string(&mut response)).await.expect(path).unwrap();
+    tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut response)).await.expect(path).unwrap();
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     response
 }
@@ -218,7 +218,7 @@ async fn metrics_wait_neither_for_a_commit_nor_for_a_hanging_coordinator() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, loaded).await.unwrap();
+    tokio::time::timeout(TIMEOUT, loaded).await.unwrap();
     let offset = "kafka_consumergroup_current_offset{consumergroup=\"g\",topic=\"t\",partition=\"0\"} 7\n";
     for (disk, expected) in [
         (follower, [offset, "zoolog_metrics_incomplete 0"]),

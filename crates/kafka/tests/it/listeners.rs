@@ -1,7 +1,7 @@
 //! Listeners for clients where nodes have one of their own.
 use crate::node::{Bound, Opened};
 use crate::phases::{describe, quorum_fetch};
-use crate::wire::{Client, PATIENCE, ask};
+use crate::wire::{Client, TIMEOUT, ask};
 use kafka_wire::messages::{
     BeginQuorumEpochRequest, ControlledShutdownRequest, EndQuorumEpochRequest, EnvelopeRequest,
     FetchSnapshotRequest, UpdateRaftVoterRequest, VoteRequest,
@@ -71,7 +71,7 @@ async fn a_node_joins_through_a_listener_for_clients() {
     let mut second = apart("2").await;
     second.settings.ensemble.cluster.bootstrap = vec![address];
     let joining: Opened = second.open().await;
-    let second = tokio::time::timeout(PATIENCE, joining.serve()).await.expect("it joins in time");
+    let second = tokio::time::timeout(TIMEOUT, joining.serve()).await.expect("it joins in time");
     assert_eq!(second.node.ensemble().leader(), Some(1));
     second.stop().await;
     first.stop().await;

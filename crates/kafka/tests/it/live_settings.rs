@@ -6,7 +6,7 @@ use crate::groups::coordinate;
 use crate::modern_groups::{application, consumer};
 use crate::node::{Bound, Node};
 use crate::transactions::Writer;
-use crate::wire::{Client, PATIENCE, ask, batch, keyed_batch};
+use crate::wire::{Client, TIMEOUT, ask, batch, keyed_batch};
 use controller::config::{broker_configs, is_live};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
@@ -72,7 +72,7 @@ async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.expect("it happens in time");
+    tokio::time::timeout(TIMEOUT, waiting).await.expect("it happens in time");
 }
 
 /// What a log does with each field of its configuration is tested in the crate `log`.

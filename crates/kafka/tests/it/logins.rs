@@ -2,7 +2,7 @@
 use crate::connections::wait_until;
 use crate::fetching::fetch;
 use crate::node::Node;
-use crate::wire::{Client, PATIENCE, ask, batch};
+use crate::wire::{Client, TIMEOUT, ask, batch};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::create_topics::CreatableTopic;
 use kafka_wire::messages::{
@@ -248,7 +248,7 @@ async fn a_login_that_does_not_get_on_is_ended() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, trickle).await.expect("it is ended in time");
+    tokio::time::timeout(TIMEOUT, trickle).await.expect("it is ended in time");
     node.stop().await;
 }
 

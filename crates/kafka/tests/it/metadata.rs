@@ -1,6 +1,6 @@
 //! Metadata, DescribeTopicPartitions, DescribeCluster: what clients learn of the cluster.
 use crate::node::Node;
-use crate::wire::{Client, PATIENCE, ask, batch};
+use crate::wire::{Client, TIMEOUT, ask, batch};
 use kafka_wire::messages::describe_topic_partitions::{DescribeTopicPartitionsRequestCursor, TopicRequest};
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use kafka_wire::messages::{DescribeClusterRequest, DescribeTopicPartitionsRequest, MetadataRequest};
@@ -119,7 +119,7 @@ async fn kafka_2_25_auto_creation_answers_an_error_first() {
             }
         }
     };
-    let partitions = tokio::time::timeout(PATIENCE, ask_again).await.expect("the topic appears");
+    let partitions = tokio::time::timeout(TIMEOUT, ask_again).await.expect("the topic appears");
     assert_eq!(partitions, 4);
     for (name, error) in [
         ("not a name", ErrorCode::INVALID_TOPIC_EXCEPTION),

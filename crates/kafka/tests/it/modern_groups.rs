@@ -2,7 +2,7 @@
 use crate::groups::coordinate;
 use crate::node::Node;
 use crate::rights::{AUTHORIZER, Person, allow, create};
-use crate::wire::{PATIENCE, ask};
+use crate::wire::{TIMEOUT, ask};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use kafka_wire::messages::streams_group_heartbeat::{KeyValue, Subtopology, TopicInfo, Topology};
 use kafka_wire::messages::*;
@@ -101,7 +101,7 @@ async fn a_consumer_group_is_listed_described_and_there_after_a_restart() {
             }
         }
     };
-    let listed = tokio::time::timeout(PATIENCE, listed).await.unwrap();
+    let listed = tokio::time::timeout(TIMEOUT, listed).await.unwrap();
     assert_eq!((&*listed.protocol_type, &*listed.group_state), ("consumer", "Stable"));
     node.stop().await;
 }
@@ -156,7 +156,7 @@ async fn a_pattern_and_a_description_show_only_topics_that_one_may_describe() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, refused).await.unwrap();
+    tokio::time::timeout(TIMEOUT, refused).await.unwrap();
     drop((admin, ann));
     node.stop().await;
 }

@@ -128,7 +128,7 @@ impl Node {
         Client::connect(self.address).await
     }
 
-    pub(crate) fn stats(&self) -> kafka::DoorStats {
+    pub(crate) fn stats(&self) -> kafka::FrontendStats {
         self.node.kafka().stats()
     }
 

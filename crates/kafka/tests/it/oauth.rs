@@ -3,7 +3,7 @@ use crate::connections::wait_until;
 use crate::logins::{authenticate, handshake, start};
 use crate::node::Node;
 use crate::tls::Office;
-use crate::wire::{Client, PATIENCE, ask};
+use crate::wire::{Client, TIMEOUT, ask};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base::{Mutex, World};
 use base64::Engine;
@@ -25,7 +25,7 @@ const JAAS: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config";
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 const QUICKLY: (&str, &str) = ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "20");
 const HOUR_S: i64 = 3600;
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 fn text(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
@@ -100,10 +100,10 @@ async fn who(node: &Node, token: &str) -> Result<String, String> {
 async fn until_taken(node: &Node, token: &str) {
     let taken = async {
         while log_in(node, token).await.is_err() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(PATIENCE, taken).await.expect("the key is read in time");
+    tokio::time::timeout(TIMEOUT, taken).await.expect("the key is read in time");
 }
 
 /// A web server with one answer.
@@ -264,7 +264,7 @@ async fn a_login_ends_with_its_token_unless_another_one_is_shown() {
         assert!((1..=HOUR_S * 1000).contains(&lifetime_ms), "{lifetime_ms}");
         // Another login is taken a second after the first.
         while handshake(&mut client, 1, "OAUTHBEARER").await.0 == ErrorCode::ILLEGAL_SASL_STATE {
-            tokio::time::sleep(10 * LOOK).await;
+            tokio::time::sleep(10 * POLL_INTERVAL).await;
         }
         let again = show(&mut client, &token(user, 3 * HOUR_S)).await;
         assert_eq!(again.session_lifetime_ms > HOUR_S * 1000, is_renewed, "{again:?}");
@@ -282,9 +282,9 @@ async fn a_login_ends_with_its_token_unless_another_one_is_shown() {
         while client.stream.write_all(&frame).await.is_ok()
             && client.stream.read(&mut answers).await.is_ok_and(|n| n > 0)
         {
-            tokio::time::sleep(10 * LOOK).await;
+            tokio::time::sleep(10 * POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(PATIENCE, closed).await.expect("it is closed in the end");
+    tokio::time::timeout(TIMEOUT, closed).await.expect("it is closed in the end");
     node.stop().await;
 }

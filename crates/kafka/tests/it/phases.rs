@@ -1,7 +1,7 @@
 //! The door opens for other nodes first and closes for them last; and the way through it without a socket.
 use crate::connections::wait_until;
 use crate::node::{Node, Opened};
-use crate::wire::{Client, PATIENCE, ask, batch, produce_request};
+use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
 use kafka_wire::messages::describe_quorum::{
     DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
 };
@@ -169,7 +169,7 @@ async fn clients_leave_before_other_nodes_do() {
     let mut late = node.client().await;
     late.send(11, &parked("t", 0).into()).await;
     late.expect_close().await;
-    tokio::time::timeout(PATIENCE, node.stop()).await.expect("nobody holds up the stop");
+    tokio::time::timeout(TIMEOUT, node.stop()).await.expect("nobody holds up the stop");
     other.expect_close().await;
     fresh.expect_close().await;
 }

@@ -1,7 +1,7 @@
 //! Kafka's ACLs at every API: each needs exactly the rights of docs/operating/authorization.md, says which error others get, and does nothing for them.
 use crate::node::Node;
 use crate::requests::{self, GROUP, TOPIC, TRANSACTION};
-use crate::wire::{PATIENCE, batch, produce_request};
+use crate::wire::{TIMEOUT, batch, produce_request};
 use ensemble::Coordinator;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::delete_acls::DeleteAclsFilter;
@@ -256,7 +256,7 @@ async fn who_has_no_right_is_refused_by_every_api_in_every_version_and_changes_n
     let (node, admin) = furnished().await;
     let describe = [Topic, Group, TransactionalId, Cluster];
     create(&admin, describe.map(|kind| allow("guest", (Describe, kind), name_of(kind))).to_vec()).await;
-    let (nobody, guest) = (Person::new(&node, "nobody"), Person::new(&node, "guest"));
+    let (nobody, internal_client) = (Person::new(&node, "nobody"), Person::new(&node, "guest"));
     let before = state(&node, &admin).await;
     for (api, needs, error) in NEEDS {
         for version in versions(*api, needs) {
@@ -265,7 +265,7 @@ async fn who_has_no_right_is_refused_by_every_api_in_every_version_and_changes_n
                 !refused.is_empty() && refused.iter().all(|it| it == error),
                 "{api} {version}: {refused:?}"
             );
-            let seen = guest.errors(version, requests::of(*api, version, &node)).await;
+            let seen = internal_client.errors(version, requests::of(*api, version, &node)).await;
             let ways = NEEDS.iter().filter(|(other, ..)| other == api);
             let is_enough =
                 ways.map(|(_, needs, _)| needs).any(|needs| needs.iter().all(|it| it.0 == Describe));
@@ -279,7 +279,7 @@ async fn who_has_no_right_is_refused_by_every_api_in_every_version_and_changes_n
         }
     }
     assert_eq!(state(&node, &admin).await, before);
-    drop((admin, nobody, guest));
+    drop((admin, nobody, internal_client));
     node.stop().await;
 }
 
@@ -423,7 +423,7 @@ async fn a_right_that_is_taken_away_is_gone_for_fetches_that_wait_and_members_of
         admin.errors(9, produce_request(TOPIC, 0, -1, batch(&["secret"])).into()).await
     };
     let both = async { tokio::join!(fetching, revoking) };
-    let (fetched, produced) = tokio::time::timeout(PATIENCE, both).await.expect("in time");
+    let (fetched, produced) = tokio::time::timeout(TIMEOUT, both).await.expect("in time");
     assert_eq!(produced, [ErrorCode::NONE]);
     let Some(Response::Fetch(fetched)) = fetched else { panic!("an answer") };
     let partition = &fetched.responses[0].partitions[0];

@@ -4,7 +4,7 @@ use crate::connections::wait_until;
 use crate::node::Node;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
-use crate::wire::{Client, PATIENCE, ask, batch};
+use crate::wire::{Client, TIMEOUT, ask, batch};
 use controller::admin::{ConfigChanges, ConfigResource};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
@@ -134,7 +134,7 @@ async fn join(node: &Node) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, assigned).await.expect("a partition is assigned");
+    tokio::time::timeout(TIMEOUT, assigned).await.expect("a partition is assigned");
 }
 
 /// A node with ten records in two batches, and a group that reads them from the start.

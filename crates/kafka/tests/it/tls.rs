@@ -1,6 +1,6 @@
 //! Listeners with TLS: clients and other nodes use them like plain ones, and are who their certificates say.
 use crate::node::{Bound, Node};
-use crate::wire::{PATIENCE, batch, produce_request};
+use crate::wire::{TIMEOUT, batch, produce_request};
 use ensemble::ConfiguredVoter;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::runtime::Handle;
 
 /// The pause between two looks at something that is waited for.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An authority, and a folder with what it has signed.
 pub(crate) struct Office {
@@ -75,7 +75,7 @@ pub(crate) async fn call(
     request: impl Into<Request>,
 ) -> Result<Response, CallError> {
     let to = Address { host: to.ip().to_string(), port: to.port() };
-    client.call(&to, Lane::Broker, version, request.into(), PATIENCE).await
+    client.call(&to, Lane::Broker, version, request.into(), TIMEOUT).await
 }
 
 async fn create_topic(client: &Tcp, to: SocketAddr, copies: i16) {
@@ -105,13 +105,13 @@ async fn produce(client: &Tcp, to: SocketAddr, records: Bytes) {
             let Response::Produce(produced) = response else { panic!("{response:?}") };
             match produced.responses[0].partition_responses[0].error_code {
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::NOT_LEADER_OR_FOLLOWER => {
-                    tokio::time::sleep(LOOK).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 error => return error,
             }
         }
     };
-    assert_eq!(tokio::time::timeout(PATIENCE, produced).await, Ok(ErrorCode::NONE));
+    assert_eq!(tokio::time::timeout(TIMEOUT, produced).await, Ok(ErrorCode::NONE));
 }
 
 /// The records of the topic, of which there are so many bytes.
@@ -223,14 +223,14 @@ async fn three_nodes_talk_over_tls_alone() {
     }
     let [first, second, third] = opened.try_into().unwrap_or_else(|_| panic!("there are three"));
     let serving = async { tokio::join!(first.serve(), second.serve(), third.serve()) };
-    let (first, second, third) = tokio::time::timeout(PATIENCE, serving).await.expect("they find each other");
+    let (first, second, third) = tokio::time::timeout(TIMEOUT, serving).await.expect("they find each other");
     let nodes = [first, second, third];
     let know_each_other = async {
         while nodes.iter().any(|node| node.controller.view().brokers.len() < nodes.len()) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    tokio::time::timeout(PATIENCE, know_each_other).await.expect("all are registered");
+    tokio::time::timeout(TIMEOUT, know_each_other).await.expect("all are registered");
     office.sign("ann");
     let client = office.client(Some("ann"));
     // Whoever isn't the controller passes it on.

@@ -4,7 +4,7 @@ use crate::connections::wait_until;
 use crate::node::Node;
 use crate::runs::{log_end, pipeline, result};
 use crate::share::GROUP;
-use crate::wire::{Client, PATIENCE, ask, builder, produce_request};
+use crate::wire::{Client, TIMEOUT, ask, builder, produce_request};
 use kafka_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestTopic;
@@ -26,7 +26,7 @@ pub(crate) async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T
             }
         }
     };
-    tokio::time::timeout(PATIENCE, answered).await.expect("an answer in time")
+    tokio::time::timeout(TIMEOUT, answered).await.expect("an answer in time")
 }
 
 /// The number of the coordinator of a group (0) or of a transactional id (1).

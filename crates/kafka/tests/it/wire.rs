@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Long enough for the slowest machine; only failures take it.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sends a request and takes the response of its API apart: `ask!(client, Metadata 12, MetadataRequest { .. })`.
 macro_rules! ask {
@@ -32,19 +32,19 @@ pub(crate) struct Client {
     id: &'static str,
     next: i32,
     /// How long it waits for an answer.
-    patience: Duration,
+    time_limit: Duration,
 }
 
 impl Client {
     pub(crate) async fn connect(address: SocketAddr) -> Client {
         let stream = TcpStream::connect(address).await.expect("the door is open");
         stream.set_nodelay(true).expect("a socket");
-        Client { stream, id: "test", next: 0, patience: PATIENCE }
+        Client { stream, id: "test", next: 0, time_limit: TIMEOUT }
     }
 
     /// The same for answers that take a debug build seconds of processor time, of which a busy machine makes a minute.
     pub(crate) fn patient(self) -> Client {
-        Client { patience: 10 * PATIENCE, ..self }
+        Client { time_limit: 10 * TIMEOUT, ..self }
     }
 
     /// The same with another client id.
@@ -96,13 +96,13 @@ impl Client {
             self.stream.read_exact(&mut frame).await?;
             Ok::<_, std::io::Error>(Bytes::from(frame))
         };
-        tokio::time::timeout(self.patience, read).await.expect("an answer in time").expect("an answer")
+        tokio::time::timeout(self.time_limit, read).await.expect("an answer in time").expect("an answer")
     }
 
     /// Waits until the door closes the connection; whatever it says before is a failure.
     pub(crate) async fn expect_close(&mut self) {
         let mut byte = [0];
-        let read = tokio::time::timeout(PATIENCE, self.stream.read(&mut byte)).await;
+        let read = tokio::time::timeout(TIMEOUT, self.stream.read(&mut byte)).await;
         match read.expect("the door closes the connection in time") {
             Ok(0) => {}
             Ok(_) => panic!("the door answered instead of closing"),

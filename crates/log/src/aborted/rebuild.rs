@@ -3,7 +3,7 @@
 //! Invariant: appends continue during the scan. Only what they add meanwhile is read under the append lock.
 use super::{Aborted, OpenTransactions, Verified};
 use crate::error::LogError;
-use crate::marker::Verdict;
+use crate::marker::MarkerOutcome;
 use crate::partition_log::Log;
 use crate::replay::read_snapshot;
 use crate::segment::Segment;
@@ -112,7 +112,7 @@ impl Log {
             if !header.is_control() {
                 derived.open.entry(producer_id).or_insert(offset);
             } else if let Some(first_offset) = derived.open.remove(&producer_id)
-                && Verdict::of(&batch).is_some_and(|verdict| !verdict.commits)
+                && MarkerOutcome::of(&batch).is_some_and(|verdict| !verdict.commits)
             {
                 let last_stable_offset = derived.open.values().copied().min().unwrap_or(offset + 1);
                 derived.aborted.push(Aborted {

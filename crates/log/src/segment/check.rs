@@ -17,7 +17,7 @@ const MAGIC: u8 = 2;
 
 /// What the batches of a segment must fulfil beyond their checksums.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Demands {
+pub(crate) struct BatchRequirements {
     /// Bytes between two entries of the index.
     pub(crate) index_interval: u64,
     /// Whether every offset is there: nothing was ever compacted.
@@ -64,7 +64,7 @@ impl Segment {
         &self,
         position: u64,
         offset: i64,
-        demands: Demands,
+        demands: BatchRequirements,
         mut visit: impl FnMut(&Batch),
     ) -> Result<Checked, LogError> {
         let length = self.length()?;
@@ -129,7 +129,7 @@ impl Segment {
         batch: &Batch,
         position: u64,
         due: i64,
-        demands: Demands,
+        demands: BatchRequirements,
     ) -> Result<Option<String>, LogError> {
         let header = batch.header();
         let offset = header.base_offset;

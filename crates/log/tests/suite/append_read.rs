@@ -1,7 +1,7 @@
 //! A log from the outside: append, read, roll, reopen.
 
 use crate::common::{Bench, NOW, batch, batch_at, contents};
-use log::{LogConfig, LogError, Origin, ReadLimits};
+use log::{AppendOrigin, LogConfig, LogError, ReadLimits};
 use std::sync::atomic::Ordering;
 
 const ALL: ReadLimits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: i64::MAX };
@@ -10,9 +10,9 @@ const ALL: ReadLimits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, unt
 fn appended_batches_are_read_back_with_their_offsets() {
     for bench in [Bench::new(), Bench::without_tail()] {
         let log = bench.open();
-        let first = log.append(batch(&["a", "b"]), 3, Origin::Client).expect("append");
+        let first = log.append(batch(&["a", "b"]), 3, AppendOrigin::Client).expect("append");
         assert_eq!((first.first_offset, first.last_offset), (0, 1));
-        let second = log.append(batch(&["c"]), 3, Origin::Client).expect("append");
+        let second = log.append(batch(&["c"]), 3, AppendOrigin::Client).expect("append");
         assert_eq!((second.first_offset, second.last_offset), (2, 2));
         let expected = [(0, "a"), (1, "b"), (2, "c")].map(|(offset, value)| (offset, value.to_owned()));
         assert_eq!(contents(&log, 0), expected);
@@ -43,7 +43,7 @@ fn a_group_of_batches_is_one_write() {
 fn the_tail_is_read_from_memory() {
     let bench = Bench::new();
     let log = bench.open();
-    log.append(batch(&["a"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["a"]), 0, AppendOrigin::Client).expect("append");
     let before = bench.faults.reads.load(Ordering::Relaxed);
     assert!(log.read(0, ALL).expect("read").size > 0);
     assert_eq!(bench.faults.reads.load(Ordering::Relaxed), before);
@@ -53,10 +53,11 @@ fn the_tail_is_read_from_memory() {
 fn kafka_2_10_the_first_batch_may_exceed_max_bytes() {
     for bench in [Bench::new(), Bench::without_tail()] {
         let log = bench.open();
-        let size =
-            log.append(batch(&["a", "b", "c"]), 0, Origin::Client).map(|_| batch(&["a", "b", "c"]).size());
+        let size = log
+            .append(batch(&["a", "b", "c"]), 0, AppendOrigin::Client)
+            .map(|_| batch(&["a", "b", "c"]).size());
         let size = size.expect("append");
-        log.append(batch(&["d"]), 0, Origin::Client).expect("append");
+        log.append(batch(&["d"]), 0, AppendOrigin::Client).expect("append");
         let one = log.read(2, ReadLimits { max_bytes: 1, ..ALL }).expect("read");
         assert_eq!((one.size, one.base_offset()), (size, Some(0)), "the whole batch that holds offset 2");
         let none = log.read(2, ReadLimits { max_bytes: 1, at_least_one: false, ..ALL }).expect("read");
@@ -70,7 +71,7 @@ fn kafka_2_30_a_read_stays_in_its_segment() {
         bench.config = LogConfig { segment_bytes: 200, ..bench.config };
         let log = bench.open();
         for value in 0..10 {
-            log.append(batch(&[&format!("value-{value}")]), 0, Origin::Client).expect("append");
+            log.append(batch(&[&format!("value-{value}")]), 0, AppendOrigin::Client).expect("append");
         }
         assert!(log.segment_offsets().len() > 2);
         let second = log.segment_offsets()[1];
@@ -86,7 +87,7 @@ fn reads_stop_below_the_bound() {
     for bench in [Bench::new(), Bench::without_tail()] {
         let log = bench.open();
         for value in ["a", "b", "c"] {
-            log.append(batch(&[value]), 0, Origin::Client).expect("append");
+            log.append(batch(&[value]), 0, AppendOrigin::Client).expect("append");
         }
         let bounded = |until| log.read(0, ReadLimits { until, ..ALL }).expect("read").into_bytes();
         let count = |until| log::Batch::iter(bounded(until)).count();
@@ -101,7 +102,7 @@ fn reads_stop_below_the_bound() {
 fn the_three_ends_are_three_things() {
     let bench = Bench::new();
     let log = bench.open();
-    log.append(batch(&["a", "b"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["a", "b"]), 0, AppendOrigin::Client).expect("append");
     assert_eq!((log.log_end_offset(), log.flushed_offset(), log.high_watermark()), (2, 0, 0));
     assert_eq!(log.flush().expect("flush"), 2);
     assert_eq!((log.flushed_offset(), log.high_watermark()), (2, 0));
@@ -114,11 +115,11 @@ fn flush_messages_and_flush_ms_flush() {
     let mut bench = Bench::new();
     bench.config = LogConfig { flush_messages: 2, flush_ms: 500, ..bench.config };
     let log = bench.open();
-    log.append(batch(&["a"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["a"]), 0, AppendOrigin::Client).expect("append");
     assert_eq!(log.flushed_offset(), 0);
-    log.append(batch(&["b"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["b"]), 0, AppendOrigin::Client).expect("append");
     assert_eq!(log.flushed_offset(), 2);
-    log.append(batch(&["c"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["c"]), 0, AppendOrigin::Client).expect("append");
     log.flush_if_due().expect("not due");
     assert_eq!(log.flushed_offset(), 2);
     bench.advance(500);
@@ -135,7 +136,7 @@ fn only_what_is_flushed_and_far_behind_the_end_is_let_go_of() {
         let log = bench.open();
         let value = "x".repeat(MIB as usize);
         for _ in 0..10 {
-            log.append(batch(&[&value]), 0, Origin::Client).expect("append");
+            log.append(batch(&[&value]), 0, AppendOrigin::Client).expect("append");
         }
         assert_eq!(bench.faults.forgotten.load(Ordering::Relaxed), 0);
         log.flush().expect("flush");
@@ -154,7 +155,7 @@ fn the_ends_of_earlier_segments_are_let_go_of_too() {
     bench.config = LogConfig { page_cache_bytes: 2 * size, segment_bytes: size, ..bench.config };
     let log = bench.open();
     for count in 1..10_u64 {
-        log.append(one.clone(), 0, Origin::Client).expect("append");
+        log.append(one.clone(), 0, AppendOrigin::Client).expect("append");
         log.flush().expect("flush");
         assert_eq!(bench.faults.forgotten.load(Ordering::Relaxed), count.saturating_sub(2) * size);
     }
@@ -165,10 +166,10 @@ fn segments_roll_by_record_time() {
     let mut bench = Bench::new();
     bench.config = LogConfig { segment_ms: 1000, ..bench.config };
     let log = bench.open();
-    log.append(batch_at(NOW, &["a"]), 0, Origin::Client).expect("append");
-    log.append(batch_at(NOW + 1000, &["b"]), 0, Origin::Client).expect("append");
+    log.append(batch_at(NOW, &["a"]), 0, AppendOrigin::Client).expect("append");
+    log.append(batch_at(NOW + 1000, &["b"]), 0, AppendOrigin::Client).expect("append");
     assert_eq!(log.segment_offsets(), [0]);
-    let info = log.append(batch_at(NOW + 1001, &["c"]), 0, Origin::Client).expect("append");
+    let info = log.append(batch_at(NOW + 1001, &["c"]), 0, AppendOrigin::Client).expect("append");
     assert!(info.rolled);
     assert_eq!(log.segment_offsets(), [0, 2]);
     assert_eq!(log.flush_rolled().expect("flush"), 2);
@@ -180,9 +181,9 @@ fn a_batch_must_fit_a_segment() {
     bench.config = LogConfig { segment_bytes: 100, ..bench.config };
     let log = bench.open();
     let long = "x".repeat(100);
-    let error = log.append(batch(&[&long]), 0, Origin::Client).expect_err("too large");
+    let error = log.append(batch(&[&long]), 0, AppendOrigin::Client).expect_err("too large");
     assert!(matches!(error, LogError::TooLarge { limit: 100, .. }));
-    log.append(batch(&["x"]), 0, Origin::Client).expect("a refusal leaves the log as it was");
+    log.append(batch(&["x"]), 0, AppendOrigin::Client).expect("a refusal leaves the log as it was");
 }
 
 #[test]
@@ -192,18 +193,21 @@ fn a_clean_shutdown_is_trusted_and_a_crash_recovers() {
         bench.config = LogConfig { segment_bytes: 1000, ..bench.config };
         let log = bench.open();
         for value in 0..100 {
-            log.append(batch(&[&value.to_string()]), value / 40, Origin::Client).expect("append");
+            log.append(batch(&[&value.to_string()]), value / 40, AppendOrigin::Client).expect("append");
         }
         let (before, epochs, segments) = (contents(&log, 0), log.leader_epochs(), log.segment_offsets());
         if clean {
             log.close().expect("close");
-            assert!(matches!(log.append(batch(&["x"]), 0, Origin::Client), Err(LogError::Closed { .. })));
+            assert!(matches!(
+                log.append(batch(&["x"]), 0, AppendOrigin::Client),
+                Err(LogError::Closed { .. })
+            ));
         }
         drop(log);
         let log = bench.open_with(clean, 0);
         assert_eq!(contents(&log, 0), before);
         assert_eq!((log.leader_epochs(), log.segment_offsets()), (epochs, segments));
-        assert_eq!(log.append(batch(&["next"]), 3, Origin::Client).expect("append").first_offset, 100);
+        assert_eq!(log.append(batch(&["next"]), 3, AppendOrigin::Client).expect("append").first_offset, 100);
     }
 }
 
@@ -220,8 +224,9 @@ fn appenders_readers_and_maintenance_at_once() {
             .map(|_| {
                 scope.spawn(|| {
                     for value in 0..EACH {
-                        let info =
-                            log.append(batch(&[&value.to_string()]), 0, Origin::Client).expect("append");
+                        let info = log
+                            .append(batch(&[&value.to_string()]), 0, AppendOrigin::Client)
+                            .expect("append");
                         assert_eq!(info.first_offset, info.last_offset);
                         log.advance_high_watermark(info.log_end_offset);
                     }

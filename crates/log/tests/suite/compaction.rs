@@ -1,7 +1,7 @@
 //! Compaction keeps the latest record of every key at its offset, and what must outlive it.
 use crate::common::{Bench, NOW};
 use log::{
-    Batch, BatchBuilder, Cleaned, CleanupPolicy, Codec, Compression, Log, LogConfig, LogError, Origin,
+    AppendOrigin, Batch, BatchBuilder, Cleaned, CleanupPolicy, Codec, Compression, Log, LogConfig, LogError,
     ReadLimits, Scratch,
 };
 use proptest::prelude::*;
@@ -32,8 +32,10 @@ fn put_all(log: &Log, codec: Codec, pairs: &[(u8, Option<u8>)]) {
         let value = value.map(|value| [value; 20]);
         builder.append(NOW, Some(&[*key]), value.as_ref().map(|value| &value[..]), &[]).expect("a record");
     }
-    let end =
-        log.append(builder.build().expect("a batch"), 0, Origin::Client).expect("append").log_end_offset;
+    let end = log
+        .append(builder.build().expect("a batch"), 0, AppendOrigin::Client)
+        .expect("append")
+        .log_end_offset;
     log.advance_high_watermark(end);
 }
 
@@ -132,8 +134,10 @@ fn kafka_2_21_the_last_batch_of_a_producer_stays_though_empty() {
     let send = |producer: i64, sequence| {
         let mut builder = BatchBuilder::new(0).producer(producer, 0, sequence);
         builder.append(NOW, Some(b"k"), Some(&[sequence as u8; 20]), &[]).expect("a record");
-        let end =
-            log.append(builder.build().expect("a batch"), 0, Origin::Client).expect("append").log_end_offset;
+        let end = log
+            .append(builder.build().expect("a batch"), 0, AppendOrigin::Client)
+            .expect("append")
+            .log_end_offset;
         log.advance_high_watermark(end);
     };
     send(7, 0);
@@ -182,7 +186,7 @@ fn control_records_stay() {
     let log = bench.open();
     let mut control = BatchBuilder::new(0).control();
     control.append(NOW, Some(&[0, 0, 0, 2]), Some(b"leader change"), &[]).expect("a record");
-    log.append(control.build().expect("a batch"), 0, Origin::Coordinator).expect("append");
+    log.append(control.build().expect("a batch"), 0, AppendOrigin::Coordinator).expect("append");
     for value in 0..10 {
         put(&log, 1, Some(value));
     }
@@ -224,7 +228,7 @@ fn what_is_due_for_cleaning() {
     let uncommitted = self::bench(150);
     let log = uncommitted.open();
     for _ in 0..5 {
-        log.append(crate::common::batch(&["v"]), 0, Origin::Client).expect("append");
+        log.append(crate::common::batch(&["v"]), 0, AppendOrigin::Client).expect("append");
     }
     assert_eq!(log.cleanable(None).expect("cleanable").cleanable_bytes, 0);
 }

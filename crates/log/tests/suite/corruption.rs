@@ -3,7 +3,7 @@ use crate::common::{Bench, NOW, batch, contents};
 use crate::damage::{EPOCH, files, filled, flip, log_file};
 use crate::transactions::{consume, end, write, write_plain};
 use base::World;
-use log::{Batch, Lending, Log, LogError, Origin, ReadLimits};
+use log::{AppendOrigin, Batch, Log, LogError, ReadLimits, ZeroCopyRead};
 use std::sync::atomic::Ordering;
 
 const ALL: ReadLimits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: i64::MAX };
@@ -89,7 +89,7 @@ fn leader_epochs_that_went_back_with_the_metadata_are_not_corruption() {
     let bench = Bench::new();
     let log = bench.open();
     for epoch in [0, 5, 5, 6, 2] {
-        log.append(batch(&["a"]), epoch, Origin::Client).unwrap();
+        log.append(batch(&["a"]), epoch, AppendOrigin::Client).unwrap();
     }
     scrub(&log).unwrap();
 }
@@ -99,13 +99,13 @@ fn a_corrupt_batch_is_not_sent_from_its_file() {
     let bench = Bench { world: World::system(), ..Bench::new() };
     let log = bench.open();
     for _ in 0..3 {
-        log.append(batch(&[&"x".repeat(20_000)]), 0, Origin::Client).unwrap();
+        log.append(batch(&[&"x".repeat(20_000)]), 0, AppendOrigin::Client).unwrap();
     }
     log.close().unwrap();
     flip(&bench.log_path().join(log_file(0)), 30_000);
     let log = reopen(&bench);
     assert!(
-        matches!(log.lend(0, ALL), Ok(Lending::Lent(data)) if data.next_offset == 1 && data.size < 21_000)
+        matches!(log.lend(0, ALL), Ok(ZeroCopyRead::Lent(data)) if data.next_offset == 1 && data.size < 21_000)
     );
     assert!(matches!(log.lend(1, ALL), Err(LogError::Corrupt { .. })));
     assert_eq!(log.corrupt_offset(), Some(1));
@@ -201,7 +201,7 @@ fn records_below_the_high_watermark_are_set_aside_when_truncated() {
         let bench = closed();
         let log = reopen(&bench);
         let batches = all_batches(&log);
-        log.append(batch(&["not committed"]), 9, Origin::Client).unwrap();
+        log.append(batch(&["not committed"]), 9, AppendOrigin::Client).unwrap();
         assert_eq!((log.truncate_and_set_aside(40).unwrap(), set_aside(&log)), (40, vec![]));
         assert_eq!(log.truncate_and_set_aside(offset).unwrap(), offset);
         assert_eq!(log.integrity_metrics().committed_truncations, 1);

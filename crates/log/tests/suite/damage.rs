@@ -1,7 +1,7 @@
 //! Bits that are lost below the flushed point: what stays readable, what is set aside, and that looking changes nothing.
 use crate::common::{Bench, NOW, batch, batch_at, contents};
 use base::World;
-use log::{Batch, Log, LogConfig, LogOptions, Origin, ReadLimits, TopicPartition, Trust};
+use log::{AppendOrigin, Batch, Log, LogConfig, LogOptions, ReadLimits, TopicPartition, Trust};
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -16,7 +16,7 @@ pub(crate) fn filled(count: i64, segment_bytes: u64) -> (Bench, Vec<(i64, String
     let log = bench.open();
     for value in 0..count {
         let batch = batch_at(NOW + value, &[&format!("value {value}"), "x"]);
-        log.append(batch, (value / 7) as i32, Origin::Client).expect("append");
+        log.append(batch, (value / 7) as i32, AppendOrigin::Client).expect("append");
     }
     log.flush().expect("flush");
     let before = contents(&log, 0);
@@ -100,8 +100,8 @@ fn a_second_loss_takes_nothing_from_what_the_first_set_aside() {
     for _ in 0..2 {
         flip(&victim, 300);
         let log = bench.open_with(false, 20);
-        log.append(batch(&["and on"]), 9, Origin::Client).expect("append");
-        log.append(batch(&["and on"]), 9, Origin::Client).expect("append");
+        log.append(batch(&["and on"]), 9, AppendOrigin::Client).expect("append");
+        log.append(batch(&["and on"]), 9, AppendOrigin::Client).expect("append");
         log.flush().expect("flush");
     }
     let found = files(&bench.log_path());
@@ -264,7 +264,7 @@ fn a_wrong_leader_epoch_is_found_in_the_checkpoint_and_in_a_batch() {
     let bench = Bench::new();
     let (log, one) = (bench.open(), crate::common::batch(&["v"]));
     for _ in 0..4 {
-        log.append(one.clone(), 1, log::Origin::Client).expect("append");
+        log.append(one.clone(), 1, log::AppendOrigin::Client).expect("append");
     }
     log.close().expect("close");
     assert_eq!(bench.open_with(true, 4).corrupt_offset(), None);

@@ -1,6 +1,6 @@
 //! Data folders: lock, checkpoints, names, deletion.
 use crate::common::{Bench, batch, contents};
-use log::{Checkpoint, LogDir, LogDirError, Origin, TopicPartition};
+use log::{AppendOrigin, Checkpoint, LogDir, LogDirError, TopicPartition};
 
 #[test]
 fn a_data_folder_has_one_owner() {
@@ -87,7 +87,7 @@ fn a_folder_is_marked_with_its_topic_before_it_holds_anything() {
             .topic_id
     };
     assert_eq!(marked(), None, "a new topic doesn't wait for that");
-    log.append(batch(&["a"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["a"]), 0, AppendOrigin::Client).expect("append");
     assert_eq!(marked(), Some(id));
 }
 
@@ -96,7 +96,7 @@ fn a_deleted_topic_does_not_come_back() {
     let bench = Bench::new();
     let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("opens");
     let log = bench.open();
-    log.append(batch(&["a"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["a"]), 0, AppendOrigin::Client).expect("append");
     log.close().expect("close");
     let doomed = dir.doom_folder(log.dir(), log.partition()).expect("renamed");
     assert!(dir.logs().expect("scanned").is_empty());

@@ -1,7 +1,7 @@
 //! A log on a disk that is full or nearly so, and data directories that are new or contain symbolic links.
 use crate::common::{Bench, NOW, batch, contents, sequenced};
 use base::reserve::{Reserve, ReserveSizes};
-use log::{Batch, BatchBuilder, CleanupPolicy, Log, LogConfig, LogDir, Marker, Origin};
+use log::{AppendOrigin, Batch, BatchBuilder, CleanupPolicy, Log, LogConfig, LogDir, Marker};
 use std::sync::atomic::Ordering::Relaxed;
 
 const MIB: u64 = 1 << 20;
@@ -21,7 +21,7 @@ fn set_usable(bench: &Bench, bytes: u64) {
 }
 
 fn append(log: &Log, value: &str) {
-    let end = log.append(batch(&[value]), 0, Origin::Client).unwrap().log_end_offset;
+    let end = log.append(batch(&[value]), 0, AppendOrigin::Client).unwrap().log_end_offset;
     log.advance_high_watermark(end);
 }
 
@@ -57,7 +57,7 @@ fn a_roll_without_space_leaves_no_segment_that_the_active_one_could_overlap() {
     append(&log, "first");
     let files = bench.files();
     bench.faults.rolls_find_no_space.store(true, Relaxed);
-    assert!(log.append(batch(&[&"x".repeat(200)]), 0, Origin::Client).unwrap_err().is_out_of_space());
+    assert!(log.append(batch(&[&"x".repeat(200)]), 0, AppendOrigin::Client).unwrap_err().is_out_of_space());
     assert_eq!(bench.files(), files);
     append(&log, "second");
     drop(log);
@@ -113,10 +113,10 @@ fn within_the_reserve_only_markers_and_coordinator_records_are_appended() {
     let bench = bench(MIB);
     set_usable(&bench, 20 * MIB);
     let log = bench.open();
-    log.append(sequenced(7, 0, 0, 1), 0, Origin::Client).unwrap();
+    log.append(sequenced(7, 0, 0, 1), 0, AppendOrigin::Client).unwrap();
     set_usable(&bench, 7 * MIB);
-    assert!(log.append(batch(&["rejected"]), 0, Origin::Client).unwrap_err().is_out_of_space());
-    assert!(log.append(sequenced(7, 0, 0, 1), 0, Origin::Client).unwrap().duplicate);
+    assert!(log.append(batch(&["rejected"]), 0, AppendOrigin::Client).unwrap_err().is_out_of_space());
+    assert!(log.append(sequenced(7, 0, 0, 1), 0, AppendOrigin::Client).unwrap().duplicate);
     let marker = Marker {
         producer_id: 8,
         producer_epoch: 0,
@@ -126,9 +126,9 @@ fn within_the_reserve_only_markers_and_coordinator_records_are_appended() {
         decision_time_ms: None,
     };
     log.append_marker(marker, 0).unwrap();
-    log.append(batch(&["offset"]), 0, Origin::Coordinator).unwrap();
+    log.append(batch(&["offset"]), 0, AppendOrigin::Coordinator).unwrap();
     set_usable(&bench, MIB);
-    assert!(log.append(batch(&["offset"]), 0, Origin::Coordinator).unwrap_err().is_out_of_space());
+    assert!(log.append(batch(&["offset"]), 0, AppendOrigin::Coordinator).unwrap_err().is_out_of_space());
     set_usable(&bench, 20 * MIB);
     append(&log, "resumed");
     assert_eq!(log.log_end_offset(), 4);
@@ -159,7 +159,9 @@ fn compaction_does_not_use_the_reserve() {
     set_usable(&bench, 20 * MIB);
     let log = bench.open();
     for round in 0..12 {
-        log.advance_high_watermark(log.append(keyed(round % 3), 0, Origin::Client).unwrap().log_end_offset);
+        log.advance_high_watermark(
+            log.append(keyed(round % 3), 0, AppendOrigin::Client).unwrap().log_end_offset,
+        );
     }
     let clean = || log.clean(&log.cleanable(None).unwrap(), MIB);
     set_usable(&bench, 7 * MIB);

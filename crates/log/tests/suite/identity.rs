@@ -7,11 +7,11 @@ use std::sync::Arc;
 const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// A node's folders, the one that decides last.
-struct Folders(tempfile::TempDir);
+struct Directories(tempfile::TempDir);
 
-impl Folders {
-    fn new() -> Folders {
-        Folders(tempfile::tempdir().expect("a folder"))
+impl Directories {
+    fn new() -> Directories {
+        Directories(tempfile::tempdir().expect("a folder"))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -41,7 +41,7 @@ fn reason(refused: Result<Identity, LogDirError>) -> String {
 
 #[test]
 fn new_folders_are_the_nodes_own_and_stay_so() {
-    let folders = Folders::new();
+    let folders = Directories::new();
     let mut identity = folders.establish(4, &["a", "b"]).expect("new");
     assert_eq!((identity.cluster_id(), identity.is_taken_over()), (None, false));
     let (first, last) = (folders.meta("a"), folders.meta("b"));
@@ -63,7 +63,7 @@ fn new_folders_are_the_nodes_own_and_stay_so() {
 
 #[test]
 fn folders_of_another_node_change_once_the_cluster_is_found() {
-    let folders = Folders::new();
+    let folders = Directories::new();
     folders.establish(0, &["a", "b"]).expect("new").settle(Some(CLUSTER)).expect("written");
     let before = [folders.text("a"), folders.text("b")];
     let mut ids = Vec::new();
@@ -93,7 +93,7 @@ fn folders_of_another_node_change_once_the_cluster_is_found() {
 
 #[test]
 fn a_move_that_was_interrupted_goes_on() {
-    let folders = Folders::new();
+    let folders = Directories::new();
     folders.establish(0, &["a", "b"]).expect("new").settle(Some(CLUSTER)).expect("written");
     let last = folders.text("b");
     folders.establish(1, &["a", "b"]).expect("taken over").settle(Some(CLUSTER)).expect("written");
@@ -111,7 +111,7 @@ fn a_move_that_was_interrupted_goes_on() {
 
 #[test]
 fn folders_of_different_nodes_or_clusters_are_refused() {
-    let folders = Folders::new();
+    let folders = Directories::new();
     for (id, name, cluster) in [(1, "a", CLUSTER), (2, "b", CLUSTER), (1, "c", "AAAAAAAAAAAAAAAAAAAAAQ")] {
         folders.establish(id, &[name]).expect("new").settle(Some(cluster)).expect("written");
     }
@@ -127,7 +127,7 @@ fn folders_of_different_nodes_or_clusters_are_refused() {
 
 #[test]
 fn an_older_file_gets_what_it_lacks_and_keeps_the_rest() {
-    let folders = Folders::new();
+    let folders = Directories::new();
     let write = |text: &str| {
         let path: &Path = &folders.path("a");
         std::fs::create_dir_all(path).expect("a folder");

@@ -2,7 +2,7 @@
 
 use crate::common::{Bench, batch};
 use base::SystemDisk;
-use log::{Batch, Lending, LentData, Log, LogConfig, Origin, ReadLimits, TailBudget};
+use log::{AppendOrigin, Batch, Log, LogConfig, ReadLimits, TailBudget, ZeroCopyData, ZeroCopyRead};
 use std::fs::File;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
@@ -30,7 +30,7 @@ fn fill(log: &Log, count: usize) {
         let size = [40, 700, 3000, 20_000, 1500][index % 5] + index;
         let value = "x".repeat(size);
         let values = vec![value.as_str(); 1 + index % 3];
-        log.append(batch(&values), 1, Origin::Client).expect("append");
+        log.append(batch(&values), 1, AppendOrigin::Client).expect("append");
     }
 }
 
@@ -63,7 +63,7 @@ fn expected(written: &[Vec<(i64, i64, Vec<u8>)>], offset: i64, limits: ReadLimit
     (bytes, next)
 }
 
-fn bytes_of(lent: &LentData) -> Vec<u8> {
+fn bytes_of(lent: &ZeroCopyData) -> Vec<u8> {
     let mut bytes = vec![0; lent.size];
     let file = File::from(lent.file.as_fd().try_clone_to_owned().expect("a descriptor"));
     file.read_exact_at(&mut bytes, lent.position).expect("the range is in the file");
@@ -96,12 +96,12 @@ fn memory_files_and_lent_files_give_the_same_whole_batches() {
                     assert_eq!((read.size, read.next_offset), (bytes.len(), next), "{what}");
                     assert!(read.into_bytes() == bytes, "{what}");
                     match log.lend(offset, limits).expect("lent") {
-                        Lending::Copied(data) => {
+                        ZeroCopyRead::Copied(data) => {
                             assert!(data.size < 16 << 10, "{what}");
                             assert_eq!(data.next_offset, next, "{what}");
                             assert!(data.into_bytes() == bytes, "{what}");
                         }
-                        Lending::Lent(lent) => {
+                        ZeroCopyRead::Lent(lent) => {
                             lent_ones += 1;
                             assert_eq!(Some(lent.next_offset), next, "{what}");
                             assert!(bytes_of(&lent) == bytes, "{what}");
@@ -122,8 +122,8 @@ fn a_lent_file_knows_that_it_was_cut_and_outlives_everything_else() {
         let log = bench.open();
         fill(&log, 40);
         let lend = |offset| match log.lend(offset, ALL).expect("lent") {
-            Lending::Lent(lent) => lent,
-            Lending::Copied(_) => panic!("there is a lot behind offset {offset}"),
+            ZeroCopyRead::Lent(lent) => lent,
+            ZeroCopyRead::Copied(_) => panic!("there is a lot behind offset {offset}"),
         };
         let end = log.log_end_offset();
         let (oldest, active) = (lend(0), lend(*log.segment_offsets().last().expect("a segment")));
@@ -167,7 +167,7 @@ fn a_disk_without_files_of_the_machine_lends_nothing() {
     fill(&log, 20);
     let read = log.read(0, ALL).expect("read");
     match log.lend(0, ALL).expect("read") {
-        Lending::Copied(data) => assert_eq!(data, read),
-        Lending::Lent(_) => panic!("this disk's files are its own"),
+        ZeroCopyRead::Copied(data) => assert_eq!(data, read),
+        ZeroCopyRead::Lent(_) => panic!("this disk's files are its own"),
     }
 }

@@ -1,6 +1,6 @@
 //! Retention, deletion, truncation, epochs, offsets by time.
 use crate::common::{Bench, NOW, batch, batch_at, compressed, contents};
-use log::{CleanupPolicy, Codec, Compression, Log, LogConfig, LogError, Origin};
+use log::{AppendOrigin, CleanupPolicy, Codec, Compression, Log, LogConfig, LogError};
 
 fn bench(config: LogConfig) -> Bench {
     Bench { config: LogConfig { segment_bytes: 200, ..config }, ..Bench::new() }
@@ -9,7 +9,7 @@ fn bench(config: LogConfig) -> Bench {
 /// One batch per millisecond from `NOW` on.
 fn fill(log: &Log, count: i64) {
     for value in 0..count {
-        log.append(batch_at(NOW + value, &[&value.to_string()]), 0, Origin::Client).expect("append");
+        log.append(batch_at(NOW + value, &[&value.to_string()]), 0, AppendOrigin::Client).expect("append");
     }
     log.advance_high_watermark(count);
 }
@@ -44,12 +44,12 @@ fn kafka_2_36_retention_goes_by_record_time_and_takes_the_active_segment() {
     let log = bench.open();
     fill(&log, 10);
     assert_eq!(log.enforce_retention().expect("retention"), 0);
-    log.append(batch_at(NOW - 5000, &["old"]), 0, Origin::Client).expect("append");
+    log.append(batch_at(NOW - 5000, &["old"]), 0, AppendOrigin::Client).expect("append");
     bench.advance(2000);
     log.advance_high_watermark(11);
     assert!(log.enforce_retention().expect("retention") > 0);
     assert_eq!((log.log_start_offset(), log.log_end_offset(), log.size()), (11, 11, 0));
-    assert_eq!(log.append(batch(&["next"]), 0, Origin::Client).expect("append").first_offset, 11);
+    assert_eq!(log.append(batch(&["next"]), 0, AppendOrigin::Client).expect("append").first_offset, 11);
     // The files stay for file.delete.delay.ms under another name.
     assert!(count_deleted(&bench) > 0);
     log.remove_doomed_files().expect("not due");
@@ -77,7 +77,7 @@ fn appends_go_on_while_files_are_removed() {
         }
         let (appended, heard) = std::sync::mpsc::channel();
         let log = &log;
-        scope.spawn(move || appended.send(log.append(batch(&["next"]), 0, Origin::Client).is_ok()));
+        scope.spawn(move || appended.send(log.append(batch(&["next"]), 0, AppendOrigin::Client).is_ok()));
         let heard = heard.recv_timeout(std::time::Duration::from_secs(30));
         drop(release);
         assert_eq!(heard, Ok(true));
@@ -159,7 +159,7 @@ fn kafka_2_17_epochs_end_where_the_next_begins() {
     let log = bench.open();
     assert_eq!(log.end_offset_for_epoch(0), (-1, -1));
     for epoch in [1, 1, 2, 5] {
-        log.append(batch(&["a", "b"]), epoch, Origin::Client).expect("append");
+        log.append(batch(&["a", "b"]), epoch, AppendOrigin::Client).expect("append");
     }
     assert_eq!(log.end_offset_for_epoch(0), (0, 0), "below all known ones");
     assert_eq!(log.end_offset_for_epoch(1), (1, 4));
@@ -183,7 +183,7 @@ fn kafka_2_17_truncation_takes_epochs_along() {
     let bench = bench(Bench::new().config);
     let log = bench.open();
     for epoch in 0..10 {
-        log.append(batch(&["a", "b"]), epoch, Origin::Client).expect("append");
+        log.append(batch(&["a", "b"]), epoch, AppendOrigin::Client).expect("append");
     }
     log.advance_high_watermark(20);
     log.flush().expect("flush");
@@ -191,7 +191,7 @@ fn kafka_2_17_truncation_takes_epochs_along() {
     assert_eq!((log.log_end_offset(), log.high_watermark(), log.flushed_offset()), (6, 6, 6));
     assert_eq!(log.latest_epoch(), Some(2));
     assert_eq!(contents(&log, 0).len(), 6);
-    assert_eq!(log.append(batch(&["c"]), 11, Origin::Client).expect("append").first_offset, 6);
+    assert_eq!(log.append(batch(&["c"]), 11, AppendOrigin::Client).expect("append").first_offset, 6);
     assert_eq!(log.truncate_to(100).expect("nothing to do"), 7);
     drop(log);
     let log = bench.open();
@@ -199,7 +199,7 @@ fn kafka_2_17_truncation_takes_epochs_along() {
     log.truncate_fully_and_start_at(500).expect("start over");
     assert_eq!((log.log_start_offset(), log.log_end_offset(), log.high_watermark()), (500, 500, 500));
     assert_eq!(log.leader_epochs(), []);
-    assert_eq!(log.append(batch(&["d"]), 12, Origin::Client).expect("append").first_offset, 500);
+    assert_eq!(log.append(batch(&["d"]), 12, AppendOrigin::Client).expect("append").first_offset, 500);
     log.truncate_to(0).expect("below the start");
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 0));
 }
@@ -209,7 +209,7 @@ fn log_start_moves_epochs_up() {
     let bench = bench(Bench::new().config);
     let log = bench.open();
     for epoch in 0..5 {
-        log.append(batch(&["a", "b"]), epoch, Origin::Client).expect("append");
+        log.append(batch(&["a", "b"]), epoch, AppendOrigin::Client).expect("append");
     }
     log.advance_high_watermark(10);
     log.delete_records_before(5).expect("delete");
@@ -230,7 +230,8 @@ fn kafka_2_19_offsets_by_time() {
             let mut builder = log::BatchBuilder::new(0).compression(Compression::new(Codec::Lz4));
             builder.append(NOW + time, None, Some(b"first"), &[]).expect("a record");
             builder.append(NOW + time + 1, None, Some(b"second"), &[]).expect("a record");
-            log.append(builder.build().expect("a batch"), index as i32 / 4, Origin::Client).expect("append");
+            log.append(builder.build().expect("a batch"), index as i32 / 4, AppendOrigin::Client)
+                .expect("append");
         }
         for time in -1..=62 {
             let expected = times
@@ -256,7 +257,7 @@ fn log_append_time_stamps_the_whole_batch() {
     let log = bench.open();
     bench.advance(50);
     let info = log
-        .append(compressed(Compression::new(Codec::Zstd), &["a", "b"]), 0, Origin::Client)
+        .append(compressed(Compression::new(Codec::Zstd), &["a", "b"]), 0, AppendOrigin::Client)
         .expect("append");
     assert_eq!(info.log_append_time, NOW + 50);
     let found = log.offset_for_timestamp(NOW + 50).expect("by time").expect("found");
@@ -270,7 +271,7 @@ fn the_tail_cache_keeps_to_its_budget() {
     let bench = Bench { tail: log::TailBudget::new(2000, 1500), ..Bench::new() };
     let log = bench.open();
     for value in 0..100 {
-        log.append(batch(&[&value.to_string()]), 0, Origin::Client).expect("append");
+        log.append(batch(&[&value.to_string()]), 0, AppendOrigin::Client).expect("append");
         assert_eq!(contents(&log, value).len(), 1);
         assert!(bench.tail.used() <= 1500);
     }
@@ -281,7 +282,7 @@ fn the_tail_cache_keeps_to_its_budget() {
     assert!(bench.tail.used() > 0);
     log.expire_memory(5);
     assert_eq!(bench.tail.used(), 0);
-    log.append(batch(&["again"]), 0, Origin::Client).expect("append");
+    log.append(batch(&["again"]), 0, AppendOrigin::Client).expect("append");
     assert!(bench.tail.used() > 0);
     drop(log);
     assert_eq!(bench.tail.used(), 0);
@@ -291,7 +292,7 @@ fn the_tail_cache_keeps_to_its_budget() {
 fn the_tail_cache_holds_nothing_for_a_log_that_nobody_reads() {
     let bench = Bench { tail: log::TailBudget::new(2000, 1500), ..Bench::new() };
     let log = bench.open();
-    let append = || log.append(batch(&["value"]), 0, Origin::Client).expect("append");
+    let append = || log.append(batch(&["value"]), 0, AppendOrigin::Client).expect("append");
     for _ in 0..100 {
         append();
     }

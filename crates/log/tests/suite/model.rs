@@ -1,6 +1,6 @@
 //! Random histories of a log against a list of records.
 use crate::common::{Bench, NOW, batch_at, contents};
-use log::{Log, LogConfig, LogOptions, Origin, TailBudget, TopicPartition};
+use log::{AppendOrigin, Log, LogConfig, LogOptions, TailBudget, TopicPartition};
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
@@ -131,7 +131,7 @@ fn apply(bench: &Bench, mut log: Log, model: &mut Model, step: &Step) -> Log {
     match step {
         Step::Append(count) => {
             let values = model.values(*count);
-            let info = log.append(batch(&values), model.epoch, Origin::Client).expect("append");
+            let info = log.append(batch(&values), model.epoch, AppendOrigin::Client).expect("append");
             assert_eq!(info.first_offset, model.end);
             model.push(info.first_offset, values);
         }

@@ -1,10 +1,10 @@
 //! Idempotent producers: sequences, repeated batches, epochs, snapshots.
 use crate::common::{Bench, sequenced};
-use log::{Log, LogConfig, LogError, Origin};
+use log::{AppendOrigin, Log, LogConfig, LogError};
 use std::sync::atomic::Ordering;
 
 fn send(log: &Log, epoch: i16, sequence: i32, count: usize) -> Result<(i64, bool), LogError> {
-    let info = log.append(sequenced(1, epoch, sequence, count), 0, Origin::Client)?;
+    let info = log.append(sequenced(1, epoch, sequence, count), 0, AppendOrigin::Client)?;
     Ok((info.first_offset, info.duplicate))
 }
 
@@ -85,7 +85,7 @@ fn kafka_2_15_a_follower_knows_what_its_leader_knew() {
 fn coordinators_are_checked_for_epochs_only() {
     let bench = Bench::new();
     let log = bench.open();
-    let append = |epoch, sequence| log.append(sequenced(1, epoch, sequence, 1), 0, Origin::Coordinator);
+    let append = |epoch, sequence| log.append(sequenced(1, epoch, sequence, 1), 0, AppendOrigin::Coordinator);
     append(3, 0).expect("first");
     append(3, 7).expect("any sequence");
     assert!(matches!(append(2, 8), Err(LogError::InvalidProducerEpoch { .. })));

@@ -1,7 +1,7 @@
 //! Crashes, damage and failing disks.
 use crate::common::{Bench, batch, batch_at, contents};
 use base::World;
-use log::{Batch, Log, LogConfig, LogError, Origin, ReadLimits};
+use log::{AppendOrigin, Batch, Log, LogConfig, LogError, ReadLimits};
 use proptest::prelude::*;
 use std::sync::atomic::Ordering;
 
@@ -20,7 +20,7 @@ fn fill(log: &Log, count: i64) {
         log.append(
             batch_at(crate::common::NOW + value, &[&format!("value {value}"), "x"]),
             epoch,
-            Origin::Client,
+            AppendOrigin::Client,
         )
         .expect("append");
     }
@@ -69,7 +69,7 @@ proptest! {
         check_indexes(&log);
         let ends = log.leader_epochs();
         prop_assert!(ends.iter().all(|epoch| epoch.start_offset < log.log_end_offset().max(1)));
-        let next = log.append(batch(&["next"]), 100, Origin::Client).expect("append").first_offset;
+        let next = log.append(batch(&["next"]), 100, AppendOrigin::Client).expect("append").first_offset;
         prop_assert_eq!(next, after.len() as i64);
     }
 
@@ -207,10 +207,10 @@ fn a_failed_write_takes_the_log_offline_and_leaves_no_trace() {
     let before = contents(&log, 0);
     bench.faults.torn_bytes.store(70, Ordering::Relaxed);
     bench.faults.fail_writes.store(true, Ordering::Relaxed);
-    let error = log.append(batch(&["lost"]), 0, Origin::Client).expect_err("the disk fails");
+    let error = log.append(batch(&["lost"]), 0, AppendOrigin::Client).expect_err("the disk fails");
     assert!(matches!(error, LogError::Io { .. }) && error.is_storage_failure(), "{error}");
     bench.faults.fail_writes.store(false, Ordering::Relaxed);
-    let later = log.append(batch(&["later"]), 0, Origin::Client).expect_err("offline");
+    let later = log.append(batch(&["later"]), 0, AppendOrigin::Client).expect_err("offline");
     assert!(matches!(later, LogError::Offline { .. }));
     assert!(matches!(
         log.read(0, ReadLimits { max_bytes: 1, at_least_one: true, until: 1 }),
@@ -243,7 +243,7 @@ fn one_flush_covers_everything_appended_before_it() {
     let bench = bench(10_000);
     let log = bench.open();
     log.flush().expect("flush");
-    let append = || log.append(batch(&["value"]), 0, Origin::Client).expect("append");
+    let append = || log.append(batch(&["value"]), 0, AppendOrigin::Client).expect("append");
     append();
     log.flush().expect("the new file's name is synced here");
     let before = bench.faults.syncs.load(Ordering::Relaxed);
@@ -335,7 +335,7 @@ fn epochs_survive_a_crash_wherever_the_last_flush_was() {
         fill(&log, flushed_after);
         let recovery_point = log.flush().expect("flush");
         for epoch in 10..20 {
-            log.append(batch(&["a", "b"]), epoch, Origin::Client).expect("append");
+            log.append(batch(&["a", "b"]), epoch, AppendOrigin::Client).expect("append");
         }
         let before = log.leader_epochs();
         drop(log);

@@ -1,8 +1,8 @@
 //! Producers' transactions: guards, markers, the last stable offset, the list of aborted ones, and what compaction leaves of them.
 use crate::common::{Bench, NOW, sequenced};
 use log::{
-    Aborted, AppendInfo, Batch, BatchBuilder, Candidate, CleanupPolicy, Guard, Log, LogConfig, LogError,
-    Marker, Origin, ReadLimits, Scratch, Verdict,
+    Aborted, AppendInfo, AppendOrigin, Batch, BatchBuilder, Candidate, CleanupPolicy, Guard, Log, LogConfig,
+    LogError, Marker, MarkerOutcome, ReadLimits, Scratch,
 };
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -24,7 +24,7 @@ fn guard(
 }
 
 fn append(log: &Log, batch: Batch, guard: Option<Guard>) -> Result<AppendInfo, LogError> {
-    log.append_guarded(batch, 0, Origin::Client, guard)
+    log.append_guarded(batch, 0, AppendOrigin::Client, guard)
 }
 
 /// Writes a record in the producer's transaction, which begins if need be; its offset.
@@ -39,7 +39,7 @@ pub(crate) fn write(log: &Log, producer_id: i64, key: u8) -> i64 {
 pub(crate) fn write_plain(log: &Log, key: u8) -> i64 {
     let mut builder = BatchBuilder::new(0);
     builder.append(NOW, Some(&[key]), Some(b"value"), &[]).expect("a record");
-    log.append(builder.build().expect("a batch"), 0, Origin::Client).expect("append").first_offset
+    log.append(builder.build().expect("a batch"), 0, AppendOrigin::Client).expect("append").first_offset
 }
 
 fn marker(producer_id: i64, producer_epoch: i16, commits: bool, is_v2: bool) -> Marker {
@@ -65,7 +65,7 @@ pub(crate) fn consume(log: &Log, mut offset: i64, max_bytes: usize) -> Vec<i64> 
             let header = batch.header();
             let begun = listed.extract_if(.., |aborted| aborted.first_offset <= header.last_offset());
             aborting.extend(begun.map(|aborted| aborted.producer_id));
-            if Verdict::of(&batch).is_some_and(|verdict| !verdict.commits) {
+            if MarkerOutcome::of(&batch).is_some_and(|verdict| !verdict.commits) {
                 aborting.remove(&header.producer_id);
             }
             let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
@@ -94,7 +94,7 @@ fn other_records_under_a_reused_producer_epoch_are_not_a_duplicate() {
     let bench = Bench::new();
     let log = bench.open();
     write(&log, 1, 7);
-    let in_next_epoch = |key| log.append_guarded(batch(1, 0, 0, key), 1, Origin::Client, None);
+    let in_next_epoch = |key| log.append_guarded(batch(1, 0, 0, key), 1, AppendOrigin::Client, None);
     assert!(in_next_epoch(7).expect("a retry").duplicate);
     assert!(matches!(in_next_epoch(8), Err(LogError::OutOfOrderSequence { got: 0, expected: 1, .. })));
 }
@@ -110,7 +110,7 @@ fn a_transaction_begins_with_a_guard_that_no_marker_has_taken() {
     append(&log, batch(1, 0, 0, 0), own).expect("verified");
     assert_eq!(guard(&log, 1, 0, 1, false), None, "it is open");
     append(&log, batch(1, 0, 1, 0), None).expect("it is open");
-    let plain = log.append(sequenced(1, 0, 2, 1), 0, Origin::Client);
+    let plain = log.append(sequenced(1, 0, 2, 1), 0, AppendOrigin::Client);
     assert!(matches!(plain, Err(LogError::InTransaction { first_offset: 0, .. })));
     end(&log, 1, true, false);
     assert!(append(&log, batch(1, 0, 1, 0), None).expect("known").duplicate);

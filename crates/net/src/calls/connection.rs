@@ -22,7 +22,7 @@ const WRITE_SLICES: usize = 64;
 /// How many calls are taken from the queue at once.
 const TAKEN_MAX: usize = 64;
 /// How long an answer that has begun to arrive may stand still. What comes from a host that is back after a cut takes longer to go on.
-const STANDSTILL_MAX: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How much later than it is due an answer may end that keeps arriving.
 const ARRIVAL_MAX: Duration = Duration::from_secs(30);
 
@@ -175,7 +175,7 @@ impl Connection<'_> {
         if stands_still || now >= since + ARRIVAL_MAX {
             return false;
         }
-        self.late = Some(Late { since, arrived: self.arrived, look_at: now + STANDSTILL_MAX });
+        self.late = Some(Late { since, arrived: self.arrived, look_at: now + STALL_TIMEOUT });
         true
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// How long an attempt has the host for itself.
-const KNOCK_INTERVAL: Duration = Duration::from_secs(1);
+const CONNECT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an attempt may take. A host that needs longer for a handshake can't be reached.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 
@@ -42,7 +42,7 @@ async fn dial<T, A: Future<Output = io::Result<T>>>(
         turn += 1;
         let attempt = attempt(to);
         attempts.push(async move { (to, tokio::time::timeout(ATTEMPT_MAX, attempt).await) });
-        let next = tokio::time::sleep(KNOCK_INTERVAL);
+        let next = tokio::time::sleep(CONNECT_RETRY_INTERVAL);
         tokio::pin!(next);
         loop {
             tokio::select! {

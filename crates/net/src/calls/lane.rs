@@ -112,10 +112,10 @@ impl Lanes {
         make: impl FnOnce(&Arc<Load>) -> Option<Queued>,
     ) -> Result<(), CallError> {
         let mut lanes = self.by_key.lock();
-        let entrance = lanes.entry((to.clone(), lane)).or_insert_with(|| self.open(to.clone(), lane));
-        let call = make(&entrance.load).ok_or_else(|| CallError::Busy(to.clone()))?;
+        let acceptor = lanes.entry((to.clone(), lane)).or_insert_with(|| self.open(to.clone(), lane));
+        let call = make(&acceptor.load).ok_or_else(|| CallError::Busy(to.clone()))?;
         // Only a lane that ended with the runtime takes nothing more; the call ends with it, unanswered.
-        let _unqueued = entrance.queue.send(call);
+        let _unqueued = acceptor.queue.send(call);
         Ok(())
     }
 

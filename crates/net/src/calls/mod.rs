@@ -67,13 +67,20 @@ pub enum CallError {
 
 /// A call under way. The request is in its lane's order as soon as [`Transport::call`] has returned, before the first poll;
 /// dropping the future leaves the request sent and its response unread.
-pub type Calling = Pin<Box<dyn Future<Output = Result<Response, CallError>> + Send>>;
+pub type PendingCall = Pin<Box<dyn Future<Output = Result<Response, CallError>> + Send>>;
 
 /// Carries requests to other nodes: over TCP in production, over a simulated network in tests.
 pub trait Transport: Send + Sync + 'static {
     /// Sends a request. `version` is that of its API. `timeout` counts from now and is how long a peer that lives may need to begin its answer:
     /// nothing else tells a peer that is cut off. An answer that is arriving is waited for.
-    fn call(&self, to: &Address, lane: Lane, version: i16, request: Request, timeout: Duration) -> Calling;
+    fn call(
+        &self,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall;
 }
 
 /// A shared transport.

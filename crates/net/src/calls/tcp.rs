@@ -4,7 +4,7 @@
 //! connection; the calls of a lane together take no more than [`CALLS_MAX`] places and [`BYTES_MAX`] bytes; a lane in which nothing happens ends
 //! with its connection.
 use super::lane::{Lanes, Queued, Share};
-use super::{CallError, Calling, Lane, NodeLogin, Transport};
+use super::{CallError, Lane, NodeLogin, PendingCall, Transport};
 use crate::{Address, TlsClient};
 use kafka_wire::{Request, RequestHeader, Str};
 use std::sync::Arc;
@@ -105,7 +105,14 @@ impl Tcp {
 }
 
 impl Transport for Tcp {
-    fn call(&self, to: &Address, lane: Lane, version: i16, request: Request, timeout: Duration) -> Calling {
+    fn call(
+        &self,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
         let receiver = match self.queue(to, lane, version, &request, timeout) {
             Ok(receiver) => receiver,
             Err(error) => return Box::pin(std::future::ready(Err(error))),

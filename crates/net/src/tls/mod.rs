@@ -27,7 +27,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// How long a handshake may take. Whoever needs longer is not worth the place.
-const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What clients are greeted with.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl TlsServer {
     /// It took too long, or the client doesn't speak TLS, wants what isn't allowed, proves nothing where it has to, or has gone.
     pub async fn accept(&self, socket: TcpStream) -> io::Result<TlsStream> {
         let config = self.current.load_full().get().await;
-        tokio::time::timeout(HANDSHAKE_PATIENCE, TlsStream::accept(socket, config)).await?
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsStream::accept(socket, config)).await?
     }
 }
 
@@ -108,6 +108,6 @@ impl TlsClient {
             io::Error::new(io::ErrorKind::InvalidInput, format!("invalid server name {host}"))
         })?;
         let config = self.current.load_full().get().await;
-        tokio::time::timeout(HANDSHAKE_PATIENCE, TlsStream::connect(socket, config, name)).await?
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsStream::connect(socket, config, name)).await?
     }
 }

@@ -1,6 +1,6 @@
 //! What connections are made with, kept as new as its files.
 //!
-//! Invariants: files are looked at when a connection needs them, at most once in [`LOOK_INTERVAL`]; what can't be used changes nothing and is told
+//! Invariants: files are looked at when a connection needs them, at most once in [`POLL_INTERVAL`]; what can't be used changes nothing and is told
 //! once; connections that there are keep what they began with.
 use super::options::{TlsError, TlsOptions};
 use super::store::read_file;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long changed files may be unknown.
-const LOOK_INTERVAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What connections are made with.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl<C: Send + Sync + 'static> Current<C> {
     fn is_due(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| {
             let mut looked = origin.looked.lock();
-            let is_due = looked.at.elapsed() >= LOOK_INTERVAL;
+            let is_due = looked.at.elapsed() >= POLL_INTERVAL;
             if is_due {
                 looked.at = Instant::now();
             }

@@ -16,10 +16,10 @@ use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Long enough for the slowest machine; only failures take it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A folder with `ca.pem`, `ca.key`, and what that authority has signed.
-pub(crate) struct Folder {
+pub(crate) struct Directory {
     dir: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
 }
@@ -37,10 +37,10 @@ pub(crate) fn named(names: &[&str]) -> CertificateParams {
         .expect("names of hosts")
 }
 
-impl Folder {
-    pub(crate) fn new() -> Folder {
+impl Directory {
+    pub(crate) fn new() -> Directory {
         let folder =
-            Folder { dir: tempfile::tempdir().expect("a folder"), authority: authority("authority") };
+            Directory { dir: tempfile::tempdir().expect("a folder"), authority: authority("authority") };
         folder.write("ca.pem", &folder.authority.pem());
         folder.write("ca.key", &folder.authority.key().serialize_pem());
         folder
@@ -103,7 +103,7 @@ async fn greet(server: &TlsServer, client: &TlsClient, host: &str) -> io::Result
     let address = listener.local_addr().expect("an address");
     let serve = async { server.accept(listener.accept().await.expect("a connection").0).await };
     let ask = async { client.connect(TcpStream::connect(address).await.expect("it is open"), host).await };
-    let (served, asked) = tokio::time::timeout(PATIENCE, async { tokio::join!(serve, ask) }).await?;
+    let (served, asked) = tokio::time::timeout(TIMEOUT, async { tokio::join!(serve, ask) }).await?;
     // A client whose certificate is refused hears it only later.
     let (asked, served) = (asked?, served?);
     Ok((served, asked))
@@ -124,7 +124,7 @@ async fn refusal(ends: &(TlsOptions, TlsOptions), host: &str) -> String {
 
 #[tokio::test]
 async fn stores_of_every_kind_give_the_same_key() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
         "p='-passout pass:store-1'
@@ -184,7 +184,7 @@ async fn stores_of_every_kind_give_the_same_key() {
 
 #[tokio::test]
 async fn trust_stores_of_every_kind_name_the_same_authority() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
         "openssl pkcs12 -export -nokeys -in ca.pem -out ca.p12 -passout pass:store-1
@@ -221,7 +221,7 @@ async fn trust_stores_of_every_kind_name_the_same_authority() {
 
 #[tokio::test]
 async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
         "openssl pkcs12 -export -in server.pem -out server.p12 -passout pass:secret-1
@@ -282,7 +282,7 @@ async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
 
 #[tokio::test]
 async fn servers_are_who_their_certificates_say() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     folder.sign("named.pem", &named(&["node1.example", "127.0.0.1"]));
     folder.sign("star.pem", &named(&["*.shop.example"]));
     let mut expired = named(&["node1.example"]);
@@ -359,7 +359,7 @@ const VERSION_1: &str = "
 
 #[tokio::test]
 async fn certificates_of_version_1_prove_who_somebody_is() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     let strange = authority("authority");
     folder.write("strange.pem", &strange.pem());
     folder.write("strange.key", &strange.key().serialize_pem());
@@ -395,7 +395,7 @@ async fn certificates_of_version_1_prove_who_somebody_is() {
 
 #[tokio::test]
 async fn clients_show_certificates_where_they_are_asked_to() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
         "openssl req -x509 -utf8 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ann.pem -out ann.crt -days 2 \\
@@ -427,7 +427,7 @@ async fn clients_show_certificates_where_they_are_asked_to() {
 
 #[tokio::test]
 async fn changed_files_are_used_and_bad_ones_change_nothing() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     folder.sign("server.pem", &named(&["one.example"]));
     let (server, client) = folder.ends("server.pem");
     let (server, client) =
@@ -456,7 +456,7 @@ async fn changed_files_are_used_and_bad_ones_change_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_change_under_load_and_nobody_notices() {
-    let folder = Folder::new();
+    let folder = Directory::new();
     let renew = |number: usize| {
         let mut params = named(&["localhost"]);
         params.distinguished_name.push(DnType::CommonName, number.to_string());
@@ -488,7 +488,7 @@ async fn certificates_change_under_load_and_nobody_notices() {
         renew(number);
         ends.0.look_at_files().await;
         let is_new = seen.wait_for(|subject| *subject == format!("CN={number}"));
-        tokio::time::timeout(PATIENCE, is_new).await.expect("timed out").expect("they go on");
+        tokio::time::timeout(TIMEOUT, is_new).await.expect("timed out").expect("they go on");
     }
     drop(seen);
     for task in busy {

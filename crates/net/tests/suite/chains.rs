@@ -1,5 +1,5 @@
 //! Certificate chains as company CAs issue them, and chains that must not authenticate anybody. OpenSSL creates them.
-use crate::certificates::{Folder, meet, named};
+use crate::certificates::{Directory, meet, named};
 use net::{ClientAuth, TlsOptions};
 
 /// `cert NAME ISSUER [EXTENSION...]` writes NAME.crt, and NAME.pem with the key and the chain. Without extensions it has version 1.
@@ -20,15 +20,15 @@ const TOOLS: &str = r#"
     }
 "#;
 
-fn create(script: &str) -> Folder {
-    let folder = Folder::new();
+fn create(script: &str) -> Directory {
+    let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(&format!("{TOOLS}\n{script}"));
     folder
 }
 
 /// Presents each certificate as a client's and as a server's. An empty reason means that it is accepted.
-async fn expect(folder: &Folder, trusted: &str, cases: &[(&str, &str)]) {
+async fn expect(folder: &Directory, trusted: &str, cases: &[(&str, &str)]) {
     let trust_store = Some(folder.store(trusted, None, None));
     let mut wrong = Vec::new();
     for (name, reason) in cases {

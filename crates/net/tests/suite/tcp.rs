@@ -3,14 +3,14 @@ use kafka_wire::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse, ProduceRequest};
 use kafka_wire::{Bytes, Request, RequestHeader, Response};
-use net::{Address, CALLS_MAX, CallError, Calling, Lane, RESPONSE_BYTES_MAX, Tcp, TcpOptions, Transport};
+use net::{Address, CALLS_MAX, CallError, Lane, PendingCall, RESPONSE_BYTES_MAX, Tcp, TcpOptions, Transport};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 
 /// Long enough for the slowest machine; only failures take it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const VERSION: i16 = 4;
 
 /// The bytes that answer the request with a correlation id.
@@ -29,7 +29,7 @@ impl Server {
     }
 
     async fn accept(&self) -> Connection {
-        let accepted = tokio::time::timeout(PATIENCE, self.listener.accept()).await;
+        let accepted = tokio::time::timeout(TIMEOUT, self.listener.accept()).await;
         Connection { stream: accepted.expect("a connection in time").expect("a connection").0 }
     }
 }
@@ -46,8 +46,7 @@ impl Connection {
             self.stream.read_exact(&mut frame).await?;
             Ok::<_, std::io::Error>(Bytes::from(frame))
         };
-        let frame =
-            tokio::time::timeout(PATIENCE, read).await.expect("a request in time").expect("a request");
+        let frame = tokio::time::timeout(TIMEOUT, read).await.expect("a request in time").expect("a request");
         let (header, mut decoder) = kafka_wire::read_request(frame).expect("a header");
         let request = Request::decode(header.api, header.version, &mut decoder).expect("a request");
         (header, request)
@@ -72,7 +71,7 @@ impl Connection {
     /// Waits for the other side to close, whatever it sends before.
     async fn expect_close(&mut self) {
         let rest = async { while self.stream.read(&mut [0; 100]).await.is_ok_and(|count| count > 0) {} };
-        tokio::time::timeout(PATIENCE, rest).await.expect("the connection is closed in time");
+        tokio::time::timeout(TIMEOUT, rest).await.expect("the connection is closed in time");
     }
 }
 
@@ -88,15 +87,15 @@ fn tcp() -> Tcp {
     Tcp::new(TcpOptions::new(7, Handle::current()))
 }
 
-fn call(tcp: &Tcp, to: &Address, number: i32) -> Calling {
-    tcp.call(to, Lane::Quorum, VERSION, request(number), PATIENCE)
+fn call(tcp: &Tcp, to: &Address, number: i32) -> PendingCall {
+    tcp.call(to, Lane::Quorum, VERSION, request(number), TIMEOUT)
 }
 
-async fn ended(calling: Calling) -> Result<Response, CallError> {
-    tokio::time::timeout(PATIENCE, calling).await.expect("the call ends")
+async fn ended(calling: PendingCall) -> Result<Response, CallError> {
+    tokio::time::timeout(TIMEOUT, calling).await.expect("the call ends")
 }
 
-async fn lost(calling: Calling) -> String {
+async fn lost(calling: PendingCall) -> String {
     match ended(calling).await {
         Err(CallError::Lost { reason, .. }) => reason,
         other => panic!("{other:?}"),
@@ -127,7 +126,7 @@ async fn calls_are_sent_in_their_order_before_anyone_polls_them_and_answered_in_
 #[tokio::test]
 async fn requests_carry_the_name_of_the_node_and_their_version() {
     let (server, tcp) = (Server::start().await, tcp());
-    let calling = tcp.call(&server.address, Lane::Quorum, 2, request(1), PATIENCE);
+    let calling = tcp.call(&server.address, Lane::Quorum, 2, request(1), TIMEOUT);
     let (header, _) = server.accept().await.request().await;
     assert_eq!(header.client_id.as_deref(), Some("broker-7"));
     assert_eq!(header.version, 2);
@@ -249,11 +248,11 @@ async fn an_overdue_call_closes_the_connection_and_loses_the_others() {
 #[tokio::test]
 async fn lanes_dont_wait_for_each_other() {
     let (server, tcp) = (Server::start().await, tcp());
-    let parked = tcp.call(&server.address, Lane::ReplicaFetch(0), VERSION, request(1), PATIENCE);
+    let parked = tcp.call(&server.address, Lane::ReplicaFetch(0), VERSION, request(1), TIMEOUT);
     let mut first = server.accept().await;
     first.number().await;
     for (number, lane) in (2..).zip([Lane::ReplicaFetch(1), Lane::Quorum, Lane::Forward]) {
-        let calling = tcp.call(&server.address, lane, VERSION, request(number), PATIENCE);
+        let calling = tcp.call(&server.address, lane, VERSION, request(number), TIMEOUT);
         let mut connection = server.accept().await;
         let (id, got) = connection.number().await;
         connection.respond(id, got).await;
@@ -286,7 +285,7 @@ async fn a_lane_takes_no_more_calls_than_its_limit() {
 async fn a_lane_takes_no_more_bytes_than_its_limit_but_a_single_call_of_any_size() {
     let (server, tcp) = (Server::start().await, tcp());
     let envelope = |size: usize| EnvelopeRequest { request_data: vec![7; size].into(), ..Default::default() };
-    let send = |size| tcp.call(&server.address, Lane::Forward, 0, envelope(size).into(), PATIENCE);
+    let send = |size| tcp.call(&server.address, Lane::Forward, 0, envelope(size).into(), TIMEOUT);
     let large = send(net::BYTES_MAX + 1);
     assert_eq!(ended(send(1)).await, Err(CallError::Busy(server.address.clone())));
     let mut connection = server.accept().await;
@@ -319,7 +318,7 @@ async fn a_lane_without_calls_ends_with_its_connection() {
 #[tokio::test]
 async fn a_call_that_cannot_be_written_is_lost() {
     let (server, tcp) = (Server::start().await, tcp());
-    let said = lost(tcp.call(&server.address, Lane::Quorum, 99, request(1), PATIENCE)).await;
+    let said = lost(tcp.call(&server.address, Lane::Quorum, 99, request(1), TIMEOUT)).await;
     assert!(said.contains("cannot be written"), "{said}");
     assert_eq!(tcp.lanes(), 0);
 }
@@ -333,7 +332,7 @@ async fn records_arrive_as_they_were_sent() {
         ..Default::default()
     };
     let produce = ProduceRequest { topic_data: vec![topic; 3], ..Default::default() };
-    let calling = tcp.call(&server.address, Lane::Broker, 9, produce.into(), PATIENCE);
+    let calling = tcp.call(&server.address, Lane::Broker, 9, produce.into(), TIMEOUT);
     let (_, got) = server.accept().await.request().await;
     let Request::Produce(got) = got else { panic!("another request") };
     assert!(got.topic_data.iter().all(|topic| topic.partition_data[0].records.as_ref() == Some(&records)));

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Long enough for the slowest machine; only failures take it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Both ends' settings: the server is `localhost`, and the client knows nobody else.
 fn configs() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
@@ -103,7 +103,7 @@ async fn read_exact(stream: &Stream, len: usize, room: usize) -> Vec<u8> {
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it takes a moment")
+    tokio::time::timeout(TIMEOUT, future).await.expect("it takes a moment")
 }
 
 #[tokio::test]

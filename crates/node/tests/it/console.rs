@@ -324,10 +324,10 @@ async fn other_sites_and_other_machines_change_nothing() {
 async fn a_door_that_demands_a_login_hands_out_nothing_without_one() {
     let running = start(|settings| {
         on_every_address(settings);
-        let door = settings.zookeeper.as_mut().expect("a door");
+        let frontend = settings.zookeeper.as_mut().expect("a door");
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"b\";";
-        door.logins = Some(security::jaas::LoginModule::parse(module).expect("a module").users());
-        door.required_schemes = vec!["sasl".to_owned()];
+        frontend.logins = Some(security::jaas::LoginModule::parse(module).expect("a module").users());
+        frontend.required_schemes = vec!["sasl".to_owned()];
     })
     .await;
     let (here, root) = (Browser::at(&running), || json!({ "path": "/" }));
@@ -369,9 +369,13 @@ async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
     let elsewhere =
         partitions.as_array().expect("rows").iter().find(|row| row["leader"] != 1).expect("they are spread");
 
-    let reception = nodes[0].node.kafka().reception(&[("SASL_PLAINTEXT".to_owned(), nobody.address)]);
-    let guest = |name: &str, password: &str| {
-        reception.admit(&reception.log_in(name, &password.into(), |_| true).expect("a login"), nobody.address)
+    let internal_connector =
+        nodes[0].node.kafka().internal_connector(&[("SASL_PLAINTEXT".to_owned(), nobody.address)]);
+    let internal_client = |name: &str, password: &str| {
+        internal_connector.admit(
+            &internal_connector.log_in(name, &password.into(), |_| true).expect("a login"),
+            nobody.address,
+        )
     };
     // Ann may read (3) one topic, and describe (8) another.
     let allow = |(topic, operation): (&str, i8)| AclCreation {
@@ -384,7 +388,7 @@ async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
         permission_type: 3,
     };
     let creations = [("open", 3), ("listed", 8)].map(allow).into();
-    guest("admin", "a").ask(1, 3, CreateAclsRequest { creations }.into()).await.expect("an answer");
+    internal_client("admin", "a").ask(1, 3, CreateAclsRequest { creations }.into()).await.expect("an answer");
     until(|| async { column(&ann.get("topics", json!({})).await["rows"], "/records") == json!([3, 3]) })
         .await;
     assert_eq!(ann.records(json!({ "topic": "open" })).await.len(), 3);
@@ -403,7 +407,7 @@ async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
 
     // Only a node may speak for somebody else.
     let posing = EnvelopeRequest { request_principal: Some("User:admin".into()), ..Default::default() };
-    let refused = guest("ann", "secret").ask(1, 0, posing.into()).await.expect("an answer");
+    let refused = internal_client("ann", "secret").ask(1, 0, posing.into()).await.expect("an answer");
     assert!(
         matches!(refused, Response::Envelope(it) if it.error_code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
     );

@@ -201,9 +201,9 @@ async fn until_closed(mut stream: TcpStream, sent: &[u8]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_are_slow_or_large_end_their_connections() {
-    let patience = Duration::from_millis(200);
+    let time_limit = Duration::from_millis(200);
     let running =
-        start(|settings| settings.admin = vec![AdminConfig { patience, ..on_port(0, false) }]).await;
+        start(|settings| settings.admin = vec![AdminConfig { time_limit, ..on_port(0, false) }]).await;
     let http = running.node.places().admin[0];
     let call = "POST /console/api/me HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n";
     let large = 5 << 20;
@@ -222,9 +222,9 @@ async fn requests_that_are_slow_or_large_end_their_connections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_address_cannot_take_all_connections() {
-    let patience = Duration::from_secs(600);
+    let time_limit = Duration::from_secs(600);
     let running =
-        start(|settings| settings.admin = vec![AdminConfig { patience, ..on_port(0, false) }]).await;
+        start(|settings| settings.admin = vec![AdminConfig { time_limit, ..on_port(0, false) }]).await;
     let http = running.node.places().admin[0];
     let connect = async || {
         let socket = TcpSocket::new_v4().expect("a socket");

@@ -1,11 +1,11 @@
 //! Whole nodes in one process: which doors they have, and what goes through them.
 mod access;
+mod client_ports;
 mod console;
-mod copies;
-mod doors;
+mod copied_directories;
+mod foreign_brokers;
 mod http;
-mod places;
-mod reading;
+mod kafka_chroot;
+mod read_only;
 mod some;
-mod strangers;
 mod unregister;

@@ -14,9 +14,9 @@ use zookeeper::{Whitelist, ZooKeeperConfig};
 use zookeeper_client::Client;
 
 /// How long anything may take before a test is called hung.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two looks at something that is waited for.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A node with its folder.
 pub(crate) struct Running {
@@ -52,13 +52,13 @@ pub(crate) fn settings(folder: &TempDir, id: i32) -> Settings {
         ("offsets.topic.num.partitions", "1"),
     ];
     let (broker, _) = BrokerConfig::from_file(pairs).expect("good settings");
-    let door = ZooKeeperConfig {
+    let frontend = ZooKeeperConfig {
         client_port: 0,
         client_port_address: Some("127.0.0.1".to_owned()),
         four_letter_words: Whitelist::parse("*"),
         ..ZooKeeperConfig::default()
     };
-    Settings { zookeeper: Some(door), ..Settings::new(broker) }
+    Settings { zookeeper: Some(frontend), ..Settings::new(broker) }
 }
 
 /// An empty folder.
@@ -150,14 +150,14 @@ pub(crate) async fn serve_all(opened: Vec<Running>) -> Vec<Running> {
 
 /// Waits, but not forever.
 pub(crate) async fn within<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("it happens in time")
+    tokio::time::timeout(TIMEOUT, future).await.expect("it happens in time")
 }
 
 /// Waits until something holds.
 pub(crate) async fn until<F: Future<Output = bool>>(mut holds: impl FnMut() -> F) {
     within(async {
         while !holds().await {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     })
     .await;

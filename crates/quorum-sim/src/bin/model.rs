@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use quorum_sim::model::{Bounds, Outcome, Search, caught_by, full, large, search, slice};
-use quorum_sim::{Mutant, Sight};
+use quorum_sim::{CoveragePoint, Mutant};
 
 /// More transitions than any configuration has; a search that needs more isn't exhaustive, and fails.
 const LIMIT: usize = 200_000_000;
@@ -116,7 +116,7 @@ fn print_counts(outcome: &Outcome, took: Duration) {
         took.as_secs_f64(),
         if outcome.exhausted { ", exhausted" } else { "" }
     );
-    let seen = Sight::ALL.into_iter().filter(|sight| outcome.seen.count(*sight) > 0);
+    let seen = CoveragePoint::ALL.into_iter().filter(|sight| outcome.seen.count(*sight) > 0);
     let seen: Vec<String> =
         seen.map(|sight| format!("{} {}", outcome.seen.count(sight), sight.name())).collect();
     println!("    seen: {}", seen.join(", "));

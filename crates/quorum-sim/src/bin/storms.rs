@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use quorum_sim::clusters::{Broken, End, Outages, run, sweep, tell};
-use quorum_sim::{Mutant, Sight};
+use quorum_sim::{CoveragePoint, Mutant};
 
 /// How many seeds there are unless told, and how many each planted bug is given.
 const SEEDS: u64 = 2_000;
@@ -102,7 +102,7 @@ fn storms(first: u64, seeds: u64, threads: usize) -> bool {
         println!("seed {seed} broke a promise: {how}\nreplay: cargo xtask sim --loud --seed {seed}");
         return false;
     }
-    let seen = Sight::ALL.into_iter().filter(|sight| outcome.seen.count(*sight) > 0);
+    let seen = CoveragePoint::ALL.into_iter().filter(|sight| outcome.seen.count(*sight) > 0);
     let seen: Vec<String> =
         seen.map(|sight| format!("{} {}", outcome.seen.count(sight), sight.name())).collect();
     println!("{seeds} seeds are clean; seen: {}", seen.join(", "));

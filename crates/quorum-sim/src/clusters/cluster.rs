@@ -9,12 +9,12 @@ use uuid::Uuid;
 
 use super::clock::Clock;
 use super::loss::Loss;
-use super::place::{Item, Place};
-use super::traffic::{Asker, Traffic, Weather};
+use super::node_io::{Item, NodeIo};
+use super::traffic::{FaultRates, Requester, Traffic};
+use crate::coverage::{Coverage, CoveragePoint};
 use crate::log::{Entry, Payload, VirtualLog};
 use crate::mutant::Mutant;
 use crate::node::{Disk, Node};
-use crate::seen::{Seen, Sight};
 use crate::shell::{Shell, Stop};
 
 /// A machine: a node, and what is done to its process.
@@ -165,11 +165,11 @@ impl Cluster {
     }
 
     /// How often something happened.
-    pub fn saw(&self, sight: Sight) -> u64 {
+    pub fn saw(&self, sight: CoveragePoint) -> u64 {
         self.traffic.seen.count(sight)
     }
 
-    pub(super) fn into_seen(self) -> Seen {
+    pub(super) fn into_seen(self) -> Coverage {
         self.traffic.seen
     }
 
@@ -321,7 +321,7 @@ impl Cluster {
     // ---- time and network --------------------------------------------------------------------------------------------
 
     /// Lets the network behave otherwise from now on.
-    pub fn set_weather(&mut self, weather: Weather) {
+    pub fn set_weather(&mut self, weather: FaultRates) {
         self.traffic.weather = weather;
     }
 
@@ -393,7 +393,7 @@ impl Cluster {
         }
         match item {
             Item::Request { from, generation, to, peer, number, request } => {
-                let asker = Asker::Node { id: from, generation, peer, number };
+                let asker = Requester::Node { id: from, generation, peer, number };
                 if matches!(request, Request::Fetch(_)) && self.leaders().contains(&to) {
                     let (is_damaged, now) = (self.node(from).disk.damaged, self.traffic.now);
                     let loss = self.traffic.loss.take();
@@ -434,14 +434,14 @@ impl Cluster {
         machine.is_up && machine.generation == generation
     }
 
-    fn take_request(&mut self, asker: Asker, to: i32, request: Request) {
+    fn take_request(&mut self, asker: Requester, to: i32, request: Request) {
         let number = self.traffic.expect_answer(asker, to, &request);
         self.step(to, Event::Request { correlation: number, request });
     }
 
     /// Sends a request from outside of the quorum; it arrives at once.
     pub fn ask(&mut self, to: i32, request: Request) {
-        self.take_request(Asker::Operator, to, request);
+        self.take_request(Requester::Operator, to, request);
     }
 
     // ---- the shell ---------------------------------------------------------------------------------------------------
@@ -463,7 +463,7 @@ impl Cluster {
         &mut self,
         id: i32,
         entries: Vec<Entry>,
-        act: impl FnOnce(&mut Shell<'_, Place<'_>>) -> Result<(), Stop>,
+        act: impl FnOnce(&mut Shell<'_, NodeIo<'_>>) -> Result<(), Stop>,
     ) {
         let place = self.place(id);
         let (before, rest) = self.machines.split_at_mut(place);
@@ -472,7 +472,7 @@ impl Cluster {
         let Machine { node, clock, generation, has_left, .. } = machine;
         let others = before.iter().chain(&*after).map(|machine| &machine.node).collect();
         let traffic = &mut self.traffic;
-        let mut around = Place { traffic, others, generation: *generation, clock: *clock, has_left };
+        let mut around = NodeIo { traffic, others, generation: *generation, clock: *clock, has_left };
         let outcome = act(&mut Shell { around: &mut around, node, now, entries });
         match outcome {
             Ok(()) => self.flush_soon(id),
@@ -518,7 +518,7 @@ impl Cluster {
             return;
         }
         if self.traffic.chance(self.traffic.weather.flush_fails) {
-            self.traffic.seen.note(Sight::FailedFlush);
+            self.traffic.seen.note(CoveragePoint::FailedFlush);
             return self.die(id);
         }
         let machine = self.machine_mut(id);
@@ -538,7 +538,7 @@ impl Cluster {
         assert_eq!(log.end(), snapshot, "{id} installs what it was promised");
         let voters = log.voters(0).pop();
         self.machine_mut(id).node.disk.log = log;
-        self.traffic.seen.note(Sight::SnapshotInstalled);
+        self.traffic.seen.note(CoveragePoint::SnapshotInstalled);
         self.traffic.report(|| format!("{id} starts over from the snapshot up to {}", snapshot.offset));
         self.step(id, Event::SnapshotInstalled { voters });
     }

@@ -3,18 +3,18 @@
 mod clock;
 mod cluster;
 mod loss;
+mod node_io;
 mod outage;
-mod place;
 mod random;
+mod random_faults;
+mod scenario;
 mod seeds;
-mod storm;
-mod story;
 mod traffic;
 mod written;
 
 pub use cluster::Cluster;
 pub use outage::{End, Outages};
 pub use random::Random;
+pub use scenario::tell;
 pub use seeds::{Broken, Sweep, run, sweep};
-pub use story::tell;
-pub use traffic::Weather;
+pub use traffic::FaultRates;

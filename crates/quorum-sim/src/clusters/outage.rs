@@ -7,7 +7,7 @@ use super::random::Random;
 use crate::node::config;
 
 /// How long a cluster may take at the most before something is wrong.
-const PATIENCE_MS: u64 = 20_000;
+const TIMEOUT_MS: u64 = 20_000;
 /// How long clients write before the leader's end.
 const WRITES_MS: u64 = 1_000;
 /// The longest pause between two writes.
@@ -81,7 +81,7 @@ fn outage(voters: i32, seed: u64, end: End) -> u64 {
         finish(&mut cluster, leader, end, &mut random);
     }
     let (begun, committed) = (cluster.now(), cluster.committed().len());
-    cluster.run_until_holds(PATIENCE_MS, "another leader commits", |cluster| {
+    cluster.run_until_holds(TIMEOUT_MS, "another leader commits", |cluster| {
         cluster.committed().len() > committed
     });
     cluster.now() - begun

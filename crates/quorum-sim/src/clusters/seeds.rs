@@ -4,25 +4,25 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::storm;
+use super::random_faults;
+use crate::coverage::{Coverage, CoveragePoint, quietly};
 use crate::mutant::Mutant;
-use crate::seen::{Seen, Sight, quietly};
 
 /// What storms must bring about, or they prove nothing.
-const MUST_HAPPEN: [Sight; 13] = [
-    Sight::Leader,
-    Sight::LostLeader,
-    Sight::VoteRefused,
-    Sight::CommittedWrite,
-    Sight::Divergence,
-    Sight::Truncation,
-    Sight::SnapshotInstalled,
-    Sight::Repair,
-    Sight::VoterAdded,
-    Sight::VoterRemoved,
-    Sight::VoterUpdated,
-    Sight::EpochEnded,
-    Sight::FailedFlush,
+const MUST_HAPPEN: [CoveragePoint; 13] = [
+    CoveragePoint::Leader,
+    CoveragePoint::LostLeader,
+    CoveragePoint::VoteRefused,
+    CoveragePoint::CommittedWrite,
+    CoveragePoint::Divergence,
+    CoveragePoint::Truncation,
+    CoveragePoint::SnapshotInstalled,
+    CoveragePoint::Repair,
+    CoveragePoint::VoterAdded,
+    CoveragePoint::VoterRemoved,
+    CoveragePoint::VoterUpdated,
+    CoveragePoint::EpochEnded,
+    CoveragePoint::FailedFlush,
 ];
 
 /// A seed that broke a promise.
@@ -38,7 +38,7 @@ pub struct Broken {
 #[derive(Debug, Default)]
 pub struct Sweep {
     /// How often what happened.
-    pub seen: Seen,
+    pub seen: Coverage,
     /// The first seed that broke a promise, of those that were run; none was begun after it.
     pub broken: Option<Broken>,
 }
@@ -47,13 +47,13 @@ impl Sweep {
     /// What never happened, although storms are there to bring it about.
     pub fn missed(&self) -> Vec<&'static str> {
         let missed = MUST_HAPPEN.into_iter().filter(|sight| self.seen.count(*sight) == 0);
-        missed.map(Sight::name).collect()
+        missed.map(CoveragePoint::name).collect()
     }
 }
 
 /// Runs `count` seeds from `first` on, `threads` at a time, until one breaks a promise.
 pub fn sweep(first: u64, count: u64, threads: usize, mutant: Option<Mutant>) -> Sweep {
-    let (next, seen, broken) = (AtomicU64::new(0), Seen::default(), Mutex::new(None::<Broken>));
+    let (next, seen, broken) = (AtomicU64::new(0), Coverage::default(), Mutex::new(None::<Broken>));
     let work = || {
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
@@ -86,8 +86,8 @@ pub fn sweep(first: u64, count: u64, threads: usize, mutant: Option<Mutant>) -> 
 ///
 /// # Errors
 /// Which promise was broken, and how.
-pub fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Result<Seen, String> {
-    let storm = || storm::run(seed, mutant, is_loud).into_seen();
+pub fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Result<Coverage, String> {
+    let storm = || random_faults::run(seed, mutant, is_loud).into_seen();
     quietly(|| catch_unwind(AssertUnwindSafe(storm))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()

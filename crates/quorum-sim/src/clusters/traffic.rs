@@ -7,16 +7,16 @@ use quorum::message::{ErrorCode, Request, Response};
 use quorum::{Failure, Peer, ReplicaId};
 
 use super::loss::Loss;
-use super::place::Item;
+use super::node_io::Item;
 use super::random::Random;
 use super::written::Written;
-use crate::laws::History;
+use crate::coverage::Coverage;
+use crate::invariants::History;
 use crate::mutant::Mutant;
-use crate::seen::Seen;
 
 /// How the network and the disks behave. What happens by chance happens once in so many times; 0 is never.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct FaultRates {
     /// How long a message is on its way, at least and at most.
     pub hop_ms: (u64, u64),
     /// How long a flush takes, at least and at most.
@@ -35,7 +35,7 @@ pub struct Weather {
     pub flush_fails: u64,
 }
 
-impl Default for Weather {
+impl Default for FaultRates {
     fn default() -> Self {
         Self {
             hop_ms: (1, 10),
@@ -52,7 +52,7 @@ impl Default for Weather {
 
 /// Where an answer goes: to a node's request, or to an operator's.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Asker {
+pub(super) enum Requester {
     Node { id: i32, generation: u64, peer: Peer, number: u64 },
     Operator,
 }
@@ -60,7 +60,7 @@ pub(super) enum Asker {
 pub(super) struct Traffic {
     pub(super) now: u64,
     pub(super) random: Random,
-    pub(super) weather: Weather,
+    pub(super) weather: FaultRates,
     pub(super) cut: BTreeSet<(i32, i32)>,
     pub(super) operator_answers: Vec<Response>,
     /// Replicas whose disk is gone.
@@ -71,7 +71,7 @@ pub(super) struct Traffic {
     pub(super) history: History,
     pub(super) written: Written,
     pub(super) next_entry: u64,
-    pub(super) seen: Seen,
+    pub(super) seen: Coverage,
     pub(super) mutant: Option<Mutant>,
     pub(super) is_loud: bool,
     /// What is worth telling, with its time, if somebody keeps it.
@@ -79,7 +79,7 @@ pub(super) struct Traffic {
     items: BTreeMap<(u64, u64), Item>,
     sequence: u64,
     /// The requests that a node has taken and not answered yet: by its number for them, the node and who asked.
-    pub(super) askers: BTreeMap<u64, (i32, Asker)>,
+    pub(super) askers: BTreeMap<u64, (i32, Requester)>,
     /// Who asks for a vote in which epoch with those of them that do.
     pub(super) ballots: BTreeMap<u64, (ReplicaId, i32)>,
 }
@@ -89,7 +89,7 @@ impl Traffic {
         Self {
             now: 0,
             random: Random(seed),
-            weather: Weather::default(),
+            weather: FaultRates::default(),
             cut: BTreeSet::new(),
             operator_answers: Vec::new(),
             wiped: BTreeSet::new(),
@@ -98,7 +98,7 @@ impl Traffic {
             history: History::default(),
             written: Written::default(),
             next_entry: 0,
-            seen: Seen::default(),
+            seen: Coverage::default(),
             mutant: None,
             is_loud: false,
             journal: None,
@@ -147,15 +147,15 @@ impl Traffic {
     }
 
     /// Tells of an answer that elections are made of.
-    pub(super) fn report_answer(&mut self, from: i32, asker: Asker, answer: &Response) {
+    pub(super) fn report_answer(&mut self, from: i32, asker: Requester, answer: &Response) {
         match (answer, asker) {
-            (Response::Vote(vote), Asker::Node { id: to, .. }) => {
+            (Response::Vote(vote), Requester::Node { id: to, .. }) => {
                 let says = if vote.vote_granted { "yes" } else { "no" };
                 self.report(|| format!("{from} says {says} to {to}"));
             }
             (
                 Response::AddVoter(answer) | Response::RemoveVoter(answer) | Response::UpdateVoter(answer),
-                Asker::Operator,
+                Requester::Operator,
             ) => {
                 let says = if answer.error == ErrorCode::None { "done" } else { answer.message.as_str() };
                 self.report(|| format!("{from} answers the operator: {says}"));
@@ -202,7 +202,7 @@ impl Traffic {
     }
 
     /// Notes who waits for the answer to a request that has arrived; returns the node's number for it.
-    pub(super) fn expect_answer(&mut self, asker: Asker, at: i32, request: &Request) -> u64 {
+    pub(super) fn expect_answer(&mut self, asker: Requester, at: i32, request: &Request) -> u64 {
         self.sequence += 1;
         let number = self.sequence;
         self.askers.insert(number, (at, asker));
@@ -215,14 +215,14 @@ impl Traffic {
     }
 
     /// The host of a process that is gone refuses the connection, if it is there itself.
-    pub(super) fn refuse(&mut self, asker: Asker, at: i32) {
+    pub(super) fn refuse(&mut self, asker: Requester, at: i32) {
         if self.weather.drop == 0 || self.random.one_in(2) {
             self.fail(asker, at, Failure::Refused);
         }
     }
 
-    fn fail(&mut self, asker: Asker, at: i32, failure: Failure) {
-        if let Asker::Node { id: from, generation, peer, number } = asker {
+    fn fail(&mut self, asker: Requester, at: i32, failure: Failure) {
+        if let Requester::Node { id: from, generation, peer, number } = asker {
             self.transmit(at, from, 0, Item::Failed { from, generation, peer, number, failure });
         }
     }

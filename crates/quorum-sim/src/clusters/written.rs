@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::laws::{Law, Violation};
+use crate::invariants::{Invariant, Violation};
 use crate::log::{Entry, VirtualLog};
 
 /// The entries, each with the epoch of the one before it.
@@ -18,7 +18,7 @@ impl Written {
             let known = self.0.get(&(offset, entry.epoch));
             if known.is_some_and(|known| is_own || *known != here) {
                 let how = format!("two entries at offset {offset} in epoch {}", entry.epoch);
-                return Err(Violation::new(Law::LogMatching, how));
+                return Err(Violation::new(Invariant::LogMatching, how));
             }
             self.0.insert((offset, entry.epoch), here);
         }

@@ -7,7 +7,7 @@ use super::clock::{self, NOW};
 use super::network::{Packet, new_number};
 use super::state::State;
 use super::world::World;
-use crate::laws::{Law, Violation};
+use crate::invariants::{Invariant, Violation};
 use crate::node::{self, Node};
 
 /// The number of the request that a probe makes.
@@ -47,7 +47,7 @@ impl World {
         let class = |moment, now: Millis| clock::due(clock::canonical(moment, now));
         if class(before.next_tick(), now) != clock::due(node.quorum.next_tick()) {
             let how = format!("{} is due at another time once it is canonical", node.id());
-            return Err(Violation::new(Law::Contract, how));
+            return Err(Violation::new(Invariant::Contract, how));
         }
         for event in self.probes(node, renamed) {
             let (old_event, new_event) = event;
@@ -60,7 +60,7 @@ impl World {
                     "{} acts otherwise once it is canonical: {new_event:?}: {old:?} / {new:?}",
                     node.id()
                 );
-                return Err(Violation::new(Law::Contract, how));
+                return Err(Violation::new(Invariant::Contract, how));
             }
         }
         Ok(())
@@ -107,8 +107,8 @@ impl World {
             for peer in 1..=self.bounds().nodes() {
                 for refused in [true, false] {
                     pairs.push((
-                        super::turn::failed(peer, *old, refused),
-                        super::turn::failed(peer, *new, refused),
+                        super::node_step::failed(peer, *old, refused),
+                        super::node_step::failed(peer, *new, refused),
                     ));
                 }
             }
@@ -152,7 +152,7 @@ fn audit_inert(node: &Node, request: &Request) -> Result<(), Violation> {
         return Ok(());
     }
     let how = format!("{} still acts on {request:?}: {actions:?}", node.id());
-    Err(Violation::new(Law::Contract, how))
+    Err(Violation::new(Invariant::Contract, how))
 }
 
 /// Actions without what may differ: timers, and the numbers of requests.

@@ -1,8 +1,8 @@
 //! What one run of the checker covers. Invariant: everything that is counted here is part of the state, so that a bound
 //! cuts no execution that stays within it.
 
+use crate::coverage::CoveragePoint;
 use crate::mutant::Mutant;
-use crate::seen::Sight;
 
 /// A change of the voters that an operator asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -73,7 +73,7 @@ pub struct Bounds {
     /// BeginQuorumEpoch and EndQuorumEpoch, refused votes and refused fetches.
     pub instant_answers: bool,
     /// What must be seen, or the search has shown nothing.
-    pub expects: &'static [Sight],
+    pub expects: &'static [CoveragePoint],
     /// A planted bug.
     pub mutant: Option<Mutant>,
     /// Check every step of the model's own shortcuts: see `World::audit_renaming` and `World::audit_inert`. Slow.

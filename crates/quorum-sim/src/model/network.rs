@@ -10,7 +10,7 @@ use crate::log::Entry;
 pub(crate) const GIVEN_UP: u64 = 0;
 
 /// Who waits for an answer: the node and its number for the request.
-pub(crate) type Asker = (i32, u64);
+pub(crate) type Requester = (i32, u64);
 
 /// One message on its way, or the end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -52,7 +52,7 @@ pub enum Packet {
 
 impl Packet {
     /// Who waits, or would wait, for how this ends.
-    pub(crate) fn asker(&self) -> Asker {
+    pub(crate) fn asker(&self) -> Requester {
         match self {
             Packet::Request { from, correlation, .. } => (*from, *correlation),
             Packet::Response { to, correlation, .. } | Packet::Broken { to, correlation, .. } => {

@@ -1,14 +1,26 @@
 //! The configurations. Invariant: every one is exhausted; a bound that can't be is no part of the gate.
 
 use super::bounds::{Begin, Bounds, Change, PreVotes};
+use crate::coverage::CoveragePoint;
 use crate::mutant::Mutant;
-use crate::seen::Sight;
 
-const ELECTIONS: &[Sight] = &[Sight::Leader, Sight::VoteGranted, Sight::VoteRefused, Sight::CommittedEpoch];
-const WRITES: &[Sight] = &[Sight::Leader, Sight::CommittedEpoch, Sight::CommittedWrite];
-const TRUNCATIONS: &[Sight] =
-    &[Sight::Leader, Sight::LostLeader, Sight::CommittedEpoch, Sight::Divergence, Sight::Truncation];
-const CHANGES: &[Sight] = &[Sight::Leader, Sight::CommittedVoters, Sight::ChangeDone];
+const ELECTIONS: &[CoveragePoint] = &[
+    CoveragePoint::Leader,
+    CoveragePoint::VoteGranted,
+    CoveragePoint::VoteRefused,
+    CoveragePoint::CommittedEpoch,
+];
+const WRITES: &[CoveragePoint] =
+    &[CoveragePoint::Leader, CoveragePoint::CommittedEpoch, CoveragePoint::CommittedWrite];
+const TRUNCATIONS: &[CoveragePoint] = &[
+    CoveragePoint::Leader,
+    CoveragePoint::LostLeader,
+    CoveragePoint::CommittedEpoch,
+    CoveragePoint::Divergence,
+    CoveragePoint::Truncation,
+];
+const CHANGES: &[CoveragePoint] =
+    &[CoveragePoint::Leader, CoveragePoint::CommittedVoters, CoveragePoint::ChangeDone];
 
 /// Three voters with the shortcuts that make them small: see [`Bounds`].
 const fn three(name: &'static str) -> Bounds {

@@ -7,8 +7,8 @@ use stateright::{Checker, HasDiscoveries, Model};
 
 use super::bounds::Bounds;
 use super::world::World;
-use crate::laws::Law;
-use crate::seen::{Seen, Sight};
+use crate::coverage::{Coverage, CoveragePoint};
+use crate::invariants::Invariant;
 
 /// In which order states are visited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,11 +31,11 @@ pub struct Outcome {
     /// Whether every state within the bounds was visited.
     pub exhausted: bool,
     /// The laws that were broken, each with the trace that leads there.
-    pub broken: BTreeMap<Law, Vec<String>>,
+    pub broken: BTreeMap<Invariant, Vec<String>>,
     /// What happened.
-    pub seen: Arc<Seen>,
+    pub seen: Arc<Coverage>,
     /// What was to happen and didn't.
-    pub missed: Vec<Sight>,
+    pub missed: Vec<CoveragePoint>,
 }
 
 impl Outcome {
@@ -60,11 +60,11 @@ pub fn search(bounds: Bounds, order: Search, threads: usize, limit: usize) -> Ou
     outcome
 }
 
-fn outcome(checker: impl Checker<World>, seen: Arc<Seen>, limit: usize) -> Outcome {
+fn outcome(checker: impl Checker<World>, seen: Arc<Coverage>, limit: usize) -> Outcome {
     let (states, transitions, depth) =
         (checker.unique_state_count(), checker.state_count(), checker.max_depth());
     let mut broken = BTreeMap::new();
-    for law in Law::ALL {
+    for law in Invariant::ALL {
         let Some(path) = checker.discovery(law.name()) else { continue };
         let mut trace = Vec::new();
         for (state, happening) in path.into_vec() {

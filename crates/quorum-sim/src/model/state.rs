@@ -2,9 +2,9 @@
 //! model knows.
 
 use super::clock::Span;
-use super::network::{Asker, Network};
+use super::network::{Network, Requester};
 use super::shared::Shared;
-use crate::laws::{History, Violation};
+use crate::invariants::{History, Violation};
 use crate::node::Node;
 
 /// A request that a node has taken and not answered.
@@ -15,12 +15,12 @@ pub struct Waiting {
     /// Its number for the request.
     pub(crate) number: u64,
     /// Who waits; nobody when the asker has given up, or is an operator.
-    pub(crate) asker: Option<Asker>,
+    pub(crate) asker: Option<Requester>,
 }
 
 /// What may still happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Left {
+pub struct FaultBudget {
     pub(crate) writes: u8,
     pub(crate) crashes: u8,
     pub(crate) losses: u8,
@@ -39,7 +39,7 @@ pub struct State {
     /// In order.
     pub(crate) waiting: Vec<Waiting>,
     pub(crate) history: Shared<History>,
-    pub(crate) left: Left,
+    pub(crate) left: FaultBudget,
     /// Set by the action that broke a law; nothing happens after it.
     pub(crate) violation: Option<Violation>,
 }
@@ -132,7 +132,7 @@ pub enum Step {
 
 /// Something that happens, perhaps not to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Happening {
+pub struct Transition {
     /// What.
     pub step: Step,
     /// The process dies after so many of the step's actions, and starts again with so many of its unflushed batches.

@@ -10,13 +10,13 @@ use stateright::{Expectation, Model, Property};
 use super::bounds::{Begin, Bounds, Change, PreVotes};
 use super::clock::{self, NOW, Span};
 use super::network::{GIVEN_UP, Packet};
+use super::node_step::{self, Ended, Input};
 use super::shared::Shared;
-use super::state::{Happening, Left, State, Step};
-use super::turn::{self, Ended, Input};
-use crate::laws::{History, Law, logs_match};
+use super::state::{FaultBudget, State, Step, Transition};
+use crate::coverage::{Coverage, CoveragePoint};
+use crate::invariants::{History, Invariant, logs_match};
 use crate::log::Payload;
 use crate::node::{self, Node};
-use crate::seen::{Seen, Sight};
 
 /// A process may die after this many of a step's actions at most; later deaths are the same as deaths after the step.
 const MAX_ACTIONS_BEFORE_DEATH: usize = 3;
@@ -28,7 +28,7 @@ const MAX_SCRIPT: usize = 1_000;
 pub struct World {
     bounds: Bounds,
     configs: Vec<Config>,
-    seen: Arc<Seen>,
+    seen: Arc<Coverage>,
 }
 
 impl World {
@@ -49,7 +49,7 @@ impl World {
     }
 
     /// What has happened so far.
-    pub fn seen(&self) -> &Arc<Seen> {
+    pub fn seen(&self) -> &Arc<Coverage> {
         &self.seen
     }
 
@@ -66,7 +66,7 @@ impl World {
         let script = World::new(Bounds { mutant: None, ..self.bounds.clone() });
         let mut state = script.run_script();
         let all_changes = (1_u16 << self.bounds.changes.len()) - 1;
-        state.left = Left {
+        state.left = FaultBudget {
             writes: self.bounds.writes,
             crashes: self.bounds.crashes,
             losses: self.bounds.losses,
@@ -79,7 +79,7 @@ impl World {
     }
 
     fn run_script(&self) -> State {
-        let left = Left {
+        let left = FaultBudget {
             writes: u8::MAX,
             crashes: 0,
             losses: 0,
@@ -97,7 +97,7 @@ impl World {
             violation: None,
         };
         for id in 1..=self.bounds.nodes() {
-            turn::boot(self, &mut state, id);
+            node_step::boot(self, &mut state, id);
         }
         match self.bounds.begin {
             Begin::Empty => {}
@@ -115,7 +115,7 @@ impl World {
     }
 
     fn apply(&self, state: &mut State, step: Step) {
-        let next = self.next(state, &Happening { step, dies: None });
+        let next = self.next(state, &Transition { step, dies: None });
         *state = next.expect("the script names steps that can be taken");
         assert_eq!(state.violation, None, "the beginning {:?} is sound", self.bounds.begin);
     }
@@ -127,12 +127,12 @@ impl World {
         }
         for _ in 0..MAX_SCRIPT {
             let packet = state.network.packets().iter().position(|packet| reaches(packet));
-            let unflushed = state.nodes().find(|node| turn::unflushed_batches(node) > 0);
+            let unflushed = state.nodes().find(|node| node_step::unflushed_batches(node) > 0);
             let paused = state.nodes().find(|node| clock::due(node.quorum.next_tick()) == Some(Span::Short));
             let step = if let Some(packet) = packet {
                 Step::Deliver { packet, batches: state.network.packets()[packet].batches() }
             } else if let Some(node) = unflushed {
-                Step::Flush { node: node.id(), batches: turn::unflushed_batches(node) }
+                Step::Flush { node: node.id(), batches: node_step::unflushed_batches(node) }
             } else if let Some(node) = paused {
                 Step::Tick { node: node.id(), span: Span::Short }
             } else {
@@ -143,7 +143,7 @@ impl World {
         panic!("the beginning {:?} doesn't come to rest", self.bounds.begin);
     }
 
-    fn next(&self, state: &State, happening: &Happening) -> Option<State> {
+    fn next(&self, state: &State, happening: &Transition) -> Option<State> {
         let mut next = state.clone();
         let dies = happening.dies;
         if dies.is_some() {
@@ -153,28 +153,28 @@ impl World {
             Step::Deliver { packet, batches } => {
                 let packet = next.network.remove(packet);
                 let (id, input) = arrival(&packet, batches);
-                turn::take(self, &mut next, id, input, dies)
+                node_step::take(self, &mut next, id, input, dies)
             }
             Step::Repeat { packet } => {
                 next.left.repeats = next.left.repeats.checked_sub(1)?;
                 let packet = &state.network.packets()[packet];
                 let (id, input) = arrival(packet, packet.batches());
-                turn::take(self, &mut next, id, input, dies)
+                node_step::take(self, &mut next, id, input, dies)
             }
             Step::Fail { packet, refused, late } => {
                 next.left.losses = next.left.losses.checked_sub(1)?;
                 let packet =
                     if late { state.network.packets()[packet].clone() } else { next.network.remove(packet) };
                 let (asker, number) = packet.asker();
-                let event = turn::failed(packet.asked(), number, refused);
-                turn::take(self, &mut next, asker, Input::event(event), dies)
+                let event = node_step::failed(packet.asked(), number, refused);
+                node_step::take(self, &mut next, asker, Input::event(event), dies)
             }
             Step::GiveUp { waiting } => {
                 next.left.losses = next.left.losses.checked_sub(1)?;
                 let waiting = *state.waiting.get(waiting)?;
                 let (asker, number) = waiting.asker?;
-                let event = turn::failed(waiting.at, number, false);
-                turn::take(self, &mut next, asker, Input::event(event), dies)
+                let event = node_step::failed(waiting.at, number, false);
+                node_step::take(self, &mut next, asker, Input::event(event), dies)
             }
             Step::Tick { node, span } => {
                 if span == Span::Long
@@ -187,23 +187,23 @@ impl World {
                     next.left.resigns = next.left.resigns.checked_sub(1)?;
                 }
                 let input = Input { now: NOW.plus(span.ms()), ..Input::event(Event::Tick) };
-                turn::take(self, &mut next, node, input, dies)
+                node_step::take(self, &mut next, node, input, dies)
             }
             Step::Flush { node, batches } => self.flush(&mut next, node, batches),
             Step::Write { node } => {
                 let epoch = next.nodes[State::place(node)].leads?;
                 let number = next.left.writes;
                 next.left.writes = number.checked_sub(1)?;
-                turn::append(self, &mut next, node, epoch, Payload::Data(number.into()))
+                node_step::append(self, &mut next, node, epoch, Payload::Data(number.into()))
             }
             Step::Change { node, change } => self.ask_for_change(&mut next, node, change)?,
             Step::Crash { node, kept } => {
                 next.left.crashes = next.left.crashes.checked_sub(1)?;
-                turn::crash(self, &mut next, node, kept)
+                node_step::crash(self, &mut next, node, kept)
             }
         };
         if dies.is_some() && matches!(ended, Ended::Done) {
-            self.seen.note(Sight::DeathMidStep);
+            self.seen.note(CoveragePoint::DeathMidStep);
         }
         if !matches!(ended, Ended::Done) {
             return None;
@@ -220,13 +220,14 @@ impl World {
         let Some(offset) = flushed.disk.log.unflushed_edges().nth(batches) else { return Ended::Pointless };
         flushed.disk.log.flushed = offset;
         state.nodes[place] = Shared::new(flushed);
-        turn::take(self, state, id, Input::event(Event::Flushed), None)
+        node_step::take(self, state, id, Input::event(Event::Flushed), None)
     }
 
     fn flush_all(&self, state: &mut State) {
         while state.violation.is_none() {
-            let unflushed = state.nodes().find(|node| turn::unflushed_batches(node) > 0);
-            let Some((id, batches)) = unflushed.map(|node| (node.id(), turn::unflushed_batches(node))) else {
+            let unflushed = state.nodes().find(|node| node_step::unflushed_batches(node) > 0);
+            let Some((id, batches)) = unflushed.map(|node| (node.id(), node_step::unflushed_batches(node)))
+            else {
                 return;
             };
             self.flush(state, id, batches);
@@ -245,7 +246,7 @@ impl World {
             Change::Remove(id) => Request::RemoveVoter(RemoveVoterRequest { voter: node::replica(id) }),
         };
         let before = state.nodes[State::place(id)].clone();
-        let ended = turn::take(self, state, id, Input::request(request, None), None);
+        let ended = node_step::take(self, state, id, Input::request(request, None), None);
         // One that is refused changes nothing, and can be asked for again.
         let accepted = state.violation.is_some() || state.nodes[State::place(id)] != before;
         accepted.then_some(ended)
@@ -300,7 +301,7 @@ impl World {
                 .filter(|span| *span >= first && (*span != Span::Medium || with_operator || first == *span));
             steps.extend(spans.map(|span| Step::Tick { node: id, span }));
         }
-        let unflushed = 1..=turn::unflushed_batches(node);
+        let unflushed = 1..=node_step::unflushed_batches(node);
         steps.extend(unflushed.map(|batches| Step::Flush { node: id, batches }));
         if node.leads.is_some() && left.writes > 0 {
             steps.push(Step::Write { node: id });
@@ -317,7 +318,7 @@ impl World {
 
     /// The deaths in the middle of `step` that differ from a death before or after it: those between two changes of the
     /// disk, or between a message and a change of the disk.
-    fn deaths(&self, state: &State, step: Step, happenings: &mut Vec<Happening>) {
+    fn deaths(&self, state: &State, step: Step, happenings: &mut Vec<Transition>) {
         let id = match step {
             Step::Deliver { packet, .. } => match &*state.network.packets()[packet] {
                 Packet::Request { to, .. } | Packet::Response { to, .. } => *to,
@@ -326,20 +327,20 @@ impl World {
             Step::Tick { node, .. } => node,
             _ => return,
         };
-        let Some(next) = self.next(state, &Happening { step, dies: None }) else { return };
+        let Some(next) = self.next(state, &Transition { step, dies: None }) else { return };
         let (before, after) = (&state.nodes[State::place(id)].disk, &next.nodes[State::place(id)].disk);
         if before.vote == after.vote && before.log.end_offset() <= after.log.end_offset() {
             return;
         }
         let edges = before.log.unflushed_edges().count();
         for after in 1..=MAX_ACTIONS_BEFORE_DEATH {
-            let dies = (0..edges).map(|kept| Happening { step, dies: Some((after, kept)) });
+            let dies = (0..edges).map(|kept| Transition { step, dies: Some((after, kept)) });
             happenings.extend(dies);
         }
     }
 
     /// What `happening` is, in words, for the trace of a violation.
-    pub fn describe(&self, state: &State, happening: &Happening) -> String {
+    pub fn describe(&self, state: &State, happening: &Transition) -> String {
         let packet = |at: usize| format!("{:?}", &*state.network.packets()[at]);
         let text = match happening.step {
             Step::Deliver { packet: at, batches } => format!("deliver ({batches} batches) {}", packet(at)),
@@ -380,55 +381,56 @@ fn arrival(packet: &Packet, batches: usize) -> (i32, Input) {
             (*to, Input { entries, ..Input::event(event) })
         }
         Packet::Broken { from, to, correlation } => {
-            (*to, Input::event(turn::failed(*from, *correlation, false)))
+            (*to, Input::event(node_step::failed(*from, *correlation, false)))
         }
     }
 }
 
 impl Model for World {
     type State = State;
-    type Action = Happening;
+    type Action = Transition;
 
     fn init_states(&self) -> Vec<State> {
         vec![self.begin()]
     }
 
-    fn actions(&self, state: &State, actions: &mut Vec<Happening>) {
+    fn actions(&self, state: &State, actions: &mut Vec<Transition>) {
         if state.violation.is_some() {
             return;
         }
         let mut steps = Vec::new();
         self.steps(state, &mut steps);
         for step in steps {
-            actions.push(Happening { step, dies: None });
+            actions.push(Transition { step, dies: None });
             if state.left.crashes > 0 {
                 self.deaths(state, step, actions);
             }
         }
     }
 
-    fn next_state(&self, state: &State, happening: Happening) -> Option<State> {
+    fn next_state(&self, state: &State, happening: Transition) -> Option<State> {
         self.next(state, &happening)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        fn law(law: Law, condition: fn(&World, &State) -> bool) -> Property<World> {
+        fn law(law: Invariant, condition: fn(&World, &State) -> bool) -> Property<World> {
             Property { expectation: Expectation::Always, name: law.name(), condition }
         }
         vec![
-            law(Law::ElectionSafety, |_, state| holds(state, Law::ElectionSafety)),
-            law(Law::LogMatching, |_, state| {
-                holds(state, Law::LogMatching) && logs_match(&state.nodes().collect::<Vec<_>>())
+            law(Invariant::ElectionSafety, |_, state| holds(state, Invariant::ElectionSafety)),
+            law(Invariant::LogMatching, |_, state| {
+                holds(state, Invariant::LogMatching) && logs_match(&state.nodes().collect::<Vec<_>>())
             }),
-            law(Law::LeaderCompleteness, |_, state| {
-                holds(state, Law::LeaderCompleteness) && state.history.leaders_are_complete(state.nodes())
+            law(Invariant::LeaderCompleteness, |_, state| {
+                holds(state, Invariant::LeaderCompleteness)
+                    && state.history.leaders_are_complete(state.nodes())
             }),
-            law(Law::StateMachineSafety, |_, state| holds(state, Law::StateMachineSafety)),
-            law(Law::NoLostFlush, |world, state| {
-                holds(state, Law::NoLostFlush) && world.keeps_what_is_committed(state)
+            law(Invariant::StateMachineSafety, |_, state| holds(state, Invariant::StateMachineSafety)),
+            law(Invariant::NoLostFlush, |world, state| {
+                holds(state, Invariant::NoLostFlush) && world.keeps_what_is_committed(state)
             }),
-            law(Law::OneVote, |_, state| holds(state, Law::OneVote)),
-            law(Law::Contract, |_, state| holds(state, Law::Contract)),
+            law(Invariant::OneVote, |_, state| holds(state, Invariant::OneVote)),
+            law(Invariant::Contract, |_, state| holds(state, Invariant::Contract)),
         ]
     }
 
@@ -437,7 +439,7 @@ impl Model for World {
     }
 }
 
-fn holds(state: &State, law: Law) -> bool {
+fn holds(state: &State, law: Invariant) -> bool {
     state.violation.as_ref().is_none_or(|broken| broken.law != law)
 }
 

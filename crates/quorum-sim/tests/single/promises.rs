@@ -6,7 +6,7 @@ use quorum::message::{
 };
 use quorum::{Config, Event, LogOffset, LogView, ReplicaId, RoleName, Voter, VoterSet};
 use quorum_sim::clusters::Cluster;
-use quorum_sim::{Payload, Sight, replica, voter};
+use quorum_sim::{CoveragePoint, Payload, replica, voter};
 use uuid::Uuid;
 
 use crate::{epoch, last_answer, membership_error, others, settled};
@@ -76,7 +76,7 @@ fn a_leader_cut_off_steps_down_and_its_entries_give_way() {
     cluster.join();
     cluster.settle();
     assert_eq!(cluster.log(old).entries, cluster.log(new).entries);
-    assert!(cluster.saw(Sight::Truncation) > 0);
+    assert!(cluster.saw(CoveragePoint::Truncation) > 0);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_follower_below_the_log_start_starts_over_from_the_snapshot() {
     cluster.start(late);
     cluster.settle();
     assert_eq!(cluster.log(late).start, hw - 5);
-    assert_eq!(cluster.saw(Sight::SnapshotInstalled), 1);
+    assert_eq!(cluster.saw(CoveragePoint::SnapshotInstalled), 1);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 //! process; this binary answers for the machine's randomness itself (see [`getrandom`]), so that a seed always runs the same.
 #![allow(unsafe_code, reason = "replaces getrandom of the C library")]
 use clap::{Parser, ValueEnum};
-use sim::nodes::{Leg, Mutant, Options, Scenario, panics, run, tour};
+use sim::nodes::{Mutant, Options, Scenario, StageCost, panics, run, tour};
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::panic::UnwindSafe;
@@ -231,7 +231,7 @@ fn run_tour(arguments: &Arguments, nodes: usize) -> ExitCode {
     let seed = arguments.seed.unwrap_or_default();
     match with_seed(seed, || tour(seed, nodes, arguments.loud)) {
         Ok(legs) => {
-            for Leg { name, ms, calls, calls_of_busiest, bytes } in legs {
+            for StageCost { name, ms, calls, calls_of_busiest, bytes } in legs {
                 println!(
                     "{name}: {ms} ms, {calls} calls, {calls_of_busiest} of them to one node, {} KiB",
                     bytes >> 10

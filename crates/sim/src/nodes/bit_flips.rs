@@ -1,13 +1,13 @@
 //! Flips a bit in any kind of file. The batches of the znode log need conditions of their own: see `damage`.
 use super::damage::{BATCH_FIELDS, ZNODES, batches};
-use super::dice::Dice;
 use super::disk::Medium;
 use super::node::DATA;
+use super::random::SeededRandom;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Flips one bit and describes it. The kind of file is drawn first, so that rare files are hit as often as common ones.
-pub(super) fn flip_any(medium: &mut Medium, dice: &mut Dice) -> Option<String> {
+pub(super) fn flip_any(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
     let mut kinds: BTreeMap<(bool, String), Vec<_>> = BTreeMap::new();
     for (path, content) in medium.list(Path::new(DATA)) {
         let is_of_znodes = path.parent()?.ends_with(ZNODES);

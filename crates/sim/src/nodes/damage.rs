@@ -1,7 +1,7 @@
 //! Flipped bits in the batches of the znode log and its snapshots, and what a disk holds of that log.
-use super::dice::Dice;
 use super::disk::Medium;
 use super::node::DATA;
+use super::random::SeededRandom;
 use bytes::Bytes;
 use log::Batch;
 use std::collections::BTreeMap;
@@ -93,12 +93,16 @@ pub(super) fn snapshot_end(medium: &Medium) -> i64 {
 }
 
 /// Damages a batch of the znode log that ends within these offsets. What it did, if there was something to damage.
-pub(super) fn rot_znodes(medium: &mut Medium, dice: &mut Dice, ends: RangeInclusive<i64>) -> Option<String> {
+pub(super) fn rot_znodes(
+    medium: &mut Medium,
+    dice: &mut SeededRandom,
+    ends: RangeInclusive<i64>,
+) -> Option<String> {
     rot(medium, dice, "log", ends)
 }
 
 /// Damages a batch of a segment that the newest snapshot covers, so that no start reads it.
-pub(super) fn rot_old_znodes(medium: &mut Medium, dice: &mut Dice) -> Option<String> {
+pub(super) fn rot_old_znodes(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
     let snapshot = snapshot_end(medium);
     let bases = files(medium, ZNODES, "log").into_iter();
     let bases = bases.filter_map(|(path, _)| path.file_stem()?.to_str()?.parse::<i64>().ok());
@@ -107,11 +111,16 @@ pub(super) fn rot_old_znodes(medium: &mut Medium, dice: &mut Dice) -> Option<Str
 }
 
 /// Damages a snapshot.
-pub(super) fn rot_snapshot(medium: &mut Medium, dice: &mut Dice) -> Option<String> {
+pub(super) fn rot_snapshot(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
     rot(medium, dice, "checkpoint", 0..=i64::MAX)
 }
 
-fn rot(medium: &mut Medium, dice: &mut Dice, ending: &str, ends: RangeInclusive<i64>) -> Option<String> {
+fn rot(
+    medium: &mut Medium,
+    dice: &mut SeededRandom,
+    ending: &str,
+    ends: RangeInclusive<i64>,
+) -> Option<String> {
     let found = files(medium, ZNODES, ending).into_iter();
     let found: Vec<Place> = found
         .flat_map(|(path, content)| batches(&path, content).0)

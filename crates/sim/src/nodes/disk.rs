@@ -4,9 +4,9 @@
 //! only after `sync_dir` of its folder; a killed process loses nothing, a machine without power loses what was not durable, in whole or
 //! in part, down to single sectors. A [`SimDisk`] belongs to one run of a node and refuses everything once that run is over.
 use super::damage::ZNODES;
-use super::dice::Dice;
 use super::executor::block_for;
 use super::node::DATA;
+use super::random::SeededRandom;
 use base::{
     Disk, File, Mutex, OpenMode,
     disk::{Entry, Space},
@@ -36,7 +36,7 @@ pub(super) struct Medium {
     locked: BTreeSet<PathBuf>,
     /// The run that may use the disk.
     run: u64,
-    trouble: Trouble,
+    trouble: PendingFaults,
     /// The space that another program leaves for all files together.
     capacity: Option<u64>,
     /// Counts changes, so that results computed from the files can be reused.
@@ -54,7 +54,7 @@ pub(super) enum Latency {
 
 /// What is about to go wrong.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Trouble {
+pub(super) struct PendingFaults {
     /// The next write fails.
     pub(super) write_fails: bool,
     /// The next flush fails, and what it should have flushed is lost.
@@ -66,7 +66,7 @@ pub(super) struct Trouble {
     pub(super) latency: Option<Latency>,
 }
 
-impl Trouble {
+impl PendingFaults {
     /// Whether an operation may fail because of it.
     pub(super) fn is_planted(&self) -> bool {
         self.write_fails || self.sync_fails || self.full
@@ -163,7 +163,7 @@ impl Content {
     }
 
     /// What a machine without power leaves of the writes that were not flushed.
-    fn lose_power(&mut self, dice: &mut Dice) {
+    fn lose_power(&mut self, dice: &mut SeededRandom) {
         let dirty = std::mem::take(&mut self.dirty);
         let (whole, torn) = (dice.index(dirty.len() + 1), dice.chance(500));
         // Either a prefix of the writes survives, the last one perhaps torn, or any of them do.
@@ -214,11 +214,11 @@ impl Medium {
         self.run += 1;
         self.version += 1;
         self.locked.clear();
-        self.trouble = Trouble::default();
+        self.trouble = PendingFaults::default();
     }
 
     /// The machine lost its power: what was not durable is lost or torn.
-    pub(super) fn lose_power(&mut self, dice: &mut Dice) {
+    pub(super) fn lose_power(&mut self, dice: &mut SeededRandom) {
         self.process_ended();
         let kept = dice.index(self.pending_names.len() + 1);
         for change in self.pending_names.drain(..).take(kept) {
@@ -326,7 +326,7 @@ impl Medium {
     }
 
     /// Plants trouble.
-    pub(super) fn trouble(&mut self) -> &mut Trouble {
+    pub(super) fn trouble(&mut self) -> &mut PendingFaults {
         &mut self.trouble
     }
 

@@ -6,7 +6,6 @@
 mod bit_flips;
 mod clock;
 mod damage;
-mod dice;
 mod disk;
 mod executor;
 mod kafka;
@@ -17,11 +16,12 @@ mod operator;
 pub mod panics;
 mod plan;
 mod process;
+mod random;
 mod run;
 mod scenario;
 mod trace;
 mod zk;
 
 pub use mutant::Mutant;
-pub use run::{Clean, Leg, Options, run, tour};
+pub use run::{Clean, Options, StageCost, run, tour};
 pub use scenario::Scenario;

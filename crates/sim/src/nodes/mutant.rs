@@ -3,9 +3,9 @@
 //! change of what passes between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
 //! [`Mutant::twist_response`], [`Tamper`]).
 use super::kafka::{ACCEPT, RELEASE, twist_verdicts};
-use super::network::Parcel;
+use super::network::Packet;
 use super::scenario::Scenario;
-use super::zk::{Body, Said};
+use super::zk::{Body, ServerMessage};
 use base::Mutex;
 use controller::{ClusterLevel, Controller, IsrChange, Lease};
 use ensemble::{Ensemble, ZNODES_TOPIC};
@@ -227,8 +227,9 @@ impl Mutant {
 
     /// Whether a parcel doesn't wait for those that went to the same client before it. A watch event that overtakes answers shows a
     /// change to a client that is then shown the tree without it.
-    pub(super) fn overtakes(self, parcel: &Parcel) -> bool {
-        self == Mutant::WatchBeforeApply && matches!(parcel, Parcel::ToClient { said: Said::Event(_), .. })
+    pub(super) fn overtakes(self, parcel: &Packet) -> bool {
+        self == Mutant::WatchBeforeApply
+            && matches!(parcel, Packet::ToClient { said: ServerMessage::Event(_), .. })
     }
 }
 

@@ -4,14 +4,14 @@
 //! keeps its order, connections overtake each other; bytes that are lost on a connection take everything behind them with them, as
 //! TCP does, until a call's timeout brings a new connection; what was sent to a process never reaches its successor. Frames are encoded
 //! and decoded by the wire's own codec.
-use super::dice::Dice;
 use super::mutant::Mutant;
+use super::random::SeededRandom;
 use super::trace::Trace;
-use super::zk::{Said, Sent};
+use super::zk::{Sent, ServerMessage};
 use base::Mutex;
 use bytes::Bytes;
 use kafka_wire::{ApiKey, Request, RequestHeader, Str, decode_response};
-use net::{Address, CallError, Calling, Lane, Transport};
+use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) struct Line {
 }
 
 /// Something that arrives.
-pub(super) enum Parcel {
+pub(super) enum Packet {
     /// A request of another node.
     Call { line: Line, call: u64, frame: Bytes, again: bool },
     /// The end of a call.
@@ -46,7 +46,7 @@ pub(super) enum Parcel {
     /// From a client of ZooKeeper to a node.
     ToNode { node: usize, client: usize, connection: u64, sent: Sent },
     /// From a node to a client of ZooKeeper.
-    ToClient { client: usize, connection: u64, said: Said },
+    ToClient { client: usize, connection: u64, said: ServerMessage },
     /// From a client of Kafka to a node.
     KafkaRequest { node: usize, client: usize, connection: u64, frame: Bytes },
     /// From a node to a client of Kafka; without a frame the socket was closed.
@@ -62,7 +62,7 @@ pub(super) enum Loss {
 
 /// How the network behaves; faults change it.
 #[derive(Clone, Debug)]
-pub(super) struct Weather {
+pub(super) struct NetworkConditions {
     /// The usual delay, in milliseconds.
     pub(super) delay_ms: (u64, u64),
     /// So many parcels in a thousand are late.
@@ -75,17 +75,17 @@ pub(super) struct Weather {
     pub(super) again_per_mille: u64,
 }
 
-impl Weather {
+impl NetworkConditions {
     /// A network without trouble.
-    pub(super) fn fair(delay_ms: (u64, u64)) -> Weather {
-        Weather { delay_ms, late_per_mille: 0, late_ms: 0, reset_per_mille: 0, again_per_mille: 0 }
+    pub(super) fn fair(delay_ms: (u64, u64)) -> NetworkConditions {
+        NetworkConditions { delay_ms, late_per_mille: 0, late_ms: 0, reset_per_mille: 0, again_per_mille: 0 }
     }
 }
 
 struct Due {
     at_ms: u64,
     order: u64,
-    parcel: Parcel,
+    parcel: Packet,
 }
 
 impl PartialEq for Due {
@@ -131,8 +131,8 @@ struct State {
     now_ms: u64,
     queue: BinaryHeap<Reverse<Due>>,
     order: u64,
-    dice: Dice,
-    weather: Weather,
+    dice: SeededRandom,
+    weather: NetworkConditions,
     /// Ways from node to node that carry nothing.
     cut: BTreeMap<(usize, usize), ()>,
     lines: BTreeMap<LineKey, LineState>,
@@ -155,7 +155,12 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn new(dice: Dice, weather: Weather, mutant: Option<Mutant>, trace: Trace) -> Arc<Network> {
+    pub(super) fn new(
+        dice: SeededRandom,
+        weather: NetworkConditions,
+        mutant: Option<Mutant>,
+        trace: Trace,
+    ) -> Arc<Network> {
         Arc::new(Network {
             state: Mutex::new(State {
                 now_ms: 0,
@@ -194,7 +199,7 @@ impl Network {
         (state.trace.hash(), state.trace.events())
     }
 
-    pub(super) fn set_weather(&self, weather: Weather) {
+    pub(super) fn set_weather(&self, weather: NetworkConditions) {
         self.state.lock().weather = weather;
     }
 
@@ -224,7 +229,7 @@ impl Network {
     }
 
     /// The next parcel whose time has come.
-    pub(super) fn arrived(&self) -> Option<Parcel> {
+    pub(super) fn arrived(&self) -> Option<Packet> {
         let mut state = self.state.lock();
         if state.queue.peek()?.0.at_ms > state.now_ms {
             return None;
@@ -233,18 +238,18 @@ impl Network {
     }
 
     /// Sends something to or from a client, in the order of its connection.
-    pub(super) fn carry(&self, parcel: Parcel) {
+    pub(super) fn carry(&self, parcel: Packet) {
         let mut state = self.state.lock();
         let key = match &parcel {
-            Parcel::ToNode { node, client, connection, .. }
-            | Parcel::KafkaRequest { node, client, connection, .. } => {
+            Packet::ToNode { node, client, connection, .. }
+            | Packet::KafkaRequest { node, client, connection, .. } => {
                 let run = state.up.get(node).copied();
                 state.client_runs.entry((*node, *client, *connection)).or_insert(run);
                 (*client, *connection, true)
             }
-            Parcel::ToClient { client, connection, .. }
-            | Parcel::KafkaResponse { client, connection, .. } => (*client, *connection, false),
-            Parcel::Call { .. } | Parcel::Return { .. } => return,
+            Packet::ToClient { client, connection, .. }
+            | Packet::KafkaResponse { client, connection, .. } => (*client, *connection, false),
+            Packet::Call { .. } | Packet::Return { .. } => return,
         };
         let at_ms = state.now_ms + state.delay();
         let in_order_ms = at_ms.max(state.client_order.get(&key).copied().unwrap_or(0));
@@ -260,15 +265,15 @@ impl Network {
 
     /// Whether a node's process is the one that a parcel was sent to. The process that a client has opened its connection to may be gone:
     /// its successor must not execute what was late, after what the client asked for meanwhile.
-    pub(super) fn reaches(&self, node: usize, parcel: &Parcel) -> bool {
+    pub(super) fn reaches(&self, node: usize, parcel: &Packet) -> bool {
         let (client, connection) = match parcel {
-            Parcel::ToNode { client, connection, .. } | Parcel::KafkaRequest { client, connection, .. } => {
+            Packet::ToNode { client, connection, .. } | Packet::KafkaRequest { client, connection, .. } => {
                 (*client, *connection)
             }
-            Parcel::Call { .. }
-            | Parcel::Return { .. }
-            | Parcel::ToClient { .. }
-            | Parcel::KafkaResponse { .. } => return true,
+            Packet::Call { .. }
+            | Packet::Return { .. }
+            | Packet::ToClient { .. }
+            | Packet::KafkaResponse { .. } => return true,
         };
         let mut state = self.state.lock();
         let opened_to = state.client_runs.get(&(node, client, connection)).copied().flatten();
@@ -322,7 +327,7 @@ impl Network {
         if breaks {
             state.reset(line);
         } else {
-            state.push(at_ms, Parcel::Return { call, result: Ok(frame) });
+            state.push(at_ms, Packet::Return { call, result: Ok(frame) });
         }
     }
 
@@ -374,9 +379,9 @@ impl Network {
         }
         if again {
             let later = at_ms + state.delay();
-            state.push(later, Parcel::Call { line, call, frame: frame.clone(), again: true });
+            state.push(later, Packet::Call { line, call, frame: frame.clone(), again: true });
         }
-        state.push(at_ms, Parcel::Call { line, call, frame, again: false });
+        state.push(at_ms, Packet::Call { line, call, frame, again: false });
         (call, answering)
     }
 
@@ -413,7 +418,7 @@ impl Drop for Patience {
 type Answering = oneshot::Receiver<Result<Bytes, Loss>>;
 
 impl State {
-    fn push(&mut self, at_ms: u64, parcel: Parcel) {
+    fn push(&mut self, at_ms: u64, parcel: Packet) {
         self.order += 1;
         self.queue.push(Reverse(Due { at_ms: at_ms.max(self.now_ms + 1), order: self.order, parcel }));
     }
@@ -438,7 +443,7 @@ impl State {
 
     fn fail(&mut self, call: u64, loss: Loss) {
         let at_ms = self.now_ms + self.delay();
-        self.push(at_ms, Parcel::Return { call, result: Err(loss) });
+        self.push(at_ms, Packet::Return { call, result: Err(loss) });
     }
 
     /// Ends a connection: whoever waits on it hears of it, and the next call opens a new one.
@@ -474,7 +479,14 @@ pub(super) struct SimPeers {
 }
 
 impl Transport for SimPeers {
-    fn call(&self, to: &Address, lane: Lane, version: i16, request: Request, timeout: Duration) -> Calling {
+    fn call(
+        &self,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
         let to = to.clone();
         let lost = |reason: &str| CallError::Lost { to: to.clone(), reason: reason.to_owned() };
         let api = request.api();
@@ -493,7 +505,7 @@ impl Transport for SimPeers {
         };
         // The first four bytes are the frame's size, which the connection strips.
         let (call, answering) = self.network.send(self.run, node, lane, Bytes::from(frame).slice(4..), api);
-        let patience =
+        let time_limit =
             Patience { network: self.network.clone(), call, until: tokio::time::Instant::now() + timeout };
         Box::pin(async move {
             let lost = |reason: &str| CallError::Lost { to: to.clone(), reason: reason.to_owned() };
@@ -508,8 +520,8 @@ impl Transport for SimPeers {
                     Ok(Err(Loss::Reset)) => Err(lost("the connection was reset")),
                     Err(_) => Err(lost("the connection was closed")),
                 },
-                () = tokio::time::sleep_until(patience.until) => {
-                    patience.network.give_up(call);
+                () = tokio::time::sleep_until(time_limit.until) => {
+                    time_limit.network.give_up(call);
                     Err(lost("nothing came in time"))
                 }
             }

@@ -44,7 +44,7 @@ pub(super) struct Report {
     pub(super) ensemble: Option<Ensemble>,
     pub(super) controller: Option<Controller>,
     /// The way in for frames of Kafka's protocol.
-    pub(super) door: Option<InProcess>,
+    pub(super) frontend: Option<InProcess>,
     /// The way in for bytes of ZooKeeper's.
     pub(super) zookeeper: Option<zookeeper::InProcess>,
     /// Whether clients are served.
@@ -75,8 +75,8 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
     {
         let mut report = report.lock();
         report.ensemble = Some(node.ensemble().clone());
-        report.door = Some(node.kafka().in_process());
-        report.zookeeper = node.zookeeper().map(zookeeper::RunningDoor::in_process);
+        report.frontend = Some(node.kafka().in_process());
+        report.zookeeper = node.zookeeper().map(zookeeper::RunningFrontend::in_process);
     }
     let living = async {
         node.serve().await.map_err(|error| error.to_string())?;

@@ -2,8 +2,8 @@
 //!
 //! Invariants: one change at a time is asked for, and never one that leaves fewer voters than a majority of three needs; what was
 //! acknowledged is in the committed history of the voters.
-use super::dice::Dice;
-use super::network::{Network, Parcel, address};
+use super::network::{Network, Packet, address};
+use super::random::SeededRandom;
 use bytes::Bytes;
 use kafka_wire::messages::add_raft_voter::Listener;
 use kafka_wire::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
@@ -19,7 +19,7 @@ const VOTERS_MIN: usize = 3;
 /// How long the leader may take.
 const TIMEOUT_MS: i32 = 1_000;
 /// How long the operator waits for an answer.
-const PATIENCE_MS: u64 = 3_000;
+const RESPONSE_TIMEOUT_MS: u64 = 3_000;
 /// How long it waits before it asks another node.
 const BACKOFF_MS: u64 = 50;
 /// How often it asks for a change before it gives up.
@@ -45,7 +45,7 @@ struct Flight {
 /// The operator.
 pub(super) struct Operator {
     network: Arc<Network>,
-    dice: Dice,
+    dice: SeededRandom,
     nodes: usize,
     connection: u64,
     flight: Option<Flight>,
@@ -57,7 +57,7 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(network: Arc<Network>, dice: Dice, nodes: usize) -> Operator {
+    pub(super) fn new(network: Arc<Network>, dice: SeededRandom, nodes: usize) -> Operator {
         Operator {
             network,
             dice,
@@ -89,7 +89,7 @@ impl Operator {
         directories: impl Fn(usize) -> Option<Uuid>,
     ) {
         if let Some(flight) = &self.flight {
-            if now_ms > flight.sent_ms + PATIENCE_MS {
+            if now_ms > flight.sent_ms + RESPONSE_TIMEOUT_MS {
                 self.lose(now_ms);
             }
             return;
@@ -136,7 +136,7 @@ impl Operator {
         self.flight = Some(Flight { change, api: header.api, sent_ms: now_ms, known });
         let node = self.dice.index(self.nodes);
         self.network.note(format_args!("the operator asks node {node}: {change:?}"));
-        self.network.carry(Parcel::KafkaRequest {
+        self.network.carry(Packet::KafkaRequest {
             node,
             client: OPERATOR,
             connection: self.connection,

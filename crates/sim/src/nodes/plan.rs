@@ -1,6 +1,6 @@
 //! What a seed stands for: how many nodes and clients, their settings, which faults there are and how often.
-use super::dice::Dice;
-use super::network::Weather;
+use super::network::NetworkConditions;
+use super::random::SeededRandom;
 use super::scenario::{Scenario, old_levels};
 use controller::ClusterLevel;
 
@@ -25,8 +25,8 @@ pub(super) struct Plan {
     /// The mean time between two faults.
     pub(super) fault_every_ms: u64,
     pub(super) faults: Vec<Fault>,
-    pub(super) fair: Weather,
-    pub(super) foul: Weather,
+    pub(super) fair: NetworkConditions,
+    pub(super) foul: NetworkConditions,
     pub(super) settings: Settings,
 }
 
@@ -135,7 +135,7 @@ const ALL: [Fault; 23] = [
 impl Plan {
     /// A cluster as an operator would set it up, to which nothing happens by chance.
     pub(super) fn calm(nodes: usize) -> Plan {
-        let fair = Weather::fair((1, 2));
+        let fair = NetworkConditions::fair((1, 2));
         let settings = Settings {
             voters: if nodes < 5 { 3 } else { 5 },
             tick_ms: 200,
@@ -167,12 +167,12 @@ impl Plan {
     }
 
     /// What a seed stands for. `nodes` overrides how many nodes there are, `brokers` whether they have one.
-    pub(super) fn of(dice: &mut Dice, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
+    pub(super) fn of(dice: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
         let nodes = nodes.unwrap_or_else(|| *dice.pick(&[1, 3, 3, 3, 3, 3, 3, 4, 4, 5]));
         let share = dice.between(200, 1_000);
         let faults: Vec<Fault> = ALL.into_iter().filter(|_| dice.chance(share)).collect();
         let delay_ms = (1, dice.between(1, 8));
-        let fair = Weather::fair(delay_ms);
+        let fair = NetworkConditions::fair(delay_ms);
         let mut foul = fair.clone();
         if dice.chance(500) {
             foul.late_per_mille = dice.between(1, 50);
@@ -188,7 +188,7 @@ impl Plan {
         let is_old = faults.contains(&Fault::Upgrade) && dice.chance(250);
         let drifts = dice.chance(400);
         let skews = dice.chance(500);
-        let signed = |dice: &mut Dice, most: u64| dice.between(0, 2 * most) as i64 - most as i64;
+        let signed = |dice: &mut SeededRandom, most: u64| dice.between(0, 2 * most) as i64 - most as i64;
         let settings = Settings {
             // With an even number the last one is an observer: another voter would add nothing.
             voters: nodes - (nodes + 1) % 2,

@@ -3,14 +3,14 @@
 //! Invariants: everything that the node's code spawns runs in that runtime and ends with it, so that dropping it is kill -9; a process
 //! runs only inside [`Process::advance`]; what a dead process still does in its destructors reaches neither disk nor network.
 use super::clock::SimClock;
-use super::dice::{Dice, SimRandom};
 use super::disk::{Medium, SimDisk};
 use super::executor::Executor;
 use super::mutant::{Mutant, Tamper};
-use super::network::{Line, Network, Parcel, Run, SimPeers};
+use super::network::{Line, Network, Packet, Run, SimPeers};
 use super::node::{self, Parts, Report};
 use super::plan::Settings;
-use super::zk::{Connection, Said, Sent};
+use super::random::{SeededRandom, SimRandom};
+use super::zk::{Connection, Sent, ServerMessage};
 use base::{Mutex, Workers, World};
 use bytes::Bytes;
 use controller::ClusterLevel;
@@ -63,7 +63,7 @@ pub(super) struct Start<'a> {
     pub(super) has_broker: bool,
     pub(super) level: ClusterLevel,
     pub(super) mutant: Option<Mutant>,
-    pub(super) dice: Dice,
+    pub(super) dice: SeededRandom,
     pub(super) now_ms: u64,
 }
 
@@ -206,18 +206,18 @@ impl Process {
     }
 
     /// Something arrived for the node.
-    pub(super) fn deliver(&mut self, parcel: Parcel) {
+    pub(super) fn deliver(&mut self, parcel: Packet) {
         let is_for_broker = match &parcel {
-            Parcel::Call { line, .. } => {
+            Packet::Call { line, .. } => {
                 !matches!(line.lane, Lane::Quorum | Lane::ZnodeFetch | Lane::Forward)
             }
-            parcel => matches!(parcel, Parcel::KafkaRequest { .. }),
+            parcel => matches!(parcel, Packet::KafkaRequest { .. }),
         };
         let executor = if is_for_broker { self.executors.last() } else { self.executors.first() };
         let Some(executor) = executor else { return };
         let entered = executor.handle().enter();
         match parcel {
-            Parcel::Call { line, call, frame, again } => {
+            Packet::Call { line, call, frame, again } => {
                 let line_of = self.lines.entry(line).or_insert_with(|| {
                     let (send, receive) = mpsc::unbounded_channel();
                     let served = answer_line(line, receive, self.report.clone(), self.network.clone());
@@ -227,10 +227,10 @@ impl Process {
                 // The task ends with the process only.
                 let _served = line_of.send((call, again, frame));
             }
-            Parcel::Return { call, result } => self.network.finish(call, result),
-            Parcel::ToNode { client, connection, sent, .. } => {
-                let door = self.report.lock().zookeeper.clone();
-                let Some((ensemble, door)) = self.ensemble().zip(door) else {
+            Packet::Return { call, result } => self.network.finish(call, result),
+            Packet::ToNode { client, connection, sent, .. } => {
+                let frontend = self.report.lock().zookeeper.clone();
+                let Some((ensemble, frontend)) = self.ensemble().zip(frontend) else {
                     drop(entered);
                     return self.hang_up(client, connection);
                 };
@@ -239,7 +239,7 @@ impl Process {
                     (self.network.clone(), self.alive.clone(), self.tamper.clone());
                 let is_bye = matches!(sent, Sent::Bye);
                 let found = self.connections.entry(key).or_insert_with(|| {
-                    let stream = door.connect(SocketAddr::from(([10, 0, 2, client as u8], 1)));
+                    let stream = frontend.connect(SocketAddr::from(([10, 0, 2, client as u8], 1)));
                     Connection::new(network, alive, tamper, (client, connection), stream)
                 });
                 found.take(sent, &ensemble);
@@ -247,7 +247,7 @@ impl Process {
                     self.connections.remove(&key);
                 }
             }
-            Parcel::KafkaRequest { client, connection, frame, .. } => {
+            Packet::KafkaRequest { client, connection, frame, .. } => {
                 let (report, run) = (self.report.clone(), self.run);
                 let (network, alive) = (self.network.clone(), self.alive.clone());
                 let sender = self.kafka_connections.entry((client, connection)).or_insert_with(|| {
@@ -265,23 +265,26 @@ impl Process {
                 // A connection that has ended tells its client so.
                 let _ended = sender.send(frame);
             }
-            Parcel::ToClient { .. } | Parcel::KafkaResponse { .. } => {}
+            Packet::ToClient { .. } | Packet::KafkaResponse { .. } => {}
         }
         drop(entered);
     }
 
     fn hang_up(&self, client: usize, connection: u64) {
-        let said = Said::Gone;
-        self.network.carry(Parcel::ToClient { client, connection, said });
+        let said = ServerMessage::Gone;
+        self.network.carry(Packet::ToClient { client, connection, said });
     }
 
     /// What the clients hear when the process ends: their connections break.
-    pub(super) fn farewells(&self) -> Vec<Parcel> {
+    pub(super) fn farewells(&self) -> Vec<Packet> {
         let zookeeper = self.connections.keys();
-        let zookeeper =
-            zookeeper.map(|&(client, connection)| Parcel::ToClient { client, connection, said: Said::Gone });
+        let zookeeper = zookeeper.map(|&(client, connection)| Packet::ToClient {
+            client,
+            connection,
+            said: ServerMessage::Gone,
+        });
         let kafka = self.kafka_connections.keys();
-        let kafka = kafka.map(|&(client, connection)| Parcel::KafkaResponse {
+        let kafka = kafka.map(|&(client, connection)| Packet::KafkaResponse {
             client,
             connection,
             run: self.run,
@@ -317,13 +320,13 @@ async fn answer_line(
     network: Arc<Network>,
 ) {
     let remote = SocketAddr::from(([10, 0, 0, line.from.node as u8], 1));
-    let mut door = None;
+    let mut frontend = None;
     while let Some((call, again, frame)) = requests.recv().await {
-        if door.is_none() {
-            door = report.lock().door.as_ref().map(|door| door.connect(remote, LISTENER));
+        if frontend.is_none() {
+            frontend = report.lock().frontend.as_ref().map(|frontend| frontend.connect(remote, LISTENER));
         }
-        let Some(door) = &door else { continue };
-        let frame = door.call(frame).await.map(|chunks| chunks.concat());
+        let Some(frontend) = &frontend else { continue };
+        let frame = frontend.call(frame).await.map(|chunks| chunks.concat());
         if let Some(frame) = frame.filter(|frame| frame.len() > 4 && !again) {
             network.respond(&line, call, Bytes::from(frame).slice(4..));
         }
@@ -340,16 +343,16 @@ async fn serve_kafka(
     alive: Arc<AtomicBool>,
 ) {
     let remote = SocketAddr::from(([10, 0, 1, client as u8], 1));
-    let door = report.lock().door.as_ref().map(|door| door.connect(remote, LISTENER));
+    let frontend = report.lock().frontend.as_ref().map(|frontend| frontend.connect(remote, LISTENER));
     while let Some(frame) = requests.recv().await {
-        let answer = match &door {
-            Some(door) => door.call(frame).await.map(|chunks| chunks.concat()),
+        let answer = match &frontend {
+            Some(frontend) => frontend.call(frame).await.map(|chunks| chunks.concat()),
             None => None,
         };
         let frame = answer.map(Bytes::from).filter(|frame| frame.len() > 4).map(|frame| frame.slice(4..));
         let ends = frame.is_none();
         if alive.load(Relaxed) {
-            network.carry(Parcel::KafkaResponse { client, connection, run, frame });
+            network.carry(Packet::KafkaResponse { client, connection, run, frame });
         }
         if ends {
             return;

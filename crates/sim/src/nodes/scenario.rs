@@ -1,6 +1,6 @@
 //! Scenarios: plans that concentrate on one kind of fault, so that few seeds reach its rare states and stricter invariants apply.
-use super::dice::Dice;
 use super::plan::{Fault, Plan};
+use super::random::SeededRandom;
 use controller::ClusterLevel;
 
 /// The kind of a run.
@@ -40,7 +40,7 @@ impl Scenario {
     }
 
     /// The plan of a run. `nodes` overrides the number of nodes; `brokers` applies only to [`Scenario::Mixed`].
-    pub(super) fn plan(self, dice: &mut Dice, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
+    pub(super) fn plan(self, dice: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
         let (faults, trouble_ms): (&[Fault], u64) = match self {
             Scenario::Mixed => return Plan::of(dice, nodes, brokers),
             Scenario::FullStop => (&[Fault::FullStop], 5_000),
@@ -84,6 +84,6 @@ impl Scenario {
 }
 
 /// The levels of a cluster that runs one of the older releases.
-pub(super) fn old_levels(dice: &mut Dice, nodes: usize) -> Vec<ClusterLevel> {
+pub(super) fn old_levels(dice: &mut SeededRandom, nodes: usize) -> Vec<ClusterLevel> {
     vec![*dice.pick(&[ClusterLevel::BASE, ClusterLevel::TRANSACTIONS]); nodes]
 }

@@ -14,7 +14,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Its name, in `metadata.log.dir` or the first of `log.dirs`.
-pub(crate) const FOLDER: &str = "__cluster_metadata-0";
+pub(crate) const DIR: &str = "__cluster_metadata-0";
 /// KRaft's batches have at most 8 MiB.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The keys of the control records with which a snapshot begins and ends.
@@ -52,7 +52,7 @@ struct Reading {
 impl MetadataLog {
     /// The folder in one of these, if it holds a log.
     pub(crate) fn find(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<MetadataLog>> {
-        let mut found = dirs.iter().map(|dir| absolute(&dir.join(FOLDER))).filter(|path| disk.exists(path));
+        let mut found = dirs.iter().map(|dir| absolute(&dir.join(DIR))).filter(|path| disk.exists(path));
         let Some(path) = found.next() else { return Ok(None) };
         if let Some(other) = found.next() {
             let what = format!("{} also exists", path.display());

@@ -81,7 +81,7 @@ impl Partitions {
             let names = files::named(disk, &path)?;
             // ZooKeeper's tools make an empty version-2.
             if partition.topic == ZNODES_TOPIC
-                || (names.is_empty() && path.ends_with(crate::zookeeper::folder::FOLDER))
+                || (names.is_empty() && path.ends_with(crate::zookeeper::data_dir::DIR))
             {
                 continue;
             }

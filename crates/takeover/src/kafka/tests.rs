@@ -3,7 +3,7 @@ use super::cluster::{Cluster, Partition, Topic};
 use super::export::write_snapshot;
 use super::fields::Writer;
 use super::records::{Replay, encode};
-use crate::Folders;
+use crate::Directories;
 use base::{SystemDisk, World};
 use controller::tokens::DelegationToken;
 use ensemble::{Chroot, EnsembleConfig};
@@ -150,9 +150,9 @@ impl Broker {
             .expect("a file");
     }
 
-    fn folders(&self) -> Folders {
+    fn folders(&self) -> Directories {
         let log_dirs = vec![self.path("d1"), self.path("d2")];
-        Folders {
+        Directories {
             znodes: self.path("d1"),
             data_dir: None,
             log_dirs,
@@ -305,7 +305,7 @@ fn a_kafka_with_zookeeper_needs_its_own_metadata_at_the_place_that_the_node_is_t
         crate::write_snapshot(&mut snapshot, &cluster().to_znodes(id, 0).expect("a tree"), tree::Zxid(0x999))
             .expect("memory");
         broker.write("zk/version-2/snapshot.999", &snapshot);
-        let folders = Folders {
+        let folders = Directories {
             data_dir: Some(broker.path("zk")),
             chroot: Chroot::parse(told).expect("a path"),
             ..broker.folders()

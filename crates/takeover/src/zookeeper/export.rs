@@ -1,5 +1,5 @@
 //! The way back to Apache ZooKeeper: a `dataDir` with one snapshot, which is all that its server needs.
-use super::folder::FOLDER;
+use super::data_dir::DIR;
 use super::snapshot::write_snapshot;
 use crate::error::{Result, absolute, failed};
 use crate::files;
@@ -31,12 +31,12 @@ pub fn export_zookeeper(
     znodes.sessions.retain(|id, _| !is_of_a_node(*id));
     znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
     if let Some(place) = kafka {
-        znodes.remove_all(crate::KAFKA_PLACE);
+        znodes.remove_all(crate::KAFKA_CHROOT_ZNODE);
         znodes.remove_all(&place.full(&layout::topic_path(ZNODES_TOPIC)));
         znodes.remove_all(&place.full(&layout::config_path(&format!("topics/{ZNODES_TOPIC}"))));
     }
     let last = tree.last_zxid();
-    files::make_folder(disk, &target.join(FOLDER), |folder| {
+    files::make_folder(disk, &target.join(DIR), |folder| {
         files::write(disk, &folder.join(format!("snapshot.{:x}", last.0)), |out| {
             write_snapshot(out, &znodes, last)
         })

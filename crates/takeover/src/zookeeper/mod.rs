@@ -1,10 +1,10 @@
 //! Apache ZooKeeper's folder `version-2`: snapshots and transaction logs, from 3.3 on.
 //!
-//! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `folder` decides which
+//! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `data_dir` decides which
 //! files count and whether they are complete. `observer` gets the tree from a running ensemble, and `export` is the way back.
+pub(crate) mod data_dir;
 mod digest;
 pub(crate) mod export;
-pub(crate) mod folder;
 mod input;
 pub(crate) mod observer;
 mod replay;

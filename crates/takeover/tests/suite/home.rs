@@ -5,7 +5,7 @@ use ensemble::{Chroot, EnsembleConfig};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use takeover::Folders;
+use takeover::Directories;
 use tempfile::TempDir;
 use tree::Tree;
 
@@ -32,9 +32,9 @@ impl Home {
         self.0.path().join(name)
     }
 
-    pub(crate) fn folders(&self) -> Folders {
+    pub(crate) fn folders(&self) -> Directories {
         let dir = self.0.path().to_owned();
-        Folders {
+        Directories {
             znodes: dir.clone(),
             data_dir: Some(dir.clone()),
             log_dirs: vec![dir],

@@ -4,9 +4,9 @@
 use crate::bench::*;
 use bytes::Bytes;
 use tree::{
-    Acl, AclList, Applied, Change, CreateMode, EventKind, Id, Misfit, MisfitReason, Op, Options, Owner,
-    Perms, Planned, Refused, Request, SessionId, Tree, TreeError, Txn, Usage, WatchKind, Zxid, digest_id,
-    next_version, quotas_by_namespace,
+    Acl, AclList, Applied, Change, CreateMode, EventKind, Id, Inconsistency, InconsistencyReason, Op,
+    Options, Owner, Perms, Planned, Refused, Request, SessionId, Tree, TreeError, Txn, Usage, WatchKind,
+    Zxid, digest_id, next_version, quotas_by_namespace,
 };
 
 fn acl(entries: &[(Perms, &str, &str)]) -> AclList {
@@ -674,8 +674,8 @@ fn zk_3_38_the_last_zxid_moves_after_a_whole_multi() {
     };
     assert!(before < prepared.txn.zxid);
     let misfit = bench.tree.apply(&misfitting, &mut Applied::default());
-    let reason = MisfitReason::Missing(path("/a"));
-    assert_eq!(misfit, Err(Misfit { zxid: misfitting.zxid, index: 1, reason }));
+    let reason = InconsistencyReason::Missing(path("/a"));
+    assert_eq!(misfit, Err(Inconsistency { zxid: misfitting.zxid, index: 1, reason }));
     assert_eq!(bench.tree.last_zxid(), prepared.txn.zxid);
 }
 
@@ -791,16 +791,16 @@ fn a_log_that_does_not_fit_is_an_error_and_no_panic() {
         owner: Owner::Persistent,
     };
     let cases = [
-        (owned(9), MisfitReason::NoSession(SessionId(9))),
-        (plain("/"), MisfitReason::Exists(path("/"))),
-        (plain("/a"), MisfitReason::Exists(path("/a"))),
-        (plain("/x/y"), MisfitReason::Missing(path("/x"))),
-        (plain("noslash"), MisfitReason::Missing(path("noslash"))),
-        (Change::Delete { path: path("/") }, MisfitReason::NotDeletable(path("/"))),
-        (Change::Delete { path: path("") }, MisfitReason::NotDeletable(path(""))),
-        (Change::Delete { path: path("/zookeeper") }, MisfitReason::NotDeletable(path("/zookeeper"))),
-        (Change::CloseSession { id: SessionId(7) }, MisfitReason::SessionInUse(SessionId(7))),
-        (Change::CloseSession { id: SessionId(8) }, MisfitReason::NoSession(SessionId(8))),
+        (owned(9), InconsistencyReason::NoSession(SessionId(9))),
+        (plain("/"), InconsistencyReason::Exists(path("/"))),
+        (plain("/a"), InconsistencyReason::Exists(path("/a"))),
+        (plain("/x/y"), InconsistencyReason::Missing(path("/x"))),
+        (plain("noslash"), InconsistencyReason::Missing(path("noslash"))),
+        (Change::Delete { path: path("/") }, InconsistencyReason::NotDeletable(path("/"))),
+        (Change::Delete { path: path("") }, InconsistencyReason::NotDeletable(path(""))),
+        (Change::Delete { path: path("/zookeeper") }, InconsistencyReason::NotDeletable(path("/zookeeper"))),
+        (Change::CloseSession { id: SessionId(7) }, InconsistencyReason::SessionInUse(SessionId(7))),
+        (Change::CloseSession { id: SessionId(8) }, InconsistencyReason::NoSession(SessionId(8))),
     ];
     let mut bench = Bench::new();
     bench.open(7);
@@ -812,7 +812,7 @@ fn a_log_that_does_not_fit_is_an_error_and_no_panic() {
     }
     let late = Txn { zxid: bench.tree.last_zxid(), time_ms: 0, session: None, changes: [plain("/z")].into() };
     let misfit = bench.tree.apply(&late, &mut Applied::default()).expect_err("too late");
-    assert_eq!(misfit.reason, MisfitReason::OutOfOrder(late.zxid));
+    assert_eq!(misfit.reason, InconsistencyReason::OutOfOrder(late.zxid));
 }
 
 #[test]

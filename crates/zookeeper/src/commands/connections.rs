@@ -1,24 +1,24 @@
 //! `connections`: each client with its numbers.
 use super::{Fields, of};
 use crate::connection::{Connection, Snapshot};
-use crate::door::Door;
-use crate::words;
+use crate::four_letter;
+use crate::frontend::Frontend;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Every connection, those with TLS apart; `brief` without what belongs to its session.
-pub(super) fn all(door: &Door, brief: bool) -> Fields {
+pub(super) fn all(frontend: &Frontend, brief: bool) -> Fields {
     let (secure, plain): (Vec<_>, Vec<_>) =
-        door.connections().into_iter().partition(|connection| connection.secure.load(Relaxed));
+        frontend.connections().into_iter().partition(|connection| connection.secure.load(Relaxed));
     let list =
-        |connections: Vec<Arc<Connection>>| connections.iter().map(|it| one(door, it, brief)).collect();
+        |connections: Vec<Arc<Connection>>| connections.iter().map(|it| one(frontend, it, brief)).collect();
     of([("connections", list(plain)), ("secure_connections", list(secure))])
 }
 
-fn one(door: &Door, connection: &Connection, brief: bool) -> Value {
+fn one(frontend: &Frontend, connection: &Connection, brief: bool) -> Value {
     let snapshot = connection.snapshot();
-    let interest = words::interest(&snapshot);
+    let interest = four_letter::interest(&snapshot);
     let Snapshot { stats, session, outstanding, .. } = snapshot;
     let mut info = json!({
         "remote_socket_address": connection.remote().to_string(),
@@ -31,7 +31,7 @@ fn one(door: &Door, connection: &Connection, brief: bool) -> Value {
         return info;
     }
     let last_response_time =
-        if stats.last_response_ms == 0 { 0 } else { door.to_wall_ms(stats.last_response_ms) };
+        if stats.last_response_ms == 0 { 0 } else { frontend.to_wall_ms(stats.last_response_ms) };
     let more = json!({
         "session_id": session.map_or(0, |session| session.id.0),
         "last_operation": stats.last_operation(),

@@ -1,18 +1,18 @@
 //! What a server knows of the others: who leads, who votes, who observes.
 use super::{Fields, of};
-use crate::door::{Door, Role};
+use crate::frontend::{Frontend, Role};
 use ensemble::Mode;
 use net::Address;
 use serde_json::{Map, Value, json};
 
 /// `leader`.
-pub(super) fn leader(door: &Door) -> (Fields, Option<String>) {
-    let own = door.ensemble.config().node_id;
-    if door.ensemble.standing().0 == Mode::Standalone {
+pub(super) fn leader(frontend: &Frontend) -> (Fields, Option<String>) {
+    let own = frontend.ensemble.config().node_id;
+    if frontend.ensemble.standing().0 == Mode::Standalone {
         return (Fields::new(), Some("server is not initialized".to_owned()));
     }
-    let leader = door.ensemble.leader();
-    let address = leader.and_then(|leader| door.ensemble.address_of(leader));
+    let leader = frontend.ensemble.leader();
+    let address = leader.and_then(|leader| frontend.ensemble.address_of(leader));
     let fields = of([
         ("is_leader", (leader == Some(own)).into()),
         ("leader_id", leader.into()),
@@ -22,8 +22,8 @@ pub(super) fn leader(door: &Door) -> (Fields, Option<String>) {
 }
 
 /// `observers`: how many keep up; who they are, `/zookeeper/config` tells.
-pub(super) async fn observers(door: &Door) -> Fields {
-    let synced = match door.role().await {
+pub(super) async fn observers(frontend: &Frontend) -> Fields {
+    let synced = match frontend.role().await {
         Role::Leader(census) => census.synced_observers,
         _ => 0,
     };
@@ -31,8 +31,8 @@ pub(super) async fn observers(door: &Door) -> Fields {
 }
 
 /// `voting_view`: the members with a vote, as `/zookeeper/config` names them.
-pub(super) fn voting_view(door: &Door) -> Fields {
-    let shown = door.ensemble.read(|view| view.tree().get(tree::CONFIG)?.data().map(<[u8]>::to_vec));
+pub(super) fn voting_view(frontend: &Frontend) -> Fields {
+    let shown = frontend.ensemble.read(|view| view.tree().get(tree::CONFIG)?.data().map(<[u8]>::to_vec));
     let text = String::from_utf8(shown.unwrap_or_default()).unwrap_or_default();
     let voters: Map<String, Value> = text.lines().filter_map(voter).collect();
     of([("current_config", Value::Object(voters))])
@@ -56,15 +56,15 @@ fn voter(line: &str) -> Option<(String, Value)> {
 }
 
 /// `zabstate`.
-pub(super) async fn state(door: &Door) -> Fields {
-    let role = door.role().await;
+pub(super) async fn state(frontend: &Frontend) -> Fields {
+    let role = frontend.role().await;
     if matches!(role, Role::Standalone | Role::ReadOnly) {
         return of([("voting", false.into()), ("zabstate", "".into())]);
     }
-    let (id, status) = (door.ensemble.config().node_id, door.ensemble.status());
-    let own = door.ensemble.address_of(id);
+    let (id, status) = (frontend.ensemble.config().node_id, frontend.ensemble.status());
+    let own = frontend.ensemble.address_of(id);
     let election = own.clone().map(|own| Address {
-        port: door.config.quorum.as_ref().map_or(own.port, |it| it.election_port),
+        port: frontend.config.quorum.as_ref().map_or(own.port, |it| it.election_port),
         ..own
     });
     of([
@@ -72,7 +72,7 @@ pub(super) async fn state(door: &Door) -> Fields {
         ("is_leader", matches!(role, Role::Leader(_)).into()),
         ("quorum_address", multiple_addresses(own)),
         ("election_address", multiple_addresses(election)),
-        ("client_address", door.addresses().client.map(|address| address.to_string()).into()),
+        ("client_address", frontend.addresses().client.map(|address| address.to_string()).into()),
         ("voting", (status.mode != Mode::Observer).into()),
         ("last_zxid", format!("0x{:x}", status.last_zxid.0).into()),
         // A zxid is a log offset and does not contain the epoch.

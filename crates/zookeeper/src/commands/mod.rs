@@ -6,9 +6,9 @@ mod ensemble;
 mod server;
 mod watches;
 
-use crate::door::Door;
-use crate::guests::Reception;
-use crate::words::{self, Word};
+use crate::four_letter::{self, Word};
+use crate::frontend::Frontend;
+use crate::internal_client::InternalConnector;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
@@ -84,12 +84,12 @@ impl Command {
 /// The commands of a door.
 #[derive(Clone)]
 pub struct Commands {
-    door: Arc<Door>,
+    frontend: Arc<Frontend>,
 }
 
 impl Commands {
-    pub(crate) fn new(door: Arc<Door>) -> Commands {
-        Commands { door }
+    pub(crate) fn new(frontend: Arc<Frontend>) -> Commands {
+        Commands { frontend }
     }
 
     /// The main names of all commands.
@@ -98,8 +98,8 @@ impl Commands {
     }
 
     /// The way in for guests.
-    pub fn reception(&self) -> Reception {
-        Reception::new(self.door.clone())
+    pub fn internal_connector(&self) -> InternalConnector {
+        InternalConnector::new(self.frontend.clone())
     }
 
     /// Whether a command, by any of its names, tells paths of znodes or addresses of clients, or changes something.
@@ -111,19 +111,19 @@ impl Commands {
 
     /// Whether clients are served.
     pub fn is_serving(&self) -> bool {
-        self.door.is_serving()
+        self.frontend.is_serving()
     }
 
     /// What `mntr` shows, whoever may ask it.
     pub async fn monitor(&self) -> String {
-        words::numbers(&self.door).await
+        four_letter::numbers(&self.frontend).await
     }
 
     /// The answer of a command by any of its names, with the query of its URL; `None` if there is no such command.
     pub async fn answer(&self, name: &str, query: &str) -> Option<Value> {
         let command = Command::called(name)?;
         let Named { name, always, .. } = command.named();
-        let is_served = always || self.door.is_serving() || self.door.read_only.is_on();
+        let is_served = always || self.frontend.is_serving() || self.frontend.read_only.is_on();
         let (mut fields, error) = match is_served {
             true => self.fields(command, query).await,
             false => {
@@ -136,48 +136,48 @@ impl Commands {
     }
 
     async fn fields(&self, command: Command, query: &str) -> (Fields, Option<String>) {
-        let door = &self.door;
+        let frontend = &self.frontend;
         let fields = match command {
             // No numbers are kept of observers' connections.
             Command::Ruok | Command::ObserverStatReset => Fields::new(),
-            Command::Monitor => server::numbers(door).await,
-            Command::ServerStats => server::stats(door).await,
+            Command::Monitor => server::numbers(frontend).await,
+            Command::ServerStats => server::stats(frontend).await,
             Command::Stats => {
-                let mut fields = server::stats(door).await;
-                fields.extend(connections::all(door, true));
+                let mut fields = server::stats(frontend).await;
+                fields.extend(connections::all(frontend, true));
                 fields
             }
-            Command::Configuration => server::configuration(door),
+            Command::Configuration => server::configuration(frontend),
             Command::InitialConfiguration => {
-                of([("initial_configuration", words::configuration(door).await.into())])
+                of([("initial_configuration", four_letter::configuration(frontend).await.into())])
             }
-            Command::LastSnapshot => server::last_snapshot(door),
+            Command::LastSnapshot => server::last_snapshot(frontend),
             Command::SetTraceMask => return server::trace_mask(query),
-            Command::Dirs => server::folders(door).await,
-            Command::Environment => server::environment(door),
+            Command::Dirs => server::folders(frontend).await,
+            Command::Environment => server::environment(frontend),
             // There are none: what they would say stands in the configuration.
             Command::SystemProperties => Fields::new(),
-            Command::GetTraceMask => of([("tracemask", words::TRACE_MASK.into())]),
+            Command::GetTraceMask => of([("tracemask", four_letter::TRACE_MASK.into())]),
             // The tree keeps no history of digests.
             Command::Hash => of([("digests", json!([]))]),
-            Command::IsReadOnly => of([("read_only", door.read_only.is_on().into())]),
+            Command::IsReadOnly => of([("read_only", frontend.read_only.is_on().into())]),
             Command::StatReset => {
-                words::reset(door, Word::Srst);
+                four_letter::reset(frontend, Word::Srst);
                 Fields::new()
             }
             Command::ConnectionStatReset => {
-                words::reset(door, Word::Crst);
+                four_letter::reset(frontend, Word::Crst);
                 Fields::new()
             }
-            Command::Connections => connections::all(door, false),
-            Command::Dump => watches::sessions(door),
-            Command::WatchSummary => watches::summary(door),
-            Command::Watches => of([("session_id_to_watched_paths", watches::by_session(door))]),
-            Command::WatchesByPath => of([("path_to_session_ids", watches::by_path(door))]),
-            Command::Leader => return ensemble::leader(door),
-            Command::Observers => ensemble::observers(door).await,
-            Command::VotingView => ensemble::voting_view(door),
-            Command::ZabState => ensemble::state(door).await,
+            Command::Connections => connections::all(frontend, false),
+            Command::Dump => watches::sessions(frontend),
+            Command::WatchSummary => watches::summary(frontend),
+            Command::Watches => of([("session_id_to_watched_paths", watches::by_session(frontend))]),
+            Command::WatchesByPath => of([("path_to_session_ids", watches::by_path(frontend))]),
+            Command::Leader => return ensemble::leader(frontend),
+            Command::Observers => ensemble::observers(frontend).await,
+            Command::VotingView => ensemble::voting_view(frontend),
+            Command::ZabState => ensemble::state(frontend).await,
         };
         (fields, None)
     }

@@ -1,14 +1,14 @@
 //! What a server says of itself: its numbers, its configuration and where it runs.
 use super::{Fields, of};
-use crate::door::{Door, Role, VERSION};
-use crate::words;
+use crate::four_letter;
+use crate::frontend::{Frontend, Role, VERSION};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// `monitor`: what `mntr` shows, without its prefix.
-pub(super) async fn numbers(door: &Arc<Door>) -> Fields {
-    let text = words::numbers(door).await;
+pub(super) async fn numbers(frontend: &Arc<Frontend>) -> Fields {
+    let text = four_letter::numbers(frontend).await;
     let pairs = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
     pairs.map(|(key, value)| (key.to_owned(), number_or_text(value))).collect()
 }
@@ -19,15 +19,15 @@ fn number_or_text(text: &str) -> Value {
 }
 
 /// `server_stats`.
-pub(super) async fn stats(door: &Arc<Door>) -> Fields {
-    let (stats, role) = (&door.stats, door.role().await);
-    let status = door.ensemble.status();
-    let size = words::data_bytes(door).await;
+pub(super) async fn stats(frontend: &Arc<Frontend>) -> Fields {
+    let (stats, role) = (&frontend.stats, frontend.role().await);
+    let status = frontend.ensemble.status();
+    let size = four_letter::data_bytes(frontend).await;
     let (last, min, max) = stats.response_size.last_min_max();
     let responses = json!({ "last_buffer_size": last, "min_buffer_size": min, "max_buffer_size": max });
     let mut fields = of([
         ("version", VERSION.into()),
-        ("read_only", door.read_only.is_on().into()),
+        ("read_only", frontend.read_only.is_on().into()),
         (
             "server_stats",
             json!({
@@ -41,13 +41,13 @@ pub(super) async fn stats(door: &Arc<Door>) -> Fields {
                 "last_processed_zxid": status.last_zxid.0,
                 "data_dir_size": size,
                 "log_dir_size": size,
-                "outstanding_requests": door.outstanding(),
-                "num_alive_client_connections": door.connection_count(),
+                "outstanding_requests": frontend.outstanding(),
+                "num_alive_client_connections": frontend.connection_count(),
                 "auth_failed_count": stats.auth_failed.load(Relaxed),
-                "fsync_threshold_exceed_count": door.ensemble.measures().slow_fsyncs.count(),
+                "fsync_threshold_exceed_count": frontend.ensemble.measures().slow_fsyncs.count(),
                 "non_mtlslocal_conn_count": stats.plaintext_local.load(Relaxed),
                 "non_mtlsremote_conn_count": stats.plaintext_remote.load(Relaxed),
-                "uptime": door.uptime_ms(),
+                "uptime": frontend.uptime_ms(),
                 "provider_null": false,
             }),
         ),
@@ -55,7 +55,7 @@ pub(super) async fn stats(door: &Arc<Door>) -> Fields {
         ("node_count", status.znodes.into()),
     ]);
     if let Role::Leader(_) = role {
-        let (last, min, max) = door.ensemble.measures().proposal_bytes.last_min_max();
+        let (last, min, max) = frontend.ensemble.measures().proposal_bytes.last_min_max();
         let proposals = json!({ "last_buffer_size": last, "min_buffer_size": min, "max_buffer_size": max });
         fields.insert("proposal_stats".to_owned(), proposals);
     }
@@ -63,11 +63,11 @@ pub(super) async fn stats(door: &Arc<Door>) -> Fields {
 }
 
 /// `configuration`.
-pub(super) fn configuration(door: &Door) -> Fields {
-    let (config, ensemble) = (&door.config, door.ensemble.config());
+pub(super) fn configuration(frontend: &Frontend) -> Fields {
+    let (config, ensemble) = (&frontend.config, frontend.ensemble.config());
     let folder = ensemble.dir.display().to_string();
     let mut fields = of([
-        ("client_port", door.addresses().client.map_or(-1, |address| i32::from(address.port())).into()),
+        ("client_port", frontend.addresses().client.map_or(-1, |address| i32::from(address.port())).into()),
         ("data_dir", folder.as_str().into()),
         ("data_log_dir", folder.into()),
         ("tick_time", ensemble.tick_ms.into()),
@@ -83,29 +83,29 @@ pub(super) fn configuration(door: &Door) -> Fields {
             ("sync_limit", quorum.sync_limit.into()),
             ("election_port", quorum.election_port.into()),
             ("quorum_port", quorum.quorum_port.into()),
-            ("peer_type", u8::from(door.is_observer()).into()),
+            ("peer_type", u8::from(frontend.is_observer()).into()),
         ]));
     }
     fields
 }
 
 /// `dirs`.
-pub(super) async fn folders(door: &Arc<Door>) -> Fields {
-    let size = words::data_bytes(door).await;
+pub(super) async fn folders(frontend: &Arc<Frontend>) -> Fields {
+    let size = four_letter::data_bytes(frontend).await;
     of([("datadir_size", size.into()), ("logdir_size", size.into())])
 }
 
 /// `environment`: the lines of `envi`.
-pub(super) fn environment(door: &Door) -> Fields {
-    let text = words::environment(&*door.world.disk);
+pub(super) fn environment(frontend: &Frontend) -> Fields {
+    let text = four_letter::environment(&*frontend.world.disk);
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     pairs.map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
 
 /// `last_snapshot`; Apache has -1 where there is none.
-pub(super) fn last_snapshot(door: &Door) -> Fields {
+pub(super) fn last_snapshot(frontend: &Frontend) -> Fields {
     let (zxid, seconds) =
-        door.ensemble.last_snapshot().map_or((-1, -1), |(zxid, time_ms)| (zxid.0, time_ms / 1_000));
+        frontend.ensemble.last_snapshot().map_or((-1, -1), |(zxid, time_ms)| (zxid.0, time_ms / 1_000));
     of([("zxid", format!("{zxid:x}").into()), ("timestamp", seconds.into())])
 }
 

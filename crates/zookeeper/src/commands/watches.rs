@@ -1,14 +1,14 @@
 //! `watches` in its three forms, and `dump`: who waits for what, and whose znodes go with him.
 use super::{Fields, of};
-use crate::door::Door;
-use crate::words;
+use crate::four_letter;
+use crate::frontend::Frontend;
 use ensemble::{Watches, WatchesSummary};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use tree::SessionId;
 
-pub(super) fn summary(door: &Door) -> Fields {
-    let WatchesSummary { watchers, paths, watches } = door.ensemble.with_watches(Watches::summary);
+pub(super) fn summary(frontend: &Frontend) -> Fields {
+    let WatchesSummary { watchers, paths, watches } = frontend.ensemble.with_watches(Watches::summary);
     of([
         ("num_connections", watchers.into()),
         ("num_paths", paths.into()),
@@ -17,22 +17,22 @@ pub(super) fn summary(door: &Door) -> Fields {
 }
 
 /// The paths that each session watches.
-pub(super) fn by_session(door: &Door) -> Value {
+pub(super) fn by_session(frontend: &Frontend) -> Value {
     let mut paths: BTreeMap<i64, Vec<String>> = BTreeMap::new();
-    each(door, |path, session| paths.entry(session.0).or_default().push(path.to_owned()));
+    each(frontend, |path, session| paths.entry(session.0).or_default().push(path.to_owned()));
     keyed(paths)
 }
 
 /// The sessions that watch each path.
-pub(super) fn by_path(door: &Door) -> Value {
+pub(super) fn by_path(frontend: &Frontend) -> Value {
     let mut sessions: BTreeMap<String, Vec<i64>> = BTreeMap::new();
-    each(door, |path, session| sessions.entry(path.to_owned()).or_default().push(session.0));
+    each(frontend, |path, session| sessions.entry(path.to_owned()).or_default().push(session.0));
     keyed(sessions)
 }
 
-fn each(door: &Door, mut note: impl FnMut(&str, SessionId)) {
-    let sessions = words::sessions_by_watcher(door);
-    door.ensemble.with_watches(|watches| {
+fn each(frontend: &Frontend, mut note: impl FnMut(&str, SessionId)) {
+    let sessions = four_letter::sessions_by_watcher(frontend);
+    frontend.ensemble.with_watches(|watches| {
         for (path, watchers) in watches.paths() {
             for watcher in watchers {
                 note(path, sessions.get(&watcher).copied().unwrap_or_default());
@@ -42,15 +42,15 @@ fn each(door: &Door, mut note: impl FnMut(&str, SessionId)) {
 }
 
 /// Sessions by the time at which they expire, and the ephemeral znodes of each.
-pub(super) fn sessions(door: &Door) -> Fields {
-    let by_expiry = door.ensemble.sessions_by_expiry().into_iter();
+pub(super) fn sessions(frontend: &Frontend) -> Fields {
+    let by_expiry = frontend.ensemble.sessions_by_expiry().into_iter();
     let expiry: Map<String, Value> = by_expiry
         .map(|(at_ms, ids)| {
             let ids: Vec<i64> = ids.iter().map(|id| id.0).collect();
-            (door.to_wall_ms(at_ms).to_string(), json!(ids))
+            (frontend.to_wall_ms(at_ms).to_string(), json!(ids))
         })
         .collect();
-    let ephemerals = door.ensemble.read(|view| {
+    let ephemerals = frontend.ensemble.read(|view| {
         let tree = view.tree();
         let owners = tree.sessions().filter(|(_, session)| session.ephemeral_count() > 0);
         let paths = |id| tree.ephemerals(id, "").iter().map(ToString::to_string).collect();

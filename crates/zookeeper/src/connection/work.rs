@@ -1,13 +1,13 @@
 //! What a connection has on hand: its requests in line and its output. It lies under the connection's mutex, and several may do a part of it.
 use super::LINE_MAX;
-use super::line::Line;
+use super::request_queue::RequestQueue;
 use bytes::{Buf as _, BytesMut};
 use net::Writer;
 use std::sync::Arc;
 use std::task::Waker;
 
 /// More output than this is always written by the connection's task, because nothing can be put out meanwhile.
-const UNATTENDED_BYTES_MAX: usize = 8 << 10;
+const DIRECT_WRITE_BYTES_MAX: usize = 8 << 10;
 
 /// A connection that rests has none.
 #[derive(Default)]
@@ -15,7 +15,7 @@ pub(super) struct Work {
     pub(super) buffer: BytesMut,
     /// Bytes that the connection's task has taken out and not yet written.
     pub(super) taken: usize,
-    pub(super) line: Line,
+    pub(super) line: RequestQueue,
     pub(super) outstanding: usize,
     /// Whether somebody is answering the reads at the head of the line, or about to begin with them.
     pub(super) draining: bool,
@@ -48,7 +48,7 @@ impl Work {
         let Some(socket) = self.socket.as_ref().filter(|_| self.unattended && !is_read_due) else {
             return false;
         };
-        if self.buffer.len() > UNATTENDED_BYTES_MAX {
+        if self.buffer.len() > DIRECT_WRITE_BYTES_MAX {
             return false;
         }
         match socket.try_write(&self.buffer) {
@@ -120,7 +120,7 @@ impl Work {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connection::line::tests::line;
+    use crate::connection::request_queue::tests::line;
     use tokio::io::AsyncReadExt as _;
     use tokio::net::{TcpListener, TcpStream};
 

@@ -50,7 +50,7 @@ impl NodeConfig {
     pub(crate) fn check_tls(&self) -> Vec<TlsError> {
         let mut findings = Findings::default();
         if let Some(options) =
-            self.zookeeper.tls.as_ref().filter(|_| self.doors.zookeeper != super::Door::Closed)
+            self.zookeeper.tls.as_ref().filter(|_| self.frontends.zookeeper != super::PortSetting::Closed)
         {
             findings.check_zookeeper(options, "ssl");
         }
@@ -66,7 +66,7 @@ impl NodeConfig {
         for listener in broker.listeners.iter().filter(|it| it.protocol.is_encrypted()) {
             let own = own.filter(|own| own.port == listener.port);
             let is_for_quorum = own.is_some() || broker.controller_listener_names.contains(&listener.name);
-            let is_closed = self.doors.kafka == super::Door::Closed && !is_for_quorum;
+            let is_closed = self.frontends.kafka == super::PortSetting::Closed && !is_for_quorum;
             if is_closed || (own.is_some() && quorum.is_some()) {
                 continue;
             }

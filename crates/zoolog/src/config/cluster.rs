@@ -57,7 +57,7 @@ impl Cluster {
 }
 
 /// What a configuration says, as far as it is about other nodes.
-pub(super) struct Said<'a> {
+pub(super) struct ClusterSettings<'a> {
     pub(super) zoo: &'a ZooSettings,
     pub(super) broker: &'a BrokerConfig,
     /// This node's number, if something gives it.
@@ -90,7 +90,7 @@ struct Named {
     votes: bool,
 }
 
-impl Said<'_> {
+impl ClusterSettings<'_> {
     /// Works out the node's place, or says everything that is wrong.
     pub(super) fn resolve(&self) -> Result<Resolved, Vec<String>> {
         let mut errors = Vec::new();

@@ -4,7 +4,7 @@
 //! other's data.
 //!
 //! Invariant: next to a secured port, no port is reachable from other hosts unless a key asks for it.
-use super::{Door, Entry, NodeConfig, Origin, Remark};
+use super::{Diagnostic, Entry, NodeConfig, Origin, PortSetting};
 use ensemble::AccessDenied;
 use net::{LOCAL_HOST, is_loopback};
 use settings::{Listener, SecurityProtocol};
@@ -38,7 +38,7 @@ impl NodeConfig {
         if zookeeper != Restriction::None && kafka == Restriction::None {
             self.restrict_kafka(zookeeper);
         }
-        if self.doors.zookeeper == Door::Unsaid
+        if self.frontends.zookeeper == PortSetting::Default
             && address.is_none()
             && zookeeper == Restriction::None
             && kafka != Restriction::None
@@ -61,7 +61,7 @@ impl NodeConfig {
 
     fn zookeeper_restriction(&self) -> Restriction {
         match self.zookeeper.client_policy(None).check_anonymous() {
-            _ if self.doors.zookeeper == Door::Closed => Restriction::None,
+            _ if self.frontends.zookeeper == PortSetting::Closed => Restriction::None,
             Ok(()) => Restriction::None,
             Err(AccessDenied::Remote) if self.zookeeper.has_client_port => Restriction::Loopback,
             Err(_) => Restriction::Secured,
@@ -70,7 +70,7 @@ impl NodeConfig {
 
     fn kafka_restriction(&self) -> Restriction {
         let is_secured = |listener: &Listener| listener.protocol != SecurityProtocol::Plaintext;
-        if self.doors.kafka == Door::Closed {
+        if self.frontends.kafka == PortSetting::Closed {
             Restriction::None
         } else if self.broker.access.has_authorizer || self.client_listeners().any(is_secured) {
             Restriction::Secured
@@ -94,7 +94,7 @@ impl NodeConfig {
 
     fn restrict_kafka(&mut self, zookeeper: Restriction) {
         // A voter list or `--join` asks for a shared listener.
-        if self.doors.kafka != Door::Unsaid || self.shared_listener().is_some() {
+        if self.frontends.kafka != PortSetting::Default || self.shared_listener().is_some() {
             return;
         }
         // Brokers on different hosts cannot replicate over loopback.
@@ -107,7 +107,7 @@ impl NodeConfig {
                 }
             }
         } else {
-            self.doors.kafka = Door::Closed;
+            self.frontends.kafka = PortSetting::Closed;
             self.warn(
                 "the ZooKeeper port is restricted and listeners is not set, so this node runs no Kafka \
                  broker; set listeners to enable it",
@@ -118,12 +118,15 @@ impl NodeConfig {
     fn restrict_http(&mut self, is_secured: bool) {
         let zookeeper_is_local = self.zookeeper.client_port_address.as_deref().is_some_and(is_loopback);
         let ports = [
-            (self.doors.zookeeper, zookeeper_is_local),
-            (self.doors.kafka, self.client_listeners().all(is_local)),
+            (self.frontends.zookeeper, zookeeper_is_local),
+            (self.frontends.kafka, self.client_listeners().all(is_local)),
         ];
-        let all_are_local =
-            ports.iter().filter(|(door, _)| *door != Door::Closed).map(|(_, is_local)| *is_local).min()
-                == Some(true);
+        let all_are_local = ports
+            .iter()
+            .filter(|(frontend, _)| *frontend != PortSetting::Closed)
+            .map(|(_, is_local)| *is_local)
+            .min()
+            == Some(true);
         let port = self.admin.iter_mut().find(|port| port.is_default && (is_secured || all_are_local));
         let Some(port) = port else { return };
         port.host = Some(LOCAL_HOST.to_owned());
@@ -152,7 +155,7 @@ impl NodeConfig {
     }
 
     fn warn(&mut self, text: &str) {
-        self.warnings.push(Remark { origin: None, text: text.to_owned() });
+        self.warnings.push(Diagnostic { origin: None, text: text.to_owned() });
     }
 }
 
@@ -199,15 +202,15 @@ mod tests {
         ];
         for (parts, expected, warning) in cases {
             let config = configured(parts);
-            let scope = |door, host: &Option<String>| match host.as_deref().is_some_and(is_loopback) {
-                _ if door == Door::Closed => "closed",
+            let scope = |frontend, host: &Option<String>| match host.as_deref().is_some_and(is_loopback) {
+                _ if frontend == PortSetting::Closed => "closed",
                 true => "local",
                 false => "all",
             };
             let scopes = [
-                scope(config.doors.zookeeper, &config.zookeeper.client_port_address),
-                scope(config.doors.kafka, &config.broker.listeners[0].host),
-                scope(Door::Said, &config.admin[0].host),
+                scope(config.frontends.zookeeper, &config.zookeeper.client_port_address),
+                scope(config.frontends.kafka, &config.broker.listeners[0].host),
+                scope(PortSetting::Configured, &config.admin[0].host),
             ];
             assert_eq!(scopes.join(" "), *expected, "{parts:?}");
             let warnings = format!("{:?}", config.warnings);

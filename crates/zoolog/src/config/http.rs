@@ -12,13 +12,13 @@ use std::time::Duration;
 pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
     let usual = AdminConfig::default();
     // Connections that may be silent for ever would keep everybody else out.
-    let patience = u64::try_from(said.admin_idle_ms).ok().filter(|ms| *ms > 0);
+    let time_limit = u64::try_from(said.admin_idle_ms).ok().filter(|ms| *ms > 0);
     let at = |host: &str, number: i32| AdminConfig {
         host: Some(host.trim().to_owned()).filter(|host| !host.is_empty() && !is_unspecified(host)),
         port: u16::try_from(number).unwrap_or_default(),
         console_hosts: said.console_hosts.clone().unwrap_or_default(),
         commands_path: said.admin_commands.clone(),
-        patience: patience.map_or(usual.patience, Duration::from_millis),
+        time_limit: time_limit.map_or(usual.time_limit, Duration::from_millis),
         ..usual.clone()
     };
     let own = said.admin_enabled.then(|| AdminConfig {

@@ -2,8 +2,8 @@
 //!
 //! Invariant: a JAAS section that cannot be used stops the start, and a configuration under which no client can authenticate gets a warning.
 use super::jaas::JAAS_KEY;
-use super::zoo::{Proofs, ZooSettings};
-use super::{Loading, Remark};
+use super::zoo::{AuthenticationSettings, ZooSettings};
+use super::{Diagnostic, Loading};
 use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
 use security::kerberos::Naming;
 use security::sasl::gssapi::{self, Kerberos, OpenService};
@@ -24,12 +24,17 @@ pub(crate) const KERBEROS: Option<OpenService> = None;
 
 impl Loading {
     /// Tells the door what its clients can and must prove, and what follows from that.
-    pub(super) fn logins(&mut self, zoo: &ZooSettings, broker: &BrokerConfig, door: &mut ZooKeeperConfig) {
+    pub(super) fn logins(
+        &mut self,
+        zoo: &ZooSettings,
+        broker: &BrokerConfig,
+        frontend: &mut ZooKeeperConfig,
+    ) {
         let proofs = &zoo.proofs;
-        if let Err(reason) = self.zookeeper_sasl(proofs, door) {
+        if let Err(reason) = self.zookeeper_sasl(proofs, frontend) {
             self.refuse(reason);
         }
-        door.subjects = subject_rules(proofs, broker);
+        frontend.subjects = subject_rules(proofs, broker);
         let Some(required) = &proofs.required else { return };
         if required.is_empty() {
             self.refuse(format!(
@@ -38,20 +43,20 @@ impl Loading {
             ));
         }
         for scheme in required {
-            if scheme == "sasl" && door.logins.is_none() && door.kerberos.is_none() {
+            if scheme == "sasl" && frontend.logins.is_none() && frontend.kerberos.is_none() {
                 // ZooKeeper also starts, and rejects these clients.
                 let text = format!(
                     "SASL is required ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but no ZooKeeper client can use it; list the users in the file that {JAAS_KEY} names"
                 );
-                self.warnings.push(Remark { origin: None, text });
+                self.warnings.push(Diagnostic { origin: None, text });
             }
-            if let Some(reason) = missing(scheme, door) {
+            if let Some(reason) = missing(scheme, frontend) {
                 self.refuse(format!(
                     "clients must authenticate with the scheme {scheme} ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but {reason}"
                 ));
             }
         }
-        door.required_schemes.clone_from(required);
+        frontend.required_schemes.clone_from(required);
     }
 
     /// What the JAAS file says, if there are listeners at which Kafka clients log in.
@@ -68,7 +73,11 @@ impl Loading {
     }
 
     /// Reads the JAAS section for ZooKeeper clients. As in `ServerCnxnFactory`, the users of all its modules count, whatever their classes.
-    fn zookeeper_sasl(&mut self, proofs: &Proofs, door: &mut ZooKeeperConfig) -> Result<(), String> {
+    fn zookeeper_sasl(
+        &mut self,
+        proofs: &AuthenticationSettings,
+        frontend: &mut ZooKeeperConfig,
+    ) -> Result<(), String> {
         let Some(source) = &proofs.jaas_file else { return Ok(()) };
         let section = &proofs.jaas_section;
         let file = source.sections(&|name| name == section)?;
@@ -78,7 +87,7 @@ impl Loading {
         users.merge(proofs.super_password.iter().map(|password| ("super", password.clone())).collect());
         let has_users = users.users().next().is_some();
         if let Some(module) = modules.iter().find(|module| module.kind() == LoginModuleKind::Kerberos) {
-            door.kerberos = Some(
+            frontend.kerberos = Some(
                 kerberos(module, proofs)
                     .map_err(|reason| format!("{JAAS_KEY}: section {section} uses Kerberos: {reason}"))?,
             );
@@ -87,27 +96,28 @@ impl Loading {
                 "no ZooKeeper client can authenticate with SASL: {} has no section {section} with user_NAME options or a Krb5LoginModule",
                 source.path.display()
             );
-            self.warnings.push(Remark { origin: self.origin_of(JAAS_KEY), text });
+            self.warnings.push(Diagnostic { origin: self.origin_of(JAAS_KEY), text });
         }
-        door.logins = (has_users || (!modules.is_empty() && door.kerberos.is_none())).then_some(users);
+        frontend.logins =
+            (has_users || (!modules.is_empty() && frontend.kerberos.is_none())).then_some(users);
         Ok(())
     }
 }
 
 /// Why nobody can prove anything by a scheme.
-fn missing(scheme: &str, door: &ZooKeeperConfig) -> Option<String> {
+fn missing(scheme: &str, frontend: &ZooKeeperConfig) -> Option<String> {
     match scheme {
         "ip" | "sasl" => None,
-        "digest" if door.digest_enabled => None,
+        "digest" if frontend.digest_enabled => None,
         "digest" => Some("DigestAuthenticationProvider.enabled is false".to_owned()),
-        "x509" if door.tls.is_some() => None,
+        "x509" if frontend.tls.is_some() => None,
         "x509" => Some("client certificates require secureClientPort or client.portUnification".to_owned()),
         _ => Some("the scheme is unknown; use digest, ip, sasl or x509".to_owned()),
     }
 }
 
 /// How clients log in with the key that a `Krb5LoginModule` names.
-fn kerberos(module: &LoginModule, proofs: &Proofs) -> Result<Kerberos, String> {
+fn kerberos(module: &LoginModule, proofs: &AuthenticationSettings) -> Result<Kerberos, String> {
     let open = KERBEROS.ok_or(gssapi::NOT_BUILT)?;
     let rules = proofs.kerberos_rules.parse().map_err(|error| format!("security.auth_to_local: {error}"))?;
     let naming = Naming::ZooKeeper { rules, keeps_host: proofs.keeps_host, keeps_realm: proofs.keeps_realm };
@@ -115,7 +125,7 @@ fn kerberos(module: &LoginModule, proofs: &Proofs) -> Result<Kerberos, String> {
 }
 
 /// Who clients are to both doors, by what they have proven.
-fn subject_rules(proofs: &Proofs, broker: &BrokerConfig) -> SubjectRules {
+fn subject_rules(proofs: &AuthenticationSettings, broker: &BrokerConfig) -> SubjectRules {
     SubjectRules {
         sasl_super_users: proofs.sasl_super_users.clone(),
         x509_super_user: proofs.x509_super_user.clone(),
@@ -125,13 +135,13 @@ fn subject_rules(proofs: &Proofs, broker: &BrokerConfig) -> SubjectRules {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{NodeConfig, Remark, load};
+    use crate::config::{Diagnostic, NodeConfig, load};
     use base::SystemDisk;
     use security::Proof;
 
     const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
-    fn configured(jaas: &str, pairs: &[(&str, &str)]) -> Result<NodeConfig, Vec<Remark>> {
+    fn configured(jaas: &str, pairs: &[(&str, &str)]) -> Result<NodeConfig, Vec<Diagnostic>> {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("jaas.conf");
         std::fs::write(&path, jaas).expect("a file");

@@ -3,7 +3,7 @@
 //! Kafka calls them configuration providers (KIP-297): `config.providers` names them, and a class says what each reads. They serve the keys of both
 //! worlds. Invariants: a value that names one of them is replaced, or the node doesn't start; other text stays as it is; no message repeats what was
 //! read.
-use super::{Entry, FILE_BYTES_MAX, Loading, Remark};
+use super::{Diagnostic, Entry, FILE_BYTES_MAX, Loading};
 use base::Disk;
 use base::properties::Properties;
 use security::JavaPattern;
@@ -77,7 +77,7 @@ impl Loading {
             if source.is_none() {
                 let text =
                     format!("{KEY}.{name}.class is not a built-in provider, so values cannot use {name}");
-                self.warnings.push(Remark { origin: Some(named.origin.clone()), text });
+                self.warnings.push(Diagnostic { origin: Some(named.origin.clone()), text });
             }
             let allowlist = own(ALLOWLIST).and_then(|entry| {
                 JavaPattern::new(entry.value.trim())
@@ -167,7 +167,7 @@ mod tests {
     use base::SystemDisk;
 
     const FILE: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
-    const FOLDER: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+    const DIR: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
     const ENVIRONMENT: &str = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
 
     /// What `broker.rack` becomes.
@@ -175,7 +175,7 @@ mod tests {
         let pairs = [
             ("config.providers", "file, dir,env"),
             ("config.providers.file.class", FILE),
-            ("config.providers.dir.class", FOLDER),
+            ("config.providers.dir.class", DIR),
             ("config.providers.env.class", ENVIRONMENT),
             ("broker.rack", value),
         ];

@@ -6,7 +6,7 @@
 use super::jaas::JaasSource;
 use super::tls::store;
 use super::zoo::ZooSettings;
-use super::{Loading, Remark, is_unspecified};
+use super::{Diagnostic, Loading, is_unspecified};
 use base::Disk;
 use base::properties::{FILE_BYTES_MAX, text_of};
 use net::{ClientAuth, Password, Store, StoreSource, TlsOptions};
@@ -254,7 +254,7 @@ impl Loading {
             let text = format!(
                 "{error}. Like ZooKeeper with fips-mode=true, this node does not verify the host names of its peers. {advice}"
             );
-            self.warnings.push(Remark { origin: None, text });
+            self.warnings.push(Diagnostic { origin: None, text });
         } else {
             self.refuse(format!("{error}, so the other nodes would reject this node. {advice}"));
         }

@@ -73,7 +73,7 @@ pub(super) fn store(
 
 impl Loading {
     /// Tells the door how it speaks TLS, if it does.
-    pub(super) fn tls(&mut self, tls: &Tls, door: &mut ZooKeeperConfig) {
+    pub(super) fn tls(&mut self, tls: &Tls, frontend: &mut ZooKeeperConfig) {
         if !tls.is_on() {
             return;
         }
@@ -86,17 +86,17 @@ impl Loading {
                     .to_owned(),
             );
         }
-        door.tls = Some(TlsOptions { client_auth, ..tls.options.clone() });
+        frontend.tls = Some(TlsOptions { client_auth, ..tls.options.clone() });
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{NodeConfig, Remark, load};
+    use crate::config::{Diagnostic, NodeConfig, load};
     use base::SystemDisk;
     use net::{ClientAuth, Password};
 
-    fn configured(pairs: &[(&str, &str)]) -> Result<NodeConfig, Vec<Remark>> {
+    fn configured(pairs: &[(&str, &str)]) -> Result<NodeConfig, Vec<Diagnostic>> {
         let pairs: Vec<_> =
             pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         load(&SystemDisk, &[], &pairs, &[])
@@ -113,10 +113,10 @@ mod tests {
             ("ssl.trustStore.passwordPath", "/password"),
         ];
         let config = configured(&keys).expect("good");
-        let door = &config.zookeeper;
-        assert_eq!(door.secure_port.as_ref().map(|port| port.port), Some(2281));
-        assert!(!door.has_client_port && config.zoo.tree.x509);
-        let tls = door.tls.as_ref().expect("TLS");
+        let frontend = &config.zookeeper;
+        assert_eq!(frontend.secure_port.as_ref().map(|port| port.port), Some(2281));
+        assert!(!frontend.has_client_port && config.zoo.tree.x509);
+        let tls = frontend.tls.as_ref().expect("TLS");
         assert_eq!(tls.client_auth, ClientAuth::Required);
         let password_of =
             |store: &Option<net::Store>| store.as_ref().and_then(|store| store.password.clone());
@@ -136,8 +136,8 @@ mod tests {
             assert!(errors[0].to_string().contains("ssl.keyStore.location"), "{errors:?}");
         }
         let unified = [("client.portUnification", "true"), ("ssl.keyStore.location", "/k")];
-        let door = configured(&unified).expect("good").zookeeper;
-        assert!(door.has_client_port && door.unifies_ports && door.secure_port.is_none());
+        let frontend = configured(&unified).expect("good").zookeeper;
+        assert!(frontend.has_client_port && frontend.unifies_ports && frontend.secure_port.is_none());
         let bad = configured(&[&unified[..], &[("ssl.clientAuth", "perhaps")]].concat());
         assert!(bad.expect_err("it is refused")[0].to_string().contains("need, want or none"));
         // Files that nobody uses needn't be there.

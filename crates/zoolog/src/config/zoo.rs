@@ -15,7 +15,7 @@ use zookeeper::{ConnectionThrottle, Weights, Whitelist, ZooKeeperConfig};
 #[derive(Clone, Debug)]
 pub(crate) struct ZooSettings {
     /// The door's settings.
-    pub(crate) door: ZooKeeperConfig,
+    pub(crate) frontend: ZooKeeperConfig,
     /// `admin.*` and `metricsProvider.*`
     pub(crate) admin: Vec<AdminConfig>,
     /// `clientPort`
@@ -73,7 +73,7 @@ pub(crate) struct ZooSettings {
     /// `syncLimit`
     pub(crate) sync_limit: Option<u32>,
     /// What clients can and must prove.
-    pub(crate) proofs: Proofs,
+    pub(crate) proofs: AuthenticationSettings,
     /// `secureClientPort`, `client.portUnification` and the keys of TLS.
     pub(crate) tls: Tls,
     /// `sslQuorum`, `ssl.quorum.*` and `quorum.auth.*`
@@ -82,7 +82,7 @@ pub(crate) struct ZooSettings {
 
 /// What the settings say about how clients prove who they are.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Proofs {
+pub(crate) struct AuthenticationSettings {
     /// `java.security.auth.login.config`
     pub(crate) jaas_file: Option<JaasSource>,
     /// `SASLAuthenticationProvider.superPassword`
@@ -105,14 +105,18 @@ pub(crate) struct Proofs {
     pub(crate) keeps_realm: bool,
 }
 
-impl Proofs {
-    fn of(said: &ServerSettings, sasl_super_users: HashSet<String>, wants_sasl: bool) -> Proofs {
+impl AuthenticationSettings {
+    fn of(
+        said: &ServerSettings,
+        sasl_super_users: HashSet<String>,
+        wants_sasl: bool,
+    ) -> AuthenticationSettings {
         let required = match (said.requires_sasl, said.enforces_schemes) {
             (true, _) => Some(vec!["sasl".to_owned()]),
             (false, true) => Some(said.enforced_schemes.clone().unwrap_or_default()),
             (false, false) => None,
         };
-        Proofs {
+        AuthenticationSettings {
             jaas_file: None,
             super_password: said.sasl_super_password.clone(),
             jaas_section: said.jaas_section.clone(),
@@ -225,14 +229,14 @@ impl Reading {
             sync_limit: said.sync_limit.map(i32::unsigned_abs),
             tls: Tls::of(&said),
             quorum: QuorumSecurity::of(&said),
-            proofs: Proofs::of(&said, super_users, wants_sasl),
-            door: ZooKeeperConfig { ensemble_names, ..door(&said) },
+            proofs: AuthenticationSettings::of(&said, super_users, wants_sasl),
+            frontend: ZooKeeperConfig { ensemble_names, ..frontend(&said) },
         }
     }
 }
 
 /// The door's own settings; the ports may still follow from the line of this server.
-fn door(said: &ServerSettings) -> ZooKeeperConfig {
+fn frontend(said: &ServerSettings) -> ZooKeeperConfig {
     // A number below 0 is none.
     let count = |number: i32| u32::try_from(number).unwrap_or(0);
     let weights = Weights {
@@ -315,7 +319,7 @@ impl ZooSettings {
                 "clientPort is {port}, but server.{id} specifies the client port {in_line}; clientPort takes precedence"
             ));
         }
-        if let (Some(address), Some(in_line)) = (&self.door.client_port_address, &own.client_host)
+        if let (Some(address), Some(in_line)) = (&self.frontend.client_port_address, &own.client_host)
             && address != in_line
             && !is_unspecified(address)
         {
@@ -327,21 +331,23 @@ impl ZooSettings {
     }
 
     /// The door's settings for the node with this number, with those that depend on others filled in.
-    pub(crate) fn door(&self, id: Option<i32>) -> ZooKeeperConfig {
-        let mut door = self.door.clone();
+    pub(crate) fn frontend(&self, id: Option<i32>) -> ZooKeeperConfig {
+        let mut frontend = self.frontend.clone();
         let own = id.and_then(|id| self.members.get(&id));
         let port = self.client_port.or_else(|| own?.client_port);
-        door.client_port = port.unwrap_or(zookeeper::DEFAULT_CLIENT_PORT);
+        frontend.client_port = port.unwrap_or(zookeeper::DEFAULT_CLIENT_PORT);
         // Who asks for a port with TLS doesn't want one without that nobody asked for.
-        door.has_client_port = port.is_some() || self.tls.secure_port.is_none();
-        door.secure_port.clone_from(&self.tls.secure_port);
-        door.unifies_ports = self.tls.unifies_ports;
-        door.client_port_address =
-            door.client_port_address.or_else(|| own?.client_host.clone()).filter(|host| host != "0.0.0.0");
+        frontend.has_client_port = port.is_some() || self.tls.secure_port.is_none();
+        frontend.secure_port.clone_from(&self.tls.secure_port);
+        frontend.unifies_ports = self.tls.unifies_ports;
+        frontend.client_port_address = frontend
+            .client_port_address
+            .or_else(|| own?.client_host.clone())
+            .filter(|host| host != "0.0.0.0");
         if self.read_only_mode {
-            door.four_letter_words.allow("isro");
+            frontend.four_letter_words.allow("isro");
         }
-        door
+        frontend
     }
 }
 
@@ -376,8 +382,8 @@ mod tests {
         assert_eq!((settings.session_timeout_min_ms(), settings.session_timeout_max_ms()), (6_000, 60_000));
         assert_eq!((settings.snapshot_every, settings.snapshots_kept), (100_000, 3));
         assert_eq!((settings.container_check_ms, settings.containers_per_minute), (60_000, 10_000));
-        let (door, default) = (settings.door(None), ZooKeeperConfig::default());
-        assert_eq!(format!("{door:?}"), format!("{default:?}"));
+        let (frontend, default) = (settings.frontend(None), ZooKeeperConfig::default());
+        assert_eq!(format!("{frontend:?}"), format!("{default:?}"));
     }
 
     #[test]
@@ -388,7 +394,7 @@ mod tests {
         assert!(read(&[("skipACL", "yes")]).tree.skip_acl);
         assert!(read(&[("zookeeper.enforceQuota", "TRUE")]).tree.enforce_quota);
         assert_eq!(read(&[("snapCount", "20")]).snapshot_every, 20);
-        assert_eq!(read(&[("jute.maxbuffer", "0x400000")]).door.jute_max_buffer, 4 << 20);
+        assert_eq!(read(&[("jute.maxbuffer", "0x400000")]).frontend.jute_max_buffer, 4 << 20);
         assert_eq!(read(&[("znode.container.checkIntervalMs", "50")]).container_check_ms, 50);
         assert!(knows("authProvider.1") && knows("zookeeper.ssl.keyStore.location"));
         assert!(!knows("num.partitions") && !knows("group.id") && !knows("group.max.size"));
@@ -418,8 +424,8 @@ mod tests {
         assert!(!read(&[("skipACL", "true")]).tree.skip_acl && !read(&[("skipACL", "YES")]).tree.skip_acl);
         assert!(told("forceSync", "no").contains("every write is flushed"));
         assert_eq!(told("forceSync", "yes"), "");
-        assert_eq!(read(&[("maxClientCnxns", "-1")]).door.max_client_cnxns, 0);
-        assert_eq!(read(&[("maxCnxns", "-1")]).door.max_cnxns, 0);
+        assert_eq!(read(&[("maxClientCnxns", "-1")]).frontend.max_client_cnxns, 0);
+        assert_eq!(read(&[("maxCnxns", "-1")]).frontend.max_cnxns, 0);
         assert_eq!(read(&[("snapCount", "1")]).snapshot_every, 2);
         assert!(told("snapCount", "1").contains("snapCount=1 is treated as 2"));
         for few in ["0", "1", "2"] {
@@ -427,7 +433,7 @@ mod tests {
         }
         assert!(!read(&[("enforceQuota", "1")]).tree.enforce_quota);
         assert!(told("enforceQuota", "1").contains("is treated as false"));
-        assert_eq!(read(&[("globalOutstandingLimit", "many")]).door.global_outstanding_limit, 1_000);
+        assert_eq!(read(&[("globalOutstandingLimit", "many")]).frontend.global_outstanding_limit, 1_000);
         assert!(told("group.1", "1:2").contains("one vote"));
         assert!(told("superDigest", "nocolon").contains("base64"));
         assert!(told("server.1", "a:1:2|b:1:2").contains("only the first"));
@@ -480,11 +486,14 @@ mod tests {
             ("server.1", "localhost:2888:3888:participant;127.0.0.1:2191"),
             ("server.2", "h:1:2;2192"),
         ]);
-        let door = settings.door(Some(1));
-        assert_eq!((door.client_port, door.client_port_address.as_deref()), (2191, Some("127.0.0.1")));
-        let door = settings.door(Some(2));
-        assert_eq!((door.client_port, door.client_port_address), (2192, None));
-        assert_eq!(settings.door(Some(3)).client_port, zookeeper::DEFAULT_CLIENT_PORT);
+        let frontend = settings.frontend(Some(1));
+        assert_eq!(
+            (frontend.client_port, frontend.client_port_address.as_deref()),
+            (2191, Some("127.0.0.1"))
+        );
+        let frontend = settings.frontend(Some(2));
+        assert_eq!((frontend.client_port, frontend.client_port_address), (2192, None));
+        assert_eq!(settings.frontend(Some(3)).client_port, zookeeper::DEFAULT_CLIENT_PORT);
         assert!(settings.contradictions(Some(1)).is_empty());
     }
 
@@ -492,7 +501,7 @@ mod tests {
     fn a_server_line_that_contradicts_the_client_port_is_told_of() {
         let other =
             read(&[("server.1", "h:1:2;h:2191"), ("clientPort", "5"), ("clientPortAddress", "127.0.0.1")]);
-        assert_eq!(other.door(Some(1)).client_port, 5);
+        assert_eq!(other.frontend(Some(1)).client_port, 5);
         let told = other.contradictions(Some(1)).join("; ");
         assert!(told.contains("clientPort is 5, but server.1") && told.contains("2191"), "{told}");
         assert!(told.contains("clientPortAddress is 127.0.0.1"), "{told}");
@@ -525,7 +534,7 @@ mod tests {
 
     #[test]
     fn read_only_mode_allows_isro() {
-        let with = read(&[("readonlymode.enabled", "true")]).door(None).four_letter_words;
-        assert_ne!(with, read(&[]).door(None).four_letter_words);
+        let with = read(&[("readonlymode.enabled", "true")]).frontend(None).four_letter_words;
+        assert_ne!(with, read(&[]).frontend(None).four_letter_words);
     }
 }

@@ -13,7 +13,7 @@ pub(crate) const TARGETS: [&str; 2] = ["zookeeper.audit", "kafka.authorizer.logg
 /// How much may wait to be written.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// How long the end of the process waits for the last lines.
-const LAST_LINES_PATIENCE: Duration = Duration::from_secs(2);
+const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the writer is given.
 enum Piece {
@@ -47,7 +47,7 @@ pub(crate) fn finish() {
     let (done, written) = channel();
     if queue.pieces.send(Piece::End(done)).is_ok() {
         // Nobody reads the standard error if this takes so long.
-        let _in_time = written.recv_timeout(LAST_LINES_PATIENCE);
+        let _in_time = written.recv_timeout(LAST_LINES_TIMEOUT);
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a broker never runs by itself in place of joining, since several would then be clusters apart; its number is its own unless a
 //! server there has the same.
-use crate::config::{Given, LONE_PEER_PORT, Variable, is_unspecified};
+use crate::config::{ConfigSources, LONE_PEER_PORT, Variable, is_unspecified};
 use client::Access;
 use client::zookeeper::{Ensemble, ZooKeeper, four_letters};
 use net::Address;
@@ -13,10 +13,10 @@ const VARIABLE: &str = "KAFKA_ZOOKEEPER_CONNECT";
 const KEY: &str = "zookeeper.connect";
 const CONFIG: &str = "/zookeeper/config";
 /// How long the other containers may take to serve.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long the leader of a new ensemble gets to write down its servers.
-const LINES_PATIENCE: Duration = Duration::from_secs(1);
+const LINES_TIMEOUT: Duration = Duration::from_secs(1);
 /// What is added to a number that is taken. Kafka makes numbers up from 1001 on, too.
 const NUMBER_SHIFT: i32 = 1000;
 
@@ -29,7 +29,7 @@ struct Servers {
 }
 
 /// Takes the connect string out of the variables. Its path stays.
-pub(super) fn take_connect(given: &mut Given) -> Option<String> {
+pub(super) fn take_connect(given: &mut ConfigSources) -> Option<String> {
     let place = given.variables.iter().position(|variable| variable.key == KEY)?;
     let ensemble = Ensemble::parse(&given.variables[place].value).ok()?;
     // It was a broker alone, and may share its network with the ZooKeeper.
@@ -42,9 +42,9 @@ pub(super) fn take_connect(given: &mut Given) -> Option<String> {
 }
 
 /// Waits for the servers, and has this node join them.
-pub(super) async fn join(connect: &str, given: &mut Given) -> Result<(), String> {
+pub(super) async fn join(connect: &str, given: &mut ConfigSources) -> Result<(), String> {
     let ensemble = Ensemble::parse(connect).map_err(|error| format!("{VARIABLE}: {error}"))?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     tracing::info!("{VARIABLE} is {connect}; this node will join that cluster when it is ready");
     let servers = loop {
         let mut trouble = String::new();
@@ -58,7 +58,7 @@ pub(super) async fn join(connect: &str, given: &mut Given) -> Result<(), String>
         match found {
             Some(answer) => break answer.map_err(|error| format!("{VARIABLE}: {error}"))?,
             None if Instant::now() >= deadline => {
-                return Err(format!("{VARIABLE}: after {PATIENCE:?}, {trouble}"));
+                return Err(format!("{VARIABLE}: after {TIMEOUT:?}, {trouble}"));
             }
             None => tokio::time::sleep(PAUSE).await,
         }
@@ -99,7 +99,7 @@ async fn members(session: &mut ZooKeeper, leads: bool) -> Result<String, client:
     let mut lines = session.get(CONFIG).await?.0.unwrap_or_default();
     if lines.is_empty() && leads {
         // A new ensemble writes its lines a moment after it has begun to serve. A lone server never does, and leads once a broker has joined.
-        tokio::time::sleep(LINES_PATIENCE).await;
+        tokio::time::sleep(LINES_TIMEOUT).await;
         lines = session.get(CONFIG).await?.0.unwrap_or_default();
     }
     Ok(String::from_utf8_lossy(&lines).into_owned())
@@ -123,7 +123,7 @@ fn servers_of(lines: &str, own: i32, host: &str) -> Servers {
 }
 
 /// Brokers and ZooKeeper servers count apart, but nodes don't.
-fn choose_number(taken: &[i32], given: &mut Given) {
+fn choose_number(taken: &[i32], given: &mut ConfigSources) {
     let is_number = |variable: &Variable| variable.key == "broker.id" || variable.key == "node.id";
     let wished =
         given.variables.iter().filter(|it| is_number(it)).find_map(|it| it.value.parse::<i32>().ok());
@@ -161,9 +161,9 @@ mod tests {
     #[test]
     fn a_broker_keeps_its_number_unless_it_is_taken() {
         for (wished, number) in [("4", "4"), ("2", "1002"), ("-1", "1001")] {
-            let mut given = Given {
+            let mut given = ConfigSources {
                 variables: vec![Variable::new("KAFKA_BROKER_ID", "broker.id", wished)],
-                ..Given::default()
+                ..ConfigSources::default()
             };
             choose_number(&[1, 2, 3], &mut given);
             assert_eq!(given.variables.iter().map(|it| &*it.value).collect::<Vec<_>>(), [number]);

@@ -1,6 +1,6 @@
 //! The variables `KAFKA_*` of apache/kafka and confluentinc/cp-kafka.
 use super::Container;
-use crate::config::{Given, Variable};
+use crate::config::{ConfigSources, Variable};
 
 /// Where apache/kafka looks for a file.
 const FILE: &str = "/mnt/shared/config/server.properties";
@@ -23,7 +23,7 @@ const PASSWORDS: [(&str, &str); 3] = [
 ];
 
 /// Adds what they say; false if nothing says that this is a Kafka.
-pub(super) fn read(container: &Container<'_>, given: &mut Given) -> Result<bool, String> {
+pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Result<bool, String> {
     let before = given.variables.len();
     let is_key =
         |rest: &str| !NO_KEYS.contains(&rest) && !NO_KEYS_BEGIN.iter().any(|it| rest.starts_with(it));

@@ -11,7 +11,7 @@ mod zookeeper;
 pub(crate) use owner::run_as;
 
 use crate::cli::Serve;
-use crate::config::{Given, Variable};
+use crate::config::{ConfigSources, Variable};
 use base::properties::{Properties, PropertiesError};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,7 +29,7 @@ struct Container<'a> {
 /// What a container says.
 #[derive(Debug, Default)]
 pub(crate) struct Reading {
-    pub(crate) given: Given,
+    pub(crate) given: ConfigSources,
     /// The id of a cluster that is new.
     pub(crate) cluster_id: Option<String>,
     /// `KAFKA_ZOOKEEPER_CONNECT`.
@@ -87,7 +87,7 @@ impl<'a> Container<'a> {
     }
 
     /// The system properties among the options for Java that are keys here, and all of them for the JAAS file.
-    fn read_java_options(&self, given: &mut Given) {
+    fn read_java_options(&self, given: &mut ConfigSources) {
         for name in ["KAFKA_OPTS", "JVMFLAGS", "SERVER_JVMFLAGS"] {
             let options = self.get(name).unwrap_or_default().split_whitespace();
             let properties = options

@@ -1,6 +1,6 @@
 //! Compose files of the other images, as nodes read them.
 use super::*;
-use crate::config::{Door, NodeConfig, load_given};
+use crate::config::{NodeConfig, PortSetting, load_given};
 use tempfile::TempDir;
 
 /// A container with these files, and variables as words `NAME=value`, in which `~` is a space.
@@ -58,8 +58,8 @@ fn a_broker_listens_where_it_says_that_it_is() {
     let (root, config) = node(&[("data/x", "")], "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092");
     assert_eq!(config.broker.listeners.iter().map(|it| it.port).collect::<Vec<_>>(), [29092]);
     assert_eq!(
-        (&config.znodes_dir, config.doors.kafka),
-        (&root.path().join("var/lib/kafka/data"), Door::Said)
+        (&config.znodes_dir, config.frontends.kafka),
+        (&root.path().join("var/lib/kafka/data"), PortSetting::Configured)
     );
 }
 
@@ -75,7 +75,10 @@ fn a_zookeeper_is_no_broker_and_keeps_its_data_in_its_volumes() {
     let variables = "ZOO_MY_ID=2 ZOO_MAX_CLIENT_CNXNS=7 ZOO_ADMINSERVER_ENABLED=false ZOO_4LW_COMMANDS_WHITELIST=ruok \
         ZOO_AUTOPURGE_SNAPRETAINCOUNT=5 ZOO_SERVERS=server.1=a:2888:3888;2181~server.2=b:2888:3888;2182";
     let (root, config) = node(&[("data/x", ""), ("datalog/x", "")], variables);
-    assert_eq!((config.node_id, config.doors.kafka, config.zookeeper.client_port), (2, Door::Closed, 2182));
+    assert_eq!(
+        (config.node_id, config.frontends.kafka, config.zookeeper.client_port),
+        (2, PortSetting::Closed, 2182)
+    );
     assert_eq!((config.cluster.voters.len(), &config.znodes_dir), (2, &root.path().join("datalog")));
     assert!(config.admin.is_empty() && config.warnings.is_empty(), "{:?}", config.warnings);
     assert_eq!(node(&[("data/myid", "1")], variables).1.node_id, 1, "the file counts more");
@@ -94,7 +97,10 @@ fn confluents_zookeeper_can_be_joined() {
         &[],
         "ZOOKEEPER_CLIENT_PORT=32181 ZOOKEEPER_TICK_TIME=2000 ZOOKEEPER_SERVER_ID=1 KAFKA_JMX_PORT=1",
     );
-    assert_eq!((config.node_id, config.doors.kafka, config.zookeeper.client_port), (0, Door::Closed, 32181));
+    assert_eq!(
+        (config.node_id, config.frontends.kafka, config.zookeeper.client_port),
+        (0, PortSetting::Closed, 32181)
+    );
     assert!(listeners(&config).ends_with("CONTROLLER://:2888"), "{}", listeners(&config));
     let (_root, config) = node(&[], "ZOOKEEPER_SERVER_ID=2 ZOOKEEPER_SERVERS=a:2888:3888;b:2888:3888");
     assert_eq!((config.node_id, config.cluster.host()), (2, Some("b")));
@@ -123,7 +129,7 @@ fn a_zookeeper_elsewhere_is_joined_and_its_path_stays() {
     assert_eq!(read.outside.as_deref(), Some("a:2181,b/kafka"));
     assert_eq!(read.given.variables[0].value, "localhost:2181/kafka");
     let config = load_given(&base::SystemDisk, &read.given).expect("a configuration");
-    assert_eq!((config.doors.zookeeper, &*config.chroot.full("/a")), (Door::Closed, "/kafka/a"));
+    assert_eq!((config.frontends.zookeeper, &*config.chroot.full("/a")), (PortSetting::Closed, "/kafka/a"));
 }
 
 #[test]

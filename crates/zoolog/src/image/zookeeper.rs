@@ -1,12 +1,12 @@
 //! The variables `ZOO_*` of the image zookeeper, and `ZOOKEEPER_*` of confluentinc/cp-zookeeper.
 use super::{Container, VOLUME};
-use crate::config::{Given, Variable, is_unknown_security_setting};
+use crate::config::{ConfigSources, Variable, is_unknown_security_setting};
 use std::path::Path;
 
 /// With this file, `ZOO_*` say nothing but the number.
 const FILE: &str = "/conf/zoo.cfg";
 /// Where the two images keep data: what is mounted, `dataDir`, `dataLogDir`.
-const FOLDERS: [(&str, &str, &str); 2] = [
+const DIRS: [(&str, &str, &str); 2] = [
     ("/data", "/data", "/datalog"),
     ("/var/lib/zookeeper", "/var/lib/zookeeper/data", "/var/lib/zookeeper/log"),
 ];
@@ -17,9 +17,9 @@ const NO_KEYS: [&str; 8] =
     ["MY_ID", "SERVER_ID", "SERVERS", "CFG_EXTRA", "CONF_DIR", "LOG_DIR", "LOG4J_", "TOOLS_LOG4J_"];
 
 /// Adds what they say; false if nothing says that this is a ZooKeeper.
-pub(super) fn read(container: &Container<'_>, given: &mut Given) -> Result<bool, String> {
+pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Result<bool, String> {
     let prefixed = || container.all("ZOO_").chain(container.all("ZOOKEEPER_"));
-    let mounted = FOLDERS.iter().find(|(mount, ..)| container.has(mount));
+    let mounted = DIRS.iter().find(|(mount, ..)| container.has(mount));
     let has_file = container.has(FILE);
     // `/data` is a name that anybody may give to a broker's folder.
     let is_bare = container.all("KAFKA_").all(|(name, ..)| name == "KAFKA_OPTS");
@@ -41,7 +41,7 @@ pub(super) fn read(container: &Container<'_>, given: &mut Given) -> Result<bool,
         read_lines(container, given)?;
     }
     let data = container.path(mounted.map_or(VOLUME, |(_, data, _)| data));
-    let log = FOLDERS.iter().map(|(.., log)| *log).find(|log| container.has(log));
+    let log = DIRS.iter().map(|(.., log)| *log).find(|log| container.has(log));
     let mut default = |key: &str, value: &str| given.defaults.push((key.to_owned(), value.to_owned()));
     default("dataDir", &data);
     if let Some(log) = log.filter(|_| !has_file) {
@@ -63,7 +63,7 @@ pub(super) fn read(container: &Container<'_>, given: &mut Given) -> Result<bool,
 }
 
 /// The variables that hold whole lines.
-fn read_lines(container: &Container<'_>, given: &mut Given) -> Result<(), String> {
+fn read_lines(container: &Container<'_>, given: &mut ConfigSources) -> Result<(), String> {
     for name in ["ZOO_SERVERS", "ZOO_CFG_EXTRA"] {
         for line in container.get(name).unwrap_or_default().split_whitespace() {
             let (key, value) =

@@ -6,7 +6,7 @@
 mod entries;
 mod files;
 
-use crate::config::{Door, MemberFiles, NodeConfig};
+use crate::config::{MemberFiles, NodeConfig, PortSetting};
 use ensemble::{Ensemble, MemberList, MembershipWatch};
 use entries::{ClientAddress, Entries, Resolver};
 use node::Node;
@@ -14,7 +14,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use zookeeper::{ClientPort, RunningDoor};
+use zookeeper::{ClientPort, RunningFrontend};
 
 /// The pause before a failed write, bind or pending reconfig is repeated.
 const RETRY: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ impl LocalMembership {
             return None;
         }
         let server = &config.zookeeper;
-        let bound = (config.doors.zookeeper != Door::Closed && server.has_client_port)
+        let bound = (config.frontends.zookeeper != PortSetting::Closed && server.has_client_port)
             .then(|| ClientAddress { host: server.client_port_address.clone(), port: server.client_port });
         let resolver = Resolver::new(config.node_id, config.cluster.members.clone(), bound.clone());
         Some(LocalMembership { files: config.member_files.clone(), resolver, bound })
@@ -47,7 +47,7 @@ impl LocalMembership {
 
     /// Follows the membership until the result is dropped.
     pub(crate) fn start(self, node: &Node) -> JoinSet<()> {
-        let (ensemble, port) = (node.ensemble(), node.zookeeper().and_then(RunningDoor::client_port));
+        let (ensemble, port) = (node.ensemble(), node.zookeeper().and_then(RunningFrontend::client_port));
         let mut task = JoinSet::new();
         task.spawn(self.run(ensemble.clone(), ensemble.watch_membership(), port));
         task

@@ -9,9 +9,9 @@ use std::thread;
 use std::time::Duration;
 
 /// How often a test looks for something before it gives up on it.
-const LOOKS_MAX: u32 = 3_000;
+const POLLS_MAX: u32 = 3_000;
 /// The pause between two looks at something that is waited for.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A port that the nodes of a test can be told before they start.
 fn free_port() -> u16 {
@@ -34,11 +34,11 @@ fn free_ports(count: u16) -> u16 {
 
 /// Waits until `look` finds something.
 pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..POLLS_MAX {
         if let Some(found) = look() {
             return found;
         }
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     panic!("{what} did not happen");
 }

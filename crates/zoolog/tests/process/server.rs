@@ -12,7 +12,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// How long a process may take for anything before a test gives up on it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The binary under test.
 pub(crate) fn binary() -> &'static OsStr {
@@ -141,7 +141,7 @@ impl Server {
     /// Waits for the line `ready`.
     pub(crate) fn ready(mut self) -> Server {
         loop {
-            match self.stdout.recv_timeout(PATIENCE) {
+            match self.stdout.recv_timeout(TIMEOUT) {
                 Ok(line) => self.said.push(line),
                 Err(RecvTimeoutError::Timeout) => {
                     panic!("the node did not become ready: {:#?}", self.end(libc::SIGKILL));
@@ -177,7 +177,7 @@ impl Server {
     /// Waits until the process says something on its standard error; false if it ends first.
     pub(crate) fn wait_to_say(&self, text: &str) -> bool {
         loop {
-            match self.stderr.recv_timeout(PATIENCE) {
+            match self.stderr.recv_timeout(TIMEOUT) {
                 Ok(line) if line.contains(text) => return true,
                 Ok(_) => {}
                 Err(_) => return false,
@@ -194,7 +194,7 @@ impl Server {
 
     /// Waits until the process has ended.
     pub(crate) fn wait(mut self) -> Ended {
-        let status = self.ended.recv_timeout(PATIENCE);
+        let status = self.ended.recv_timeout(TIMEOUT);
         if status.is_err() {
             self.signal(libc::SIGKILL);
         }

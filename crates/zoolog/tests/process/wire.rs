@@ -4,11 +4,11 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// How long an answer may take before a test gives up on it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the port is open");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a limit for reading");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a limit for reading");
     stream
 }
 
@@ -66,7 +66,7 @@ impl Session {
     /// Opens a session; `None` if the node is gone or serves nobody.
     pub(crate) fn try_open(address: SocketAddr) -> Option<Session> {
         let mut stream = TcpStream::connect(address).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).expect("a limit for reading");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a limit for reading");
         let mut request = Vec::new();
         request.extend(0_i32.to_be_bytes());
         request.extend(0_i64.to_be_bytes());

@@ -89,12 +89,12 @@ pub(crate) struct Write {
     /// The record's value.
     pub(crate) value: GroupValue,
     /// What the group does once the record is committed, or has failed.
-    pub(crate) then: Then,
+    pub(crate) then: AfterCommit,
 }
 
 /// What follows a group record's commit.
 #[derive(Debug)]
-pub(crate) enum Then {
+pub(crate) enum AfterCommit {
     /// Nothing more: the state in memory is already that of the record.
     Nothing,
     /// The leader's assignment takes effect.

@@ -18,7 +18,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-pub(super) use group::{CONSUMER_PROTOCOL_TYPE, Group, State, Then};
+pub(super) use group::{AfterCommit, CONSUMER_PROTOCOL_TYPE, Group, State};
 pub(super) use member::Member;
 pub use member::Protocol;
 
@@ -70,7 +70,12 @@ impl Classic {
         reply
     }
 
-    pub(super) fn handle(&mut self, event: Event<Then>, context: &Context<'_>, effects: &mut Effects<Entry>) {
+    pub(super) fn handle(
+        &mut self,
+        event: Event<AfterCommit>,
+        context: &Context<'_>,
+        effects: &mut Effects<Entry>,
+    ) {
         self.step(context, effects, |group, now, limits, moves| match event {
             Event::Loaded => group.loaded(now, limits, moves),
             Event::Due => group.tick(now, limits, moves),
@@ -108,7 +113,7 @@ impl Classic {
             effects
                 .notes
                 .push(GroupRecord::Group { group_id: self.group.id.clone(), value: Some(write.value) });
-            if !matches!(write.then, Then::Nothing) {
+            if !matches!(write.then, AfterCommit::Nothing) {
                 effects.thens.push(write.then);
             }
         }

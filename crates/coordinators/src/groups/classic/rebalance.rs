@@ -3,11 +3,11 @@
 //! Each move is a method that takes the time and the request and fills [`Effects`]; none of them waits or fails. A group
 //! record that a move asks for takes effect in [`Group::written`], once it is committed.
 use super::group::{
-    Effects, Group, InitialDelay, JoinTimer, Limits, NEW_MEMBER_TIMEOUT_MS, PENDING_MEMBERS_MAX,
-    REJOIN_WAIT_MS_MIN, State, StaticRejoin, Then, Write,
+    AfterCommit, Effects, Group, InitialDelay, JoinTimer, Limits, NEW_MEMBER_TIMEOUT_MS, PENDING_MEMBERS_MAX,
+    REJOIN_WAIT_MS_MIN, State, StaticRejoin, Write,
 };
 use super::member::{Member, Protocol, Ticket};
-use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
+use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};
 use crate::machine::Now;
 use bytes::Bytes;
 use kafka_wire::ErrorCode;
@@ -261,9 +261,10 @@ impl Group {
         };
         self.update_member(&new_id, &request, Some(ticket), effects);
         match self.state {
-            State::Stable if self.protocol == self.select_protocol() => effects
-                .writes
-                .push(Write { value: self.to_value(None), then: Then::StaticRejoin(Box::new(rejoin)) }),
+            State::Stable if self.protocol == self.select_protocol() => effects.writes.push(Write {
+                value: self.to_value(None),
+                then: AfterCommit::StaticRejoin(Box::new(rejoin)),
+            }),
             State::Stable => self.rebalance_or_complete(now, limits, effects),
             State::CompletingRebalance => self.prepare(now, limits, effects),
             State::PreparingRebalance | State::Empty | State::Dead => {
@@ -336,7 +337,7 @@ impl Group {
             self.protocol = None;
             self.subscribed = self.read_subscriptions();
             self.move_to(State::Empty, now);
-            effects.writes.push(Write { value: self.to_value(None), then: Then::Nothing });
+            effects.writes.push(Write { value: self.to_value(None), then: AfterCommit::Nothing });
             return;
         }
         self.protocol = self.select_protocol();
@@ -401,7 +402,7 @@ impl Group {
                         .collect();
                     effects.writes.push(Write {
                         value: self.to_value(Some(&assignments)),
-                        then: Then::Assign { generation: self.generation, assignments },
+                        then: AfterCommit::Assign { generation: self.generation, assignments },
                     });
                 }
             }
@@ -462,13 +463,13 @@ impl Group {
         &mut self,
         now: Now,
         limits: &Limits,
-        then: Then,
+        then: AfterCommit,
         outcome: Result<(), ErrorCode>,
         effects: &mut Effects,
     ) {
         match then {
-            Then::Nothing => {}
-            Then::Assign { generation, assignments } => {
+            AfterCommit::Nothing => {}
+            AfterCommit::Assign { generation, assignments } => {
                 if self.state != State::CompletingRebalance || generation != self.generation {
                     return;
                 }
@@ -480,7 +481,7 @@ impl Group {
                     }
                 }
             }
-            Then::StaticRejoin(rejoin) => self.static_rejoined(now, *rejoin, outcome, effects),
+            AfterCommit::StaticRejoin(rejoin) => self.static_rejoined(now, *rejoin, outcome, effects),
         }
     }
 
@@ -581,9 +582,9 @@ impl Group {
         &mut self,
         now: Now,
         limits: &Limits,
-        leavers: Vec<Leaver>,
+        leavers: Vec<LeavingMember>,
         effects: &mut Effects,
-    ) -> Vec<(Leaver, ErrorCode)> {
+    ) -> Vec<(LeavingMember, ErrorCode)> {
         let mut results = Vec::with_capacity(leavers.len());
         for leaver in leavers {
             let error = self.remove_leaver(&leaver, effects);
@@ -601,7 +602,7 @@ impl Group {
         results
     }
 
-    fn remove_leaver(&mut self, leaver: &Leaver, effects: &mut Effects) -> ErrorCode {
+    fn remove_leaver(&mut self, leaver: &LeavingMember, effects: &mut Effects) -> ErrorCode {
         let id = if leaver.member_id.is_empty() {
             match leaver.instance_id.as_ref().and_then(|instance| self.static_members.get(instance)) {
                 Some(id) => id.clone(),

@@ -1,7 +1,7 @@
 //! Scripted stories of classic groups: time is a number, replies are collected.
-use super::group::{Effects, Group, Limits, State, Then, Write};
+use super::group::{AfterCommit, Effects, Group, Limits, State, Write};
 use super::member::{Protocol, Ticket};
-use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
+use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};
 use crate::machine::Now;
 use bytes::Bytes;
 use kafka_wire::ErrorCode;
@@ -110,7 +110,7 @@ impl Story {
     }
 
     fn leave(&mut self, member: &str, instance: Option<&str>) -> ErrorCode {
-        let leaver = Leaver { member_id: member.into(), instance_id: instance.map(Arc::from) };
+        let leaver = LeavingMember { member_id: member.into(), instance_id: instance.map(Arc::from) };
         self.step(|group, now, limits, effects| group.leave(now, limits, vec![leaver], effects))[0].1
     }
 
@@ -216,7 +216,7 @@ fn a_group_becomes_stable_when_the_leaders_assignment_is_committed() {
     assert!(story.syncs.is_empty(), "nobody is answered before the record is committed");
     assert_eq!(story.writes.len(), 1);
     assert_eq!(story.writes[0].value.members.len(), 2);
-    assert!(matches!(story.writes[0].then, Then::Assign { generation: 1, .. }));
+    assert!(matches!(story.writes[0].then, AfterCommit::Assign { generation: 1, .. }));
     story.commit_writes(Ok(()));
     assert_eq!(story.syncs[&leader].assignment, "A");
     assert_eq!(story.syncs[&follower].error, ErrorCode::NONE);
@@ -340,7 +340,7 @@ fn the_last_member_leaves_an_empty_group_that_is_recorded() {
 #[test]
 fn kafka_2_22_leave_is_a_batch_with_a_result_each() {
     let (mut story, a, b) = Story::stable_pair();
-    let leavers = ["stranger", &a, &b].map(|id| Leaver { member_id: id.into(), instance_id: None });
+    let leavers = ["stranger", &a, &b].map(|id| LeavingMember { member_id: id.into(), instance_id: None });
     let results =
         story.step(|group, now, limits, effects| group.leave(now, limits, leavers.to_vec(), effects));
     let errors: Vec<ErrorCode> = results.iter().map(|(_, error)| *error).collect();

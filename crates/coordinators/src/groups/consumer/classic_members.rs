@@ -4,9 +4,9 @@ use super::TopicId;
 use super::convert::{assignment_bytes, classic_profile, named_partitions, read_subscription};
 use super::group::{ConsumerGroup, classic};
 use super::record::Profile;
-use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
+use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};
 use crate::groups::classic::{CONSUMER_PROTOCOL_TYPE, Protocol};
-use crate::groups::modern::{Draft, Holding, Progress, Wait};
+use crate::groups::modern::{CurrentAssignment, Draft, Progress, Wait};
 use crate::machine::Context;
 use kafka_wire::ErrorCode;
 use kafka_wire::Str;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 struct Sender {
     id: Str,
     profile: Arc<Profile>,
-    holding: Arc<Holding<TopicId>>,
+    holding: Arc<CurrentAssignment<TopicId>>,
 }
 
 impl Draft<'_, ConsumerGroup> {
@@ -72,9 +72,9 @@ impl Draft<'_, ConsumerGroup> {
     /// LeaveGroup, by which an administrator also removes members of the consumer protocol.
     pub(crate) fn dismiss(
         &mut self,
-        leavers: Vec<Leaver>,
+        leavers: Vec<LeavingMember>,
         context: &Context<'_>,
-    ) -> Vec<(Leaver, ErrorCode)> {
+    ) -> Vec<(LeavingMember, ErrorCode)> {
         let before = self.members.len();
         let mut results = Vec::with_capacity(leavers.len());
         for leaver in leavers {

@@ -5,7 +5,7 @@ use super::TopicId;
 use super::group::{ConsumerGroup, assignable, classic};
 use super::record::{ConsumerRecord, Epoch, Profile, sort};
 use crate::groups::classic::{CONSUMER_PROTOCOL_TYPE, Group, Member, Protocol};
-use crate::groups::modern::{Change, Draft, Holding, Refusal, Target, TargetEpoch, Unit, by_key};
+use crate::groups::modern::{Change, CurrentAssignment, Draft, Refusal, Target, TargetEpoch, Unit, by_key};
 use crate::groups::records::{GroupValue, MemberValue};
 use crate::machine::Context;
 use bytes::Bytes;
@@ -47,7 +47,8 @@ impl Draft<'_, ConsumerGroup> {
         for member in group.members.values() {
             let (profile, target) = inherit(member, group.protocol.as_deref(), view).map_err(refusal)?;
             let assigned = target.iter().map(|partition| (*partition, epoch)).collect();
-            let holding = Holding { epoch, previous_epoch: epoch, assigned, ..Holding::default() };
+            let holding =
+                CurrentAssignment { epoch, previous_epoch: epoch, assigned, ..CurrentAssignment::default() };
             let id = Str::from(&*member.id);
             self.write(ConsumerRecord::Member(id.clone(), Some(Arc::new(profile))));
             self.write(Change::Target(id.clone(), Some(Arc::new(target))));

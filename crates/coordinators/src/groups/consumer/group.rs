@@ -23,7 +23,7 @@ pub(crate) struct ConsumerGroup {
     /// When the subscribed topics are next compared with the cluster's, in monotonic milliseconds.
     pub(super) topics_due: u64,
     /// When each regular expression was last matched here.
-    pub(super) looks: BTreeMap<Str, Look>,
+    pub(super) looks: BTreeMap<Str, PatternRefresh>,
 }
 
 /// What follows from the members and the regular expressions.
@@ -42,7 +42,7 @@ pub(super) struct Index {
 
 /// The last look at the topics of a regular expression. Times are monotonic milliseconds.
 #[derive(Debug)]
-pub(super) struct Look {
+pub(super) struct PatternRefresh {
     /// What was found. The look counts only if this is what the group has: its append may have failed.
     pub(super) matches: Arc<Matches>,
     pub(super) matched_at: u64,

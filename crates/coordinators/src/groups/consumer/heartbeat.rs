@@ -1,11 +1,11 @@
 //! ConsumerGroupHeartbeat: a member joins, stays or leaves, says what has changed, and learns what it is to have.
 use super::assignors::Assignor;
-use super::group::{ConsumerGroup, Look, classic, pattern_of};
+use super::group::{ConsumerGroup, PatternRefresh, classic, pattern_of};
 use super::pattern::Matched;
 use super::record::{ConsumerRecord, Matches, Profile, listed, partitions, sort};
 use crate::groups::modern::{
-    AWAY, Change, Client, Draft, JOINING, LEAVING, NAME_BYTES_MAX, Progress, Refusal, Wait, detached,
-    hurried_ms, require, require_name, topics_hash,
+    Change, Client, Draft, JOINING, LEAVING, NAME_BYTES_MAX, Progress, Refusal, STATIC_LEAVE_EPOCH, Wait,
+    detached, hurried_ms, require, require_name, topics_hash,
 };
 use crate::machine::Context;
 use controller::ClusterView;
@@ -19,7 +19,7 @@ use kafka_wire::messages::{
 use std::sync::Arc;
 
 /// How long a regular expression goes without a look for new topics, in milliseconds. The look takes time for each topic of the cluster.
-const PATTERN_REST_MS: i32 = 1000;
+const PATTERN_REFRESH_MS: i32 = 1000;
 
 /// A valid request with what else is known of it.
 #[derive(Clone, Copy)]
@@ -32,7 +32,7 @@ pub(crate) struct Heartbeat<'a> {
 
 /// What becomes of a heartbeat.
 #[derive(Debug)]
-pub(crate) enum Beat {
+pub(crate) enum HeartbeatResult {
     Answered(Response),
     /// Nothing yet: it is to come again with the topics that match this regular expression.
     Unmatched(Str),
@@ -60,8 +60,8 @@ pub(crate) fn validate(request: &Request, view: &ClusterView) -> Result<(), Refu
                 "SubscribedTopicNames or SubscribedTopicRegex must be set in first request.",
             )?;
         }
-        AWAY => require(request.instance_id.is_some(), "InstanceId can't be null.")?,
-        epoch => require(epoch > AWAY, "MemberEpoch is invalid.")?,
+        STATIC_LEAVE_EPOCH => require(request.instance_id.is_some(), "InstanceId can't be null.")?,
+        epoch => require(epoch > STATIC_LEAVE_EPOCH, "MemberEpoch is invalid.")?,
     }
     let Some(wanted) = request.server_assignor.as_deref() else { return Ok(()) };
     let offered =
@@ -77,10 +77,14 @@ pub(crate) fn validate(request: &Request, view: &ClusterView) -> Result<(), Refu
 
 impl Draft<'_, ConsumerGroup> {
     /// Decides about a heartbeat. Unless it is answered, the draft is to be given up.
-    pub(crate) fn heartbeat(&mut self, beat: Heartbeat<'_>, context: &Context<'_>) -> Result<Beat, Refusal> {
+    pub(crate) fn heartbeat(
+        &mut self,
+        beat: Heartbeat<'_>,
+        context: &Context<'_>,
+    ) -> Result<HeartbeatResult, Refusal> {
         let request = beat.request;
-        if matches!(request.member_epoch, LEAVING | AWAY) {
-            return self.leave(request, context).map(Beat::Answered);
+        if matches!(request.member_epoch, LEAVING | STATIC_LEAVE_EPOCH) {
+            return self.leave(request, context).map(HeartbeatResult::Answered);
         }
         let id = if request.member_epoch == JOINING {
             self.admit(request, context)?
@@ -97,7 +101,9 @@ impl Draft<'_, ConsumerGroup> {
         if let Some(pattern) = pattern_of(&profile) {
             match beat.matched.filter(|matched| matched.pattern == *pattern) {
                 Some(matched) => has_changed |= self.take_matches(pattern, matched, context),
-                None if self.is_due(pattern, context) => return Ok(Beat::Unmatched(pattern.clone())),
+                None if self.is_due(pattern, context) => {
+                    return Ok(HeartbeatResult::Unmatched(pattern.clone()));
+                }
                 None => {}
             }
         }
@@ -117,7 +123,7 @@ impl Draft<'_, ConsumerGroup> {
             || is_full(request)
             || !(Arc::ptr_eq(&before, &holding) || before.assigned.keys().eq(holding.assigned.keys()));
         let interval_ms = context.view.group_config(&request.group_id).consumer_heartbeat_interval_ms;
-        Ok(Beat::Answered(Response {
+        Ok(HeartbeatResult::Answered(Response {
             member_id: Some(id),
             member_epoch: holding.epoch,
             heartbeat_interval_ms: if self.is_settled() {
@@ -154,7 +160,9 @@ impl Draft<'_, ConsumerGroup> {
         }
         // A classic member doesn't say that it leaves.
         let is_classic = self.members.get(&old).is_some_and(|old| classic(old).is_some());
-        if !(is_classic || self.assignments.holding(&old).epoch == AWAY) || self.members.contains_key(&id) {
+        if !(is_classic || self.assignments.holding(&old).epoch == STATIC_LEAVE_EPOCH)
+            || self.members.contains_key(&id)
+        {
             let message = format!(
                 "Member {old} has the instance id {}, and has neither left nor timed out.",
                 instance.unwrap_or_default()
@@ -167,7 +175,7 @@ impl Draft<'_, ConsumerGroup> {
 
     fn leave(&mut self, request: &Request, context: &Context<'_>) -> Result<Response, Refusal> {
         let id = self.sender(request)?;
-        if request.member_epoch == AWAY {
+        if request.member_epoch == STATIC_LEAVE_EPOCH {
             let holding = self.assignments.holding(&id).left_behind();
             self.write(Change::Holding(id.clone(), Some(Arc::new(holding))));
             self.timers.set(&id, Wait::Rebalance, None);
@@ -181,12 +189,13 @@ impl Draft<'_, ConsumerGroup> {
     /// Whether a regular expression has to be matched: it is new, topics came or went, or rights may have changed.
     fn is_due(&mut self, pattern: &Str, context: &Context<'_>) -> bool {
         let known = self.patterns.get(pattern).cloned();
-        let counts = |look: &&mut Look| known.is_some_and(|known| Arc::ptr_eq(&known, &look.matches));
+        let counts =
+            |look: &&mut PatternRefresh| known.is_some_and(|known| Arc::ptr_eq(&known, &look.matches));
         let Some(look) = self.looks.get_mut(pattern).filter(counts) else { return true };
         if context.now.monotonic < look.compare_at {
             return false;
         }
-        look.compare_at = context.now.plus(PATTERN_REST_MS);
+        look.compare_at = context.now.plus(PATTERN_REFRESH_MS);
         let refresh_ms = context.view.broker_config.groups.consumer_regex_refresh_interval_ms;
         context.now.monotonic >= look.matched_at + u64::from(refresh_ms.unsigned_abs())
             || look.all_topics != topics_hash(context.view.topics.values().map(|topic| &**topic))
@@ -202,10 +211,10 @@ impl Draft<'_, ConsumerGroup> {
         if is_new {
             self.write(ConsumerRecord::Pattern(pattern.clone(), Some(matches.clone())));
         }
-        let (matched_at, compare_at) = (context.now.monotonic, context.now.plus(PATTERN_REST_MS));
+        let (matched_at, compare_at) = (context.now.monotonic, context.now.plus(PATTERN_REFRESH_MS));
         self.looks.insert(
             pattern.clone(),
-            Look { matches, matched_at, all_topics: matched.all_topics, compare_at },
+            PatternRefresh { matches, matched_at, all_topics: matched.all_topics, compare_at },
         );
         is_new
     }

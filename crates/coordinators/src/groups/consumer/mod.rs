@@ -14,7 +14,7 @@ mod record;
 mod steps;
 
 pub(crate) use group::ConsumerGroup;
-pub(super) use heartbeat::{Beat, Heartbeat, validate};
+pub(super) use heartbeat::{Heartbeat, HeartbeatResult, validate};
 pub(super) use pattern::Matched;
 pub(crate) use record::ConsumerRecord;
 

@@ -1,7 +1,7 @@
 //! The records of a consumer group in `__consumer_offsets`, in Kafka's format.
 use super::TopicId;
 use crate::groups::modern::{
-    Change, Holding, Progress, Target, Unit, by_key, key, read_key, read_value, value, with_epochs,
+    Change, CurrentAssignment, Progress, Target, Unit, by_key, key, read_key, read_value, value, with_epochs,
 };
 use crate::machine::Encoded;
 use kafka_wire::messages::consumer_group_heartbeat::TopicPartitions;
@@ -128,7 +128,7 @@ pub(super) fn partitions(topics: &[TopicPartitions]) -> Target<TopicId> {
     topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
 }
 
-fn holding_value(holding: &Holding<TopicId>) -> HoldingValue {
+fn holding_value(holding: &CurrentAssignment<TopicId>) -> HoldingValue {
     let held = |units: &BTreeMap<Unit<TopicId>, i32>| {
         let mut epochs = units.values().copied();
         let topic = |(topic_id, partitions): (TopicId, Vec<i32>)| HeldPartitions {
@@ -147,13 +147,13 @@ fn holding_value(holding: &Holding<TopicId>) -> HoldingValue {
     }
 }
 
-fn holding(value: HoldingValue) -> Holding<TopicId> {
+fn holding(value: HoldingValue) -> CurrentAssignment<TopicId> {
     let epoch = value.member_epoch;
     let units = |topics: Vec<HeldPartitions>| {
         let of = |it: HeldPartitions| with_epochs(it.topic_id, it.partitions, it.assignment_epochs, epoch);
         topics.into_iter().flat_map(of).collect()
     };
-    Holding {
+    CurrentAssignment {
         epoch,
         previous_epoch: value.previous_member_epoch,
         progress: Progress::from_number(value.state),

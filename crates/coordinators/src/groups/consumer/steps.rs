@@ -5,14 +5,14 @@ use super::assignors::{Assignor, Subscriber};
 use super::group::{ConsumerGroup, assignable, classic, pattern_of};
 use super::record::{ConsumerRecord, Epoch, Profile};
 use crate::groups::modern::{
-    Assignments, Change, Draft, Holding, JOINING, Progress, Refusal, Target, Unit, Wait,
+    Assignments, Change, CurrentAssignment, Draft, JOINING, Progress, Refusal, Target, Unit, Wait,
 };
 use crate::machine::Context;
 use kafka_wire::Str;
 use std::sync::Arc;
 
 /// How long a group that doesn't change goes without a look at its topics, in milliseconds. The look takes time for each of them.
-const TOPICS_REST_MS: i32 = 1000;
+const TOPICS_REFRESH_MS: i32 = 1000;
 
 impl ConsumerGroup {
     /// The assignor that most members ask for, else the server's first.
@@ -96,7 +96,7 @@ impl Draft<'_, ConsumerGroup> {
     /// Gives the place of a static member, with all that it has, to its successor.
     pub(super) fn succeed(&mut self, old: &Str, new: &Str) {
         let (profile, target) = (self.members.get(old).cloned(), self.assignments.target(old));
-        let holding = Holding { epoch: JOINING, ..self.assignments.holding(old).left_behind() };
+        let holding = CurrentAssignment { epoch: JOINING, ..self.assignments.holding(old).left_behind() };
         self.write_all(Assignments::removal(old));
         self.write(ConsumerRecord::Member(old.clone(), None));
         self.write(ConsumerRecord::Member(new.clone(), profile));
@@ -166,7 +166,7 @@ impl Draft<'_, ConsumerGroup> {
         if !must_know && context.now.monotonic < self.topics_due {
             return false;
         }
-        self.topics_due = context.now.plus(TOPICS_REST_MS);
+        self.topics_due = context.now.plus(TOPICS_REFRESH_MS);
         self.epoch.as_ref().is_none_or(|epoch| epoch.metadata_hash != self.topics_hash(context.view))
     }
 

@@ -1,5 +1,5 @@
 //! What the members of a group are to have, and what they have.
-use super::{FIRST_EPOCH, Holding, Progress, Tally, Unit, put};
+use super::{CurrentAssignment, FIRST_EPOCH, Progress, Tally, Unit, put};
 use crate::machine::Now;
 use kafka_wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ pub(crate) type Target<K> = BTreeSet<Unit<K>>;
 pub(crate) enum Change<K> {
     TargetEpoch(Option<TargetEpoch>),
     Target(Str, Option<Arc<Target<K>>>),
-    Holding(Str, Option<Arc<Holding<K>>>),
+    Holding(Str, Option<Arc<CurrentAssignment<K>>>),
 }
 
 impl<K> Change<K> {
@@ -29,7 +29,7 @@ impl<K> Change<K> {
 pub(crate) struct Assignments<K> {
     epoch: Option<TargetEpoch>,
     targets: BTreeMap<Str, Arc<Target<K>>>,
-    holdings: BTreeMap<Str, Arc<Holding<K>>>,
+    holdings: BTreeMap<Str, Arc<CurrentAssignment<K>>>,
     /// Each unit with whoever has it or is giving it up.
     holders: BTreeSet<(Unit<K>, Str)>,
     /// The epochs of the members that are stable.
@@ -66,7 +66,7 @@ impl<K: Ord + Clone> Assignments<K> {
         }
     }
 
-    fn index(&mut self, member: &Str, holding: &Holding<K>, comes: bool) {
+    fn index(&mut self, member: &Str, holding: &CurrentAssignment<K>, comes: bool) {
         for entry in holding.units().map(|unit| (unit.clone(), member.clone())) {
             if comes {
                 self.holders.insert(entry);
@@ -91,7 +91,7 @@ impl<K: Ord + Clone> Assignments<K> {
         self.targets.get(member).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn holding(&self, member: &str) -> Arc<Holding<K>> {
+    pub(crate) fn holding(&self, member: &str) -> Arc<CurrentAssignment<K>> {
         self.holdings.get(member).cloned().unwrap_or_default()
     }
 

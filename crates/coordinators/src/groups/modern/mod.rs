@@ -8,14 +8,14 @@
 //!
 //! Invariant: what lasts of such a group is one value for each key of its records and nothing else, so the order of loading doesn't matter.
 mod assignments;
+mod current_assignment;
 mod draft;
-mod holding;
 mod tally;
 mod timers;
 
 pub(super) use assignments::{Assignments, Change, Target, TargetEpoch};
+pub(super) use current_assignment::{CurrentAssignment, Progress, Unit, by_key, with_epochs};
 pub(super) use draft::{Draft, Recorded};
-pub(super) use holding::{Holding, Progress, Unit, by_key, with_epochs};
 pub(super) use tally::Tally;
 pub(super) use timers::{Timers, Wait};
 
@@ -33,13 +33,13 @@ pub(super) const JOINING: i32 = 0;
 /// The epoch with which a member leaves.
 pub(super) const LEAVING: i32 = -1;
 /// The epoch of a static member that has left and whose successor is expected.
-pub(super) const AWAY: i32 = -2;
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The longest id of a group or a member, and the longest regular expression: keys of records have no room for more.
 pub(super) const NAME_BYTES_MAX: usize = 32_767;
 
 /// How often the members of a small group send heartbeats while it changes, in milliseconds.
-const HURRIED_MS_MIN: usize = 250;
+const REBALANCE_HEARTBEAT_MS_MIN: usize = 250;
 
 /// Who sends a heartbeat.
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +103,7 @@ pub(super) fn require_name(field: &str, name: Option<&str>) -> Result<(), Refusa
 /// The heartbeat interval for a group that changes. A partition passes from one member to the next in two heartbeats, so those come sooner,
 /// but no more than a thousand a second.
 pub(super) fn hurried_ms(interval_ms: i32, members: usize) -> i32 {
-    interval_ms.min(i32::try_from(members.max(HURRIED_MS_MIN)).unwrap_or(i32::MAX))
+    interval_ms.min(i32::try_from(members.max(REBALANCE_HEARTBEAT_MS_MIN)).unwrap_or(i32::MAX))
 }
 
 /// A number that changes when one of these topics comes, goes or grows. It is stored, so it must be the same on every node.

@@ -4,7 +4,7 @@
 //! set and deleted only while it has no members; it never expires, since its states say which records are still to be worked on.
 use super::assignor::Assignment;
 use super::records::{Current, Profile, ShareRecord};
-use super::topics::{self, Chores, Topics};
+use super::topics::{self, StateTasks, Topics};
 use crate::effects::Effects;
 use crate::groups::api::ListedGroup;
 use crate::groups::entry::Entry;
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 /// What lasts of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Lasting {
+pub(super) struct PersistedGroup {
     pub(super) epoch: i32,
     /// Of the partitions that there were to be assigned in this epoch.
     pub(super) hash: i64,
@@ -37,7 +37,7 @@ pub(super) struct Lasting {
 #[derive(Debug)]
 pub(crate) struct ShareGroup {
     pub(super) id: Arc<str>,
-    pub(super) lasting: Lasting,
+    pub(super) lasting: PersistedGroup,
     /// When each member's session runs out.
     pub(super) sessions: BTreeMap<Arc<str>, u64>,
     /// When chores that were begun and are not done may be begun again.
@@ -91,7 +91,7 @@ pub(crate) fn apply(entry: &mut Entry, record: ShareRecord, now: Now) {
     }
 }
 
-impl Lasting {
+impl PersistedGroup {
     fn apply(&mut self, record: ShareRecord) {
         fn set<T>(by_member: &mut BTreeMap<Arc<str>, T>, member: Arc<str>, value: Option<T>) {
             match value {
@@ -114,7 +114,7 @@ impl Lasting {
 
 impl ShareGroup {
     fn new(id: Arc<str>) -> ShareGroup {
-        ShareGroup { id, lasting: Lasting::default(), sessions: BTreeMap::new(), retry_ms: 0 }
+        ShareGroup { id, lasting: PersistedGroup::default(), sessions: BTreeMap::new(), retry_ms: 0 }
     }
 
     /// The share group of an entry; a new one if there is no group and one `may_begin`.
@@ -154,7 +154,7 @@ impl ShareGroup {
     }
 
     /// Takes note of the chores that are done.
-    pub(super) fn finish_chores(&mut self, done: &Chores, effects: &mut Effects<Entry>) {
+    pub(super) fn finish_chores(&mut self, done: &StateTasks, effects: &mut Effects<Entry>) {
         let mut topics = self.lasting.topics.clone();
         done.initialize.keys().for_each(|partition| topics.finish(*partition));
         topics.deleting.retain(|topic, _| !done.delete.contains_key(topic));
@@ -174,9 +174,9 @@ impl ShareGroup {
         starts: &BTreeMap<PartitionId, i64>,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
-    ) -> Result<Chores, ErrorCode> {
+    ) -> Result<StateTasks, ErrorCode> {
         self.check_empty()?;
-        let (mut topics, mut chores) = (self.lasting.topics.clone(), Chores::default());
+        let (mut topics, mut chores) = (self.lasting.topics.clone(), StateTasks::default());
         for (&(topic, index), &start) in starts {
             let known = context.view.topic_by_id(topic).filter(|topic| topic.partition(index).is_some());
             if let Some(known) = known.filter(|_| !topics.deleting.contains_key(&topic)) {
@@ -202,11 +202,11 @@ impl ShareGroup {
         is_meant: impl Fn(Uuid) -> bool,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
-    ) -> Result<Chores, ErrorCode> {
+    ) -> Result<StateTasks, ErrorCode> {
         self.check_empty()?;
         let mut topics = self.lasting.topics.clone();
         self.lasting.topics.ids().filter(|topic| is_meant(*topic)).for_each(|topic| topics.condemn(topic));
-        let chores = Chores { delete: topics.condemned(context.view), ..Chores::default() };
+        let chores = StateTasks { delete: topics.condemned(context.view), ..StateTasks::default() };
         self.record_topics(topics, effects);
         if !chores.is_empty() {
             self.begin_chores(context);
@@ -236,7 +236,7 @@ impl ShareGroup {
     }
 
     pub(super) fn describe(&self) -> DescribedShareGroup {
-        let Lasting { epoch, target_epoch, profiles, currents, .. } = &self.lasting;
+        let PersistedGroup { epoch, target_epoch, profiles, currents, .. } = &self.lasting;
         let members = profiles.iter().map(|(id, profile)| {
             let Current { epoch, partitions, .. } = currents.get(id).cloned().unwrap_or_default();
             ShareMember { id: id.clone(), epoch, profile: profile.clone(), assignment: partitions }

@@ -5,7 +5,7 @@
 use super::assignor::{self, Assignment, Subscriber};
 use super::group::ShareGroup;
 use super::records::{Current, Profile, ShareRecord};
-use super::topics::{self, Chores};
+use super::topics::{self, StateTasks};
 use crate::effects::Effects;
 use crate::groups::entry::Entry;
 use crate::machine::{Context, Event};
@@ -21,7 +21,7 @@ const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
 
 /// How soon a member is to come again while its assignment is about to change, in milliseconds.
-const IMPATIENT_MS: i32 = 250;
+const REBALANCE_HEARTBEAT_MS: i32 = 250;
 
 /// How soon the removal of a silent member is tried again if it could not be written, in milliseconds.
 const REMOVAL_RETRY_MS: i32 = 1_000;
@@ -143,7 +143,7 @@ impl ShareGroup {
         ShareHeartbeatReply {
             epoch: target_epoch,
             interval_ms: if awaits_states || target_epoch < epoch {
-                interval_ms.min(IMPATIENT_MS)
+                interval_ms.min(REBALANCE_HEARTBEAT_MS)
             } else {
                 interval_ms
             },
@@ -220,7 +220,8 @@ impl ShareGroup {
         {
             return false;
         }
-        let (mut topics, mut chores) = (known.clone(), Chores { state_epoch: epoch, ..Chores::default() });
+        let (mut topics, mut chores) =
+            (known.clone(), StateTasks { state_epoch: epoch, ..StateTasks::default() });
         gone.into_iter().for_each(|topic| topics.forget(topic));
         for (topic, index) in lacking {
             topics.begin(topic, index);

@@ -18,4 +18,4 @@ pub use heartbeat::{ShareHeartbeat, ShareHeartbeatReply};
 pub use records::Profile;
 pub(super) use records::ShareRecord;
 pub(super) use requests::tend;
-pub(super) use topics::Chores;
+pub(super) use topics::StateTasks;

@@ -4,13 +4,13 @@
 //! reported is begun again by the next heartbeat after `group.share.initialize.retry.interval.ms`, or by the next request of an administrator.
 use super::group::{DescribedShareGroup, ShareGroup};
 use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
-use super::topics::Chores;
+use super::topics::StateTasks;
 use crate::effects::Effects;
 use crate::groups::Groups;
 use crate::groups::entry::Entry;
 use crate::machine::Context;
 use crate::shard::Shard;
-use crate::share::{Order, PartitionId, ShareOffset, Store};
+use crate::share::{PartitionId, Persister, ShareOffset, StateOperation};
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,17 +22,19 @@ type Failures = BTreeMap<PartitionId, ErrorCode>;
 /// Carries out chores and tells the group of those that are done.
 async fn carry_out(
     shard: &Arc<Shard<Entry>>,
-    store: &Arc<Store>,
+    store: &Arc<Persister>,
     group_id: &Arc<str>,
-    mut chores: Chores,
+    mut chores: StateTasks,
 ) -> Result<Failures, ErrorCode> {
     let state_epoch = chores.state_epoch;
-    let initialize =
-        chores.initialize.iter().map(|(id, start)| (*id, Order::Initialize { state_epoch, start: *start }));
+    let initialize = chores
+        .initialize
+        .iter()
+        .map(|(id, start)| (*id, StateOperation::Initialize { state_epoch, start: *start }));
     let delete = chores
         .delete
         .iter()
-        .flat_map(|(topic, count)| (0..*count).map(|index| ((*topic, index), Order::Delete)));
+        .flat_map(|(topic, count)| (0..*count).map(|index| ((*topic, index), StateOperation::Delete)));
     let mut failures = Failures::new();
     for orders in [initialize.collect::<Vec<_>>(), delete.collect()] {
         let outcomes = store.carry(group_id, orders).await;
@@ -51,7 +53,12 @@ async fn carry_out(
 }
 
 /// Carries out the chores that a heartbeat has found.
-pub(crate) async fn tend(shard: Arc<Shard<Entry>>, store: Arc<Store>, group_id: Arc<str>, chores: Chores) {
+pub(crate) async fn tend(
+    shard: Arc<Shard<Entry>>,
+    store: Arc<Persister>,
+    group_id: Arc<str>,
+    chores: StateTasks,
+) {
     let failures = carry_out(&shard, &store, &group_id, chores).await.unwrap_or_default();
     if let Some(error) = failures.values().next() {
         tracing::warn!(group = &*group_id, partitions = failures.len(), %error, "cannot initialize share group state; retrying after group.share.initialize.retry.interval.ms");
@@ -163,8 +170,8 @@ impl Groups {
         &self,
         group_id: &Arc<str>,
         may_begin: bool,
-        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Effects<Entry>) -> Result<Chores, ErrorCode>,
-    ) -> Result<(Chores, Failures), ErrorCode> {
+        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Effects<Entry>) -> Result<StateTasks, ErrorCode>,
+    ) -> Result<(StateTasks, Failures), ErrorCode> {
         let shard = self.shards.shard(self.shards.partition_of(group_id))?;
         let decided = shard.step(group_id, |entry, context, effects| {
             decide(ShareGroup::of(entry, may_begin)?, context, effects)

@@ -1,11 +1,11 @@
 //! Tests of a share group's members, without a shard: single rules, and that its compacted log says all of it.
-use super::group::{Lasting, ShareGroup};
+use super::group::{PersistedGroup, ShareGroup};
 use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
-use super::topics::Chores;
+use super::topics::StateTasks;
 use crate::effects::Effects;
 use crate::groups::entry::Entry;
 use crate::groups::records::GroupRecord;
-use crate::machine::{Context, Encoded, Event, Machine, Now, Origin, Record};
+use crate::machine::{Context, Encoded, Event, Machine, Now, Record, RecordPosition};
 use crate::share::view_of;
 use controller::ClusterView;
 use controller::config::BrokerConfig;
@@ -24,7 +24,7 @@ const T: Uuid = Uuid::from_u128(1);
 struct Bench {
     entry: Entry,
     log: Vec<Encoded>,
-    chores: Vec<Chores>,
+    chores: Vec<StateTasks>,
     view: ClusterView,
     now: Now,
 }
@@ -41,7 +41,7 @@ impl Bench {
         let decided = decide(&mut self.entry, &Context { now: self.now, view: &self.view }, &mut effects);
         for record in effects.records {
             self.log.push(record.encode().unwrap());
-            self.entry.apply(record, Origin { offset: 0, producer_id: None, now: self.now });
+            self.entry.apply(record, RecordPosition { offset: 0, producer_id: None, now: self.now });
         }
         self.chores.extend(effects.errands);
         if self.entry.is_vacant() {
@@ -79,7 +79,7 @@ impl Bench {
 
     fn administer(
         &mut self,
-        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Effects<Entry>) -> Result<Chores, ErrorCode>,
+        decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Effects<Entry>) -> Result<StateTasks, ErrorCode>,
     ) -> Result<(), ErrorCode> {
         let chores =
             self.step(|entry, context, effects| decide(ShareGroup::of(entry, true)?, context, effects))?;
@@ -94,7 +94,7 @@ impl Bench {
         }
     }
 
-    fn lasting(&mut self) -> Option<Lasting> {
+    fn lasting(&mut self) -> Option<PersistedGroup> {
         ShareGroup::of(&mut self.entry, false).ok().map(|group| group.lasting.clone())
     }
 
@@ -106,7 +106,7 @@ impl Bench {
         for (at, Encoded { key, value }) in self.log.iter().enumerate() {
             if at >= cleaned || (last[key] == at && (value.is_some() || keeps_tombstones)) {
                 let record = GroupRecord::decode(key, value.as_deref()).unwrap().unwrap();
-                loaded.entry.apply(record, Origin { offset: 0, producer_id: None, now: self.now });
+                loaded.entry.apply(record, RecordPosition { offset: 0, producer_id: None, now: self.now });
             }
         }
         loaded.step(|entry, context, effects| entry.handle(Event::Loaded, context, effects));
@@ -192,7 +192,7 @@ fn a_topic_is_not_begun_again_before_its_states_are_deleted() {
     assert!(bench.step(|entry, _, effects| entry.delete(effects)).is_err(), "its states would be forgotten");
     bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects)).unwrap();
     assert!(bench.reads("a", 0).1.is_empty());
-    assert_eq!(bench.chores, [Chores { delete: BTreeMap::from([(T, 2)]), ..Chores::default() }]);
+    assert_eq!(bench.chores, [StateTasks { delete: BTreeMap::from([(T, 2)]), ..StateTasks::default() }]);
     bench.finish_chores();
     bench.reads("a", 0);
     assert_eq!(bench.chores[0].initialize.len(), 2);

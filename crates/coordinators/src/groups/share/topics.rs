@@ -26,7 +26,7 @@ pub(crate) struct Topics {
 
 /// What is to be done with the states of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Chores {
+pub(crate) struct StateTasks {
     pub(super) state_epoch: i32,
     /// Partitions with where the group is to start in them.
     pub(super) initialize: BTreeMap<PartitionId, i64>,
@@ -34,7 +34,7 @@ pub(crate) struct Chores {
     pub(super) delete: BTreeMap<Uuid, i32>,
 }
 
-impl Chores {
+impl StateTasks {
     pub(super) fn is_empty(&self) -> bool {
         self.initialize.is_empty() && self.delete.is_empty()
     }

@@ -1,5 +1,5 @@
 //! The state of a streams group, and who may do what with its offsets.
-use super::directory::Directory;
+use super::endpoints::Directory;
 use super::plan::Plan;
 use super::record::{Epoch, Profile, StreamsRecord, Topology};
 use super::topology::{inputs, topics};

@@ -1,9 +1,9 @@
 //! Streams groups (KIP-1071): members bring the topology of their Kafka Streams application, and the coordinator assigns its tasks.
 //!
 //! `group` is the state and `record` its form in the log. `topology` judges what members bring, and `plan` what follows from it with the cluster's
-//! topics. `heartbeat` moves a member, `sticky` computes targets, and `directory` tells members where the others' state can be queried.
+//! topics. `heartbeat` moves a member, `sticky` computes targets, and `endpoints` tells members where the others' state can be queried.
 mod describe;
-mod directory;
+mod endpoints;
 mod group;
 mod heartbeat;
 mod plan;

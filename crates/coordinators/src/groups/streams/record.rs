@@ -2,7 +2,7 @@
 use super::topology::sorted;
 use super::{Duty, Role};
 use crate::groups::modern::{
-    Change, Holding, Progress, Target, Unit, by_key, key, read_key, read_value, value, with_epochs,
+    Change, CurrentAssignment, Progress, Target, Unit, by_key, key, read_key, read_value, value, with_epochs,
 };
 use crate::machine::Encoded;
 use kafka_wire::messages::streams_group_heartbeat::TaskIds;
@@ -115,7 +115,7 @@ pub(super) fn tasks(active: &[TaskIds], standby: &[TaskIds]) -> Target<Duty> {
     tasks
 }
 
-fn holding_value(holding: &Holding<Duty>) -> HoldingValue {
+fn holding_value(holding: &CurrentAssignment<Duty>) -> HoldingValue {
     let held = |role: Role, units: &BTreeMap<Unit<Duty>, i32>| {
         let mut epochs = units.iter().filter(|(((of, _), _), _)| *of == role).map(|(_, epoch)| *epoch);
         let list = |TaskIds { subtopology_id, partitions }| HeldTasks {
@@ -138,7 +138,7 @@ fn holding_value(holding: &Holding<Duty>) -> HoldingValue {
     }
 }
 
-fn holding(value: HoldingValue) -> Holding<Duty> {
+fn holding(value: HoldingValue) -> CurrentAssignment<Duty> {
     let epoch = value.member_epoch;
     let units = |role: Role, lists: Vec<HeldTasks>| {
         let of = move |it: HeldTasks| {
@@ -147,7 +147,7 @@ fn holding(value: HoldingValue) -> Holding<Duty> {
         lists.into_iter().flat_map(of)
     };
     let both = |active, standby| units(Role::Active, active).chain(units(Role::Standby, standby)).collect();
-    Holding {
+    CurrentAssignment {
         epoch,
         previous_epoch: value.previous_member_epoch,
         progress: Progress::from_number(value.state.saturating_sub(1)),

@@ -1,5 +1,5 @@
 //! Members of the consumer protocol.
-use super::super::consumer::{Beat, Heartbeat, Matched, validate};
+use super::super::consumer::{Heartbeat, HeartbeatResult, Matched, validate};
 use super::{Bench, CLIENT, GROUP, REBALANCE_MS, SESSION_MS};
 use kafka_wire::ErrorCode;
 use kafka_wire::Str;
@@ -39,8 +39,8 @@ impl Bench {
                 self.step(|entry, context, effects| entry.consumer_heartbeat(beat, context, effects));
             let pattern =
                 match beaten.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.map_err(|refusal| refusal.code)? {
-                    Beat::Answered(response) => return Ok(response),
-                    Beat::Unmatched(pattern) => pattern,
+                    HeartbeatResult::Answered(response) => return Ok(response),
+                    HeartbeatResult::Unmatched(pattern) => pattern,
                 };
             let finding = std::pin::pin!(Matched::find(pattern, &self.view, |name| request.member_id
                 == "root"

@@ -1,6 +1,6 @@
 //! Classic members, and the change of a running group from one protocol to the other.
 use super::super::Protocol;
-use super::super::api::{HeartbeatRequest, JoinReply, JoinRequest, Leaver, SyncReply, SyncRequest};
+use super::super::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};
 use super::super::members::Reply;
 use super::consumer::{Consumer, Partitions};
 use super::{Bench, GROUP, REBALANCE_MS, SESSION_MS};
@@ -147,7 +147,7 @@ impl Classic {
     }
 
     pub(super) fn leave(&mut self, bench: &mut Bench) {
-        let leaver = Leaver { member_id: self.id.clone(), instance_id: self.instance.map(Arc::from) };
+        let leaver = LeavingMember { member_id: self.id.clone(), instance_id: self.instance.map(Arc::from) };
         bench.step(|entry, context, effects| entry.leave(vec![leaver], context, effects));
         *self = Classic { instance: self.instance, ..Classic::default() };
     }

@@ -10,7 +10,7 @@ use super::kind::Kind;
 use super::modern::Client;
 use super::records::GroupRecord;
 use crate::effects::Effects;
-use crate::machine::{Context, Encoded, Event, Machine, Now, Origin, Record};
+use crate::machine::{Context, Encoded, Event, Machine, Now, Record, RecordPosition};
 use controller::ClusterView;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::view::{PartitionView, TopicView};
@@ -96,8 +96,8 @@ impl Bench {
         (!is_refused).then_some(decided)
     }
 
-    fn origin(&self) -> Origin {
-        Origin { offset: self.log.len() as i64, producer_id: None, now: self.now }
+    fn origin(&self) -> RecordPosition {
+        RecordPosition { offset: self.log.len() as i64, producer_id: None, now: self.now }
     }
 
     fn tell(&mut self, event: Event<<Entry as Machine>::Then>) {

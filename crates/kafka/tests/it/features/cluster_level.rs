@@ -5,7 +5,7 @@ use crate::node::{Bound, Node};
 use crate::requests::{about, errors};
 use crate::rights::{AUTHORIZER, Person};
 use crate::transactions::Writer;
-use crate::wire::{Client, PATIENCE, ask, builder, produce_request};
+use crate::wire::{Client, TIMEOUT, ask, builder, produce_request};
 use controller::{ClusterLevel, layout};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::*;
@@ -30,7 +30,7 @@ async fn add_old_broker(node: &Node) {
     node.controller.report_probed_level(OLD_BROKER, epoch.0, ClusterLevel::BASE);
     let mut views = node.broker.applied();
     let lowered = views.wait_for(|view| view.level == ClusterLevel::BASE);
-    tokio::time::timeout(PATIENCE, lowered).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, lowered).await.unwrap().unwrap();
 }
 
 /// The error codes of FindCoordinator and InitProducerId for a transactional id.
@@ -73,7 +73,7 @@ async fn transactions_and_new_groups_get_retriable_errors_until_the_level_rises(
     let node = node.restart(&[SMALL]).await;
     let mut views = node.broker.applied();
     let raised = views.wait_for(|view| view.level == ClusterLevel::LATEST);
-    tokio::time::timeout(PATIENCE, raised).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, raised).await.unwrap().unwrap();
     Writer::new(node.client().await, "x", true, 60_000).await;
     let mut client = node.client().await;
     coordinate(&mut client, "g").await;

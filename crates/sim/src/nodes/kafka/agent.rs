@@ -5,12 +5,12 @@ use super::committer::Committer;
 use super::consumer::Consumer;
 use super::member::{Member, Protocol};
 use super::producer::Producer;
-use super::sharer::Sharer;
+use super::share_consumer::ShareConsumer;
 use super::transactor::Transactor;
 use super::{PARTITIONS, SHARERS, TOPIC, Tally};
-use crate::nodes::dice::Dice;
-use crate::nodes::network::{Network, Parcel};
+use crate::nodes::network::{Network, Packet};
 use crate::nodes::plan::Plan;
+use crate::nodes::random::SeededRandom;
 use crate::nodes::scenario::Scenario;
 use bytes::Bytes;
 use controller::ClusterLevel;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// The number of the first client of Kafka; those below are ZooKeeper's.
 pub(in crate::nodes) const FIRST_CLIENT: usize = 100;
 /// How long a client waits for an answer.
-const PATIENCE_MS: u64 = 1_500;
+const TIMEOUT_MS: u64 = 1_500;
 /// How long it waits after an error.
 const BACKOFF_MS: u64 = 30;
 const METADATA_VERSION: i16 = 9;
@@ -33,12 +33,12 @@ const CREATE_VERSION: i16 = 6;
 const CREATE_TIMEOUT_MS: i32 = 500;
 
 /// A request with its version.
-pub(super) type Ask = (Request, i16);
+pub(super) type VersionedRequest = (Request, i16);
 
 /// What an agent is for.
 pub(super) enum Role {
     Producer(Producer),
-    Sharer(Sharer),
+    Sharer(ShareConsumer),
     Consumer(Consumer),
     Committer(Committer),
     Member(Member),
@@ -55,7 +55,7 @@ struct Flight {
 pub(in crate::nodes) struct Agent {
     id: usize,
     network: Arc<Network>,
-    dice: Dice,
+    dice: SeededRandom,
     nodes: usize,
     durable: bool,
     think_ms: u64,
@@ -72,7 +72,7 @@ pub(in crate::nodes) struct Agent {
 
 impl Agent {
     /// The Kafka clients of a run.
-    pub(in crate::nodes) fn all(plan: &Plan, network: &Arc<Network>, dice: &mut Dice) -> Vec<Agent> {
+    pub(in crate::nodes) fn all(plan: &Plan, network: &Arc<Network>, dice: &mut SeededRandom) -> Vec<Agent> {
         let Some((producers, consumers)) = plan.agents else { return Vec::new() };
         let mut roles: Vec<Role> = (0..producers).map(|id| Role::Producer(Producer::new(id))).collect();
         roles.extend((0..=consumers).map(|index| Role::Consumer(Consumer::new(index == consumers))));
@@ -89,7 +89,7 @@ impl Agent {
                 roles.push(Role::Member(Member::new(roles.len(), protocol)));
             }
             for _ in 0..SHARERS {
-                roles.push(Role::Sharer(Sharer::new(roles.len())));
+                roles.push(Role::Sharer(ShareConsumer::new(roles.len())));
             }
         }
         roles
@@ -99,7 +99,7 @@ impl Agent {
             .collect()
     }
 
-    fn new(id: usize, network: Arc<Network>, dice: Dice, plan: &Plan, role: Role) -> Agent {
+    fn new(id: usize, network: Arc<Network>, dice: SeededRandom, plan: &Plan, role: Role) -> Agent {
         Agent {
             id: FIRST_CLIENT + id,
             network,
@@ -193,7 +193,7 @@ impl Agent {
     /// Lets the client do what its time has come for.
     pub(in crate::nodes) fn tick(&mut self, now_ms: u64, tally: &mut Tally) {
         if let Some(flight) = &self.flight {
-            if now_ms > flight.sent_ms + PATIENCE_MS {
+            if now_ms > flight.sent_ms + TIMEOUT_MS {
                 self.lose(now_ms);
             }
             return;
@@ -298,7 +298,7 @@ impl Agent {
         self.leaders.len() == PARTITIONS as usize
     }
 
-    fn send(&mut self, node: usize, (mut request, version): Ask, now_ms: u64) {
+    fn send(&mut self, node: usize, (mut request, version): VersionedRequest, now_ms: u64) {
         if let Some(mutant) = self.network.mutant() {
             mutant.twist_request(&mut request);
         }
@@ -316,7 +316,7 @@ impl Agent {
         let frame = Bytes::from(chunks.concat()).slice(4..);
         self.flight = Some(Flight { api: header.api, version, sent_ms: now_ms });
         let (client, connection) = (self.id, self.connection);
-        self.network.carry(Parcel::KafkaRequest { node, client, connection, frame });
+        self.network.carry(Packet::KafkaRequest { node, client, connection, frame });
     }
 
     fn lose(&mut self, now_ms: u64) {
@@ -365,14 +365,14 @@ fn shown(response: &Response) -> String {
     }
 }
 
-pub(super) fn metadata() -> Ask {
+pub(super) fn metadata() -> VersionedRequest {
     let topic = MetadataRequestTopic { name: Some(Str::from(TOPIC)), ..Default::default() };
     let request =
         MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };
     (Request::Metadata(request), METADATA_VERSION)
 }
 
-fn create(nodes: usize, durable: bool) -> Ask {
+fn create(nodes: usize, durable: bool) -> VersionedRequest {
     let replicas = nodes.min(3);
     let config = |name: &str, value: &str| CreatableTopicConfig {
         name: Str::from(name),

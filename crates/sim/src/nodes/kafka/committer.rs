@@ -2,9 +2,9 @@
 //!
 //! Invariants: a commit is sent again until it is acknowledged, before the next one; an offset that was acknowledged is never forgotten,
 //! whoever coordinates the group by then.
-use super::agent::Ask;
+use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC};
-use crate::nodes::dice::Dice;
+use crate::nodes::random::SeededRandom;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestTopic;
 use kafka_wire::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
@@ -87,7 +87,11 @@ impl Committer {
         self.coordinator = None;
     }
 
-    pub(super) fn next(&mut self, dice: &mut Dice, now_ms: u64) -> Option<(Option<usize>, Ask)> {
+    pub(super) fn next(
+        &mut self,
+        dice: &mut SeededRandom,
+        now_ms: u64,
+    ) -> Option<(Option<usize>, VersionedRequest)> {
         let Some(coordinator) = self.coordinator else {
             self.asked = Asked::Coordinator;
             let request =
@@ -114,7 +118,7 @@ impl Committer {
         Some((Some(coordinator), self.commit(partition, offset)))
     }
 
-    fn commit(&self, partition: i32, offset: i64) -> Ask {
+    fn commit(&self, partition: i32, offset: i64) -> VersionedRequest {
         let partition = OffsetCommitRequestPartition {
             partition_index: partition,
             committed_offset: offset,
@@ -133,7 +137,7 @@ impl Committer {
         (Request::OffsetCommit(request), COMMIT_VERSION)
     }
 
-    fn fetch(&self, partition: i32) -> Ask {
+    fn fetch(&self, partition: i32) -> VersionedRequest {
         let topic = OffsetFetchRequestTopic { name: Str::from(TOPIC), partition_indexes: vec![partition] };
         let request = OffsetFetchRequest {
             group_id: Str::from(self.group.as_str()),

@@ -2,13 +2,13 @@
 //!
 //! Invariants: no offset is skipped, and no leader says that its position is out of range; what it was shown stays as it was. It says which
 //! epoch it takes the leader to be of (KIP-320): one that was deposed and has not heard of it yet may lack what its successor has shown.
-use super::agent::Ask;
+use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC, Tally};
 use bytes::Bytes;
 use kafka_wire::messages::FetchRequest;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use kafka_wire::{ErrorCode, Request, Response, Str};
-use log::{Batch, Scratch, Verdict};
+use log::{Batch, MarkerOutcome, Scratch};
 use std::collections::{BTreeMap, BTreeSet};
 
 const FETCH_VERSION: i16 = 12;
@@ -61,7 +61,7 @@ impl Consumer {
         &mut self,
         leaders: &BTreeMap<i32, usize>,
         epochs: &BTreeMap<i32, i32>,
-    ) -> Option<(Option<usize>, Ask)> {
+    ) -> Option<(Option<usize>, VersionedRequest)> {
         self.turn = (self.turn + 1) % PARTITIONS;
         let leader = leaders.get(&self.turn).copied()?;
         self.asked = leader;
@@ -154,7 +154,7 @@ impl Consumer {
             }
             let begun = listed.extract_if(.., |aborted| aborted.first_offset <= header.last_offset());
             aborting.extend(begun.map(|aborted| aborted.producer_id));
-            if Verdict::of(&batch).is_some_and(|verdict| !verdict.commits) {
+            if MarkerOutcome::of(&batch).is_some_and(|verdict| !verdict.commits) {
                 aborting.remove(&header.producer_id);
             }
             let is_aborted = aborting.contains(&header.producer_id);

@@ -2,9 +2,9 @@
 //!
 //! Laws: in one epoch a partition has one owner; a member whose partition another one has got since can't commit; in the end the living
 //! members share all partitions.
-use super::agent::Ask;
+use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC};
-use crate::nodes::dice::Dice;
+use crate::nodes::random::SeededRandom;
 use kafka_wire::messages::consumer_group_heartbeat::TopicPartitions;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_wire::messages::streams_group_heartbeat::{Subtopology, TaskIds, Topology};
@@ -133,10 +133,10 @@ impl Member {
 
     pub(super) fn next(
         &mut self,
-        dice: &mut Dice,
+        dice: &mut SeededRandom,
         now_ms: u64,
         groups: &mut [Owners],
-    ) -> Option<(Option<usize>, Ask)> {
+    ) -> Option<(Option<usize>, VersionedRequest)> {
         let owners = &mut groups[self.protocol as usize];
         let Some(coordinator) = self.coordinator else {
             return Some((
@@ -171,14 +171,14 @@ impl Member {
         Some((Some(coordinator), ask))
     }
 
-    fn heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> Ask {
+    fn heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> VersionedRequest {
         match self.protocol {
             Protocol::Consumer => self.consumer_heartbeat(member_epoch, partitions),
             Protocol::Streams => self.streams_heartbeat(member_epoch, partitions),
         }
     }
 
-    fn streams_heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> Ask {
+    fn streams_heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> VersionedRequest {
         let subtopology_id = Str::from_static(SUBTOPOLOGY);
         let only = Subtopology {
             subtopology_id: subtopology_id.clone(),
@@ -201,7 +201,7 @@ impl Member {
         (request.into(), 0)
     }
 
-    fn consumer_heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> Ask {
+    fn consumer_heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> VersionedRequest {
         let owned =
             (!partitions.is_empty()).then_some(TopicPartitions { topic_id: self.topic_id, partitions });
         let request = ConsumerGroupHeartbeatRequest {
@@ -216,7 +216,7 @@ impl Member {
         (request.into(), 1)
     }
 
-    fn commit(&self, partition_index: i32) -> Ask {
+    fn commit(&self, partition_index: i32) -> VersionedRequest {
         let partitions = vec![OffsetCommitRequestPartition { partition_index, ..Default::default() }];
         let request = OffsetCommitRequest {
             group_id: self.protocol.group(),

@@ -1,22 +1,22 @@
 //! Kafka's half of the workload: idempotent and transactional producers with acks=all and consumers, which speak the wire's own frames to the real door,
 //! and the laws by which they are judged.
 mod agent;
+mod checker;
 mod committer;
 mod consumer;
-mod judge;
 mod member;
 mod prober;
 mod producer;
-mod sharer;
+mod share_consumer;
 mod shares;
 mod tally;
 mod transactions;
 mod transactor;
 
 pub(super) use agent::{Agent, FIRST_CLIENT};
-pub(super) use judge::judge;
+pub(super) use checker::judge;
 pub(super) use prober::{PROBER, Prober};
-pub(super) use sharer::{ACCEPT, RELEASE, twist_verdicts};
+pub(super) use share_consumer::{ACCEPT, RELEASE, twist_verdicts};
 pub(super) use tally::Tally;
 
 /// The topic of the workload.

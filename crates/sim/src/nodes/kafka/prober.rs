@@ -3,8 +3,8 @@
 //! Invariants that it checks: no node says that an acknowledged offset is out of range, and a node that has been cut off from its peers for
 //! longer than its session lasts answers no request from its view of the cluster.
 use super::{PARTITIONS, TOPIC, Tally};
-use crate::nodes::dice::Dice;
-use crate::nodes::network::{Network, Parcel};
+use crate::nodes::network::{Network, Packet};
+use crate::nodes::random::SeededRandom;
 use bytes::Bytes;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -34,7 +34,7 @@ struct Probe {
 /// The client.
 pub(in crate::nodes) struct Prober {
     network: Arc<Network>,
-    dice: Dice,
+    dice: SeededRandom,
     nodes: usize,
     connection: u64,
     probe: Option<Probe>,
@@ -42,7 +42,7 @@ pub(in crate::nodes) struct Prober {
 }
 
 impl Prober {
-    pub(in crate::nodes) fn new(network: Arc<Network>, dice: Dice, nodes: usize) -> Prober {
+    pub(in crate::nodes) fn new(network: Arc<Network>, dice: SeededRandom, nodes: usize) -> Prober {
         Prober { network, dice, nodes, connection: 0, probe: None, sent_ms: 0 }
     }
 
@@ -65,7 +65,7 @@ impl Prober {
         let chunks = request.to_frame(&header).expect("the simulator builds requests that can be encoded");
         let frame = Bytes::from(chunks.concat()).slice(4..);
         self.connection += 1;
-        self.network.carry(Parcel::KafkaRequest { node, client: PROBER, connection: self.connection, frame });
+        self.network.carry(Packet::KafkaRequest { node, client: PROBER, connection: self.connection, frame });
         self.probe = Some(Probe { node, header, position, was_expired: expired.is_some() });
         self.sent_ms = now_ms;
     }

@@ -1,9 +1,9 @@
 //! An idempotent producer with acks=all: one batch at a time, sent again with the same sequence until it is acknowledged.
 //!
 //! Invariant: a batch is never given up, so that its fate is known at the end.
-use super::agent::Ask;
+use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC, Tally};
-use crate::nodes::dice::Dice;
+use crate::nodes::random::SeededRandom;
 use bytes::Bytes;
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::{InitProducerIdRequest, ProduceRequest};
@@ -76,11 +76,11 @@ impl Producer {
     /// What to send next, and to which node if that matters.
     pub(super) fn next(
         &mut self,
-        dice: &mut Dice,
+        dice: &mut SeededRandom,
         leaders: &BTreeMap<i32, usize>,
         now_ms: u64,
         tally: &mut Tally,
-    ) -> Option<(Option<usize>, Ask)> {
+    ) -> Option<(Option<usize>, VersionedRequest)> {
         let Some(identity) = self.identity else {
             let request = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..Default::default() };
             return Some((None, (Request::InitProducerId(request), INIT_VERSION)));

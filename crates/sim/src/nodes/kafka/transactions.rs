@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What a producer knows of how its transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum KnownOutcome {
     /// It has not asked for a commit: the transaction is open, aborted, or left to its timeout.
     Uncommitted,
     /// It has asked for one, and doesn't know what came of that.
@@ -17,7 +17,7 @@ struct Transaction {
     records: Vec<Bytes>,
     /// Whether it commits its own number as an offset of its producer's group.
     has_offset: bool,
-    fate: Fate,
+    fate: KnownOutcome,
 }
 
 /// All transactions, by number.
@@ -38,7 +38,12 @@ pub(super) struct Transactions {
 impl Transactions {
     /// Begins one; its number.
     pub(super) fn begin(&mut self, producer: usize, has_offset: bool) -> usize {
-        self.all.push(Transaction { producer, records: Vec::new(), has_offset, fate: Fate::Uncommitted });
+        self.all.push(Transaction {
+            producer,
+            records: Vec::new(),
+            has_offset,
+            fate: KnownOutcome::Uncommitted,
+        });
         self.all.len() - 1
     }
 
@@ -47,7 +52,7 @@ impl Transactions {
         self.of_record.insert(record, number);
     }
 
-    pub(super) fn decide(&mut self, number: usize, fate: Fate) {
+    pub(super) fn decide(&mut self, number: usize, fate: KnownOutcome) {
         self.all[number].fate = fate;
     }
 
@@ -65,7 +70,7 @@ impl Transactions {
     /// The reader of committed data was shown a record.
     pub(super) fn show(&mut self, record: Bytes) -> Result<(), String> {
         if let Some(number) =
-            self.of_record.get(&record).filter(|number| self.all[**number].fate == Fate::Uncommitted)
+            self.of_record.get(&record).filter(|number| self.all[**number].fate == KnownOutcome::Uncommitted)
         {
             return Err(format!(
                 "{record:?} is shown as committed, but nobody has committed transaction {number}"
@@ -81,7 +86,7 @@ impl Transactions {
             if self
                 .all
                 .get(number)
-                .is_none_or(|one| one.producer != producer || one.fate == Fate::Uncommitted)
+                .is_none_or(|one| one.producer != producer || one.fate == KnownOutcome::Uncommitted)
             {
                 return Err(format!(
                     "producer {producer} is told the offset of transaction {number}, which it hasn't committed"
@@ -107,7 +112,7 @@ impl Transactions {
         let mut newest = BTreeMap::new();
         for (number, one) in self.all.iter().enumerate().skip(self.first_intact) {
             let shown = one.records.iter().filter(|record| self.shown.contains(*record)).count();
-            if one.fate != Fate::Committed && shown == 0 && !self.told.contains(&number) {
+            if one.fate != KnownOutcome::Committed && shown == 0 && !self.told.contains(&number) {
                 continue;
             }
             if shown < one.records.len() {

@@ -4,10 +4,10 @@
 //! Invariants: a request is sent again until it is answered or the transaction is lost; after a loss the producer gets a new epoch. In
 //! version 1 it does so after every transaction, because there a marker or an EndTxn that comes twice would end the next one (KIP-890).
 //! Only where no request is delayed does it keep its epoch, as real producers do.
-use super::agent::Ask;
-use super::transactions::Fate;
+use super::agent::VersionedRequest;
+use super::transactions::KnownOutcome;
 use super::{PARTITIONS, TOPIC, Tally};
-use crate::nodes::dice::Dice;
+use crate::nodes::random::SeededRandom;
 use bytes::Bytes;
 use kafka_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestTopic;
@@ -166,11 +166,11 @@ impl Transactor {
     /// What to send next, and to which node if that matters.
     pub(super) fn next(
         &mut self,
-        dice: &mut Dice,
+        dice: &mut SeededRandom,
         leaders: &BTreeMap<i32, usize>,
         now_ms: u64,
         tally: &mut Tally,
-    ) -> Option<(Option<usize>, Ask)> {
+    ) -> Option<(Option<usize>, VersionedRequest)> {
         if self.steps.is_empty() && !self.is_done && now_ms >= self.next_ms {
             self.next_ms = now_ms + dice.below(200);
             self.steps = match self.rests {
@@ -200,17 +200,17 @@ impl Transactor {
         };
         self.looks_for = None;
         if matches!(step, Step::End { commits: true }) {
-            tally.transactions.decide(self.number, Fate::Doubtful);
+            tally.transactions.decide(self.number, KnownOutcome::Doubtful);
         }
         Some((Some(node), self.ask(step)))
     }
 
     /// The steps of the next transaction.
-    fn plan(&mut self, dice: &mut Dice, tally: &mut Tally) -> VecDeque<Step> {
+    fn plan(&mut self, dice: &mut SeededRandom, tally: &mut Tally) -> VecDeque<Step> {
         let has_offset = dice.chance(500);
         self.number = tally.transactions.begin(self.name, has_offset);
         let mut steps = VecDeque::new();
-        let mut batch = |dice: &mut Dice| {
+        let mut batch = |dice: &mut SeededRandom| {
             let partition = dice.index(PARTITIONS as usize) as i32;
             let records: Vec<Bytes> = (0..dice.between(1, 2)).map(|_| tally.data()).collect();
             records.iter().for_each(|record| tally.transactions.add(self.number, record.clone()));
@@ -244,7 +244,7 @@ impl Transactor {
         steps
     }
 
-    fn ask(&self, step: &Step) -> Ask {
+    fn ask(&self, step: &Step) -> VersionedRequest {
         let (transactional_id, group_id) = (self.key(Coordinator::Transaction), self.key(Coordinator::Group));
         let (producer_id, producer_epoch) = self.identity;
         let version = |first: i16, second: i16| if self.is_v2 { second } else { first };
@@ -342,7 +342,7 @@ impl Transactor {
                 }
                 if commits {
                     self.committed += 1;
-                    tally.transactions.decide(self.number, Fate::Committed);
+                    tally.transactions.decide(self.number, KnownOutcome::Committed);
                 }
             }
             (Step::Look { is_last }, _) => {

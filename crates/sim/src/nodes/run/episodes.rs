@@ -7,7 +7,7 @@ use super::super::node::{RESERVE_BYTES, SESSION_TIMEOUT_MS};
 use super::super::plan::Fault;
 use super::super::process::Process;
 use super::super::scenario::Scenario;
-use super::repair::Harm;
+use super::repair::DiskFault;
 use super::{PROGRESS, Simulation};
 use controller::ClusterLevel;
 
@@ -74,7 +74,7 @@ impl Simulation {
             order = self.shuffled_nodes();
         }
         for &node in order.iter().rev().take((order.len() - 1) / 2) {
-            let harm = *self.dice.pick(&[None, None, Some(Harm::Empty), Some(Harm::Stale)]);
+            let harm = *self.dice.pick(&[None, None, Some(DiskFault::Empty), Some(DiskFault::Stale)]);
             if !harm.is_some_and(|harm| self.try_harm(harm, node)) {
                 self.lose_pages(node);
             }

@@ -1,7 +1,7 @@
 //! Faults: what happens to nodes, disks, ways and clients while there is trouble, and when it ends.
 use super::super::plan::Fault;
 use super::Simulation;
-use super::repair::Harm;
+use super::repair::DiskFault;
 
 impl Simulation {
     /// Lets the next fault happen.
@@ -37,8 +37,8 @@ impl Simulation {
             }
             Fault::Isolate => self.isolate(node, until),
             Fault::Upgrade => self.upgrade(node),
-            Fault::BitFlip => self.harm = Some((Harm::Flip, self.frail.unwrap_or(node))),
-            Fault::StaleDisk => self.harm = Some((Harm::Stale, node)),
+            Fault::BitFlip => self.harm = Some((DiskFault::Flip, self.frail.unwrap_or(node))),
+            Fault::StaleDisk => self.harm = Some((DiskFault::Stale, node)),
             Fault::FullStop
             | Fault::PowerOutage
             | Fault::CutOff
@@ -60,9 +60,9 @@ impl Simulation {
                 machine.medium.lock().trouble().full = true;
                 machine.disk_full_until_ms = Some(until);
             }
-            Fault::BitRot => self.harm = Some((Harm::Rot, node)),
+            Fault::BitRot => self.harm = Some((DiskFault::Rot, node)),
             Fault::Voters => self.operator.wish(),
-            Fault::EmptyDisk => self.harm = Some((Harm::Empty, node)),
+            Fault::EmptyDisk => self.harm = Some((DiskFault::Empty, node)),
             Fault::WallJumps => {
                 let by_ms = self.dice.between(0, 20_000) as i64 - 10_000;
                 if let Some(process) = &machine.process {

@@ -6,40 +6,40 @@ mod data_loss;
 mod episodes;
 mod faults;
 mod repair;
-mod tour;
+mod scaling;
 
 use super::damage;
-use super::dice::Dice;
 use super::disk::Medium;
 use super::kafka::{self, Agent, FIRST_CLIENT, PROBER, Prober, TOPIC, Tally};
 use super::mutant::Mutant;
-use super::network::{Network, Parcel};
+use super::network::{Network, Packet};
 use super::node::DATA;
 use super::operator::{OPERATOR, Operator};
 use super::plan::{Fault, Plan};
 use super::process::{Process, Start};
+use super::random::SeededRandom;
 use super::scenario::Scenario;
 use super::trace::Trace;
-use super::zk::{Client, Ledger, Life, Said, judge};
+use super::zk::{Client, Ledger, Life, ServerMessage, judge};
 use base::Mutex;
 use bytes::Bytes;
 use controller::ClusterLevel;
 use log::Batch;
-use repair::Harm;
+use repair::DiskFault;
+use scaling::Traffic;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tour::Traffic;
 use tree::Digest;
 use uuid::Uuid;
 
-pub use tour::{Leg, tour};
+pub use scaling::{StageCost, tour};
 
 /// One step of the simulation. Nothing travels faster.
 const STEP_MS: u64 = 2;
 /// How long everything may take to come back once there are no faults.
-const PATIENCE_MS: u64 = 20_000;
+const TIMEOUT_MS: u64 = 20_000;
 /// How often the trees of the nodes are compared.
 const COMPARE_MS: u64 = 400;
 /// How many writes each client must have acknowledged in peace.
@@ -84,7 +84,7 @@ struct Machine {
     /// Until when the process is stopped.
     paused_until_ms: Option<u64>,
     /// What waits in its sockets meanwhile.
-    waiting: Vec<Parcel>,
+    waiting: Vec<Packet>,
     /// Whether the disk was made to fail since the process started, so that it may end by itself.
     disk_failed: bool,
     /// Whether the machine loses its power when the process dies in the middle of work on the disk.
@@ -93,7 +93,7 @@ struct Machine {
     /// The id of the disk, once a process has looked.
     directory: Option<Uuid>,
     /// What happens to the disk once the process has ended.
-    harm_at_end: Option<Harm>,
+    harm_at_end: Option<DiskFault>,
     /// Whether no process starts, whatever `starts_at_ms` says.
     stays_down: bool,
     /// Whether a process has served clients from this disk.
@@ -123,7 +123,7 @@ impl Machine {
 struct Simulation {
     plan: Plan,
     mutant: Option<Mutant>,
-    dice: Dice,
+    dice: SeededRandom,
     network: Arc<Network>,
     now_ms: u64,
     machines: Vec<Machine>,
@@ -142,7 +142,7 @@ struct Simulation {
     newest_reign: i32,
     cuts: Vec<(u64, usize, usize)>,
     /// What is to be done to a disk as soon as the others can do without it.
-    harm: Option<(Harm, usize)>,
+    harm: Option<(DiskFault, usize)>,
     /// The node that lacks what it had flushed.
     frail: Option<usize>,
     /// The fault of several steps that is due or under way, and its node.
@@ -159,7 +159,7 @@ struct Simulation {
 /// # Errors
 /// What law was broken, and how.
 pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
-    let mut dice = Dice::new(seed);
+    let mut dice = SeededRandom::new(seed);
     let brokers = options.mutant.map(Mutant::needs_brokers).or(options.brokers);
     let without_brokers = (brokers == Some(false)).then_some(Scenario::Mixed);
     let scenario = options.scenario.or(options.mutant.map(Mutant::scenario)).or(without_brokers);
@@ -175,7 +175,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
 }
 
 impl Simulation {
-    fn new(plan: Plan, mutant: Option<Mutant>, mut dice: Dice, network: Arc<Network>) -> Simulation {
+    fn new(plan: Plan, mutant: Option<Mutant>, mut dice: SeededRandom, network: Arc<Network>) -> Simulation {
         let machine = |&level: &ClusterLevel| Machine { level, next_level: level, ..Machine::default() };
         let machines = plan.levels.iter().map(machine).collect();
         let clients = (0..plan.clients)
@@ -256,7 +256,7 @@ impl Simulation {
         for machine in &mut self.machines {
             machine.starts_at_ms = machine.starts_at_ms.min(self.now_ms);
             machine.paused_until_ms = machine.paused_until_ms.map(|_| self.now_ms);
-            *machine.medium.lock().trouble() = super::disk::Trouble::default();
+            *machine.medium.lock().trouble() = super::disk::PendingFaults::default();
             machine.disk_full_until_ms = None;
         }
         let begun = self.now_ms;
@@ -337,9 +337,9 @@ impl Simulation {
 
     fn until(&mut self, begun: u64, what: &str, done: impl Fn(&Simulation) -> bool) -> Result<(), String> {
         while !done(self) {
-            if self.now_ms > begun + PATIENCE_MS {
+            if self.now_ms > begun + TIMEOUT_MS {
                 return Err(format!(
-                    "{PATIENCE_MS} ms after the last fault it is not so that {what}: {}",
+                    "{TIMEOUT_MS} ms after the last fault it is not so that {what}: {}",
                     self.state()
                 ));
             }
@@ -461,27 +461,27 @@ impl Simulation {
         Ok(())
     }
 
-    fn deliver(&mut self, parcel: Parcel) -> Result<(), String> {
+    fn deliver(&mut self, parcel: Packet) -> Result<(), String> {
         let node = match &parcel {
-            Parcel::Call { line, .. } => line.to,
-            Parcel::Return { call, .. } => match self.network.caller(*call) {
+            Packet::Call { line, .. } => line.to,
+            Packet::Return { call, .. } => match self.network.caller(*call) {
                 Some(run) => run.node,
                 None => return Ok(()),
             },
-            Parcel::ToNode { node, .. } | Parcel::KafkaRequest { node, .. } => *node,
-            Parcel::ToClient { .. } | Parcel::KafkaResponse { .. } => usize::MAX,
+            Packet::ToNode { node, .. } | Packet::KafkaRequest { node, .. } => *node,
+            Packet::ToClient { .. } | Packet::KafkaResponse { .. } => usize::MAX,
         };
-        if let Parcel::KafkaResponse { client: OPERATOR, connection, frame, .. } = parcel {
+        if let Packet::KafkaResponse { client: OPERATOR, connection, frame, .. } = parcel {
             return self.operator.hear(connection, frame, self.now_ms);
         }
-        if let Parcel::KafkaResponse { client: PROBER, connection, frame, .. } = parcel {
+        if let Packet::KafkaResponse { client: PROBER, connection, frame, .. } = parcel {
             return self.prober.hear(connection, frame, self.expired);
         }
-        if let Parcel::KafkaResponse { client, connection, run, frame } = parcel {
+        if let Packet::KafkaResponse { client, connection, run, frame } = parcel {
             let agent = &mut self.agents[client - FIRST_CLIENT];
             return agent.hear((connection, run), frame, self.now_ms, &mut self.tally);
         }
-        if let Parcel::ToClient { client, connection, said } = parcel {
+        if let Packet::ToClient { client, connection, said } = parcel {
             self.network.note(format_args!("to client {client}.{connection}: {said:?}"));
             if let Some(zxid) = self.clients[client].hear(connection, said, self.now_ms)? {
                 self.floor = self.floor.max(zxid);
@@ -494,7 +494,7 @@ impl Simulation {
             machine.waiting.push(parcel);
             return Ok(());
         }
-        if let Parcel::Call { line, call, .. } = &parcel
+        if let Packet::Call { line, call, .. } = &parcel
             && !self.network.accept(line, *call)
         {
             return Ok(());
@@ -502,12 +502,12 @@ impl Simulation {
         let process = machine.process.as_mut().filter(|_| self.network.reaches(node, &parcel));
         match (process, parcel) {
             (Some(process), parcel) => process.deliver(parcel),
-            (None, Parcel::ToNode { client, connection, .. }) => {
-                let said = Said::Gone;
-                self.network.carry(Parcel::ToClient { client, connection, said });
+            (None, Packet::ToNode { client, connection, .. }) => {
+                let said = ServerMessage::Gone;
+                self.network.carry(Packet::ToClient { client, connection, said });
             }
-            (None, Parcel::KafkaRequest { client, connection, .. }) => {
-                self.network.carry(Parcel::KafkaResponse { client, connection, run: 0, frame: None });
+            (None, Packet::KafkaRequest { client, connection, .. }) => {
+                self.network.carry(Packet::KafkaResponse { client, connection, run: 0, frame: None });
             }
             (None, _) => {}
         }

@@ -14,7 +14,7 @@ const CHECK_MS: u64 = 50;
 
 /// What is to be done to a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Harm {
+pub(super) enum DiskFault {
     /// A flipped bit in the znode log or a snapshot.
     Rot,
     /// Flipped bits in other files.
@@ -38,7 +38,7 @@ impl Simulation {
             if self.machines[node].needs_disk
                 || (!self.trouble && (is_rotten || self.has_unreadable_epochs(node)))
             {
-                self.try_harm(Harm::Empty, node);
+                self.try_harm(DiskFault::Empty, node);
             } else if self.frail == Some(node) && !is_rotten && self.is_whole(node) {
                 self.network.note(format_args!("node {node} has the whole znode log again"));
                 self.frail = None;
@@ -62,14 +62,14 @@ impl Simulation {
     }
 
     /// Harms a disk if the others can do without it; whether they can.
-    pub(super) fn try_harm(&mut self, harm: Harm, node: usize) -> bool {
+    pub(super) fn try_harm(&mut self, harm: DiskFault, node: usize) -> bool {
         match harm {
-            Harm::Rot if self.frail.is_none() && self.may_lose_znodes(node) => self.rot(node),
-            Harm::Empty if self.may_lose_disk(node) => self.empty(node),
-            Harm::Stale if self.machines[node].backup.is_some() && self.may_lose_records(node) => {
+            DiskFault::Rot if self.frail.is_none() && self.may_lose_znodes(node) => self.rot(node),
+            DiskFault::Empty if self.may_lose_disk(node) => self.empty(node),
+            DiskFault::Stale if self.machines[node].backup.is_some() && self.may_lose_records(node) => {
                 self.restore_backup(node)
             }
-            Harm::Flip if self.may_lose_disk(node) => match self.dice.below(4) {
+            DiskFault::Flip if self.may_lose_disk(node) => match self.dice.below(4) {
                 0 => self.flip_bits(node),
                 1 => {
                     self.end(node, false);
@@ -83,7 +83,7 @@ impl Simulation {
     }
 
     /// Shuts a node down cleanly; [`Simulation::harm_stopped`] follows.
-    fn stop_before(&mut self, harm: Harm, node: usize) {
+    fn stop_before(&mut self, harm: DiskFault, node: usize) {
         let Some(process) = &self.machines[node].process else { return };
         process.stop();
         self.machines[node].harm_at_end = Some(harm);
@@ -92,7 +92,7 @@ impl Simulation {
 
     pub(super) fn harm_stopped(&mut self, node: usize) {
         match self.machines[node].harm_at_end.take() {
-            Some(Harm::Rot) => self.rot_znodes(node, true),
+            Some(DiskFault::Rot) => self.rot_znodes(node, true),
             Some(_) if self.may_lose_records(node) => self.flip_bits(node),
             _ => {}
         }
@@ -163,7 +163,7 @@ impl Simulation {
                 self.end(node, power);
                 self.rot_znodes(node, false);
             }
-            2 => self.stop_before(Harm::Rot, node),
+            2 => self.stop_before(DiskFault::Rot, node),
             _ => {
                 self.end(node, false);
                 let did = damage::rot_snapshot(&mut self.machines[node].medium.lock(), &mut self.dice);

@@ -3,9 +3,9 @@
 //! Invariants: every write carries data that no other write has; what was sent and heard is kept in order, for the judge; the client
 //! never asks a question whose answer the judge could not check.
 use super::connection::NO_SESSION;
-use super::{Body, Change, Deed, Ledger, Said, Sent, Waits};
-use crate::nodes::dice::Dice;
-use crate::nodes::network::{Network, Parcel};
+use super::{Body, Change, Ledger, Operation, Sent, ServerMessage, Waits};
+use crate::nodes::network::{Network, Packet};
+use crate::nodes::random::SeededRandom;
 use bytes::Bytes;
 use ensemble::{ConnectError, WatchEvent};
 use std::collections::{BTreeSet, VecDeque};
@@ -19,12 +19,12 @@ const NAMES: usize = 5;
 /// How long a client waits before it tries the next node.
 const RETRY_MS: u64 = 20;
 /// The longest wait for a session to open.
-const OPEN_PATIENCE_MS: u64 = 700;
+const OPEN_TIMEOUT_MS: u64 = 700;
 
 /// A request with its answer.
 #[derive(Debug)]
 pub(in crate::nodes) struct Asked {
-    pub(super) deed: Deed,
+    pub(super) deed: Operation,
     pub(super) xid: u32,
     /// The largest zxid that any client had been told of when it was sent.
     pub(super) floor: i64,
@@ -38,11 +38,11 @@ impl Asked {
     pub(super) fn sets(&self) -> Option<(String, Waits)> {
         let (_, body) = self.answer.as_ref()?;
         match (&self.deed, body) {
-            (Deed::Get { path, watch: true }, Body::Node(Some(_))) => Some((path.clone(), Waits::Data)),
-            (Deed::Exists { path, watch: true }, Body::Node(found)) => {
+            (Operation::Get { path, watch: true }, Body::Node(Some(_))) => Some((path.clone(), Waits::Data)),
+            (Operation::Exists { path, watch: true }, Body::Node(found)) => {
                 Some((path.clone(), if found.is_some() { Waits::Data } else { Waits::Exist }))
             }
-            (Deed::Children { path, watch: true }, Body::Children(Some(_))) => {
+            (Operation::Children { path, watch: true }, Body::Children(Some(_))) => {
                 Some((path.clone(), Waits::Child))
             }
             _ => None,
@@ -105,7 +105,7 @@ enum State {
 pub(in crate::nodes) struct Client {
     id: usize,
     network: Arc<Network>,
-    dice: Dice,
+    dice: SeededRandom,
     nodes: usize,
     state: State,
     node: usize,
@@ -135,7 +135,7 @@ impl Client {
     pub(in crate::nodes) fn new(
         id: usize,
         network: Arc<Network>,
-        mut dice: Dice,
+        mut dice: SeededRandom,
         nodes: usize,
         think_ms: u64,
     ) -> Client {
@@ -201,7 +201,7 @@ impl Client {
     }
 
     fn send(&self, sent: Sent) {
-        let parcel = Parcel::ToNode { node: self.node, client: self.id, connection: self.connection, sent };
+        let parcel = Packet::ToNode { node: self.node, client: self.id, connection: self.connection, sent };
         self.network.carry(parcel);
     }
 
@@ -226,7 +226,7 @@ impl Client {
             State::Away { until_ms } if now_ms >= until_ms => self.open(now_ms),
             State::Away { .. } => {}
             State::Opening { since_ms } => {
-                if now_ms > since_ms + OPEN_PATIENCE_MS {
+                if now_ms > since_ms + OPEN_TIMEOUT_MS {
                     self.send(Sent::Bye);
                     self.lose(now_ms);
                 }
@@ -258,11 +258,11 @@ impl Client {
             self.ask(deed, now_ms, floor);
             self.next_ask_ms = now_ms + self.dice.below(self.pace_ms * 2);
         } else if now_ms > self.last_sent_ms + timeout_ms / 4 {
-            self.ask(Deed::Ping, now_ms, floor);
+            self.ask(Operation::Ping, now_ms, floor);
         }
     }
 
-    fn ask(&mut self, deed: Deed, now_ms: u64, floor: i64) {
+    fn ask(&mut self, deed: Operation, now_ms: u64, floor: i64) {
         let known = self.last_zxid;
         let Some(life) = self.lives.last_mut() else { return };
         let (index, xid) = (life.asked.len(), life.asked.len() as u32 + 1);
@@ -300,30 +300,35 @@ impl Client {
         }
     }
 
-    fn choose(&mut self) -> Deed {
+    fn choose(&mut self) -> Operation {
         // The first attempts may have been lost with their connections.
         if self.life().is_some_and(|life| life.asked.is_empty()) || self.dice.chance(30) {
             let (path, data) = (TOP.to_owned(), Bytes::new());
-            return Deed::Write(vec![Change::Create { path, data, ephemeral: false, sequential: false }]);
+            return Operation::Write(vec![Change::Create {
+                path,
+                data,
+                ephemeral: false,
+                sequential: false,
+            }]);
         }
         if self.dice.chance(4) {
-            return Deed::Close;
+            return Operation::Close;
         }
         let watch = self.dice.chance(500);
         match self.dice.below(20) {
-            0..=8 => Deed::Write(vec![self.change()]),
+            0..=8 => Operation::Write(vec![self.change()]),
             9 => {
                 let (first, second) = (self.change(), self.change());
                 match first.path() == second.path() {
-                    true => Deed::Write(vec![first]),
-                    false => Deed::Write(vec![first, second]),
+                    true => Operation::Write(vec![first]),
+                    false => Operation::Write(vec![first, second]),
                 }
             }
-            10..=12 => Deed::Get { path: self.path(), watch },
-            13 | 14 => Deed::Exists { path: self.path(), watch },
-            15 | 16 => Deed::Children { path: TOP.to_owned(), watch },
-            17 => Deed::Ping,
-            _ => Deed::Sync,
+            10..=12 => Operation::Get { path: self.path(), watch },
+            13 | 14 => Operation::Exists { path: self.path(), watch },
+            15 | 16 => Operation::Children { path: TOP.to_owned(), watch },
+            17 => Operation::Ping,
+            _ => Operation::Sync,
         }
     }
 
@@ -331,29 +336,29 @@ impl Client {
     pub(in crate::nodes) fn hear(
         &mut self,
         connection: u64,
-        said: Said,
+        said: ServerMessage,
         now_ms: u64,
     ) -> Result<Option<i64>, String> {
         if self.is_silent() || connection != self.connection || matches!(self.state, State::Away { .. }) {
             return Ok(None);
         }
         match said {
-            Said::Opened { session, password, timeout_ms } => {
+            ServerMessage::Opened { session, password, timeout_ms } => {
                 self.opened(session.0, password, timeout_ms, now_ms);
                 Ok(None)
             }
-            Said::Refused(ConnectError::Expired) => {
+            ServerMessage::Refused(ConnectError::Expired) => {
                 if let Some(life) = self.lives.last_mut() {
                     life.told_expired = true;
                 }
                 self.lose(now_ms);
                 Ok(None)
             }
-            Said::Refused(_) | Said::Gone => {
+            ServerMessage::Refused(_) | ServerMessage::Gone => {
                 self.lose(now_ms);
                 Ok(None)
             }
-            Said::Event(event) => {
+            ServerMessage::Event(event) => {
                 // What a watch missed comes without a zxid.
                 if let Some(zxid) = event.zxid {
                     self.last_zxid = self.last_zxid.max(zxid.0);
@@ -364,7 +369,7 @@ impl Client {
                 }
                 Ok(None)
             }
-            Said::Answer { xid, zxid, body } => self.answered(xid, zxid, body, now_ms),
+            ServerMessage::Answer { xid, zxid, body } => self.answered(xid, zxid, body, now_ms),
         }
     }
 
@@ -390,7 +395,7 @@ impl Client {
         }
         if !self.watches.is_empty() {
             let (relative, watches) = (self.answered_zxid, self.watches.iter().cloned().collect());
-            self.ask(Deed::SetWatches { relative, watches }, now_ms, 0);
+            self.ask(Operation::SetWatches { relative, watches }, now_ms, 0);
         }
     }
 
@@ -424,7 +429,7 @@ impl Client {
         self.last_zxid = zxid;
         self.answered_zxid = zxid;
         let written = matches!(body, Body::Written(_));
-        let closed = asked.deed == Deed::Close && body == Body::Done;
+        let closed = asked.deed == Operation::Close && body == Body::Done;
         self.done += u64::from(written);
         asked.answer = Some((zxid, body));
         self.watches.extend(asked.sets());

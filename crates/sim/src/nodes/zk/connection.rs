@@ -1,9 +1,9 @@
 //! A client's connection at its node: what the client sends goes through the door of ZooKeeper as bytes, and what comes out is carried back.
 //!
 //! Invariant: nothing is decided here. Order, sessions and watches are the door's; this only translates, and lets a planted bug lie.
-use super::{Body, Deed, Said, Sent, wire};
+use super::{Body, Operation, Sent, ServerMessage, wire};
 use crate::nodes::mutant::Tamper;
-use crate::nodes::network::{Network, Parcel};
+use crate::nodes::network::{Network, Packet};
 use base::Mutex;
 use bytes::{Buf, Bytes, BytesMut};
 use ensemble::Ensemble;
@@ -46,7 +46,7 @@ struct State {
 
 struct Unanswered {
     xid: u32,
-    deed: Deed,
+    deed: Operation,
     /// The zxid that the tree was at when it came.
     came_at: i64,
 }
@@ -100,31 +100,31 @@ impl Line {
                 self.send(said);
             }
         }
-        self.send(Said::Gone);
+        self.send(ServerMessage::Gone);
     }
 
-    fn packet(&self, mut frame: Bytes) -> Said {
+    fn packet(&self, mut frame: Bytes) -> ServerMessage {
         let header = ReplyHeader::decode(&mut frame).expect("the door begins each packet with a header");
         let mut state = self.state.lock();
         let told = state.told;
         state.told = told.max(header.zxid);
         if header.xid == xid::WATCH_EVENT {
-            return Said::Event(wire::event(header.zxid, frame));
+            return ServerMessage::Event(wire::event(header.zxid, frame));
         }
         let at = state.unanswered.iter().position(|it| wire::xid_of(it.xid, &it.deed) == header.xid);
         let at = at.unwrap_or_else(|| panic!("client {} got an answer to nothing: {header:?}", self.client));
         let Unanswered { xid, deed, came_at } = state.unanswered.remove(at);
         let (zxid, body) = match (wire::body(&deed, header.err, frame), &deed) {
             (body @ Body::Failed { .. }, _) => (self.tamper.refused_at(header.zxid, came_at, told), body),
-            (body, Deed::Get { path, .. }) => self.tamper.show(path, header.zxid, body, state.has_moved),
+            (body, Operation::Get { path, .. }) => self.tamper.show(path, header.zxid, body, state.has_moved),
             (body, _) => (header.zxid, body),
         };
-        Said::Answer { xid, zxid, body }
+        ServerMessage::Answer { xid, zxid, body }
     }
 
-    fn send(&self, said: Said) {
+    fn send(&self, said: ServerMessage) {
         if self.alive.load(Relaxed) {
-            self.network.carry(Parcel::ToClient { client: self.client, connection: self.number, said });
+            self.network.carry(Packet::ToClient { client: self.client, connection: self.number, said });
         }
     }
 }

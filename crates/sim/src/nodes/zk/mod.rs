@@ -1,14 +1,14 @@
 //! ZooKeeper's half of the workload: clients with sessions, what they ask and are told, and the laws by which that is judged.
+mod checker;
 mod client;
 mod connection;
-mod judge;
 mod ledger;
 mod watching;
 mod wire;
 
+pub(super) use checker::judge;
 pub(super) use client::{Client, Life};
 pub(super) use connection::Connection;
-pub(super) use judge::judge;
 pub(super) use ledger::{Ledger, PartitionEntry};
 
 use bytes::Bytes;
@@ -21,14 +21,14 @@ pub(super) enum Sent {
     /// The first thing: a new session, or the old one.
     Open { session: SessionId, password: Vec<u8>, timeout_ms: i32, last_zxid: i64 },
     /// A request.
-    Ask { xid: u32, deed: Deed },
+    Ask { xid: u32, deed: Operation },
     /// The socket was closed.
     Bye,
 }
 
 /// A request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Deed {
+pub(super) enum Operation {
     /// One write, or several as one transaction.
     Write(Vec<Change>),
     Get {
@@ -84,7 +84,7 @@ impl Change {
 
 /// What a client is told on a connection.
 #[derive(Clone, Debug)]
-pub(super) enum Said {
+pub(super) enum ServerMessage {
     /// The session is open.
     Opened { session: SessionId, password: [u8; 16], timeout_ms: i32 },
     /// It isn't.

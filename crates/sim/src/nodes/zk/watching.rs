@@ -4,7 +4,7 @@
 //! meanwhile, and else waits on: neither is one lost that way, nor does one fire for nothing.
 use super::client::{Asked, Life, Seen};
 use super::ledger::Ledger;
-use super::{Deed, Waits};
+use super::{Operation, Waits};
 use ensemble::WatchEvent;
 use tree::EventKind;
 
@@ -79,7 +79,7 @@ impl Watching<'_> {
     fn answered(&mut self, asked: &Asked) -> Result<(), String> {
         let Some((zxid, _)) = asked.answer else { return Ok(()) };
         let ledger = self.ledger;
-        if let Deed::SetWatches { .. } = asked.deed {
+        if let Operation::SetWatches { .. } = asked.deed {
             self.set_again(zxid)?;
         }
         let is_late = |watch: &&Watch| watch.is_set && watch.fires_at(ledger).is_some_and(|at| at <= zxid);

@@ -2,7 +2,7 @@
 //!
 //! Invariant: what the door says is read to its last byte, and what is no answer to its request ends the run.
 use super::connection::NO_SESSION;
-use super::{Body, Change, Deed, Said, Waits};
+use super::{Body, Change, Operation, ServerMessage, Waits};
 use bytes::{Bytes, BytesMut};
 use ensemble::{ConnectError, OpResult, WatchEvent};
 use jute::{
@@ -27,26 +27,26 @@ pub(super) fn opening(
 }
 
 /// The answer to it.
-pub(super) fn opened(frame: Bytes) -> Said {
+pub(super) fn opened(frame: Bytes) -> ServerMessage {
     let ConnectResponse { session_id, password, timeout_ms, .. } = whole(frame, ConnectResponse::decode);
     if SessionId(session_id) == NO_SESSION {
-        return Said::Refused(ConnectError::Expired);
+        return ServerMessage::Refused(ConnectError::Expired);
     }
     let password = password.as_deref().and_then(|it| it.try_into().ok()).expect("a session has a password");
-    Said::Opened { session: SessionId(session_id), password, timeout_ms }
+    ServerMessage::Opened { session: SessionId(session_id), password, timeout_ms }
 }
 
 /// The number of a request on the wire, where two kinds have numbers of their own.
-pub(super) fn xid_of(number: u32, deed: &Deed) -> i32 {
+pub(super) fn xid_of(number: u32, deed: &Operation) -> i32 {
     match deed {
-        Deed::Ping => xid::PING,
-        Deed::SetWatches { .. } => xid::SET_WATCHES,
+        Operation::Ping => xid::PING,
+        Operation::SetWatches { .. } => xid::SET_WATCHES,
         _ => number.cast_signed(),
     }
 }
 
 /// The frame of a request.
-pub(super) fn request(number: u32, deed: &Deed) -> BytesMut {
+pub(super) fn request(number: u32, deed: &Operation) -> BytesMut {
     let (request, mut frame) = (request_of(deed), BytesMut::new());
     put_frame(&mut frame, |out| {
         RequestHeader { xid: xid_of(number, deed), op: request.op_code().code() }.encode(out);
@@ -55,10 +55,10 @@ pub(super) fn request(number: u32, deed: &Deed) -> BytesMut {
     frame
 }
 
-fn request_of(deed: &Deed) -> Request {
+fn request_of(deed: &Operation) -> Request {
     let at = |path: &str, watch: &bool| PathWatchRequest { path: path.into(), watch: *watch };
     match deed {
-        Deed::Write(changes) => match (changes.iter().map(op_of).collect::<Vec<_>>(), changes.len()) {
+        Operation::Write(changes) => match (changes.iter().map(op_of).collect::<Vec<_>>(), changes.len()) {
             (mut ops, 1) => match ops.remove(0) {
                 MultiOp::Create2(create) => Request::Create2(create),
                 MultiOp::SetData(set) => Request::SetData(set),
@@ -67,11 +67,11 @@ fn request_of(deed: &Deed) -> Request {
             },
             (ops, _) => Request::Multi(MultiRequest { ops }),
         },
-        Deed::Get { path, watch } => Request::GetData(at(path, watch)),
-        Deed::Exists { path, watch } => Request::Exists(at(path, watch)),
-        Deed::Children { path, watch } => Request::GetChildren(at(path, watch)),
-        Deed::Sync => Request::Sync(PathRequest { path: "/".into() }),
-        Deed::SetWatches { relative, watches } => {
+        Operation::Get { path, watch } => Request::GetData(at(path, watch)),
+        Operation::Exists { path, watch } => Request::Exists(at(path, watch)),
+        Operation::Children { path, watch } => Request::GetChildren(at(path, watch)),
+        Operation::Sync => Request::Sync(PathRequest { path: "/".into() }),
+        Operation::SetWatches { relative, watches } => {
             let paths = |wanted: Waits| {
                 watches
                     .iter()
@@ -86,8 +86,8 @@ fn request_of(deed: &Deed) -> Request {
                 child_watches: paths(Waits::Child),
             })
         }
-        Deed::Ping => Request::Ping,
-        Deed::Close => Request::CloseSession,
+        Operation::Ping => Request::Ping,
+        Operation::Close => Request::CloseSession,
     }
 }
 
@@ -110,10 +110,12 @@ fn op_of(change: &Change) -> MultiOp {
 }
 
 /// What an answer with this error code says.
-pub(super) fn body(deed: &Deed, err: i32, frame: Bytes) -> Body {
+pub(super) fn body(deed: &Operation, err: i32, frame: Bytes) -> Body {
     match (deed, TreeError::from_code(err)) {
-        (Deed::Get { .. } | Deed::Exists { .. }, Some(TreeError::NoNode)) => return Body::Node(None),
-        (Deed::Children { .. }, Some(TreeError::NoNode)) => return Body::Children(None),
+        (Operation::Get { .. } | Operation::Exists { .. }, Some(TreeError::NoNode)) => {
+            return Body::Node(None);
+        }
+        (Operation::Children { .. }, Some(TreeError::NoNode)) => return Body::Children(None),
         _ if err != 0 => return failed(err, 0),
         _ => {}
     }

@@ -2,7 +2,7 @@
 use super::{Progress, check};
 use crate::error::{Result, refused};
 use base::World;
-use client::kafka::{Isolation, Kafka, Moment};
+use client::kafka::{Isolation, Kafka, OffsetSpec};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::fetch::{FetchPartition, PartitionData};
 use log::batch::ParseFault;
@@ -13,7 +13,7 @@ use net::Address;
 use uuid::Uuid;
 
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
-const ANEW: &str = "Delete this topic's local directories and run the import again.";
+const RESTART_ADVICE: &str = "Delete this topic's local directories and run the import again.";
 
 /// A partition's log here, with what is known of the source's.
 pub(super) struct Copy {
@@ -65,7 +65,11 @@ impl Copy {
             refused(dir.path(), format!("invalid partition name {partition}"), "Delete that topic.")
         })?;
         if own.is_some() && id.is_some() && own != id {
-            return Err(refused(&folder, "the topic was deleted and recreated in the source cluster", ANEW));
+            return Err(refused(
+                &folder,
+                "the topic was deleted and recreated in the source cluster",
+                RESTART_ADVICE,
+            ));
         }
         let topic_id = own.or(id).unwrap_or_else(|| random_id(&*world.random));
         Ok(Copy {
@@ -186,7 +190,7 @@ impl Copy {
     /// The source has deleted what was to come next.
     async fn begin_anew(&mut self, kafka: &Kafka) -> Result<()> {
         let TopicPartition { topic, partition } = self.log.partition();
-        let starts = kafka.offsets(topic, &[*partition], Moment::Start, Isolation::Uncommitted).await?;
+        let starts = kafka.offsets(topic, &[*partition], OffsetSpec::Start, Isolation::Uncommitted).await?;
         match starts.get(partition).filter(|start| **start > self.log.log_end_offset()) {
             Some(start) => Ok(self.log.truncate_fully_and_start_at(*start)?),
             None => Err(self.diverged()),
@@ -200,7 +204,7 @@ impl Copy {
                 "the source no longer has the records that were copied up to offset {}",
                 self.log.log_end_offset()
             ),
-            ANEW,
+            RESTART_ADVICE,
         )
     }
 }

@@ -13,7 +13,7 @@ use super::partitions::Partitions;
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
 use crate::report::{Report, counted, examples};
-use crate::source::{Folders, ZNODES_FOLDER};
+use crate::source::{Directories, ZNODES_DIR};
 use base::World;
 use client::kafka::Kafka;
 use controller::config::BrokerConfig;
@@ -43,7 +43,7 @@ const FETCH_BYTES_MAX: i32 = 32 << 20;
 /// From this version on, a fetch tells of records that the source has dropped again.
 const FETCH_WITH_EPOCHS: i16 = 12;
 /// How often the source is asked for its topics, and the copies are flushed.
-const LOOK_MS: u64 = 5_000;
+const POLL_INTERVAL_MS: u64 = 5_000;
 /// How far new producer ids are above those in the records: the source has given out some that wrote nothing.
 const PRODUCER_IDS_AHEAD: i64 = 1 << 30;
 
@@ -93,7 +93,12 @@ impl Mirror {
     ///
     /// # Errors
     /// Folders that hold other data, or a source that doesn't answer.
-    pub async fn open(world: World, kafka: Kafka, folders: &Folders, broker: BrokerConfig) -> Result<Mirror> {
+    pub async fn open(
+        world: World,
+        kafka: Kafka,
+        folders: &Directories,
+        broker: BrokerConfig,
+    ) -> Result<Mirror> {
         let disk = &*world.disk;
         let advice = "An import requires the empty directories of a node that has never run.";
         let path = folders
@@ -151,7 +156,7 @@ impl Mirror {
 
     async fn round(&mut self, max_wait_ms: i32) -> Result<Progress> {
         let now_ms = self.world.clock.monotonic_ms();
-        if self.looked_ms.is_none_or(|looked_ms| now_ms - looked_ms >= LOOK_MS) {
+        if self.looked_ms.is_none_or(|looked_ms| now_ms - looked_ms >= POLL_INTERVAL_MS) {
             self.save()?;
             self.look().await?;
         }
@@ -357,7 +362,7 @@ impl Mirror {
         let write = |part: &std::path::Path| {
             crate::znodes::write_log(&znodes, disk, part, now_ms, 1).map_err(failed("writing", part))
         };
-        files::make_folder(disk, &self.znodes.join(ZNODES_FOLDER), write)?;
+        files::make_folder(disk, &self.znodes.join(ZNODES_DIR), write)?;
         let mark = self.dir.path().join(MARK);
         disk.remove_file(&mark).map_err(failed("removing", &mark))
     }

@@ -32,11 +32,11 @@ const INFORM_AND_ACTIVATE: i32 = 19;
 const PROTOCOL_VERSION: i32 = 0x10000;
 /// How many proposals may wait for their commits; an observer gets those only while it catches up.
 const PROPOSALS_MAX: usize = 100_000;
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader speaks twice in each tick.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much of an answer to `srvr` is read.
-const WORD_BYTES_MAX: u64 = 4 << 10;
+const COMMAND_BYTES_MAX: u64 = 4 << 10;
 
 /// A connection to a leader.
 pub(super) struct Link {
@@ -52,13 +52,13 @@ pub(super) enum Sent {
     Transactions(Zxid),
 }
 
-fn connect(server: &Address, patience: Duration) -> io::Result<TcpStream> {
+fn connect(server: &Address, time_limit: Duration) -> io::Result<TcpStream> {
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in (&*server.host, server.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, CONNECT_PATIENCE) {
+        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
             Ok(stream) => {
-                stream.set_read_timeout(Some(patience))?;
-                stream.set_write_timeout(Some(patience))?;
+                stream.set_read_timeout(Some(time_limit))?;
+                stream.set_write_timeout(Some(time_limit))?;
                 return Ok(stream);
             }
             Err(error) => failure = error,
@@ -69,9 +69,9 @@ fn connect(server: &Address, patience: Duration) -> io::Result<TcpStream> {
 
 /// How many znodes a server tells its clients that it has. Among themselves servers don't say it.
 pub(super) fn node_count(client_port: &Address) -> Option<usize> {
-    let (mut stream, mut answer) = (connect(client_port, CONNECT_PATIENCE).ok()?, String::new());
+    let (mut stream, mut answer) = (connect(client_port, CONNECT_TIMEOUT).ok()?, String::new());
     stream.write_all(b"srvr").ok()?;
-    stream.take(WORD_BYTES_MAX).read_to_string(&mut answer).ok()?;
+    stream.take(COMMAND_BYTES_MAX).read_to_string(&mut answer).ok()?;
     answer.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
 }
 
@@ -83,8 +83,10 @@ impl Link {
         followed: &mut Followed,
         count: &mut dyn FnMut(usize),
     ) -> Parsed<(Link, Sent)> {
-        let mut link =
-            Link { input: Input(BufReader::new(connect(server, SILENCE_MAX)?)), proposed: VecDeque::new() };
+        let mut link = Link {
+            input: Input(BufReader::new(connect(server, LEADER_TIMEOUT)?)),
+            proposed: VecDeque::new(),
+        };
         link.send(
             OBSERVER_INFO,
             0,

@@ -5,14 +5,14 @@
 mod followed;
 mod link;
 
+use super::data_dir::{CURRENT_EPOCH, DIR};
 use super::digest;
-use super::folder::{CURRENT_EPOCH, FOLDER};
 use super::input::Parsed;
 use super::snapshot::write_snapshot;
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
 use crate::report::{Report, counted};
-use crate::source::Folders;
+use crate::source::Directories;
 use base::World;
 use followed::Followed;
 use link::{Link, Sent};
@@ -28,10 +28,10 @@ const SAVED: &str = ".zoolog_import_tree";
 const FIRST_ID: i64 = 1 << 40;
 const PAUSE: Duration = Duration::from_millis(300);
 /// How often the progress is told, and how often the tree is saved.
-const TELL_MS: u64 = 2_000;
+const PROGRESS_INTERVAL_MS: u64 = 2_000;
 const SAVE_MS: u64 = 60_000;
 /// After how many znodes of a tree the clock is looked at.
-const ZNODES_PER_LOOK: usize = 1_024;
+const ZNODES_PER_CHECK: usize = 1_024;
 
 /// An import under way.
 pub struct Observer<'a> {
@@ -52,7 +52,7 @@ impl Observer<'_> {
     ///
     /// # Errors
     /// Folders that hold data, no leader at first, a tree that isn't the leader's, or a disk that fails.
-    pub fn run(&self, folders: &Folders) -> Result<Report> {
+    pub fn run(&self, folders: &Directories) -> Result<Report> {
         let (disk, dir) = (&*self.world.disk, folders.data_dir.as_ref().unwrap_or(&folders.znodes));
         folders
             .require_new(disk, "An import requires the empty directories of a node that has never run.")?;
@@ -77,7 +77,7 @@ impl Observer<'_> {
         if followed.epoch == 0 {
             return Err(refused(dir, "no tree was copied", "Run this again."));
         }
-        let written = self.write(&followed, &dir.join(FOLDER));
+        let written = self.write(&followed, &dir.join(DIR));
         // Of a tree that is not the leader's nothing is to be kept either.
         if disk.exists(&saved) {
             disk.remove_file(&saved).map_err(failed("removing", &saved))?;
@@ -108,7 +108,9 @@ impl Observer<'_> {
         let (begun_ms, mut total) = (clock.monotonic_ms(), None);
         let mut told_ms = begun_ms;
         let (link, sent) = Link::join(server, id, followed, &mut |count| {
-            if count.is_multiple_of(ZNODES_PER_LOOK) && clock.monotonic_ms() - told_ms >= TELL_MS {
+            if count.is_multiple_of(ZNODES_PER_CHECK)
+                && clock.monotonic_ms() - told_ms >= PROGRESS_INTERVAL_MS
+            {
                 let ask =
                     || link::node_count(&Address { host: server.host.clone(), port: self.client_port? });
                 let total = *total.get_or_insert_with(ask);
@@ -148,7 +150,7 @@ impl Observer<'_> {
             }
             let now = (clock.monotonic_ms(), followed.last);
             let is_due = |(then_ms, zxid), every_ms| now.0 - then_ms >= every_ms && zxid != now.1;
-            if is_due(told, TELL_MS) {
+            if is_due(told, PROGRESS_INTERVAL_MS) {
                 (self.tell)(&format!("caught up at zxid {}", now.1));
                 told = now;
             }

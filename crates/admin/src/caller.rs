@@ -1,0 +1,209 @@
+//! The identity of an HTTP client, and its admission by the two protocol front ends.
+//!
+//! Invariants: a client gets no access through a port that it could not connect to. If either protocol requires
+//! authentication, a remote client needs it for both. A request through a proxy or from another site is remote, and
+//! the address of a request from another site proves nothing.
+use crate::http::{self, ConnectionInfo, ForeignSite};
+use crate::state::{AdminState, Sources};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::HeaderMap;
+use hyper::header::{AUTHORIZATION, FORWARDED};
+use security::Secret;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long somebody waits to hear that his password is wrong.
+const REFUSAL_DELAY: Duration = Duration::from_millis(250);
+
+/// Somebody who asks.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller {
+    connection: ConnectionInfo,
+    site: Result<(), ForeignSite>,
+    /// Whether he is at this machine.
+    pub(crate) is_local: bool,
+}
+
+/// What somebody has proven with a name and a password.
+#[derive(Clone, Debug)]
+pub(crate) struct Login {
+    pub(crate) name: String,
+    pub(crate) kafka: Option<kafka::Credentials>,
+    pub(crate) zookeeper: zookeeper::Credentials,
+}
+
+impl Login {
+    /// Whether a door knew the password.
+    pub(crate) fn is_known(&self) -> bool {
+        self.kafka.is_some() || self.zookeeper.is_known()
+    }
+}
+
+/// Somebody as the doors have let him in.
+pub(crate) struct InternalClients {
+    pub(crate) kafka: Option<Arc<kafka::InternalClient>>,
+    pub(crate) zookeeper: Option<zookeeper::InternalClient>,
+}
+
+/// Whether clients must prove who they are at one of the doors.
+pub(crate) fn demands_proof(sources: &Sources) -> bool {
+    sources.internal_connector.as_ref().is_some_and(kafka::InternalConnector::demands_proof)
+        || sources.zookeeper.as_ref().is_some_and(|frontend| frontend.internal_connector().demands_proof())
+}
+
+impl Caller {
+    /// The client of a request to a node that is known by `names`.
+    pub(crate) fn new<'a>(
+        connection: ConnectionInfo,
+        headers: &HeaderMap,
+        names: impl Iterator<Item = &'a String>,
+    ) -> Caller {
+        let site = http::check_site(headers, names);
+        let of_proxies = [FORWARDED.as_str(), "x-forwarded-for", "x-real-ip"];
+        let is_passed_on = of_proxies.into_iter().any(|name| headers.contains_key(name));
+        Caller {
+            connection,
+            is_local: connection.remote.ip().is_loopback() && !is_passed_on && site.is_ok(),
+            site,
+        }
+    }
+
+    /// Rejects a request that may come from a page of another site, with the message for the client.
+    pub(crate) fn check_site(&self) -> Result<(), &'static str> {
+        self.site.map_err(|foreign| match foreign {
+            ForeignSite::Host => "This host name is not allowed. Use the node's IP address, or add the name to admin.console.hosts.",
+            ForeignSite::Origin => "Cross-origin requests are not allowed. A proxy must forward the Host header.",
+        })
+    }
+
+    /// His address, as ACLs see it. That of a proxy on this machine must not lend him what ACLs give to this machine.
+    pub(crate) fn address(&self) -> SocketAddr {
+        match self.site.is_err() || (self.connection.remote.ip().is_loopback() && !self.is_local) {
+            true => SocketAddr::from(([0, 0, 0, 0], 0)),
+            false => self.connection.remote,
+        }
+    }
+
+    /// Whether he could connect to a port of this node that has this address.
+    fn reaches(&self, address: IpAddr) -> bool {
+        let address = address.to_canonical();
+        self.is_local
+            || address.is_unspecified()
+            || (address == self.connection.local && !address.is_loopback())
+    }
+
+    /// Shows a name and a password to both doors. Where neither knows them he has proven a digest at most, and waits for the answer.
+    pub(crate) async fn log_in(self, shown: &AdminState, name: String, password: Secret) -> Option<Login> {
+        let turn = shown.passwords.acquire().await.ok()?;
+        let kafka = shown.sources.internal_connector.clone();
+        let zookeeper = shown.sources.zookeeper.as_ref().map(zookeeper::Commands::internal_connector);
+        let proving = tokio::task::spawn_blocking(move || {
+            let kafka =
+                kafka.and_then(|frontend| frontend.log_in(&name, &password, |address| self.reaches(address)));
+            let zookeeper = zookeeper.map(|frontend| frontend.log_in(&name, &password, self.address().ip()));
+            let mut zookeeper = zookeeper.unwrap_or_default();
+            kafka.iter().for_each(|pass| zookeeper.add(pass.subject()));
+            Login { name, kafka, zookeeper }
+        });
+        let login = proving.await.ok()?;
+        drop(turn);
+        if !login.is_known() {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
+        Some(login)
+    }
+
+    /// Whether `/metrics` may include the names of topics, groups and znodes.
+    pub(crate) async fn may_see_metric_names(self, shown: &AdminState, headers: &HeaderMap) -> bool {
+        let is_public = shown.config.is_for_metrics || !demands_proof(&shown.sources);
+        self.may_monitor(shown, headers, is_public).await
+    }
+
+    /// Whether the client may run the commands that show znode paths or client addresses, or reset statistics.
+    pub(crate) async fn may_run_private_commands(self, shown: &AdminState, headers: &HeaderMap) -> bool {
+        self.may_monitor(shown, headers, self.admit(&shown.sources, None).zookeeper.is_some()).await
+    }
+
+    /// Remote clients need Basic authentication unless the data `is_public`. Monitoring systems use any DNS name, so
+    /// another site counts against a request only on the loopback interface.
+    async fn may_monitor(self, shown: &AdminState, headers: &HeaderMap, is_public: bool) -> bool {
+        let is_rebound = self.site.is_err() && self.connection.remote.ip().is_loopback();
+        if self.is_local || (is_public && !is_rebound) {
+            return true;
+        }
+        let Some((name, password)) = basic(headers) else { return false };
+        self.log_in(shown, name, password).await.is_some_and(|login| login.is_known())
+    }
+
+    /// Lets him through the doors that he may pass.
+    pub(crate) fn admit(&self, sources: &Sources, login: Option<&Login>) -> InternalClients {
+        let reaches = |address| self.reaches(address);
+        let (kafka, zookeeper) = (
+            sources.internal_connector.as_ref(),
+            sources.zookeeper.as_ref().map(|it| it.internal_connector()),
+        );
+        let kafka_demands = kafka.is_some_and(kafka::InternalConnector::demands_proof);
+        let zookeeper_demands = zookeeper.as_ref().is_some_and(zookeeper::InternalConnector::demands_proof);
+        let is_trusted = self.is_local || login.is_some_and(Login::is_known);
+        let pass = login.map(|login| login.zookeeper.clone()).unwrap_or_default();
+        let zookeeper = zookeeper.filter(|_| is_trusted || !kafka_demands).and_then(|frontend| {
+            frontend.admit(&pass, self.address().ip(), self.connection.is_encrypted, reaches)
+        });
+        let mut identities = ensemble::address_identity(self.address().ip());
+        Arc::make_mut(&mut identities).extend_from_slice(pass.identities());
+        let identities = ensemble::with_transport(identities, self.connection.is_encrypted);
+        // An open listener beside one with logins is for the nodes or their administrator, who often may do everything there.
+        let may_be_nobody = self.is_local || (!kafka_demands && (is_trusted || !zookeeper_demands));
+        let kafka = kafka.and_then(|frontend| {
+            let own = login.and_then(|login| login.kafka.clone());
+            let pass = own.or_else(|| frontend.without_login(reaches).filter(|_| may_be_nobody))?;
+            Some(frontend.admit(&pass, self.address()).with_znode_identities(identities))
+        });
+        InternalClients { kafka: kafka.map(Arc::new), zookeeper }
+    }
+}
+
+/// What stands in the header `Authorization` behind a scheme.
+pub(crate) fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then(|| rest.trim())
+}
+
+pub(crate) fn basic(headers: &HeaderMap) -> Option<(String, Secret)> {
+    let text = String::from_utf8(STANDARD.decode(credentials(headers, "basic")?).ok()?).ok()?;
+    let (name, password) = text.split_once(':')?;
+    Some((name.to_owned(), password.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn visitor(remote: &str, local: &str, header: Option<&'static str>) -> Caller {
+        let mut headers = HeaderMap::new();
+        if let Some(name) = header {
+            headers.insert(name, "10.0.0.9".parse().expect("a value"));
+        }
+        let remote = SocketAddr::new(remote.parse().expect("an address"), 5);
+        Caller::new(
+            ConnectionInfo { remote, local: local.parse().expect("an address"), is_encrypted: false },
+            &headers,
+            [].iter(),
+        )
+    }
+
+    #[test]
+    fn nobody_reaches_a_port_here_that_he_could_not_connect_to() {
+        let ports = ["0.0.0.0", "::", "10.0.0.1", "192.168.0.1", "127.0.0.1"];
+        let reached = |visitor: Caller| ports.map(|port| visitor.reaches(port.parse().expect("an address")));
+        assert_eq!(reached(visitor("127.0.0.1", "127.0.0.1", None)), [true; 5]);
+        assert_eq!(reached(visitor("10.0.0.9", "10.0.0.1", None)), [true, true, true, false, false]);
+        for header in ["forwarded", "x-forwarded-for", "x-real-ip"] {
+            let passed_on = visitor("127.0.0.1", "127.0.0.1", Some(header));
+            assert_eq!(reached(passed_on), [true, true, false, false, false]);
+            assert!(!passed_on.address().ip().is_loopback());
+        }
+    }
+}

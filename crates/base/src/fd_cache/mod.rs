@@ -1,0 +1,85 @@
+//! A disk on which a process can have more files than it may keep open: those that were not used lately are closed, and opened again when they are.
+//!
+//! Invariant: whoever has a [`File`] doesn't notice. It stays the same file when this disk renames, replaces or removes it, and a flush
+//! still tells of every write that failed. Only the files of a removed folder end when they are closed: there may be more than can be open.
+mod closable;
+mod registry;
+#[cfg(test)]
+mod tests;
+
+use crate::disk::{Disk, Entry, File, OpenMode, Space, SystemDisk};
+use closable::{ClosableFile, Descriptor};
+use registry::FileRegistry;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+/// The machine's file system, with a limit on how many of its files are open at once.
+pub struct FdCacheDisk {
+    ledger: Arc<FileRegistry>,
+}
+
+impl FdCacheDisk {
+    /// Keeps about `open_max` files open: more while they are in the middle of a call, or have lost their names.
+    pub fn new(open_max: usize) -> FdCacheDisk {
+        FdCacheDisk { ledger: Arc::new(FileRegistry::new(open_max)) }
+    }
+
+    /// Opens the files at a path that are about to lose their name. One that can't be opened tells its next user.
+    fn hold(&self, path: &Path) -> Vec<Arc<Descriptor>> {
+        self.ledger.below(path).iter().filter_map(|file| file.descriptor().ok()).collect()
+    }
+}
+
+impl Disk for FdCacheDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        Ok(ClosableFile::open(&self.ledger, path, mode)?)
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.create_dir_all(path)
+    }
+
+    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
+        self.ledger.insist(|| SystemDisk.read_dir(path))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let _replaced = self.hold(to);
+        ClosableFile::follow(&self.ledger.below(from), from, to, || SystemDisk.rename(from, to))
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let _removed = self.hold(path);
+        self.ledger.insist(|| SystemDisk.remove_file(path))
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.ledger.below(path).iter().for_each(|file| file.abandon());
+        self.ledger.insist(|| SystemDisk.remove_dir_all(path))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.ledger.insist(|| SystemDisk.sync_dir(path))
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        SystemDisk.exists(path)
+    }
+
+    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
+        SystemDisk.modified_ms(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
+        SystemDisk.lock(path)
+    }
+
+    fn read_file(&self, path: &Path, max: u64) -> io::Result<Vec<u8>> {
+        self.ledger.insist(|| SystemDisk.read_file(path, max))
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        SystemDisk.space(path)
+    }
+}

@@ -1,0 +1,151 @@
+//! Which files there are, which of them are open, and which is closed next.
+//!
+//! Invariant: the ledger's lock is the last one taken. No file is asked anything under it, or let go of.
+use super::closable::ClosableFile;
+use crate::lock::Mutex;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Once, Weak};
+
+/// Tells files apart; several may have one path.
+pub(super) type FileId = u64;
+
+pub(super) struct FileRegistry {
+    open_max: usize,
+    next_id: AtomicU64,
+    lists: Mutex<Lists>,
+    /// How many are in the list of open ones; every fetch from a file asks.
+    open_count: AtomicUsize,
+    warning: Once,
+}
+
+#[derive(Default)]
+struct Lists {
+    /// By [`spelling`]; so all that is below a folder lies side by side.
+    by_path: BTreeMap<(Box<[u8]>, FileId), Weak<ClosableFile>>,
+    /// Those that are open and can be closed.
+    open: BTreeMap<FileId, Weak<ClosableFile>>,
+    /// Where the search for an idle file goes on; it goes round like the hand of a clock.
+    hand: FileId,
+}
+
+impl FileRegistry {
+    pub(super) fn new(open_max: usize) -> FileRegistry {
+        FileRegistry {
+            open_max,
+            next_id: AtomicU64::new(0),
+            lists: Mutex::default(),
+            open_count: AtomicUsize::new(0),
+            warning: Once::new(),
+        }
+    }
+
+    pub(super) fn new_id(&self) -> FileId {
+        self.next_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(super) fn note_name(&self, id: FileId, path: &Path, file: Weak<ClosableFile>) {
+        let key = (spelling(path), id);
+        self.lists.lock().by_path.insert(key, file);
+    }
+
+    pub(super) fn forget_name(&self, id: FileId, path: &Path) {
+        let key = (spelling(path), id);
+        self.lists.lock().by_path.remove(&key);
+    }
+
+    pub(super) fn note_open(&self, id: FileId, file: Weak<ClosableFile>) {
+        let open = &mut self.lists.lock().open;
+        open.insert(id, file);
+        self.open_count.store(open.len(), Ordering::Relaxed);
+    }
+
+    pub(super) fn forget_open(&self, id: FileId) {
+        let open = &mut self.lists.lock().open;
+        open.remove(&id);
+        self.open_count.store(open.len(), Ordering::Relaxed);
+    }
+
+    /// The files at or below a path, in the order of their ids.
+    pub(super) fn below(&self, top: &Path) -> Vec<Arc<ClosableFile>> {
+        let top = spelling(top);
+        let found: BTreeMap<FileId, Weak<ClosableFile>> = {
+            let lists = self.lists.lock();
+            let from_top = lists.by_path.range((top.clone(), 0)..);
+            let below = from_top.take_while(|((path, _), _)| path.starts_with(&top));
+            below.map(|((_, id), file)| (*id, file.clone())).collect()
+        };
+        found.values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Opens a file, after idle ones have made room for it.
+    pub(super) fn open<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        while self.open_count() >= self.open_max && self.close_one() {}
+        self.insist(open)
+    }
+
+    /// Does what takes a descriptor, in the place of an idle file if the system has none to give.
+    pub(super) fn insist<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match open() {
+                Err(error) if is_about_descriptors(&error) && self.close_one() => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Whether more files are open than should be, because none could be closed.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.open_count() > self.open_max
+    }
+
+    fn open_count(&self) -> usize {
+        self.open_count.load(Ordering::Relaxed)
+    }
+
+    /// False if all are in use. A file that was used since the hand last came by is passed over, so the hand may go round twice.
+    fn close_one(&self) -> bool {
+        let open = self.open_count();
+        let has_closed = (0..2 * open).any(|_| self.next_open().is_some_and(|file| file.close_if_idle()));
+        if has_closed {
+            self.warning.call_once(|| {
+                tracing::warn!(
+                    open,
+                    "the open file limit is reached, so idle files are closed and writes to many \
+                     partitions may be slow; raise the limit (ulimit -n, LimitNOFILE)"
+                );
+            });
+        }
+        has_closed
+    }
+
+    fn next_open(&self) -> Option<Arc<ClosableFile>> {
+        let mut lists = self.lists.lock();
+        let (id, file) = lists.open.range(lists.hand..).next().or_else(|| lists.open.first_key_value())?;
+        let (id, file) = (*id, file.upgrade());
+        lists.hand = id + 1;
+        file
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        let lists = self.lists.lock();
+        lists.by_path.is_empty() && lists.open.is_empty()
+    }
+}
+
+/// A path's parts, each with a slash behind it. Bytes are compared several times sooner than paths are.
+fn spelling(path: &Path) -> Box<[u8]> {
+    let mut bytes = Vec::with_capacity(path.as_os_str().len() + 2);
+    for part in path {
+        bytes.extend_from_slice(part.as_encoded_bytes());
+        bytes.push(b'/');
+    }
+    bytes.into()
+}
+
+fn is_about_descriptors(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+}

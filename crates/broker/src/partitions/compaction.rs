@@ -1,0 +1,166 @@
+//! Compaction of the logs whose `cleanup.policy` asks for it: which one next, and where the last cleaning of each ended.
+//!
+//! Invariants: the dirtiest log that is due goes first; a log that cannot be cleaned is left out until the next start and no other
+//! waits for it; where a cleaning ended is written down before the next one begins, so that a crash repeats at most one.
+use super::log_dirs::LogDirectory;
+use super::maintenance::millis;
+use super::{Partitions, Replica};
+use base::Mutex;
+use log::{Checkpoint, Cleanable, Log, LogError, TopicPartition};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+/// The least memory that a cleaning gets for the keys that it has seen.
+const DEDUPE_BYTES_MIN: i64 = 1 << 20;
+
+/// What the cleaner knows between two rounds.
+#[derive(Default)]
+pub(super) struct CleanerState {
+    /// Logs whose cleaning failed.
+    uncleanable: Mutex<HashSet<(TopicPartition, uuid::Uuid)>>,
+    /// Logs whose last cleaning moved nothing (a deletion came between, or there was no key in the dirty part), with where it
+    /// might have gone; they are looked at again once there is more.
+    unmoved: Mutex<HashMap<(TopicPartition, uuid::Uuid), i64>>,
+    /// Logs that are being cleaned.
+    busy: Mutex<HashSet<TopicPartition>>,
+}
+
+impl Partitions {
+    /// Cleans logs that are due, on `log.cleaner.threads` workers, until the future is dropped.
+    pub(super) async fn clean_when_due(self: Arc<Partitions>) {
+        loop {
+            let settings = self.view().broker_config.log.clone();
+            if settings.cleaner_enable {
+                let threads = settings.cleaner_threads.max(1).unsigned_abs();
+                let bytes = (settings.cleaner_dedupe_buffer_bytes / i64::from(threads)).max(DEDUPE_BYTES_MIN);
+                let workers: Vec<_> = (0..threads)
+                    .map(|_| {
+                        let partitions = self.clone();
+                        self.world.workers.blocking(move || partitions.clean_all_due(bytes.unsigned_abs()))
+                    })
+                    .collect();
+                for worker in workers {
+                    if let Err(error) = worker.await {
+                        tracing::error!(%error, "a log cleaner failed");
+                    }
+                }
+            }
+            self.rest(|config| millis(config.log.cleaner_backoff_ms)).await;
+        }
+    }
+
+    /// Cleans one log after another until none is due. Each round looks at all logs once, and cleans the dirtiest first.
+    pub(crate) fn clean_all_due(&self, dedupe_bytes: u64) {
+        loop {
+            let with_share = |replica: Arc<Replica>| Some((self.due(&replica)?.ratio(), replica));
+            let mut due: Vec<_> = self.replicas().iter().cloned().filter_map(with_share).collect();
+            if due.is_empty() {
+                return;
+            }
+            due.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+            for (_, replica) in due {
+                // Another cleaner may have been quicker.
+                let Some(dirty) = self.due(&replica) else { continue };
+                let name = replica.partition.log().partition();
+                if self.cleaner.busy.lock().insert(name.clone()) {
+                    self.clean(&replica, &dirty, dedupe_bytes);
+                    self.cleaner.busy.lock().remove(name);
+                }
+            }
+        }
+    }
+
+    /// What is dirty in a log, if it is due.
+    fn due(&self, replica: &Replica) -> Option<Cleanable> {
+        let log = replica.partition.log();
+        let config = log.config();
+        if !config.cleanup.compact || replica.partition.is_corrupt() || log.offline_reason().is_some() {
+            return None;
+        }
+        let key = (log.partition().clone(), replica.partition.topic_id());
+        if self.cleaner.uncleanable.lock().contains(&key) || self.cleaner.busy.lock().contains(&key.0) {
+            return None;
+        }
+        let cleaned_to = replica.folder.cleaned_to(log.partition());
+        let dirty = log.cleanable(cleaned_to).inspect_err(|error| self.give_up(replica, error)).ok()?;
+        if cleaned_to.is_some_and(|cleaned_to| dirty.first_dirty < cleaned_to)
+            && let Err(error) = replica.folder.note_cleaned(log, dirty.first_dirty)
+        {
+            // The log was cut below that, which the next start has to know, too.
+            tracing::warn!(%error, "cannot write the cleaner checkpoint");
+        }
+        let is_unmoved = self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable);
+        (!is_unmoved && dirty.is_due(&config)).then_some(dirty)
+    }
+
+    fn clean(&self, replica: &Replica, dirty: &Cleanable, dedupe_bytes: u64) {
+        let partition = &replica.partition;
+        match partition.log().clean(dirty, dedupe_bytes) {
+            Ok(cleaned) => {
+                tracing::debug!(
+                    %partition,
+                    removed = cleaned.records_removed,
+                    bytes_before = cleaned.bytes_before,
+                    bytes_after = cleaned.bytes_after,
+                    "compacted"
+                );
+                let key = (partition.log().partition().clone(), partition.topic_id());
+                if cleaned.first_dirty <= dirty.first_dirty {
+                    self.cleaner.unmoved.lock().insert(key, dirty.first_uncleanable);
+                } else {
+                    self.cleaner.unmoved.lock().remove(&key);
+                }
+                if let Err(error) = replica.folder.note_cleaned(partition.log(), cleaned.first_dirty) {
+                    tracing::warn!(%error, "cannot write the cleaner checkpoint");
+                }
+            }
+            Err(error) if error.is_about_room() && partition.log().offline_reason().is_none() => {
+                // Room may come back. The log is looked at again once there is more to compact.
+                tracing::warn!(%partition, %error, "not enough disk space to compact a log; free some space or enlarge the volume");
+                let key = (partition.log().partition().clone(), partition.topic_id());
+                self.cleaner.unmoved.lock().insert(key, dirty.first_uncleanable);
+            }
+            // Compaction resumes when the replica has been repaired.
+            Err(error) if partition.is_corrupt() => partition.note_failure(&error),
+            Err(error) => self.give_up(replica, &error),
+        }
+    }
+
+    fn give_up(&self, replica: &Replica, error: &LogError) {
+        if matches!(error, LogError::Closed { .. }) {
+            return;
+        }
+        tracing::warn!(partition = %replica.partition, %error, "compaction failed; the log is uncleanable until restart");
+        replica.partition.note_failure(error);
+        let key = (replica.partition.log().partition().clone(), replica.partition.topic_id());
+        self.cleaner.uncleanable.lock().insert(key);
+    }
+}
+
+impl LogDirectory {
+    /// Where the last cleaning of a log ended.
+    fn cleaned_to(&self, partition: &TopicPartition) -> Option<i64> {
+        self.cleaned.lock().get(partition).copied()
+    }
+
+    fn note_cleaned(&self, log: &Log, first_dirty: i64) -> Result<(), LogError> {
+        let mut cleaned = self.cleaned.lock();
+        // A log that was deleted meanwhile is forgotten already, and a later one of its name must not inherit this.
+        if !log.is_closed() {
+            cleaned.insert(log.partition().clone(), first_dirty);
+        }
+        drop(cleaned);
+        self.checkpoint_cleaned()
+    }
+
+    /// Writes down where the last cleaning of each log ended.
+    pub(super) fn checkpoint_cleaned(&self) -> Result<(), LogError> {
+        self.checkpoint(Checkpoint::Cleaner, || self.cleaned.lock().clone())
+    }
+
+    /// Forgets a log that is deleted or set aside, so that a later one of its name is cleaned from its start: a tombstone before that would go
+    /// and leave the value that it deletes.
+    pub(super) fn forget_cleaned(&self, partition: &TopicPartition) {
+        self.cleaned.lock().remove(partition);
+    }
+}

@@ -1,0 +1,69 @@
+//! Which partitions have had a folder on this node, so that a folder that has gone is told from one that never was.
+//!
+//! The file `.zoolog_partitions` in each folder of `log.dirs` names a transaction of the tree: every partition that was created up to it and given
+//! to this node has got its folder. Whoever is on record as in sync and older than that, and is found in no folder, has lost its records: a volume
+//! isn't mounted, a disk is new. Invariant: the number is written after the folders' names are durable, and never names a partition whose folder
+//! could not be made. It is not flushed itself: a power failure leaves an older one, which claims less.
+use base::{Mutex, OpenMode, World};
+use log::{Checkpoint, LogDir, TopicPartition};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const FILE: &str = ".zoolog_partitions";
+/// The longest content that makes sense: a number and its end of line.
+const BYTES_MAX: u64 = 32;
+
+/// What is known of the folders that were made.
+pub(super) struct CreatedDirectories {
+    world: World,
+    files: Vec<PathBuf>,
+    /// Partitions that were created up to this transaction had their folders.
+    up_to: Mutex<i64>,
+    /// Partitions that had a folder in a version that did not write the file.
+    listed: BTreeSet<TopicPartition>,
+}
+
+impl CreatedDirectories {
+    /// Reads what an earlier process has noted. `listed` are the partitions of the checkpoints.
+    pub(super) fn read(
+        world: World,
+        dirs: &[Arc<LogDir>],
+        listed: BTreeSet<TopicPartition>,
+    ) -> CreatedDirectories {
+        let files: Vec<PathBuf> = dirs.iter().map(|dir| dir.path().join(FILE)).collect();
+        let known = files.iter().filter_map(|file| number(&world, file)).max();
+        // Every folder that was ever used has this checkpoint. One without it is new, and what was in its place may have held anything.
+        let is_new =
+            |dir: &Arc<LogDir>| !world.disk.exists(&dir.path().join(Checkpoint::RecoveryPoint.file_name()));
+        let unknown = if dirs.iter().any(is_new) { i64::MAX } else { -1 };
+        let listed = if known.is_some() { BTreeSet::new() } else { listed };
+        CreatedDirectories { files, up_to: Mutex::new(known.unwrap_or(unknown)), listed, world }
+    }
+
+    /// Whether a partition that was created by this transaction, before this process began, had a folder.
+    pub(super) fn had(&self, partition: &TopicPartition, created_zxid: i64) -> bool {
+        created_zxid >= 0 && (created_zxid <= *self.up_to.lock() || self.listed.contains(partition))
+    }
+
+    /// All partitions up to this transaction have had their folders by now.
+    pub(super) fn note(&self, up_to: i64) {
+        let mut known = self.up_to.lock();
+        if *known != i64::MAX && *known >= up_to {
+            return;
+        }
+        *known = up_to;
+        let text = format!("{up_to:020}\n");
+        for path in &self.files {
+            let file = self.world.disk.open(path, OpenMode::ReadWrite);
+            if let Err(error) = file.and_then(|file| file.write_all_at(text.as_bytes(), 0)) {
+                tracing::warn!(path = %path.display(), %error, "cannot record which partition directories exist");
+            }
+        }
+    }
+}
+
+fn number(world: &World, path: &Path) -> Option<i64> {
+    let content = world.disk.read_file(path, BYTES_MAX).ok()?;
+    std::str::from_utf8(&content).ok()?.trim().parse().ok()
+}

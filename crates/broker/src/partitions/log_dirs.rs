@@ -1,0 +1,431 @@
+//! The folders of `log.dirs`: finding partitions in them at start, making and removing partitions' folders, checkpoints.
+//!
+//! Invariants: a folder is opened only for the topic id that it was made for; a folder that belongs to no partition of this node
+//! is set aside under the suffix `-stray`, never deleted; a deleted partition's folder is renamed before the partition is
+//! forgotten, so that a crash does not bring it back.
+use super::created::CreatedDirectories;
+use super::moving::COPY_SUFFIX;
+use crate::partition::Partition;
+use base::{Mutex, World};
+use controller::view::ClusterView;
+use log::{Checkpoint, FoundLog, Log, LogConfig, LogDir, LogError, LogOptions, TailBudget, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use uuid::Uuid;
+
+/// Suffix of folders that belong to no partition of this node, as in Kafka.
+const STRAY_SUFFIX: &str = "-stray";
+/// The longest name of a folder.
+const DIR_NAME_MAX: usize = 255;
+
+/// What the checkpoints of a folder said at start.
+#[derive(Debug, Default)]
+struct Checkpoints {
+    recovery: BTreeMap<TopicPartition, i64>,
+    high_watermark: BTreeMap<TopicPartition, i64>,
+    log_start: BTreeMap<TopicPartition, i64>,
+    flushed_states: BTreeMap<TopicPartition, i64>,
+}
+
+/// One folder of `log.dirs`.
+pub(crate) struct LogDirectory {
+    pub(crate) dir: Arc<LogDir>,
+    checkpoints: Checkpoints,
+    /// Partitions' folders found at start and not opened yet.
+    found: Mutex<HashMap<TopicPartition, FoundLog>>,
+    /// Logs that were found and could not be opened: they are still to be checked, and what the checkpoints said of them at start holds.
+    pub(super) unopened: Mutex<BTreeSet<TopicPartition>>,
+    /// Those of them that can't be read; the others wait for a znode that can.
+    broken: Mutex<BTreeSet<TopicPartition>>,
+    /// Where the last cleaning of each compacted log ended.
+    pub(super) cleaned: Mutex<BTreeMap<TopicPartition, i64>>,
+    /// What was written into each checkpoint last, so that nothing is written that did not change.
+    written: Mutex<HashMap<&'static str, BTreeMap<TopicPartition, i64>>>,
+    /// Whether it failed to take a file when it was asked last: a checkpoint, or a new partition's folder.
+    refuses: AtomicBool,
+    /// Held while a deleted partition's folder is removed: thousands at once would take every thread that may block, and free so much between
+    /// two flushes that everybody's would wait for it.
+    pub(super) removing: tokio::sync::Mutex<()>,
+}
+
+/// A log with the folder that it is in.
+pub(crate) struct Opened {
+    pub(crate) folder: Arc<LogDirectory>,
+    pub(crate) log: Log,
+}
+
+/// What a partition's log is opened for.
+pub(crate) struct LogSpec {
+    pub(crate) partition: TopicPartition,
+    pub(crate) topic_id: Uuid,
+    pub(crate) config: LogConfig,
+}
+
+/// All folders.
+pub(crate) struct LogDirectories {
+    world: World,
+    all: Vec<Arc<LogDirectory>>,
+    tail: Arc<TailBudget>,
+    pub(super) made: CreatedDirectories,
+}
+
+impl LogDirectories {
+    /// Reads the checkpoints and the names of the partitions' folders.
+    ///
+    /// # Errors
+    /// A folder that cannot be read.
+    pub(crate) fn open(
+        world: World,
+        dirs: Vec<Arc<LogDir>>,
+        tail: Arc<TailBudget>,
+    ) -> Result<LogDirectories, LogError> {
+        let mut all = Vec::with_capacity(dirs.len());
+        let mut listed = BTreeSet::new();
+        let opened = dirs.clone();
+        for dir in dirs {
+            dir.begin_changes()?;
+            let checkpoints = Checkpoints {
+                recovery: read_checkpoint(&dir, Checkpoint::RecoveryPoint)?,
+                high_watermark: read_checkpoint(&dir, Checkpoint::HighWatermark)?,
+                log_start: read_checkpoint(&dir, Checkpoint::LogStart)?,
+                // Without these entries an election only waits for more replicas.
+                flushed_states: dir.read_checkpoint(Checkpoint::FlushedState).unwrap_or_default(),
+            };
+            listed.extend(checkpoints.recovery.keys().cloned());
+            let own = |found: &FoundLog| found.partition.topic != crate::znodes::ZNODES_TOPIC;
+            let found = dir.logs()?.into_iter().filter(own).map(|found| (found.partition.clone(), found));
+            let found = Mutex::new(found.collect());
+            let cleaned = read_checkpoint(&dir, Checkpoint::Cleaner)?;
+            let written = HashMap::from([
+                (Checkpoint::Cleaner.file_name(), cleaned.clone()),
+                (Checkpoint::FlushedState.file_name(), checkpoints.flushed_states.clone()),
+            ]);
+            all.push(Arc::new(LogDirectory {
+                dir,
+                checkpoints,
+                found,
+                unopened: Mutex::default(),
+                broken: Mutex::default(),
+                cleaned: Mutex::new(cleaned),
+                written: Mutex::new(written),
+                refuses: AtomicBool::new(false),
+                removing: tokio::sync::Mutex::default(),
+            }));
+        }
+        let made = CreatedDirectories::read(world.clone(), &opened, listed);
+        Ok(LogDirectories { world, all, tail, made })
+    }
+
+    pub(crate) fn all(&self) -> &[Arc<LogDirectory>] {
+        &self.all
+    }
+
+    /// Opens the partition's log where it was found, or makes one in `fresh`. Durable once [`LogDirectories::settle`] was called; a new folder isn't
+    /// marked yet with the topic that it is for ([`Log::mark_folder`]).
+    ///
+    /// # Errors
+    /// A disk that fails, or files that cannot be read.
+    pub(crate) fn open_log(&self, wanted: &LogSpec, fresh: &Arc<LogDirectory>) -> Result<Opened, LogError> {
+        for folder in &self.all {
+            let Some(found) = folder.found.lock().remove(&wanted.partition) else { continue };
+            match found.topic_id {
+                Some(id) if id != wanted.topic_id => {
+                    self.set_aside(folder, &found, "its partition.metadata has another topic ID");
+                }
+                known => {
+                    let opened = self.open_found(folder, found.dir, wanted, known.is_none());
+                    if opened.is_ok() {
+                        folder.unopened.lock().remove(&wanted.partition);
+                    } else {
+                        folder.unopened.lock().insert(wanted.partition.clone());
+                        folder.broken.lock().insert(wanted.partition.clone());
+                    }
+                    return opened;
+                }
+            }
+        }
+        self.make_way(&wanted.partition)?;
+        let dir = fresh.dir.partition_dir(&wanted.partition);
+        let log = Log::open(self.options(fresh, dir, wanted, true));
+        fresh.refuses.store(log.is_err(), Ordering::Relaxed);
+        let log = log?;
+        log.belongs_to(wanted.topic_id);
+        Ok(Opened { folder: fresh.clone(), log })
+    }
+
+    /// Sets aside what was left of a partition that is to get a new log: a log that could not be opened, or not be deleted. Its records may be
+    /// an earlier topic's, and wherever it is, the next start would take it for the new one.
+    fn make_way(&self, partition: &TopicPartition) -> Result<(), LogError> {
+        for folder in &self.all {
+            let dir = folder.dir.partition_dir(partition);
+            if self.world.disk.read_dir(&dir).is_ok() {
+                let left = FoundLog { dir, partition: partition.clone(), topic_id: None };
+                self.set_aside(folder, &left, "a stale log occupies the directory of a new partition");
+                if self.world.disk.read_dir(&left.dir).is_ok() {
+                    let source = std::io::ErrorKind::AlreadyExists.into();
+                    return Err(LogError::Io { action: "renaming", path: left.dir, source });
+                }
+                // What was cleaned of it must not pass, after a crash, for a part of the new one.
+                folder.checkpoint_cleaned()?;
+            }
+            folder.unopened.lock().remove(partition);
+            folder.broken.lock().remove(partition);
+        }
+        Ok(())
+    }
+
+    /// A partition has gone whose log could not be read.
+    pub(super) fn forget_broken(&self, partition: &TopicPartition) {
+        for folder in &self.all {
+            folder.broken.lock().remove(partition);
+        }
+    }
+
+    /// How many logs were found and could not be opened.
+    pub(super) fn unopened(&self) -> usize {
+        self.all.iter().map(|folder| folder.unopened.lock().len()).sum()
+    }
+
+    /// Opens an empty copy of a log in another folder.
+    ///
+    /// # Errors
+    /// A disk that fails.
+    pub(super) fn open_copy(
+        &self,
+        folder: &LogDirectory,
+        partition: &TopicPartition,
+        of: &Log,
+    ) -> Result<Log, LogError> {
+        let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
+        let dir = folder.dir.path().join(format!("{partition}.{}{COPY_SUFFIX}", unique.simple()));
+        let log = Log::open(self.options_of(dir, of, (0, 0, 0)))?;
+        if of.log_start_offset() > 0 {
+            log.truncate_fully_and_start_at(of.log_start_offset())?;
+        }
+        Ok(log)
+    }
+
+    /// Opens a copy that was closed and has its place now.
+    ///
+    /// # Errors
+    /// A disk that fails.
+    pub(super) fn open_moved(&self, folder: &LogDirectory, dir: PathBuf, of: &Log) -> Result<Log, LogError> {
+        folder.forget_cleaned(of.partition());
+        let known = (of.log_end_offset(), of.log_start_offset(), of.high_watermark());
+        Log::open(LogOptions { clean_shutdown: true, ..self.options_of(dir, of, known) })
+    }
+
+    /// The options of a log that is a copy of another one.
+    fn options_of(&self, dir: PathBuf, of: &Log, known: (i64, i64, i64)) -> LogOptions {
+        let (recovery_point, log_start_offset, high_watermark) = known;
+        LogOptions {
+            world: self.world.clone(),
+            dir,
+            partition: of.partition().clone(),
+            config: LogConfig::clone(&of.config()),
+            clean_shutdown: false,
+            recovery_point,
+            log_start_offset,
+            high_watermark,
+            tail: self.tail.clone(),
+        }
+    }
+
+    fn open_found(
+        &self,
+        folder: &Arc<LogDirectory>,
+        dir: PathBuf,
+        wanted: &LogSpec,
+        unnamed: bool,
+    ) -> Result<Opened, LogError> {
+        let log = Log::open(self.options(folder, dir, wanted, false))?;
+        if unnamed {
+            log.belongs_to(wanted.topic_id);
+            // Nobody must take its records for a later topic's. One that never held any is marked later, as a new one.
+            if log.log_end_offset() > 0 {
+                log.mark_folder()?;
+            }
+        }
+        Ok(Opened { folder: folder.clone(), log })
+    }
+
+    fn options(&self, folder: &LogDirectory, dir: PathBuf, wanted: &LogSpec, fresh: bool) -> LogOptions {
+        let known = |offsets: &BTreeMap<TopicPartition, i64>| match fresh {
+            true => 0,
+            false => offsets.get(&wanted.partition).copied().unwrap_or(0),
+        };
+        LogOptions {
+            world: self.world.clone(),
+            dir,
+            partition: wanted.partition.clone(),
+            config: wanted.config.clone(),
+            clean_shutdown: folder.dir.was_clean(),
+            recovery_point: known(&folder.checkpoints.recovery),
+            log_start_offset: known(&folder.checkpoints.log_start),
+            high_watermark: known(&folder.checkpoints.high_watermark),
+            tail: self.tail.clone(),
+        }
+    }
+
+    /// Whether a log of the partition was found that may belong to this topic, and is not opened yet.
+    pub(crate) fn has_found(&self, partition: &TopicPartition, topic_id: Uuid) -> bool {
+        let matches = |found: &FoundLog| found.topic_id.is_none_or(|id| id == topic_id);
+        self.all.iter().any(|folder| folder.found.lock().get(partition).is_some_and(matches))
+    }
+
+    /// The directory with the partition's name that was found and is not opened, whatever its topic ID.
+    pub(super) fn found_dir(&self, partition: &TopicPartition) -> Option<PathBuf> {
+        self.all.iter().find_map(|folder| Some(folder.found.lock().get(partition)?.dir.clone()))
+    }
+
+    /// Makes the names of folders durable, those that are new and those that were changed.
+    ///
+    /// # Errors
+    /// A disk that fails.
+    pub(crate) fn settle(&self, folder: &LogDirectory) -> Result<(), LogError> {
+        let path = folder.dir.path();
+        self.world.disk.sync_dir(path).map_err(|source| LogError::Io {
+            action: "flushing",
+            path: path.to_owned(),
+            source,
+        })
+    }
+
+    /// Sets every folder aside that was found and belongs to no partition of this node. One whose topic's znode can't be read, or leaves the
+    /// partition out, waits for the znode to be mended: no topic ever loses a partition.
+    /// So does one that `is_missed`: it has the wrong topic ID, but this node should have a log of that name.
+    pub(crate) fn set_strays_aside(&self, view: &ClusterView, is_missed: impl Fn(&TopicPartition) -> bool) {
+        let is_unclear = |found: &FoundLog| {
+            let TopicPartition { topic, partition } = &found.partition;
+            let is_left_out = view.topic(topic).is_some_and(|topic| {
+                topic.partition(*partition).is_none() && found.topic_id.is_none_or(|id| id == topic.id)
+            });
+            is_left_out || is_missed(&found.partition) || view.unreadable.contains(topic.as_str())
+        };
+        for folder in &self.all {
+            let mut all = folder.found.lock();
+            let strays: Vec<FoundLog> =
+                all.extract_if(|_, found| !is_unclear(found)).map(|(_, found)| found).collect();
+            for partition in all.keys() {
+                if !is_missed(partition) {
+                    tracing::warn!(%partition, "ignoring a partition directory until its topic's znode lists the partition again");
+                }
+                folder.unopened.lock().insert(partition.clone());
+            }
+            drop(all);
+            strays.iter().for_each(|found| {
+                self.set_aside(folder, found, "the partition is not assigned to this node")
+            });
+        }
+    }
+
+    /// Renames a folder so that it is not loaded; an operator decides what becomes of it.
+    fn set_aside(&self, folder: &LogDirectory, found: &FoundLog, reason: &str) {
+        folder.forget_cleaned(&found.partition);
+        let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
+        let suffix = format!("-{}.{}{STRAY_SUFFIX}", found.partition.partition, unique.simple());
+        let topic = &found.partition.topic;
+        let topic = topic.get(..DIR_NAME_MAX.saturating_sub(suffix.len())).unwrap_or(topic);
+        let aside = folder.dir.path().join(format!("{topic}{suffix}"));
+        match self.world.disk.rename(&found.dir, &aside) {
+            Ok(()) => tracing::warn!(
+                dir = %found.dir.display(),
+                aside = %aside.display(),
+                reason,
+                "renamed a stray partition directory; delete it when its records are no longer needed"
+            ),
+            Err(error) => tracing::warn!(
+                dir = %found.dir.display(),
+                %error,
+                reason,
+                "cannot rename a stray partition directory"
+            ),
+        }
+    }
+
+    /// Folders that were given away for deletion before the last stop, and copies that were not completed.
+    pub(crate) fn doomed(&self) -> Vec<(Arc<LogDirectory>, PathBuf)> {
+        let mut doomed = Vec::new();
+        for folder in &self.all {
+            match folder.dir.doomed_folders() {
+                Ok(paths) => doomed.extend(paths.into_iter().map(|path| (folder.clone(), path))),
+                Err(error) => tracing::warn!(%error, "cannot list directories that are marked for deletion"),
+            }
+            let entries = self.world.disk.read_dir(folder.dir.path()).unwrap_or_default();
+            let is_copy = |path: &PathBuf| path.to_string_lossy().ends_with(COPY_SUFFIX);
+            let copies = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.path);
+            doomed.extend(copies.filter(is_copy).map(|path| (folder.clone(), path)));
+        }
+        doomed
+    }
+}
+
+/// A corrupt checkpoint counts as empty, which destroys nothing: more is verified or compacted, and deleted records may be readable again.
+fn read_checkpoint(dir: &LogDir, kind: Checkpoint) -> Result<BTreeMap<TopicPartition, i64>, LogError> {
+    match dir.read_checkpoint(kind) {
+        Err(error @ LogError::BadFile { .. }) => {
+            tracing::error!(%error, "ignoring a corrupt checkpoint file; check the disk");
+            Ok(BTreeMap::new())
+        }
+        read => read,
+    }
+}
+
+impl LogDirectory {
+    /// Its path from the root.
+    pub(super) fn path(&self) -> PathBuf {
+        let path = self.dir.path();
+        std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+    }
+
+    /// Tells a replica that was found here whether its log reaches as far as the checkpoints say, and under which state it was flushed.
+    pub(super) fn check_against_checkpoints(&self, partition: &Partition) {
+        let (log, checkpoints) = (partition.log(), &self.checkpoints);
+        let noted =
+            |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(log.partition()).copied().unwrap_or(-1);
+        if log.log_end_offset() < noted(&checkpoints.recovery).max(noted(&checkpoints.high_watermark)) {
+            return partition.mark_damaged();
+        }
+        partition.mark_undamaged();
+        partition.set_flushed_zxid(noted(&checkpoints.flushed_states));
+    }
+
+    /// Whether its disk seems to have failed: it takes no files, or has logs that can't be read.
+    pub(super) fn has_failed(&self) -> bool {
+        self.refuses.load(Ordering::Relaxed) || !self.broken.lock().is_empty()
+    }
+
+    /// Writes a checkpoint unless it says already what it should. Who comes later writes what is newer.
+    ///
+    /// # Errors
+    /// A disk that fails.
+    pub(crate) fn checkpoint(
+        &self,
+        kind: Checkpoint,
+        offsets: impl FnOnce() -> BTreeMap<TopicPartition, i64>,
+    ) -> Result<(), LogError> {
+        let mut written = self.written.lock();
+        let mut offsets = offsets();
+        let at_start = match kind {
+            Checkpoint::RecoveryPoint => Some(&self.checkpoints.recovery),
+            Checkpoint::HighWatermark => Some(&self.checkpoints.high_watermark),
+            Checkpoint::LogStart => Some(&self.checkpoints.log_start),
+            Checkpoint::Cleaner | Checkpoint::FlushedState => None,
+        };
+        for partition in &*self.unopened.lock() {
+            if let Some(offset) = at_start.and_then(|known| known.get(partition)) {
+                offsets.insert(partition.clone(), *offset);
+            }
+        }
+        if written.get(kind.file_name()) == Some(&offsets) {
+            return Ok(());
+        }
+        let done = self.dir.write_checkpoint(kind, &log::checkpoint::with_checksum(offsets.clone()));
+        self.refuses.store(done.is_err(), Ordering::Relaxed);
+        done?;
+        written.insert(kind.file_name(), offsets);
+        Ok(())
+    }
+}

@@ -1,0 +1,285 @@
+//! A produce request between its appends and its replies.
+//!
+//! Invariants: the batches of a partition are appended in the order of their requests; a request gets the same replies whether it comes alone or
+//! together with others, and waits for nothing of those behind it.
+use crate::ErrorCode;
+use crate::lease::BrokerLease;
+use crate::partition::{Appended, Guard, Partition};
+use crate::partitions::Partitions;
+use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition};
+use crate::source::Source;
+use crate::waiters::Waiter;
+use crate::znodes::Znodes;
+use base::Clock;
+use controller::view::is_coordinator_topic;
+use log::Batch;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The least time that a write to the tree is given: with acks=1 clients may send a timeout of 0, which means nothing then.
+const ZNODE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// Checked batches are appended once they have so many bytes. Where a topic has a codec of its own, they can be far larger than their requests.
+const CHECKED_BYTES_MAX: usize = 2 << 20;
+
+/// A request whose batches are in their partitions' logs, or refused.
+pub struct PendingProduce<'a> {
+    clock: &'a dyn Clock,
+    lease: &'a BrokerLease,
+    request: ProduceRequest,
+    /// One for each of its partitions.
+    replies: Vec<ProducedPartition>,
+    /// The places of the batches for `__znodes`, which are still to be written.
+    for_tree: Vec<(usize, Arc<Znodes>)>,
+    uncommitted: Vec<Uncommitted>,
+}
+
+/// Where a batch that is checked has come from, and where it goes.
+struct Route {
+    production: usize,
+    place: usize,
+    acks: Acks,
+    partition: Arc<Partition>,
+}
+
+impl<'a> PendingProduce<'a> {
+    /// Appends the batches of one request. `admitted` is what the coordinator of its transaction says to each, if it has one.
+    pub(crate) fn alone(
+        partitions: &'a Partitions,
+        clock: &'a dyn Clock,
+        request: ProduceRequest,
+        admitted: &[Result<Option<Guard>, ErrorCode>],
+    ) -> PendingProduce<'a> {
+        let mut production = PendingProduce::new(partitions, clock, request);
+        for place in 0..production.request.partitions.len() {
+            let admission = admitted.get(place).copied().unwrap_or(Ok(None));
+            if let Some((partition, batch)) = production.check_next(partitions, admission.err()) {
+                let (acks, guard) = (production.request.acks, admission.unwrap_or_default());
+                partition.append_produced(&mut [batch], acks, guard, |outcome| {
+                    production.note(place, &partition, outcome)
+                });
+            }
+        }
+        production
+    }
+
+    /// Appends the batches of several requests.
+    pub(crate) fn together(
+        partitions: &'a Partitions,
+        clock: &'a dyn Clock,
+        requests: Vec<ProduceRequest>,
+    ) -> Vec<PendingProduce<'a>> {
+        let mut all: Vec<_> =
+            requests.into_iter().map(|request| PendingProduce::new(partitions, clock, request)).collect();
+        let (mut checked, mut bytes) = (Vec::with_capacity(all.len()), 0);
+        for production in 0..all.len() {
+            for place in 0..all[production].request.partitions.len() {
+                let Some((partition, batch)) = all[production].check_next(partitions, None) else { continue };
+                bytes += batch.size();
+                checked.push((
+                    Route { production, place, acks: all[production].request.acks, partition },
+                    batch,
+                ));
+                if bytes >= CHECKED_BYTES_MAX {
+                    append_checked(&mut all, std::mem::take(&mut checked));
+                    bytes = 0;
+                }
+            }
+        }
+        append_checked(&mut all, checked);
+        all
+    }
+
+    fn new(partitions: &'a Partitions, clock: &'a dyn Clock, request: ProduceRequest) -> PendingProduce<'a> {
+        let replies = Vec::with_capacity(request.partitions.len());
+        PendingProduce {
+            clock,
+            lease: partitions.lease(),
+            request,
+            replies,
+            for_tree: Vec::new(),
+            uncommitted: Vec::new(),
+        }
+    }
+
+    /// Checks the first batch that has no reply, and gives it one. If it is for a partition's log, [`PendingProduce::note`] has to replace that.
+    fn check_next(
+        &mut self,
+        partitions: &Partitions,
+        unadmitted: Option<ErrorCode>,
+    ) -> Option<(Arc<Partition>, Batch)> {
+        let place = self.replies.len();
+        let ProduceRequest { acks, allows_zstd, .. } = self.request;
+        let wanted = self.request.partitions.get(place)?;
+        let open = || ProducedPartition::refused(ErrorCode::UNKNOWN_SERVER_ERROR, None);
+        let (reply, checked) = match (source_of(partitions, wanted), unadmitted) {
+            (Err(error), _) => (ProducedPartition::refused(error, None), None),
+            (_, Some(error)) => (refused_admission(error), None),
+            (Ok(Source::Znodes(znodes)), None) => {
+                self.for_tree.push((place, znodes));
+                (open(), None)
+            }
+            (Ok(Source::Partition(partition)), None) => {
+                match partition.check_produced(&wanted.records, acks, allows_zstd, self.clock.wall_ms()) {
+                    Ok(batch) => (open(), Some((partition, batch))),
+                    Err(refused) => {
+                        partition.traffic().refused_batch();
+                        (refused, None)
+                    }
+                }
+            }
+        };
+        self.replies.push(reply);
+        checked
+    }
+
+    /// Takes what became of the batch at a place.
+    fn note(
+        &mut self,
+        place: usize,
+        partition: &Arc<Partition>,
+        outcome: Result<Appended, ProducedPartition>,
+    ) {
+        let appended = match outcome {
+            Ok(appended) => appended,
+            Err(refused) => {
+                partition.traffic().refused_batch();
+                self.replies[place] = refused;
+                return;
+            }
+        };
+        partition.traffic().took(&appended, self.request.partitions[place].records.len());
+        let Appended { base_offset, last_offset, leader_epoch, log_append_time_ms, log_start_offset } =
+            appended;
+        let committed = match self.request.acks {
+            Acks::All => partition.commit_outcome(last_offset, leader_epoch),
+            Acks::Leader | Acks::None => Some(Ok(())),
+        };
+        if committed.is_none() {
+            self.uncommitted.push(Uncommitted {
+                reply: place,
+                partition: partition.clone(),
+                last_offset,
+                leader_epoch,
+            });
+        }
+        self.replies[place] = match committed {
+            Some(Err(error)) => ProducedPartition::refused(error, None),
+            _ => ProducedPartition {
+                base_offset,
+                log_append_time_ms,
+                log_start_offset,
+                ..ProducedPartition::refused(ErrorCode::NONE, None)
+            },
+        };
+    }
+
+    /// Writes what is for the tree, and waits for the in-sync replicas if the request asks for that, no longer than its timeout.
+    pub async fn replies(mut self) -> Vec<ProducedPartition> {
+        let timeout = Duration::from_millis(u64::from(self.request.timeout_ms.max(0).unsigned_abs()));
+        for (place, znodes) in self.for_tree {
+            let records = &self.request.partitions[place].records;
+            let written = znodes.produce(records, &self.request.identities, self.clock.wall_ms());
+            let in_time = Box::pin(tokio::time::timeout(timeout.max(ZNODE_TIMEOUT_MIN), written)).await;
+            self.replies[place] =
+                in_time.unwrap_or_else(|_| ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None));
+        }
+        if !self.uncommitted.is_empty() {
+            wait_for_commits(&mut self.replies, self.uncommitted, timeout, self.lease).await;
+        }
+        self.replies
+    }
+}
+
+/// Appends batches partition by partition, and tells their requests.
+fn append_checked(all: &mut [PendingProduce<'_>], mut checked: Vec<(Route, Batch)>) {
+    checked.sort_by_key(|(route, _)| (route.partition.topic_id(), route.partition.index()));
+    let (routes, mut batches): (Vec<Route>, Vec<Batch>) = checked.into_iter().unzip();
+    let mut rest = &mut batches[..];
+    let joins =
+        |one: &Route, next: &Route| Arc::ptr_eq(&one.partition, &next.partition) && one.acks == next.acks;
+    for group in routes.chunk_by(joins) {
+        let (Some(first), Some(batches)) = (group.first(), rest.split_off_mut(..group.len())) else { break };
+        let mut routes = group.iter();
+        first.partition.append_produced(batches, first.acks, None, |outcome| {
+            if let Some(route) = routes.next() {
+                all[route.production].note(route.place, &route.partition, outcome);
+            }
+        });
+    }
+}
+
+/// The reply for a batch that was not admitted.
+fn refused_admission(error: ErrorCode) -> ProducedPartition {
+    let (error, message) = match error {
+        // Producers try again after this one without looking for anything.
+        ErrorCode::COORDINATOR_NOT_AVAILABLE => {
+            (ErrorCode::NOT_ENOUGH_REPLICAS, Some("the transaction coordinator is not available"))
+        }
+        ErrorCode::TRANSACTION_ABORTABLE => (
+            error,
+            Some(
+                "the partition is not part of an open transaction of this producer; abort and begin a new one",
+            ),
+        ),
+        _ => (error, None),
+    };
+    ProducedPartition::refused(error, message.map(str::to_owned))
+}
+
+fn source_of(partitions: &Partitions, wanted: &ProducePartition) -> Result<Source, ErrorCode> {
+    match partitions.source_for_client(&wanted.topic, wanted.partition)? {
+        Source::Partition(partition) if is_coordinator_topic(partition.topic()) => {
+            Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
+        }
+        source => Ok(source),
+    }
+}
+
+/// Appended records that wait for their commit.
+struct Uncommitted {
+    /// Whose reply waits.
+    reply: usize,
+    partition: Arc<Partition>,
+    last_offset: i64,
+    leader_epoch: i32,
+}
+
+/// Waits until appended records are committed, and puts failures into the replies.
+async fn wait_for_commits(
+    replies: &mut [ProducedPartition],
+    mut uncommitted: Vec<Uncommitted>,
+    timeout: Duration,
+    lease: &BrokerLease,
+) {
+    let waiter = Waiter::new();
+    let wait = async {
+        loop {
+            uncommitted.retain(|one| {
+                let mark = one.partition.waiters().mark();
+                let outcome = one.partition.commit_outcome(one.last_offset, one.leader_epoch);
+                match outcome.or_else(|| (!lease.holds()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))) {
+                    Some(Ok(())) => false,
+                    Some(Err(error)) => {
+                        replies[one.reply] = ProducedPartition::refused(error, None);
+                        false
+                    }
+                    None => {
+                        one.partition.waiters().register(&waiter, one.reply, mark);
+                        true
+                    }
+                }
+            });
+            if uncommitted.is_empty() {
+                return;
+            }
+            waiter.woken().await;
+        }
+    };
+    let in_time = tokio::time::timeout(timeout, wait).await;
+    for Uncommitted { reply, partition, .. } in uncommitted {
+        partition.waiters().deregister(&waiter);
+        if in_time.is_err() {
+            replies[reply] = ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! How long a leader may take for an answer beyond the time that the fetch was to wait.
+//!
+//! A cut line looks like a leader that takes its time. Giving up early finds the way back soon after a cut, but from a slow leader nothing would ever
+//! arrive that way. So each answer that is missed doubles the patience, and a leader that is known to be slow keeps what it needs.
+
+/// The least patience: longer than a busy disk usually takes, far shorter than the system takes to repeat what a cut swallowed.
+const BEYOND_MS_MIN: u64 = 2_000;
+/// How much longer the next answer may take than the last one did.
+const MARGIN: u64 = 4;
+
+/// What one leader is given.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FetchTimeout {
+    beyond_ms: u64,
+}
+
+impl Default for FetchTimeout {
+    fn default() -> FetchTimeout {
+        FetchTimeout { beyond_ms: BEYOND_MS_MIN }
+    }
+}
+
+impl FetchTimeout {
+    /// How long the answer to a fetch may take, `replica.socket.timeout.ms` at most, as long as the fetch itself doesn't wait longer.
+    pub(super) fn limit_ms(self, wait_ms: u64, socket_timeout_ms: u64) -> u64 {
+        wait_ms + self.beyond_ms.min(socket_timeout_ms.saturating_sub(wait_ms)).max(1)
+    }
+
+    /// An answer came, so long after its fetch.
+    pub(super) fn answered(&mut self, took_ms: u64, wait_ms: u64) {
+        let beyond_ms = took_ms.saturating_sub(wait_ms);
+        self.beyond_ms = (self.beyond_ms / 2).max(beyond_ms.saturating_mul(MARGIN)).max(BEYOND_MS_MIN);
+    }
+
+    /// No answer came in time.
+    pub(super) fn missed(&mut self, socket_timeout_ms: u64) {
+        self.beyond_ms = self.beyond_ms.saturating_mul(2).min(socket_timeout_ms.max(BEYOND_MS_MIN));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_leader_is_given_up_soon_and_a_slow_one_heard_in_the_end() {
+        let mut time_limit = FetchTimeout::default();
+        assert_eq!(time_limit.limit_ms(500, 30_000), 2_500);
+        let needs_ms = 9_000;
+        let mut missed = 0;
+        while time_limit.limit_ms(500, 30_000) < needs_ms {
+            time_limit.missed(30_000);
+            missed += 1;
+        }
+        assert_eq!(missed, 3);
+        for _ in 0..10 {
+            time_limit.answered(needs_ms, 500);
+            assert!(time_limit.limit_ms(500, 30_000) > needs_ms, "it stays within its time");
+        }
+        for _ in 0..5 {
+            time_limit.answered(500, 500);
+        }
+        assert_eq!(time_limit.limit_ms(500, 30_000), 2_500, "it is quick again");
+    }
+
+    #[test]
+    fn the_limit_is_that_of_the_settings() {
+        let mut time_limit = FetchTimeout::default();
+        for _ in 0..100 {
+            time_limit.missed(30_000);
+        }
+        assert_eq!(time_limit.limit_ms(500, 30_000), 30_000);
+        assert_eq!(time_limit.limit_ms(500, 600), 600);
+        assert_eq!(time_limit.limit_ms(500, 500), 501);
+    }
+}

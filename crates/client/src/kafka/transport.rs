@@ -1,0 +1,32 @@
+//! Requests that somebody else takes to the brokers: a node does so for the queries of its console.
+//!
+//! Invariant: versions are not negotiated, so the carrier's brokers must support all that this client uses.
+use super::Call;
+use crate::Error;
+use futures_util::future::BoxFuture;
+use kafka_wire::{Bytes, RequestHeader, decode_response, encode_request};
+use net::Address;
+use std::fmt::Debug;
+
+/// The size in front of a frame.
+const SIZE_BYTES: usize = 4;
+
+/// Who takes requests to brokers.
+pub trait Transport: Debug + Send + Sync {
+    /// The answer of a broker to a request. Both are frames without their sizes.
+    fn carry<'a>(&'a self, to: &'a Address, request: Bytes) -> BoxFuture<'a, Result<Bytes, Error>>;
+}
+
+pub(super) async fn call<C: Call>(
+    carrier: &dyn Transport,
+    to: &Address,
+    request: &C,
+    version: i16,
+) -> Result<C::Answer, Error> {
+    let header = RequestHeader { api: C::API, version, correlation_id: 0, client_id: None };
+    let chunks = encode_request(&header, request)
+        .map_err(|error| Error::unfit(to, format!("the request cannot be sent: {error}")))?;
+    let frame = carrier.carry(to, Bytes::from(chunks.concat()).slice(SIZE_BYTES..)).await?;
+    let answer = decode_response(C::API, version, frame).ok().and_then(|(_, it)| C::answer(it));
+    answer.ok_or_else(|| Error::unfit(to, format!("invalid response to {}", C::API.name())))
+}

@@ -1,0 +1,170 @@
+//! What a broker inherits from a number that its data had before: the partitions whose logs are in its folders.
+//!
+//! The tree names replicas by number. When a lone node becomes one of three, or a copy of a folder starts on another machine, the partitions would stay
+//! assigned to somebody who is gone, and their logs would be strays.
+//!
+//! Invariants: only what belongs to a broker that nobody is registered as; every partition changes by one compare-and-set, so that of several copies of
+//! a folder one inherits, and the others' logs are strays. The heir counts as a broker that was away: where others stayed in sync it copies what it lacks
+//! from them before it counts.
+use super::AdminError;
+use crate::controller::Controller;
+use crate::election::{ElectionContext, NextState};
+use crate::executor::set;
+use crate::fenced_writes::{FencedSession, WRITES_MAX};
+use crate::reassignment::Assignment;
+use crate::view::{ClusterView, PartitionView};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// What a registration gets beyond its session's timeout to show that somebody lives, in milliseconds.
+const REGISTRATION_SLACK_MS: u64 = 4_000;
+/// How long one attempt waits for the tree to show what it met, in milliseconds.
+const ATTEMPT_WAIT_MS: u64 = 200;
+/// How often what met other writes is judged anew.
+const ATTEMPTS_MAX: usize = 100;
+
+/// The logs in a broker's folders: partitions by topic, with the topic's id if the folder knows it.
+pub type HeldLogs = BTreeMap<String, BTreeMap<i32, Option<Uuid>>>;
+
+/// A partition that changes hands.
+type Heirloom = (Arc<str>, i32);
+
+impl Controller {
+    /// Takes the place of the broker `former` in the partitions whose logs are held here. Waits for the end of its registration; a broker that lives
+    /// keeps everything. Returns how many partitions there were, once the local picture shows them.
+    ///
+    /// # Errors
+    /// If the tree can't be written.
+    pub async fn inherit(&self, former: i32, held: &HeldLogs) -> Result<usize, AdminError> {
+        let timeout = self.shared.options.config.zookeeper.session_timeout_ms.max(0).unsigned_abs();
+        let time_limit = u64::from(timeout) + REGISTRATION_SLACK_MS;
+        let is_registered = |view: &Arc<ClusterView>| view.brokers.contains_key(&former);
+        if is_registered(&self.view()) {
+            tracing::info!(
+                "broker {former}, the previous owner of this data, is still registered; waiting for its session to expire"
+            );
+        }
+        if self.wait_until(time_limit, |view| !is_registered(view)).await.is_err() {
+            tracing::warn!(
+                "broker {former} is running and keeps its partitions; their directories on this broker are strays"
+            );
+            return Ok(0);
+        }
+        self.shared.inherit_incarnation(&*self.coordinator()?, former).await?;
+        let mut inherited = BTreeSet::new();
+        for _ in 0..ATTEMPTS_MAX {
+            let view = self.view();
+            let open = heirlooms(&view, former, held);
+            if open.is_empty() {
+                if let Err(error) = self.forget_broker(former, ATTEMPT_WAIT_MS).await {
+                    tracing::debug!(%error, "cannot unregister broker {former}");
+                }
+                return Ok(inherited.len());
+            }
+            for of_topic in open.chunk_by(|one, other| one.0 == other.0) {
+                for chunk in of_topic.chunks(WRITES_MAX) {
+                    self.take_place(&view, former, chunk).await?;
+                }
+            }
+            inherited.extend(open);
+            let shows = |view: &Arc<ClusterView>| heirlooms(view, former, held).is_empty();
+            match self.wait_until(ATTEMPT_WAIT_MS, shows).await {
+                Ok(()) | Err(AdminError::RequestTimedOut(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Err(AdminError::Unavailable(format!(
+            "cannot reassign the partitions of broker {former} to this broker: they are being modified concurrently"
+        )))
+    }
+
+    /// Writes this broker's number in the place of `former` into some partitions of a topic. What meets another write is left to the next picture.
+    async fn take_place(
+        &self,
+        view: &Arc<ClusterView>,
+        former: i32,
+        partitions: &[Heirloom],
+    ) -> Result<(), AdminError> {
+        let Some(topic_view) = partitions.first().and_then(|(topic, _)| view.topic(topic)) else {
+            return Ok(());
+        };
+        let topic = &topic_view.name;
+        let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
+        let guarded =
+            FencedSession::by_present_controller(self.coordinator()?).await?.ok_or_else(none)?.as_of(view);
+        let (own, leaving) = (self.node_id(), BTreeSet::new());
+        let electorate = ElectionContext { view, leaving: &leaving };
+        let rewritten = guarded.rewrite_assignment(topic, |assignment| {
+            let (mut states, mut is_changed) = (Vec::new(), false);
+            for (_, index) in partitions {
+                let Some(present) = view.partition(topic, *index) else { continue };
+                let judged = assignment_of(present);
+                if Assignment::of(assignment, *index) != judged {
+                    continue;
+                }
+                let next = with_heir(present, former, own);
+                assignment_of(&next).put_into(assignment, *index);
+                is_changed = true;
+                if present.partition_epoch >= 0 {
+                    let state = electorate.state_among_members(topic_view, &next);
+                    let state = state.unwrap_or_else(|| electorate.leaderless(&next));
+                    let (topic, version) = (topic.clone(), present.partition_epoch);
+                    states.push(set(&NextState { topic, partition: *index, version, state }));
+                }
+            }
+            is_changed.then_some(states)
+        });
+        rewritten.await?;
+        Ok(())
+    }
+}
+
+/// The partitions that are held here and assigned to `former`.
+fn heirlooms(view: &ClusterView, former: i32, held: &HeldLogs) -> Vec<Heirloom> {
+    let mut found = Vec::new();
+    for (name, partitions) in held {
+        let Some(topic) = view.topic(name).filter(|topic| !view.deleting.contains(&topic.name)) else {
+            continue;
+        };
+        let is_same = |id: &Option<Uuid>| id.is_none_or(|id| id == topic.id);
+        let is_assigned = |index: &i32| {
+            topic.partition(*index).is_some_and(|partition| partition.replicas.contains(&former))
+        };
+        let logs = partitions.iter().filter(|(index, id)| is_same(id) && is_assigned(index));
+        found.extend(logs.map(|(index, _)| (topic.name.clone(), *index)));
+    }
+    found
+}
+
+fn assignment_of(partition: &PartitionView) -> Assignment {
+    Assignment {
+        replicas: partition.replicas.clone(),
+        adding: partition.adding.clone(),
+        removing: partition.removing.clone(),
+    }
+}
+
+/// The partition with another broker in the place of `former`, on record, too.
+fn with_heir(partition: &PartitionView, former: i32, heir: i32) -> PartitionView {
+    let renamed = |ids: &[i32]| {
+        let mut renamed: Vec<i32> = Vec::with_capacity(ids.len());
+        for id in ids.iter().map(|id| if *id == former { heir } else { *id }) {
+            if !renamed.contains(&id) {
+                renamed.push(id);
+            }
+        }
+        renamed
+    };
+    let mut evidence = partition.evidence.clone();
+    evidence.rename(former, heir);
+    PartitionView {
+        evidence,
+        replicas: renamed(&partition.replicas),
+        adding: renamed(&partition.adding),
+        removing: renamed(&partition.removing),
+        isr: renamed(&partition.isr),
+        leader: if partition.leader == former { heir } else { partition.leader },
+        ..partition.clone()
+    }
+}

@@ -1,0 +1,413 @@
+//! One coordination session, from registration to its end: follow the tree, publish pictures, and do the controller's duties while
+//! elected.
+//!
+//! Invariants: a session that is only out of reach is kept and tried again, because its ephemerals live as long as it does; one that
+//! has ended is left at once, with everything that was judged in it. Duties and requests to the controller are done one after the
+//! other in one task, each on the newest picture.
+use crate::admin::{AdminError, close_users, remove_expired};
+use crate::config::ConfigValue;
+use crate::controller::Shared;
+use crate::election::ElectionContext;
+use crate::executor::Executor;
+use crate::fenced_writes::{Done, FencedSession};
+use crate::layout::{self, OfflineReplicas};
+use crate::reconcile::{Scope, duties};
+use crate::registration::{create_persistent_paths, create_quietly, register_znodes_topic};
+use crate::view::ClusterView;
+use crate::view_builder::ViewBuilder;
+use crate::warnings::Warnings;
+use ensemble::{Coordinator, CoordinatorError};
+use log::id::random_id;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+/// The pause before a session that is out of reach is tried again.
+const RETRY_MS: u64 = 50;
+/// The first check for imbalance follows the election by this time, as Kafka has it.
+const FIRST_BALANCE_CHECK_MS: u64 = 5_000;
+/// How often a controlled shutdown is judged anew before what is left is reported.
+const SHUTDOWN_ROUNDS: usize = 5;
+/// How long one of these rounds waits for its own writes to come back.
+const SHUTDOWN_ROUND_MS: u64 = 50;
+
+/// How many of a broker's partitions others may lead, in percent.
+const IMBALANCE_KEY: &str = "leader.imbalance.per.broker.percentage";
+
+/// How often duties are tried that come back unchanged.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Partitions by topic and number.
+pub(crate) type Partitions = Vec<(Arc<str>, i32)>;
+
+/// What the controller is asked for and nobody else can do.
+pub(crate) enum Command {
+    /// A broker is about to stop.
+    ControlledShutdown {
+        /// The broker.
+        broker: i32,
+        /// Its epoch, or -1 if it doesn't say.
+        epoch: i64,
+        /// Gets what it still leads.
+        reply: oneshot::Sender<Result<Partitions, AdminError>>,
+    },
+}
+
+/// The state of one session.
+struct EventLoop<'a> {
+    shared: &'a Shared,
+    coordinator: Arc<dyn Coordinator>,
+    follower: ViewBuilder,
+    /// The version of /controller_epoch under which this node was elected.
+    elected: Option<i32>,
+    /// What changed and duties were not judged for yet.
+    scope: Scope,
+    /// Brokers that are about to stop, with the epochs in which they are.
+    leaving: BTreeMap<i32, i64>,
+    /// Whether pictures are published. The first ones still have leaders of earlier sessions.
+    publishes: bool,
+    next_balance_check: Instant,
+    /// When to look for delegation tokens that have expired.
+    next_token_check: Instant,
+    warnings: Warnings,
+    /// The replicas that this broker can't serve.
+    offline: watch::Receiver<OfflineReplicas>,
+}
+
+impl Shared {
+    /// Lives through one session.
+    pub(crate) async fn live(
+        &self,
+        coordinator: Arc<dyn Coordinator>,
+        commands: &mut mpsc::Receiver<Command>,
+    ) -> Result<(), CoordinatorError> {
+        let session = coordinator.clone();
+        let mut live = tokio::select! {
+            started = EventLoop::start(self, coordinator) => started?,
+            () = session.closed() => return Err(CoordinatorError::SessionExpired),
+        };
+        tokio::select! {
+            ended = live.run(commands) => ended,
+            never = self.keep_lease(&*session) => match never {},
+            // Whatever is under way in an ended session is of no use any more.
+            () = session.closed() => Err(CoordinatorError::SessionExpired),
+        }
+    }
+}
+
+impl<'a> EventLoop<'a> {
+    /// Takes this broker's place, again while the session is only out of reach: every step finds what an earlier try has done.
+    async fn start(
+        shared: &'a Shared,
+        coordinator: Arc<dyn Coordinator>,
+    ) -> Result<EventLoop<'a>, CoordinatorError> {
+        loop {
+            match EventLoop::try_start(shared, coordinator.clone()).await {
+                Err(CoordinatorError::ConnectionLost) => {
+                    tokio::time::sleep(Duration::from_millis(RETRY_MS)).await;
+                }
+                other => return other,
+            }
+        }
+    }
+
+    async fn try_start(
+        shared: &'a Shared,
+        coordinator: Arc<dyn Coordinator>,
+    ) -> Result<EventLoop<'a>, CoordinatorError> {
+        let config = &shared.options.config;
+        coordinator.sync().await?;
+        create_persistent_paths(&*coordinator).await?;
+        if config.has_logins() {
+            close_users(&*coordinator, &*shared.options.world.random).await?;
+        }
+        if config.access.closes_znodes {
+            for path in layout::closed_parents() {
+                create_quietly(&*coordinator, &path, None).await?;
+            }
+        }
+        shared.agree_on_cluster_id(&*coordinator).await?;
+        shared.check_level(&*coordinator).await?;
+        register_znodes_topic(&*coordinator, config.node_id, random_id(&*shared.options.world.random))
+            .await?;
+        shared.register_broker(&*coordinator).await?;
+        let elected = shared.stand_for_election(&*coordinator).await?;
+        if elected.is_some() {
+            shared.purge_config_changes(&*coordinator).await?;
+        }
+        let level = shared.options.supported_level;
+        let follower = ViewBuilder::start(config.node_id, config.clone(), level, coordinator.clone()).await?;
+        let mut live = EventLoop {
+            shared,
+            coordinator,
+            follower,
+            elected: None,
+            scope: Scope::All,
+            leaving: BTreeMap::new(),
+            publishes: false,
+            next_balance_check: Instant::now(),
+            next_token_check: Instant::now(),
+            warnings: Warnings::new(),
+            offline: shared.offline.subscribe(),
+        };
+        live.be_elected(elected);
+        Ok(live)
+    }
+
+    async fn run(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<(), CoordinatorError> {
+        loop {
+            match self.turn(commands).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(()),
+                Err(CoordinatorError::ConnectionLost) => {
+                    // What was under way may be written or not; the tree tells.
+                    self.scope = Scope::All;
+                    tokio::time::sleep(Duration::from_millis(RETRY_MS)).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Does what is to be done and waits for the next thing. False if the session is over.
+    async fn turn(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<bool, CoordinatorError> {
+        self.keep_places().await?;
+        if self.work_off().await? == Done::Deposed {
+            return Ok(true);
+        }
+        let balances = self.elected.is_some()
+            && self.follower.picture().broker_config.replication.auto_leader_rebalance_enable;
+        let has_tokens = self.elected.is_some() && self.follower.picture().access.tokens().next().is_some();
+        tokio::select! {
+            followed = self.follower.follow() => return followed,
+            // The sender lives in `shared`, so waiting can't fail; the next turn tells the others.
+            _ = self.offline.changed() => {}
+            Some(command) = commands.recv() => self.obey(command).await?,
+            () = tokio::time::sleep_until(self.next_balance_check), if balances => self.balance().await?,
+            () = tokio::time::sleep_until(self.next_token_check), if has_tokens => self.check_tokens().await?,
+            () = tokio::time::sleep_until(self.warnings.next_check), if self.elected.is_some() => {
+                self.warnings.check(self.follower.picture());
+            }
+        }
+        Ok(true)
+    }
+
+    /// Registers anew if somebody removed the registration, and stands for election if nobody is the controller.
+    async fn keep_places(&mut self) -> Result<(), CoordinatorError> {
+        let node_id = self.shared.options.config.node_id;
+        if !self.follower.picture().brokers.contains_key(&node_id) {
+            self.shared.register_broker(&*self.coordinator).await?;
+            self.follower.catch_up().await?;
+        }
+        let told = self.follower.picture().brokers.get(&node_id).map(|broker| &broker.offline);
+        if told.is_some_and(|told| *told != *self.offline.borrow_and_update()) {
+            self.shared.renew_registration(&*self.coordinator).await?;
+            self.follower.catch_up().await?;
+        }
+        match self.follower.picture().controller {
+            Some(id) if id != node_id => {
+                if self.elected.is_some() {
+                    self.be_elected(None);
+                }
+            }
+            Some(_) if self.elected.is_some() => {}
+            // Nobody is, or this node is and does not know it: the answer to its election was lost.
+            _ => {
+                let elected = self.shared.stand_for_election(&*self.coordinator).await?;
+                if elected != self.elected {
+                    self.be_elected(elected);
+                }
+                self.follower.catch_up().await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn be_elected(&mut self, elected: Option<i32>) {
+        let was = self.elected.is_some();
+        self.elected = elected;
+        self.scope = Scope::All;
+        self.next_balance_check = Instant::now() + Duration::from_millis(FIRST_BALANCE_CHECK_MS);
+        self.leaving.clear();
+        match (was, elected.is_some()) {
+            (false, true) => tracing::info!("this broker is the controller now"),
+            (true, false) => tracing::info!("another broker is the controller now"),
+            _ => {}
+        }
+    }
+
+    /// Publishes the picture and, as the controller, does what is to be done in it, until nothing is left or it is the controller no more.
+    async fn work_off(&mut self) -> Result<Done, CoordinatorError> {
+        let (mut last, mut attempts) = ((Vec::new(), -1), 0);
+        loop {
+            self.merge_scope();
+            let view = self.follower.view();
+            let leaving = self.leaving();
+            let scope = std::mem::replace(&mut self.scope, Scope::nothing());
+            let todo = if self.elected.is_some() { duties(&view, &leaving, &scope) } else { Vec::new() };
+            // A duty that comes back unchanged was refused. It may have met another write, so it is tried again, but not for ever.
+            let judged = (todo, view.registrations);
+            attempts = if judged == last { attempts + 1 } else { 1 };
+            let is_done = judged.0.is_empty() || attempts > ATTEMPTS_MAX;
+            self.publish(&view, is_done);
+            let Some(executor) = self.executor().filter(|_| !is_done) else { return Ok(Done::Settled) };
+            let done = executor.execute(&view, &judged.0).await?;
+            self.follower.catch_up().await?;
+            if done == Done::Deposed {
+                self.be_elected(None);
+                return Ok(Done::Deposed);
+            }
+            last = judged;
+        }
+    }
+
+    fn merge_scope(&mut self) {
+        match (self.follower.take_changed(), &mut self.scope) {
+            (Scope::All, scope) => *scope = Scope::All,
+            (Scope::Topics(new), Scope::Topics(known)) => known.extend(new),
+            (Scope::Topics(_), Scope::All) => {}
+        }
+    }
+
+    /// Shows the picture to everyone. The first one of a session has to wait until this broker leads only what was given to its present
+    /// incarnation, so that partitions are led once per start; the controller's first one, until its duties are done.
+    fn publish(&mut self, view: &Arc<ClusterView>, is_done: bool) {
+        let is_controller = self.elected.is_some();
+        if !self.publishes {
+            self.publishes = if is_controller { is_done } else { !leads_from_before(view, self.node_id()) };
+        }
+        if self.publishes {
+            self.shared.view.send_replace(view.clone());
+        }
+    }
+
+    fn node_id(&self) -> i32 {
+        self.shared.options.config.node_id
+    }
+
+    fn executor(&self) -> Option<Executor<'a>> {
+        let epoch_version = self.elected?;
+        let guarded =
+            FencedSession { coordinator: self.coordinator.clone(), epoch_version, registrations: -1 };
+        Some(Executor { guarded, random: &*self.shared.options.world.random })
+    }
+
+    /// The brokers that are about to stop; one that has registered anew is not.
+    fn leaving(&mut self) -> BTreeSet<i32> {
+        let brokers = &self.follower.picture().brokers;
+        self.leaving.retain(|id, epoch| brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
+        self.leaving.keys().copied().collect()
+    }
+
+    /// Gives leaderships back to preferred leaders where brokers lead too few of theirs.
+    async fn balance(&mut self) -> Result<(), CoordinatorError> {
+        let view = self.follower.view();
+        let settings = &view.broker_config.replication;
+        let interval = settings.leader_imbalance_check_interval_seconds.max(1).unsigned_abs();
+        self.next_balance_check = Instant::now() + Duration::from_secs(interval);
+        let leaving = self.leaving();
+        let electorate = ElectionContext { view: &view, leaving: &leaving };
+        // The key is one of Kafka 3; from 4.0 on every partition goes back. Who has set it means it.
+        let tolerated = match view.broker_config.file_value(IMBALANCE_KEY) {
+            Some(_) => settings.leader_imbalance_per_broker_percentage,
+            None => 0,
+        };
+        let states = electorate.imbalanced(tolerated);
+        let Some(executor) = self.executor().filter(|_| !states.is_empty()) else { return Ok(()) };
+        tracing::info!(partitions = states.len(), "electing preferred leaders");
+        if executor.write_states(&view, states.iter()).await? == Done::Deposed {
+            self.be_elected(None);
+        }
+        self.follower.catch_up().await
+    }
+
+    /// Removes delegation tokens that have expired. Nobody can log in with them in any case.
+    async fn check_tokens(&mut self) -> Result<(), CoordinatorError> {
+        let view = self.follower.view();
+        let interval_ms = match view.broker_config.value("delegation.token.expiry.check.interval.ms") {
+            Some(ConfigValue::Long(ms)) => ms.max(1).unsigned_abs(),
+            _ => 1,
+        };
+        self.next_token_check = Instant::now() + Duration::from_millis(interval_ms);
+        let now_ms = self.shared.options.world.clock.wall_ms();
+        let removed = remove_expired(&*self.coordinator, view.access.tokens(), now_ms).await?;
+        if removed > 0 {
+            tracing::info!(removed, "delegation tokens have expired");
+        }
+        Ok(())
+    }
+
+    async fn obey(&mut self, command: Command) -> Result<(), CoordinatorError> {
+        let Command::ControlledShutdown { broker, epoch, reply } = command;
+        let answer = match self.controlled_shutdown(broker, epoch).await {
+            Ok(answer) => answer,
+            Err(error) => {
+                // Nobody waits any more if the asker was dropped; the same holds below.
+                let _ = reply.send(Err(AdminError::from(error.clone())));
+                return Err(error);
+            }
+        };
+        let _ = reply.send(answer);
+        Ok(())
+    }
+
+    async fn controlled_shutdown(
+        &mut self,
+        broker: i32,
+        given: i64,
+    ) -> Result<Result<Partitions, AdminError>, CoordinatorError> {
+        self.follower.catch_up().await?;
+        if self.elected.is_none() {
+            return Ok(Err(AdminError::NotController));
+        }
+        let Some(registered) = self.follower.picture().brokers.get(&broker).map(|broker| broker.epoch) else {
+            return Ok(Err(AdminError::BrokerNotAvailable(broker)));
+        };
+        if given != -1 && given != registered {
+            return Ok(Err(AdminError::StaleBrokerEpoch { broker, given, registered }));
+        }
+        self.leaving.insert(broker, registered);
+        let mut remaining = Vec::new();
+        for _ in 0..SHUTDOWN_ROUNDS {
+            let view = self.follower.view();
+            let leaving = self.leaving();
+            let departure = ElectionContext { view: &view, leaving: &leaving }.departure(broker);
+            remaining = departure.remaining;
+            let Some(executor) = self.executor() else { return Ok(Err(AdminError::NotController)) };
+            if departure.states.is_empty() {
+                break;
+            }
+            remaining.extend(
+                departure
+                    .states
+                    .iter()
+                    .filter(|next| {
+                        view.partition(&next.topic, next.partition).is_some_and(|p| p.leader == broker)
+                    })
+                    .map(|next| (next.topic.clone(), next.partition)),
+            );
+            if executor.write_states(&view, departure.states.iter()).await? == Done::Deposed {
+                self.be_elected(None);
+                return Ok(Err(AdminError::NotController));
+            }
+            let round = Duration::from_millis(SHUTDOWN_ROUND_MS);
+            // The next round judges by what came back until then.
+            let _ = tokio::time::timeout(round, self.follower.follow()).await;
+        }
+        tracing::info!(
+            broker,
+            remaining = remaining.len(),
+            "moved partition leadership for a controlled shutdown"
+        );
+        Ok(Ok(remaining))
+    }
+}
+
+/// Whether a broker is shown as a leader that it was only in an earlier incarnation.
+fn leads_from_before(view: &ClusterView, node_id: i32) -> bool {
+    let Some(broker) = view.brokers.get(&node_id) else { return true };
+    let partitions = view.topics.values().flat_map(|topic| &topic.partitions);
+    partitions.into_iter().any(|partition| partition.leader == node_id && partition.state_zxid < broker.epoch)
+}

@@ -1,0 +1,332 @@
+//! A share partition at the leader of its partition, with the task that loads it, writes its progress and takes back locks that run out.
+//!
+//! Invariants: nothing is handed out before the start is written, so a group that begins at the end of a log misses nothing when its leader
+//! dies. One write is under way at a time and takes along all that has come meanwhile; it goes on whether or not anybody waits for it. A share
+//! partition ends with its leadership, when it is fenced, and when nobody has used it for a while.
+use super::partition::{AcknowledgeType, SharePartition};
+use crate::share::persister::{Persister, is_passing};
+use crate::share::progress::{NO_START, Progress};
+use crate::share::records::ShareKey;
+use crate::share::spans::Span;
+use crate::share::state::StateOperation;
+use base::Mutex;
+use broker::Isolation;
+use broker::Partition;
+use broker::{Prefetch, Waiters};
+use controller::config::ShareOffsetReset;
+use kafka_wire::ErrorCode;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, oneshot, watch};
+
+/// For how long a share partition is kept that has no locks and is not fetched from.
+const IDLE_MS: u64 = 60_000;
+/// The pause after a failure, so that neither the task nor a client that comes again at once spins.
+const PAUSE: Duration = Duration::from_millis(200);
+/// ListOffsets' timestamps for the ends of a log.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// What an acknowledgement comes to, once it is written.
+pub(super) type Settled = oneshot::Receiver<Result<(), ErrorCode>>;
+
+/// A share partition of this node.
+pub(super) struct LoadedPartition {
+    pub(super) key: ShareKey,
+    pub(super) partition: Arc<Partition>,
+    /// The leader epoch in which this node began to lead the partition.
+    epoch: i32,
+    pub(super) store: Arc<Persister>,
+    /// Locked after `inner`.
+    pub(super) prefetch: Mutex<Prefetch>,
+    pub(super) inner: Mutex<Inner>,
+    /// Fetches that wait for records to come back, or for room among those in flight.
+    pub(super) waiters: Waiters,
+    /// Tells the task to look again.
+    pub(super) kick: Notify,
+    /// Once it is over, what those are told who still have it; no error if it was only idle. Changes under the lock of `inner`.
+    over: watch::Sender<Option<ErrorCode>>,
+}
+
+/// What the lock guards.
+#[derive(Default)]
+pub(super) struct Inner {
+    /// With its state epoch; none until it is loaded.
+    loaded: Option<(SharePartition, i32)>,
+    /// How often somebody had reason to think that the state was set anew, and after how many of these it was last read.
+    doubts: u64,
+    cleared: u64,
+    /// Acknowledgements that wait for the next write.
+    waiting: Vec<oneshot::Sender<Result<(), ErrorCode>>>,
+    used_ms: u64,
+    /// How large the records were of late.
+    pub(super) record_bytes: usize,
+}
+
+impl Inner {
+    /// The records in flight, unless they have to be read first.
+    pub(super) fn ready(&mut self) -> Option<&mut SharePartition> {
+        self.loaded.as_mut().filter(|_| self.cleared == self.doubts).map(|(share, _)| share)
+    }
+}
+
+/// What the task does next.
+enum Turn {
+    Load { doubts: u64 },
+    Write { change: Progress, state_epoch: i32, waiting: Vec<oneshot::Sender<Result<(), ErrorCode>>> },
+    Sleep(Duration),
+}
+
+impl LoadedPartition {
+    /// One that is still to be loaded by [`LoadedPartition::run`].
+    pub(super) fn new(
+        key: ShareKey,
+        partition: Arc<Partition>,
+        store: Arc<Persister>,
+    ) -> Arc<LoadedPartition> {
+        let used_ms = store.world.clock.monotonic_ms();
+        Arc::new(LoadedPartition {
+            key,
+            epoch: partition.leading_since(),
+            partition,
+            store,
+            prefetch: Mutex::default(),
+            inner: Mutex::new(Inner { doubts: 1, used_ms, ..Inner::default() }),
+            waiters: Waiters::default(),
+            kick: Notify::new(),
+            over: watch::channel(None).0,
+        })
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.store.world.clock.monotonic_ms()
+    }
+
+    /// Whether it still serves this replica; if so, it is not idle.
+    pub(super) fn serves(&self, partition: &Arc<Partition>) -> bool {
+        self.inner.lock().used_ms = self.now_ms();
+        Arc::ptr_eq(&self.partition, partition) && self.check().is_ok()
+    }
+
+    /// Refuses once it is over, or another node has led; with no error if it was only idle.
+    pub(super) fn check(&self) -> Result<(), ErrorCode> {
+        if let Some(error) = *self.over.borrow() {
+            return Err(error);
+        }
+        self.partition.check_leader(-1)?;
+        if self.partition.leading_since() == self.epoch {
+            Ok(())
+        } else {
+            Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        }
+    }
+
+    /// Has the state read again before anything more is handed out. Its start can be set, or the group deleted and made again, only while the
+    /// group is empty; whoever reads after that has a new session.
+    pub(super) fn doubt(&self) {
+        self.inner.lock().doubts += 1;
+        self.kick.notify_one();
+    }
+
+    /// Takes what a member says of records; nothing to wait for if it counts already.
+    ///
+    /// # Errors
+    /// 121 for a record that is not his.
+    pub(super) fn acknowledge(
+        &self,
+        member: &str,
+        verdicts: &[Span<AcknowledgeType>],
+    ) -> Result<Option<Settled>, ErrorCode> {
+        let view = self.partition.view();
+        let mut inner = self.inner.lock();
+        let (share, _) = inner.loaded.as_mut().ok_or(ErrorCode::INVALID_RECORD_STATE)?;
+        if !share.acknowledge(member, verdicts, view.group_config(&self.key.group), self.now_ms())? {
+            return Ok(None);
+        }
+        let (sender, settled) = oneshot::channel();
+        inner.waiting.retain(|sender| !sender.is_closed());
+        inner.waiting.push(sender);
+        self.kick.notify_one();
+        Ok(Some(settled))
+    }
+
+    /// Takes back the records of a member whose session is over.
+    pub(super) fn release(&self, member: &str) {
+        let view = self.partition.view();
+        let config = view.group_config(&self.key.group);
+        if self.inner.lock().loaded.as_mut().is_some_and(|(share, _)| share.release(member, config)) {
+            self.kick.notify_one();
+            self.waiters.changed();
+        }
+    }
+
+    /// Ends it: whoever waits is told `error`.
+    pub(super) fn end(&self, error: ErrorCode) {
+        self.end_locked(&mut self.inner.lock(), error);
+    }
+
+    fn end_locked(&self, inner: &mut Inner, error: ErrorCode) {
+        self.over.send_modify(|over| *over = over.or(Some(error)));
+        *inner = Inner::default();
+        self.waiters.changed();
+    }
+
+    /// Works until it is over.
+    pub(super) async fn run(&self) {
+        let mut over = self.over.subscribe();
+        tokio::select! {
+            biased;
+            () = async { drop(over.wait_for(Option::is_some).await) } => {}
+            error = self.work() => self.end(error),
+        }
+    }
+
+    async fn work(&self) -> ErrorCode {
+        loop {
+            match self.next_turn() {
+                Err(error) => return error,
+                Ok(Turn::Load { doubts }) => {
+                    // A session that has come meanwhile may find a state that is there by now.
+                    if let Err(error) = self.load(doubts).await
+                        && self.recover(error).await
+                        && self.inner.lock().doubts == doubts + 1
+                    {
+                        return for_member(error);
+                    }
+                }
+                Ok(Turn::Write { change, state_epoch, waiting }) => {
+                    let written = self.write(state_epoch, change.clone()).await;
+                    if let Some((share, _)) = &mut self.inner.lock().loaded {
+                        share.written(&change, written.is_ok());
+                    }
+                    self.waiters.changed();
+                    waiting.into_iter().for_each(|sender| _ = sender.send(written.map_err(for_member)));
+                    if let Err(error) = written {
+                        self.recover(error).await;
+                    }
+                }
+                Ok(Turn::Sleep(time)) => {
+                    let _kicked = tokio::time::timeout(time, self.kick.notified()).await;
+                }
+            }
+        }
+    }
+
+    /// Pauses after a failure. Whether it is one that lasts: then what is loaded is given up, and has to be read again.
+    async fn recover(&self, error: ErrorCode) -> bool {
+        // The high watermark of a new leader is about to catch up.
+        let is_early = error == ErrorCode::OFFSET_NOT_AVAILABLE;
+        let lasts = !is_passing(error) && !is_early;
+        if lasts {
+            let mut inner = self.inner.lock();
+            inner.loaded = None;
+            inner.doubts += 1;
+        }
+        if !is_early && for_member(error) != ErrorCode::NOT_LEADER_OR_FOLLOWER {
+            let (group, partition) = (&*self.key.group, &self.partition);
+            tracing::warn!(group, %partition, %error, "the state of a share group cannot be read or written in {}", crate::share::STATE_TOPIC);
+        }
+        tokio::time::sleep(PAUSE).await;
+        lasts
+    }
+
+    fn next_turn(&self) -> Result<Turn, ErrorCode> {
+        self.check()?;
+        let (view, now_ms) = (self.partition.view(), self.now_ms());
+        let config = view.group_config(&self.key.group);
+        let mut inner = self.inner.lock();
+        let (doubts, idle_at) = (inner.doubts, inner.used_ms + IDLE_MS);
+        let mut deadline = None;
+        let is_doubted = inner.cleared != doubts;
+        if let Some((share, state_epoch)) = &mut inner.loaded {
+            if share.expire(now_ms, config) {
+                self.waiters.changed();
+            }
+            if !is_doubted && let Some(change) = share.next_write() {
+                let state_epoch = *state_epoch;
+                return Ok(Turn::Write { change, state_epoch, waiting: std::mem::take(&mut inner.waiting) });
+            }
+            deadline = share.deadline();
+        }
+        if deadline.is_none() && now_ms >= idle_at {
+            self.end_locked(&mut inner, ErrorCode::NONE);
+            return Err(ErrorCode::NONE);
+        }
+        if is_doubted {
+            return Ok(Turn::Load { doubts });
+        }
+        // They waited for the write that has just ended.
+        inner.waiting.drain(..).for_each(|sender| _ = sender.send(Ok(())));
+        Ok(Turn::Sleep(Duration::from_millis(deadline.unwrap_or(idle_at).saturating_sub(now_ms).max(1))))
+    }
+
+    /// Reads the state, and goes on from there unless it is the one that is loaded.
+    async fn load(&self, doubts: u64) -> Result<(), ErrorCode> {
+        if self.inner.lock().loaded.is_none() {
+            self.store.rewind_if_ahead(&self.key, &self.partition, self.epoch).await?;
+        }
+        let mut found =
+            self.store.carry_one(&self.key, StateOperation::Read { leader_epoch: self.epoch }).await?;
+        let is_same = |(share, state_epoch): &(SharePartition, i32)| {
+            *state_epoch == found.state_epoch && share.written_start() <= found.progress.start
+        };
+        let is_loaded = self.inner.lock().loaded.as_ref().is_some_and(is_same);
+        if found.progress.start == NO_START {
+            found.progress = Progress::at(self.first_start().await?);
+            self.write(found.state_epoch, found.progress.clone()).await?;
+        }
+        let (start, end) = (found.progress.start, self.partition.log().log_end_offset());
+        if start > end && !is_loaded {
+            let (group, partition) = (&*self.key.group, &self.partition);
+            tracing::warn!(group, %partition, start, end, "a share group's start offset is beyond the log end offset, so the group skips new records; reset it with kafka-share-groups.sh --reset-offsets");
+        }
+        let mut inner = self.inner.lock();
+        inner.cleared = doubts;
+        if !is_loaded {
+            inner.loaded = Some((SharePartition::new(&found.progress), found.state_epoch));
+            inner.waiting.drain(..).for_each(|sender| _ = sender.send(Err(ErrorCode::INVALID_RECORD_STATE)));
+        }
+        self.waiters.changed();
+        Ok(())
+    }
+
+    /// Where `share.auto.offset.reset` lets the group begin.
+    async fn first_start(&self) -> Result<i64, ErrorCode> {
+        let at = |timestamp| {
+            self.partition.list_offset(timestamp, -1, Isolation::ReadUncommitted).map(|listed| listed.offset)
+        };
+        match self.partition.view().group_config(&self.key.group).share_auto_offset_reset {
+            ShareOffsetReset::Earliest => at(EARLIEST),
+            ShareOffsetReset::Latest => at(LATEST),
+            ShareOffsetReset::ByDuration(ms) => {
+                // The end first, so that no record comes between the two looks.
+                let end = at(LATEST)?;
+                let (partition, since) =
+                    (self.partition.clone(), self.store.world.clock.wall_ms().saturating_sub(ms).max(0));
+                let search = move || partition.list_offset(since, -1, Isolation::ReadUncommitted);
+                let listed = self.store.partitions.cold_reads.search(search).await;
+                let found = listed.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??.offset;
+                Ok(if found < 0 { end } else { found })
+            }
+        }
+    }
+
+    async fn write(&self, state_epoch: i32, change: Progress) -> Result<(), ErrorCode> {
+        let order = StateOperation::Write { state_epoch, leader_epoch: self.epoch, change };
+        self.store.carry_one(&self.key, order).await.map(drop)
+    }
+}
+
+/// An error of the state as members know it.
+fn for_member(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::FENCED_STATE_EPOCH => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        // The group has no state in the partition: it was never given it, or is deleted.
+        ErrorCode::INVALID_REQUEST | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        }
+        ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => error,
+        error if is_passing(error) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        _ => ErrorCode::UNKNOWN_SERVER_ERROR,
+    }
+}

@@ -1,0 +1,165 @@
+//! What one member has, and its way to its target (Kafka's `CurrentAssignmentBuilder`).
+//!
+//! ```text
+//!            has too much                     has let go                  all of its target is free
+//!   Stable ---------------> Unrevoked --------------------> Unreleased ----------------------------> Stable
+//!                           (in its old epoch)              (in the target's epoch)
+//! ```
+//!
+//! Invariant: a member is given only what nobody else has or is still giving up.
+use super::{JOINING, Refusal, STATIC_LEAVE_EPOCH};
+use kafka_wire::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What is handed out: a partition of a topic, or a task of a subtopology.
+pub(crate) type Unit<K> = (K, i32);
+
+/// How far a member has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// It has all of its epoch's target.
+    #[default]
+    Stable,
+    /// It has to give something up.
+    Unrevoked,
+    /// It waits for something that another member has.
+    Unreleased,
+}
+
+impl Progress {
+    /// The progress with this number. With one that a later Kafka wrote, the member is looked at again.
+    pub(crate) fn from_number(number: i8) -> Progress {
+        match number {
+            0 => Progress::Stable,
+            1 => Progress::Unrevoked,
+            _ => Progress::Unreleased,
+        }
+    }
+}
+
+/// What a member has, each unit with the epoch in which it got it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CurrentAssignment<K> {
+    pub(crate) epoch: i32,
+    pub(crate) previous_epoch: i32,
+    pub(crate) progress: Progress,
+    pub(crate) assigned: BTreeMap<Unit<K>, i32>,
+    pub(crate) revoking: BTreeMap<Unit<K>, i32>,
+}
+
+impl<K> Default for CurrentAssignment<K> {
+    fn default() -> Self {
+        CurrentAssignment {
+            epoch: JOINING,
+            previous_epoch: JOINING,
+            progress: Progress::Stable,
+            assigned: BTreeMap::new(),
+            revoking: BTreeMap::new(),
+        }
+    }
+}
+
+impl<K: Ord + Clone> CurrentAssignment<K> {
+    pub(crate) fn units(&self) -> impl Iterator<Item = &Unit<K>> {
+        self.assigned.keys().chain(self.revoking.keys())
+    }
+
+    pub(crate) fn is_settled_in(&self, epoch: i32) -> bool {
+        self.progress == Progress::Stable && self.epoch == epoch
+    }
+
+    /// Fences a member that claims another epoch. The one before passes if it owns nothing else: an answer may have been lost.
+    pub(crate) fn check_epoch(&self, epoch: i32, owned: Option<&BTreeSet<Unit<K>>>) -> Result<(), Refusal> {
+        let owns_nothing_else =
+            || owned.is_some_and(|owned| owned.iter().all(|unit| self.assigned.contains_key(unit)));
+        let has_missed_one = epoch < self.epoch && epoch == self.previous_epoch;
+        if epoch == JOINING || epoch == self.epoch || (has_missed_one && owns_nothing_else()) {
+            return Ok(());
+        }
+        let message = format!(
+            "The member epoch {epoch} does not match the current epoch {}. The member must abandon its assignment and rejoin.",
+            self.epoch
+        );
+        Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
+    }
+
+    /// Whether a commit in this epoch counts: it is the member's, or the member has had all these units since then (KIP-1251).
+    pub(crate) fn may_commit(&self, epoch: i32, mut units: impl Iterator<Item = Option<Unit<K>>>) -> bool {
+        let since = |unit: Unit<K>| self.assigned.get(&unit).or(self.revoking.get(&unit)).copied();
+        epoch == self.epoch
+            || (epoch < self.epoch
+                && units.all(|unit| unit.and_then(since).is_some_and(|since| since <= epoch)))
+    }
+
+    /// What a static member leaves to its successor.
+    pub(crate) fn left_behind(&self) -> CurrentAssignment<K> {
+        let assigned = self.assigned.keys().map(|unit| (unit.clone(), JOINING)).collect();
+        CurrentAssignment { epoch: STATIC_LEAVE_EPOCH, assigned, ..CurrentAssignment::default() }
+    }
+
+    /// The next step towards a target. `owned` is what the member says it has, if it says so; `is_allowed` whether it may have a unit at all,
+    /// and `is_free` whether the others let it.
+    pub(crate) fn next(
+        &self,
+        (target_epoch, target): (i32, &BTreeSet<Unit<K>>),
+        owned: Option<&BTreeSet<Unit<K>>>,
+        is_allowed: impl Fn(&Unit<K>) -> bool,
+        is_free: impl Fn(&Unit<K>) -> bool,
+    ) -> CurrentAssignment<K> {
+        let owns_any = |units: &BTreeMap<Unit<K>, i32>| {
+            !units.is_empty() && owned.is_none_or(|owned| units.keys().any(|unit| owned.contains(unit)))
+        };
+        // While the member is busy with one revocation, it is told of no other, unless it has asked for that itself.
+        let is_busy = owns_any(&self.revoking);
+        let mut assigned = self.assigned.clone();
+        let goes = |unit: &Unit<K>| !is_allowed(unit) || !(is_busy || target.contains(unit));
+        let mut revoking: BTreeMap<_, _> = assigned.extract_if(.., |unit, _| goes(unit)).collect();
+        if is_busy {
+            revoking.extend(self.revoking.clone());
+        }
+        if owns_any(&revoking) {
+            return CurrentAssignment { progress: Progress::Unrevoked, assigned, revoking, ..*self };
+        }
+        let mut progress = Progress::Stable;
+        for unit in target.iter().filter(|unit| !self.assigned.contains_key(unit) && is_allowed(unit)) {
+            if is_free(unit) {
+                assigned.insert(unit.clone(), target_epoch);
+            } else {
+                progress = Progress::Unreleased;
+            }
+        }
+        let previous_epoch = if self.epoch == target_epoch { self.previous_epoch } else { self.epoch };
+        CurrentAssignment {
+            epoch: target_epoch,
+            previous_epoch,
+            progress,
+            assigned,
+            revoking: BTreeMap::new(),
+        }
+    }
+}
+
+/// Sorted units as lists of numbers under their keys.
+pub(crate) fn by_key<'a, K: PartialEq + Clone + 'a>(
+    units: impl IntoIterator<Item = &'a Unit<K>>,
+) -> impl Iterator<Item = (K, Vec<i32>)> {
+    let mut lists: Vec<(K, Vec<i32>)> = Vec::new();
+    for (key, number) in units {
+        match lists.last_mut() {
+            Some((last, numbers)) if last == key => numbers.push(*number),
+            _ => lists.push((key.clone(), vec![*number])),
+        }
+    }
+    lists.into_iter()
+}
+
+/// The units of a stored list. Before Kafka 4.3 they had no epochs of their own, and count as given in the member's.
+pub(crate) fn with_epochs<K: Clone>(
+    key: K,
+    numbers: Vec<i32>,
+    epochs: Option<Vec<i32>>,
+    member_epoch: i32,
+) -> impl Iterator<Item = (Unit<K>, i32)> {
+    let epochs = epochs.into_iter().flatten().chain(std::iter::repeat(member_epoch.max(JOINING)));
+    numbers.into_iter().map(move |number| (key.clone(), number)).zip(epochs)
+}

@@ -1,0 +1,100 @@
+//! Whether a node may go on when its log of znodes lost what was flushed, and what the operator is told if not.
+//!
+//! Invariant: nothing is changed here. A node whose entries nobody else has refuses to start with every file as it was, so that the
+//! damage can still be mended; an operator who accepts the loss says so by a file that names the offset.
+use crate::log::control;
+use crate::log::snapshot::SnapshotFile;
+use base::Disk;
+use log::{Examined, LogError};
+use quorum::VoterSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// What an operator calls the file by which he accepts a loss, before the offset from which on everything is lost.
+const ACCEPTANCE: &str = "accept-loss-at-";
+
+/// Whether this node alone votes, if this is the newest voter set that a log holds. None means that it holds none.
+pub(crate) type IsOnlyVoter<'a> = &'a dyn Fn(Option<&VoterSet>) -> bool;
+
+/// What a node knows of its log besides the log.
+pub(crate) struct Known<'a> {
+    pub(crate) disk: &'a dyn Disk,
+    /// The log's folder.
+    pub(crate) dir: &'a Path,
+    /// The newest whole snapshot.
+    pub(crate) snapshot: Option<&'a SnapshotFile>,
+    /// Everything below this offset was flushed once.
+    pub(crate) flushed: i64,
+    /// Whether an earlier start has cut off entries that were not fetched again.
+    pub(crate) was_damaged: bool,
+}
+
+/// How a node goes on.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum RecoveryAction {
+    /// Nothing is lost.
+    Whole,
+    /// The others have what is lost.
+    Fetch,
+    /// It is lost for good, and the operator said by this file that he accepts that.
+    Accepted(PathBuf),
+}
+
+/// Judges a log that nobody has changed yet. An error means that the node must not start.
+pub(crate) fn judge(
+    examined: &Examined,
+    known: &Known<'_>,
+    is_only_voter: IsOnlyVoter<'_>,
+) -> io::Result<RecoveryAction> {
+    let end = examined.end_offset();
+    if end >= known.flushed && !known.was_damaged {
+        return Ok(RecoveryAction::Whole);
+    }
+    let covered = known.snapshot.map_or(0, |snapshot| snapshot.end.offset);
+    let mut before = known.snapshot.and_then(|snapshot| snapshot.voters.clone());
+    let read = |error: LogError| io::Error::other(error);
+    examined.read_before(covered, |batch| newest(&mut before, batch)).map_err(read)?;
+    let mut last = before.clone();
+    let behind = examined.read_behind(|batch| newest(&mut last, batch)).map_err(read)?;
+    let is_alone = |set: &Option<(i64, VoterSet)>| is_only_voter(set.as_ref().map(|(_, set)| set));
+    // After the cut the quorum knows the set before the damage; the one behind it says who there really is.
+    if !is_alone(&before) && !is_alone(&last) {
+        return Ok(RecoveryAction::Fetch);
+    }
+    let is_lost = known.flushed > end.max(covered) || (end < covered && behind.next_offset > covered);
+    if !is_lost && !known.was_damaged {
+        return Ok(RecoveryAction::Whole);
+    }
+    let acceptance = known.dir.join(format!("{ACCEPTANCE}{end}"));
+    if known.disk.exists(&acceptance) {
+        return Ok(RecoveryAction::Accepted(acceptance));
+    }
+    let what = match examined.damage() {
+        Some(damage) => damage.to_string(),
+        None if is_lost => format!(
+            "the log ends at offset {end}, but was flushed up to {} according to its snapshots and .zoolog_flushed",
+            known.flushed
+        ),
+        None => format!("a previous start truncated the log to offset {end}"),
+    };
+    let rest = match behind.batches {
+        0 => "no intact transaction follows".to_owned(),
+        count => format!("{count} intact transactions follow, up to offset {}", behind.next_offset),
+    };
+    let message = format!(
+        "__znodes lost entries that were flushed, and this node is the only voter, so no other node has \
+         them: {what}; {rest}. Nothing was changed. Repair the file, or restore the directory from a \
+         backup. To accept the loss of offset {end} and later, create the empty file {} and restart; \
+         the truncated data is kept in files with the suffix .damaged",
+        acceptance.display()
+    );
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
+fn newest(found: &mut Option<(i64, VoterSet)>, batch: &log::Batch) {
+    if batch.header().is_control()
+        && let Some(voters) = control::voters(batch)
+    {
+        *found = Some(voters);
+    }
+}

@@ -1,0 +1,172 @@
+//! ZooKeeper's operation reconfig, carried out by the leader.
+//!
+//! Invariants: everything is checked before anything changes, in the order of ZooKeeper's `PrepRequestProcessor`; the votes change first and the
+//! list last, so that it never names a voter who is none. What is cut off in the middle can be asked for again: the list says how far it came.
+use crate::core::Core;
+use crate::members::config_znode::{List, tell_alone};
+use crate::members::votes::{Step, Votes};
+use crate::members::{Member, Members};
+use crate::replica::LISTENER;
+use crate::serve::ask_quorum;
+use jute::{ErrorCode, ReconfigRequest};
+use quorum::message::{self, AddVoterRequest, NameVoterRequest, RemoveVoterRequest};
+use quorum::{Endpoint, Millis};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tree::{AuthId, Perms, Request, Zxid};
+
+/// How long the votes may take to change.
+const TIMEOUT_MS: u64 = 20_000;
+/// The pause before a change of a vote is asked for again, because another one is under way.
+const PAUSE: Duration = Duration::from_millis(20);
+/// A reconfig from any version.
+pub(crate) const ANY_CONFIG: i64 = -1;
+
+/// Who changes the members.
+#[derive(Default)]
+pub(crate) struct ReconfigState {
+    /// Held during a reconfig: there is one at a time.
+    reconfig: Mutex<()>,
+    /// Held by whoever writes the list.
+    pub(crate) list: Mutex<()>,
+    /// The version that this node's `MembershipWatch` has applied; `None` without one.
+    pub(crate) applied: tokio::sync::watch::Sender<Option<i64>>,
+}
+
+/// Why a reconfig was not carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReconfigError {
+    /// It was refused, and nothing has changed.
+    #[error("reconfig rejected: {0:?}")]
+    Refused(ErrorCode),
+    /// The node doesn't serve, or the leader was lost on the way. `/zookeeper/config` says how far it came.
+    #[error("the outcome of the membership change is unknown")]
+    Unknown,
+}
+
+impl ReconfigError {
+    /// Whether repeating the request cannot help.
+    pub fn is_permanent(self) -> bool {
+        matches!(self, ReconfigError::Refused(ErrorCode::BadArguments | ErrorCode::ReconfigDisabled))
+    }
+}
+
+fn refuse<T>(error: ErrorCode) -> Result<T, ReconfigError> {
+    Err(ReconfigError::Refused(error))
+}
+
+/// Changes the members as the leader of `epoch`. Returns the transaction with the new list.
+pub(crate) async fn change(
+    core: &Arc<Core>,
+    epoch: i32,
+    auth: &[AuthId],
+    asked: &ReconfigRequest,
+) -> Result<Zxid, ReconfigError> {
+    let Some(membership) = core.config.membership.as_ref().filter(|membership| membership.by_reconfig) else {
+        return refuse(ErrorCode::ReconfigDisabled);
+    };
+    let votes = votes(core).ok_or(ReconfigError::Unknown)?;
+    if membership.standalone && votes.is_alone() {
+        return refuse(ErrorCode::Unimplemented);
+    }
+    let Ok(_only) = core.changing.reconfig.try_lock() else { return refuse(ErrorCode::ReconfigInProgress) };
+    let _writing = core.changing.list.lock().await;
+    if !tell_alone(core, epoch).await {
+        return Err(ReconfigError::Unknown);
+    }
+    let Some(List { actual, version, .. }) = List::of(core) else { return Err(ReconfigError::Unknown) };
+    if asked.config_id != ANY_CONFIG && asked.config_id != version {
+        return refuse(ErrorCode::BadVersion);
+    }
+    let wanted = match actual.changed(asked) {
+        Ok(wanted) => wanted,
+        Err(reason) => {
+            tracing::warn!(reason, "reconfig rejected");
+            return refuse(ErrorCode::BadArguments);
+        }
+    };
+    if wanted.voters().len() < if membership.standalone { 2 } else { 1 } {
+        tracing::warn!("reconfig rejected: too few voters would remain");
+        return refuse(ErrorCode::BadArguments);
+    }
+    if !votes.have_majority(&wanted.voters()) {
+        return refuse(ErrorCode::NewConfigNoQuorum);
+    }
+    if !may_write(core, auth) {
+        return refuse(ErrorCode::NoAuth);
+    }
+    let changed = carry_out(core, epoch, &wanted).await;
+    if changed.is_err() {
+        // Another leader does the same, if there is one.
+        tell_alone(core, epoch).await;
+    }
+    changed
+}
+
+/// The quorum as this node sees it while it leads.
+fn votes(core: &Core) -> Option<Votes> {
+    let now = Millis(core.world.clock.monotonic_ms());
+    let described = core.replica.turn(&core.log).quorum().describe(&core.log, now);
+    let since = Millis(now.0.saturating_sub(core.config.cluster.fetch_timeout_ms));
+    (described.error == message::ErrorCode::None).then(|| Votes::new(core.replica.own(), &described, since))
+}
+
+fn may_write(core: &Core, auth: &[AuthId]) -> bool {
+    let reading = core.state.read();
+    let znode = reading.tree.get(tree::CONFIG);
+    znode.is_some_and(|znode| tree::permits(znode.acl(), auth, Perms::WRITE, &core.config.tree))
+}
+
+/// Changes the votes one by one, and then the list.
+async fn carry_out(core: &Arc<Core>, epoch: i32, wanted: &Members) -> Result<Zxid, ReconfigError> {
+    let voters = wanted.voters();
+    let deadline = core.world.clock.monotonic_ms() + TIMEOUT_MS;
+    let mut listed = None;
+    loop {
+        let Some(step) = votes(core).ok_or(ReconfigError::Unknown)?.next_step(&voters) else {
+            return list(core, epoch, wanted).await;
+        };
+        // Who leads after this node can't know what is wanted, so the list has to say it before.
+        if step == Step::Remove(core.replica.own()) && listed.is_none() {
+            listed = Some(list(core, epoch, wanted).await?);
+        }
+        let changed = match ask_quorum(core, request(step, wanted)).await {
+            Some(message::Response::AddVoter(changed) | message::Response::RemoveVoter(changed)) => changed,
+            _ => return Err(ReconfigError::Unknown),
+        };
+        match (changed.error, listed) {
+            (message::ErrorCode::None, Some(zxid)) => return Ok(zxid),
+            (message::ErrorCode::None, None) => {}
+            (message::ErrorCode::RequestTimedOut, _) if core.world.clock.monotonic_ms() < deadline => {
+                tokio::time::sleep(PAUSE).await;
+            }
+            _ => {
+                tracing::warn!(?step, reason = changed.message, "reconfig did not complete; retry it");
+                return Err(ReconfigError::Unknown);
+            }
+        }
+    }
+}
+
+async fn list(core: &Arc<Core>, epoch: i32, members: &Members) -> Result<Zxid, ReconfigError> {
+    let request = Request::Configure { members: members.to_string().into() };
+    core.decide(epoch, &request).await.map_err(|_| ReconfigError::Unknown)
+}
+
+fn request(step: Step, wanted: &Members) -> message::Request {
+    let endpoint = |member: &Member| Endpoint {
+        listener: LISTENER.to_owned(),
+        host: member.address.host.clone(),
+        port: member.address.port,
+    };
+    let endpoints = |id: i32| wanted.get(id).map(endpoint).into_iter().collect();
+    match step {
+        Step::Add(voter) => {
+            let (endpoints, timeout_ms) = (endpoints(voter.id), TIMEOUT_MS);
+            message::Request::AddVoter(AddVoterRequest { voter, endpoints, timeout_ms })
+        }
+        Step::Name(id) => message::Request::NameVoter(NameVoterRequest { id, endpoints: endpoints(id) }),
+        Step::Remove(voter) => message::Request::RemoveVoter(RemoveVoterRequest { voter }),
+    }
+}

@@ -1,0 +1,174 @@
+//! Brings a reconfig to the leader, from whichever node a client has asked.
+use crate::core::Core;
+use crate::ensemble::Ensemble;
+use crate::level::ClusterLevel;
+use crate::members::Members;
+use crate::members::apply_reconfig::{ANY_CONFIG, ReconfigError, change};
+use bytes::Bytes;
+use jute::{ErrorCode, ReconfigRequest, Text};
+use kafka_wire::messages::forwarded::{
+    ForwardedId, ForwardedReconfig, ForwardedResult, ForwardedResults, ForwardedWrites,
+};
+use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
+use kafka_wire::{Request, Response, Str};
+use std::sync::Arc;
+use std::time::Duration;
+use tree::{AuthId, Zxid};
+
+/// The version of what an Envelope holds.
+const VERSION: i16 = 0;
+/// How long the leader may take.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The answer to a reconfig that was carried out, and to one of which nobody knows that.
+const DONE: i32 = 0;
+const UNKNOWN: i32 = 1;
+
+impl Ensemble {
+    /// Changes the members of the ensemble, as ZooKeeper's operation reconfig does. Returns once this node's `/zookeeper/config` shows them, and
+    /// its configuration files too.
+    pub async fn reconfigure(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
+        self.commit_reconfig(auth, asked).await?;
+        self.until_membership_applied().await;
+        Ok(())
+    }
+
+    /// Replaces all members on the server's own behalf, if the membership still has this version.
+    pub async fn replace_members(&self, members: &Members, version: i64) -> Result<(), ReconfigError> {
+        // A starting broker has not read the level yet, which is no reason for a warning.
+        if self.cluster_level() < ClusterLevel::TRANSACTIONS {
+            return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
+        }
+        let new_members = Some(members.to_string().as_str().into());
+        let asked = ReconfigRequest { new_members, config_id: version, ..ReconfigRequest::default() };
+        self.commit_reconfig(&[AuthId::superuser()], &asked).await
+    }
+
+    async fn commit_reconfig(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
+        if let Err(reason) = self.cluster_level().require(ClusterLevel::TRANSACTIONS, "Reconfigs") {
+            tracing::warn!("reconfig rejected. {reason}");
+            return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
+        }
+        let core = &self.core;
+        let zxid = match core.order.leading() {
+            Some(epoch) => change(core, epoch, auth, asked).await?,
+            None => ask_leader(core, auth, asked).await?,
+        };
+        let (mut applied, mut stopping) = (core.state.subscribe(), core.stopping());
+        let shown = applied.wait_for(|end| *end > zxid.0);
+        tokio::select! {
+            shown = tokio::time::timeout(TIMEOUT, shown) => {
+                shown.ok().and_then(Result::ok).map(|_| ()).ok_or(ReconfigError::Unknown)
+            }
+            _ = stopping.wait_for(|stopping| *stopping) => Err(ReconfigError::Unknown),
+        }
+    }
+}
+
+impl Ensemble {
+    /// Takes a server that won't come back out of the list of members, where the operation reconfig decides about that.
+    pub async fn dismiss(&self, id: i32) -> Result<(), ReconfigError> {
+        let leaving_servers = Some(id.to_string().as_str().into());
+        let asked = ReconfigRequest { leaving_servers, config_id: ANY_CONFIG, ..ReconfigRequest::default() };
+        self.reconfigure(&[AuthId::superuser()], &asked).await
+    }
+}
+
+async fn ask_leader(
+    core: &Arc<Core>,
+    auth: &[AuthId],
+    asked: &ReconfigRequest,
+) -> Result<Zxid, ReconfigError> {
+    let (leader, leader_epoch) = core.order.following().ok_or(ReconfigError::Unknown)?;
+    let address = core.replica.address_of(leader).ok_or(ReconfigError::Unknown)?;
+    let own = core.order.own();
+    let message = ForwardedWrites {
+        cluster_id: core.replica.cluster_id().as_deref().map(Str::from),
+        node_id: own.node,
+        incarnation: own.incarnation,
+        leader_epoch,
+        reconfigs: vec![encode(auth, asked)],
+        ..Default::default()
+    };
+    let request_data = kafka_wire::encode_prefixed(&message, VERSION).map_err(|_| ReconfigError::Unknown)?;
+    let envelope = Request::Envelope(EnvelopeRequest { request_data, ..Default::default() });
+    let calling = core.replica.forward_alone(&address, VERSION, envelope, TIMEOUT);
+    let answer = match calling.ok_or(ReconfigError::Unknown)?.await {
+        Ok(Response::Envelope(EnvelopeResponse { response_data: Some(data), .. })) => data,
+        Ok(_) => return Err(ReconfigError::Unknown),
+        Err(error) => {
+            tracing::info!(%error, "the leader did not respond to a reconfig request");
+            return Err(ReconfigError::Unknown);
+        }
+    };
+    let (_, answer) =
+        kafka_wire::decode_prefixed::<ForwardedResults>(answer).map_err(|_| ReconfigError::Unknown)?;
+    match answer.verdicts.first() {
+        Some(verdict) if verdict.error == DONE => Ok(Zxid(verdict.position)),
+        Some(verdict) => {
+            Err(ErrorCode::from_code(verdict.error).map_or(ReconfigError::Unknown, ReconfigError::Refused))
+        }
+        // A leader of an earlier version passes over what it doesn't know.
+        None => Err(ReconfigError::Refused(ErrorCode::Unimplemented)),
+    }
+}
+
+/// Carries out what another node asks for, as the leader of `epoch`.
+pub(crate) async fn serve(core: &Arc<Core>, epoch: i32, asked: ForwardedReconfig) -> ForwardedResults {
+    let changed = match decode(asked) {
+        Some((auth, asked)) => change(core, epoch, &auth, &asked).await,
+        None => Err(ReconfigError::Refused(ErrorCode::MarshallingError)),
+    };
+    let verdict = match changed {
+        Ok(zxid) => ForwardedResult { position: zxid.0, error: DONE, ..Default::default() },
+        Err(ReconfigError::Refused(error)) => ForwardedResult { error: error.code(), ..Default::default() },
+        Err(ReconfigError::Unknown) => ForwardedResult { error: UNKNOWN, ..Default::default() },
+    };
+    ForwardedResults { verdicts: vec![verdict], ..Default::default() }
+}
+
+fn encode(auth: &[AuthId], asked: &ReconfigRequest) -> ForwardedReconfig {
+    let id = |id: &AuthId| ForwardedId {
+        scheme: Bytes::copy_from_slice(id.scheme.as_bytes()),
+        id: Bytes::copy_from_slice(id.id.as_bytes()),
+    };
+    let text = |text: &Option<Text>| text.clone().map(Text::into_bytes);
+    ForwardedReconfig {
+        auth: auth.iter().map(id).collect(),
+        joining: text(&asked.joining_servers),
+        leaving: text(&asked.leaving_servers),
+        new_members: text(&asked.new_members),
+        config_id: asked.config_id,
+    }
+}
+
+/// What was encoded; `None` if it makes no sense.
+fn decode(wire: ForwardedReconfig) -> Option<(Vec<AuthId>, ReconfigRequest)> {
+    let str = |wire: &Bytes| std::str::from_utf8(wire).ok().map(str::to_owned);
+    let id = |id: &ForwardedId| Some(AuthId::new(&str(&id.scheme)?, &str(&id.id)?));
+    let asked = ReconfigRequest {
+        joining_servers: wire.joining.map(Text::from_bytes),
+        leaving_servers: wire.leaving.map(Text::from_bytes),
+        new_members: wire.new_members.map(Text::from_bytes),
+        config_id: wire.config_id,
+    };
+    Some((wire.auth.iter().map(id).collect::<Option<_>>()?, asked))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reconfig_survives_the_way_to_the_leader() {
+        let auth = vec![AuthId::superuser(), AuthId::new("ip", "::1")];
+        let asked = ReconfigRequest {
+            joining_servers: Some("server.4=d:1:2;3".into()),
+            leaving_servers: None,
+            new_members: Some("".into()),
+            config_id: -1,
+        };
+        assert_eq!(decode(encode(&auth, &asked)), Some((auth, asked.clone())));
+        let nobody = ForwardedId { scheme: Bytes::from_static(b"\xff"), id: Bytes::new() };
+        assert_eq!(decode(ForwardedReconfig { auth: vec![nobody], ..encode(&[], &asked) }), None);
+    }
+}

@@ -1,0 +1,112 @@
+//! What a node measures of its own work, for `srvr` and `mntr`. The names in brackets are those of ZooKeeper's `ServerMetrics`.
+//!
+//! Invariant: what happens for each write costs no lock.
+use base::{Counter, Histogram, Mutex, Sizes};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The measures since the start, or the last [`Metrics::reset`].
+#[derive(Debug, Default)]
+pub struct Metrics {
+    /// How long flushes of the log took, in milliseconds (`fsynctime`).
+    pub flush_ms: Histogram,
+    /// How long snapshots took to write, in milliseconds (`snapshottime`).
+    pub snapshot_ms: Histogram,
+    /// How long this node was without a leader each time, in milliseconds (`election_time`).
+    pub election_ms: Histogram,
+    /// How often it began to look for one (`looking_count`).
+    pub searches: Counter,
+    /// Transactions that were committed while it led others (`commit_count`).
+    pub commits: Counter,
+    /// Transactions that it proposed to other nodes (`proposal_count`).
+    pub proposals: Counter,
+    /// Fsyncs that took longer than `fsync.warningthresholdms`.
+    pub slow_fsyncs: Counter,
+    /// Sessions that it checked as the leader, because their clients came back to other nodes (`revalidate_count`).
+    pub revalidations: Counter,
+    /// Nodes that caught up with this leader from its log (`diff_count`).
+    pub caught_up_by_log: Counter,
+    /// Snapshots that it had other nodes begin with (`snap_count`).
+    pub caught_up_by_snapshot: Counter,
+    /// Bytes of the transactions that it proposed since it leads.
+    pub proposal_bytes: Sizes,
+    /// Since when it leads, in monotonic milliseconds.
+    leading_since_ms: AtomicU64,
+    /// Since when it looks for a leader, if it does.
+    searching_since_ms: Mutex<Option<u64>>,
+}
+
+impl Metrics {
+    /// The measures of a node that has others and doesn't know their leader yet.
+    pub(crate) fn of_a_member(now_ms: u64) -> Metrics {
+        let measures = Metrics::default();
+        measures.leader_changed(false, now_ms);
+        measures
+    }
+
+    /// There is another leader, or none.
+    pub(crate) fn leader_changed(&self, is_known: bool, now_ms: u64) {
+        let mut since_ms = self.searching_since_ms.lock();
+        match (*since_ms, is_known) {
+            (Some(begun_ms), true) => {
+                *since_ms = None;
+                self.election_ms.add(now_ms.saturating_sub(begun_ms));
+            }
+            (None, false) => {
+                *since_ms = Some(now_ms);
+                self.searches.add(1);
+            }
+            (Some(_), false) | (None, true) => {}
+        }
+    }
+
+    /// This node leads from now on.
+    pub(crate) fn begins_to_lead(&self, now_ms: u64) {
+        self.leading_since_ms.store(now_ms, Relaxed);
+        self.proposal_bytes.reset();
+    }
+
+    /// For how long it has led, if it does (`leader_uptime`).
+    pub(crate) fn led_for_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.leading_since_ms.load(Relaxed))
+    }
+
+    /// Forgets what was counted (`srst`).
+    pub fn reset(&self) {
+        for histogram in [&self.flush_ms, &self.snapshot_ms, &self.election_ms] {
+            histogram.reset();
+        }
+        for counter in [
+            &self.searches,
+            &self.commits,
+            &self.proposals,
+            &self.slow_fsyncs,
+            &self.revalidations,
+            &self.caught_up_by_log,
+            &self.caught_up_by_snapshot,
+        ] {
+            counter.reset();
+        }
+        self.proposal_bytes.reset();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_election_lasts_from_the_loss_of_a_leader_to_the_next() {
+        let measures = Metrics::of_a_member(100);
+        // A later epoch without a leader belongs to the same search, and a later one with the same leader to none.
+        for (is_known, now_ms) in
+            [(false, 200), (true, 350), (true, 500), (false, 1_000), (false, 1_100), (true, 1_050)]
+        {
+            measures.leader_changed(is_known, now_ms);
+        }
+        let election = measures.election_ms.tally();
+        assert_eq!((measures.searches.count(), election.count(), election.sum()), (2, 2, 250 + 50));
+        let alone = Metrics::default();
+        alone.leader_changed(true, 5);
+        assert_eq!((alone.searches.count(), alone.election_ms.tally().count()), (0, 0));
+    }
+}

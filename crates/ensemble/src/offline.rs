@@ -1,0 +1,98 @@
+//! The log of znodes while no node runs on it: one is begun with a tree from elsewhere, or the tree is read out of one.
+//!
+//! Invariants: a log that is begun here is what a node has after it took a snapshot from its leader, without voters; the tree that is read has
+//! every whole entry, because what a stopped node has last may be acknowledged although it never heard of the commit.
+use crate::config::EnsembleConfig;
+use crate::log::{
+    AclHorizon, ApplyQueue, Content, Restoring, SnapshotRecord, SnapshotWriter, Summary, ZnodeLog,
+};
+use crate::start::StartError;
+use base::{Disk, World};
+use quorum::{LogOffset, VoterSet};
+use std::io;
+use std::path::Path;
+use tree::{Applied, Image, Tree, TreeBuilder, View, Zxid};
+
+/// Where a log begins whose tree was made elsewhere. Nodes take two logs with the same head for the same, and elect the highest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Head {
+    /// The first offset that the log gives out.
+    pub end: i64,
+    /// The epoch of what is before it, from 1.
+    pub epoch: i32,
+    /// When the tree was last changed, in milliseconds since 1970.
+    pub time_ms: i64,
+}
+
+impl Head {
+    /// Writes such a log into an empty folder, durably. The offsets of `records` rise from 1 on and stay below the end.
+    ///
+    /// # Errors
+    /// A disk that fails, or a record that can't be encoded.
+    pub fn write<'a>(
+        self,
+        disk: &dyn Disk,
+        folder: &Path,
+        records: impl ExactSizeIterator<Item = View<'a>>,
+    ) -> io::Result<()> {
+        let end = LogOffset::new(self.end, self.epoch);
+        let summary = Summary {
+            records: records.len() as u64,
+            last_zxid: Zxid(self.end - 1),
+            time_ms: self.time_ms,
+            voters: None,
+            secrecy: AclHorizon::unknown(end),
+        };
+        let mut writer = SnapshotWriter::create(disk, folder, end, &summary)?;
+        for record in records {
+            while !writer.add(record).map_err(io::Error::other)? {
+                writer.write_batch()?;
+            }
+        }
+        writer.finish()?;
+        // Without a segment that begins at its end, a snapshot tells of entries that were lost.
+        disk.write_file_atomic(&folder.join(format!("{:020}.log", self.end)), b"")
+    }
+}
+
+/// The tree of a stopped node. Its log is opened as at a start: a torn end is cut off, and what is damaged is refused.
+///
+/// # Errors
+/// A log that can't be read, or isn't whole.
+pub fn stored_tree(world: World, config: &EnsembleConfig) -> Result<Tree, StartError> {
+    let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };
+    let mut builder = TreeBuilder::new();
+    let restore = |step: Restoring| {
+        let image = match step {
+            Restoring::Anew => {
+                builder = TreeBuilder::new();
+                return Ok(());
+            }
+            Restoring::Record(SnapshotRecord::Node(node)) => Image::Node(node),
+            Restoring::Record(SnapshotRecord::Session(session)) => Image::Session(session),
+        };
+        builder.add(image).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    };
+    let nobody_else = |_: Option<&VoterSet>| true;
+    let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
+    let log =
+        ZnodeLog::open(world, &config.dir, segment_bytes, history, &nobody_else, restore).map_err(failed)?;
+    let (mut tree, mut next) = match log.newest_snapshot_file() {
+        Some(snapshot) => (builder.finish(snapshot.last_zxid)?, snapshot.end.offset),
+        None => (Tree::new(), 0),
+    };
+    let (mut upcoming, mut applied) = (ApplyQueue::new(), Applied::default());
+    while next < log.end() {
+        upcoming.fill(&log, next, log.end()).map_err(StartError::Failed)?;
+        let missing = || StartError::Failed(format!("__znodes has no entry at offset {next}"));
+        let logged = upcoming.at(next).ok_or_else(missing)?;
+        if let Content::Entry(entry) = &logged.content {
+            applied.clear();
+            tree.apply(&entry.txn, &mut applied).map_err(|misfit| StartError::Failed(misfit.to_string()))?;
+        }
+        next = logged.end;
+        upcoming.advance();
+    }
+    log.close().map_err(|error| failed(io::Error::other(error)))?;
+    Ok(tree)
+}

@@ -1,0 +1,167 @@
+//! Moves the tree along the committed log and answers those who wait, in their order.
+//!
+//! Invariants: a transaction's answer comes right behind it, and behind the watch events that it caused; a refusal is answered once everything
+//! that it rests on is applied, and it is `leader_check`; the locks are let go of between two groups, so that readers get their turn, and whoever gets answers is told
+//! of them without the locks, because the next thing that his client does is to need them.
+use crate::log::{ApplyQueue, Content, Entry, Logged, ZnodeLog};
+use crate::order::Order;
+use crate::order::forwards::Matched;
+use crate::order::sequencer::{Sequencer, Waiting, Work, results_of};
+use crate::state::{Outcome, Recipients, Refusal, State, Writing, complete};
+
+/// How many transactions are applied before readers get their turn.
+const APPLIED_AT_ONCE_MAX: usize = 256;
+
+/// Why the tree can't be moved on at the moment.
+pub(crate) enum Halt {
+    /// A transaction of this node comes next, and the leader's verdict on it is not here yet.
+    Undecided,
+    /// The node must stop.
+    Failed(String),
+}
+
+impl Order {
+    /// Applies transactions below `target` that this node sequenced itself, and gives the answers that are due. Returns where the tree now ends
+    /// and the zxid of the first transaction still waiting.
+    pub(crate) fn apply_own(
+        &self,
+        state: &State,
+        target: i64,
+        recipients: &Recipients,
+    ) -> Result<(i64, Option<i64>), String> {
+        let mut sequencer = self.sequencer.lock();
+        recipients.are_few.set(sequencer.is_calm());
+        let mut writing = state.write(recipients);
+        let mut room = APPLIED_AT_ONCE_MAX;
+        loop {
+            // Answers without a transaction are never left over: nobody comes back for them until the next one is committed.
+            let until = if room > 0 { target } else { writing.applied_end };
+            let next = sequencer.pop_ready(writing.applied_end, until, |moment| self.is_sure_of(moment));
+            let Some(Waiting { work, done, .. }) = next else { break };
+            match work {
+                Work::Answer(result, _) => {
+                    if let Some(done) = done {
+                        complete(done, &writing.view(), result);
+                    }
+                }
+                Work::Txn(txn, plan) => {
+                    room -= 1;
+                    writing.apply(&txn)?;
+                    if let Some(done) = done {
+                        let results = results_of(&plan, &txn, writing.stats());
+                        done(Outcome { zxid: txn.zxid, result: Ok(results) }, &writing.view());
+                    }
+                    if let Some(session) = writing.conclude(&txn) {
+                        state.session_left(session, &txn);
+                    }
+                }
+            }
+        }
+        if let Some(epoch) = sequencer.epoch() {
+            writing.set_epoch(epoch);
+        }
+        if !self.place.is_alone {
+            self.measures.commits.add((APPLIED_AT_ONCE_MAX - room) as u64);
+        }
+        sequencer.applied_through(writing.tree.last_zxid());
+        answer_forwards(&mut sequencer, &writing);
+        Ok((writing.applied_end, sequencer.next_txn().map(|zxid| zxid.0)))
+    }
+
+    /// Applies transactions below `to` that are only in the log: after a start, or sequenced by another node.
+    pub(crate) fn follow_log(
+        &self,
+        log: &ZnodeLog,
+        state: &State,
+        to: i64,
+        recipients: &Recipients,
+    ) -> Result<(), Halt> {
+        let mut upcoming = self.upcoming.lock();
+        // Another thread may have applied them while this one waited for the lock.
+        let from = state.read().applied_end;
+        if from >= to {
+            return Ok(());
+        }
+        match upcoming.fill(log, from, to) {
+            Ok(()) => {}
+            // A snapshot took the place of tree and log meanwhile.
+            Err(_) if state.read().applied_end != from => return Ok(()),
+            Err(error) => return Err(Halt::Failed(error)),
+        }
+        loop {
+            let followed = self.follow_some(state, to, &mut upcoming, recipients);
+            recipients.tell();
+            if !followed? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Applies what is decoded, so much that readers needn't wait long; whether there may be more.
+    fn follow_some(
+        &self,
+        state: &State,
+        to: i64,
+        upcoming: &mut ApplyQueue,
+        recipients: &Recipients,
+    ) -> Result<bool, Halt> {
+        let mut sequencer = self.sequencer.lock();
+        recipients.are_few.set(sequencer.is_calm());
+        let mut writing = state.write(recipients);
+        for _ in 0..APPLIED_AT_ONCE_MAX {
+            let next = upcoming.at(writing.applied_end).filter(|next| next.start < to);
+            let Some(Logged { end, epoch, content, .. }) = next else {
+                self.resume(&mut sequencer, writing.applied_epoch);
+                return Ok(false);
+            };
+            match content {
+                Content::Entry(entry) => self.apply_entry(&mut sequencer, &mut writing, entry)?,
+                Content::Control(voters) => writing.pass(*end, voters.clone()),
+            }
+            writing.set_epoch(*epoch);
+            upcoming.advance();
+            answer_forwards(&mut sequencer, &writing);
+        }
+        self.resume(&mut sequencer, writing.applied_epoch);
+        Ok(true)
+    }
+
+    /// Applies one transaction of the log and answers whoever of this node asked for it.
+    fn apply_entry(
+        &self,
+        sequencer: &mut Sequencer,
+        writing: &mut Writing<'_>,
+        entry: &Entry,
+    ) -> Result<(), Halt> {
+        let Entry { txn, origin, acls_told } = entry;
+        let own = self.place.own;
+        let asked = origin.filter(|it| it.node == own.node && it.incarnation == own.incarnation);
+        let matched = asked.map_or(Matched::Nobody, |origin| sequencer.forwards.matched(origin.number));
+        if let Matched::NotYet = matched {
+            return Err(Halt::Undecided);
+        }
+        let mut waiting = None;
+        if let Matched::Waiting(due, done, plan) = matched {
+            for due in due {
+                complete(due.done, &writing.view(), due.result);
+            }
+            waiting = Some((done, plan));
+        }
+        writing.apply(txn).map_err(Halt::Failed)?;
+        writing.note_acls_told(*acls_told);
+        if let Some((done, plan)) = waiting {
+            let result = plan.map(|plan| results_of(&plan, txn, writing.stats()));
+            let result = result.ok_or(Refusal::NotServing);
+            done(Outcome { zxid: txn.zxid, result }, &writing.view());
+        }
+        writing.conclude(txn);
+        Ok(())
+    }
+}
+
+/// Gives the answers of the leader that are due.
+fn answer_forwards(sequencer: &mut Sequencer, writing: &Writing<'_>) {
+    while let Some(due) = sequencer.forwards.pop_due(writing.applied_end) {
+        complete(due.done, &writing.view(), due.result);
+    }
+}

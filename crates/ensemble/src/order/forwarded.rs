@@ -1,0 +1,125 @@
+//! Judges what other nodes forward, as the leader.
+//!
+//! Invariant: forwarded asks are judged in the order in which their node took them, without gaps; one that was seen before isn't judged again.
+use crate::log::Origin;
+use crate::order::Order;
+use crate::order::requests::{LeaderDecision, LeaderRequest};
+use crate::order::sequencer::{Requester, Sequencer};
+use crate::order::submission::expired;
+use crate::state::{OpResult, Owner, Refusal, State};
+use tree::{PasswordDigest, Request, SessionId, Tree};
+
+/// What another node asks for at once.
+pub(crate) struct Forwarded {
+    /// The node, and the run of it.
+    pub(crate) owner: Owner,
+    /// The epoch whose leader is meant.
+    pub(crate) leader_epoch: i32,
+    /// The number of the ask before the first, which must have been seen; 0 if there is none.
+    pub(crate) after: i64,
+    /// The number of the first.
+    pub(crate) first: i64,
+    /// The sessions that the node heard of.
+    pub(crate) heard_of: Vec<SessionId>,
+    pub(crate) asks: Vec<LeaderRequest>,
+}
+
+/// Why nothing was judged.
+pub(crate) enum ForwardRejection {
+    /// This node doesn't lead in that epoch.
+    NotLeading,
+    /// Asks before these got lost or are late.
+    Gap,
+    /// The node must stop.
+    Failed(String),
+}
+
+impl Order {
+    /// Judges everything that another node asks for, in its order.
+    pub(crate) fn judge_forwarded(
+        &self,
+        state: &State,
+        forwarded: Forwarded,
+    ) -> Result<Vec<LeaderDecision>, ForwardRejection> {
+        let Forwarded { owner, leader_epoch, after, first, heard_of, asks } = forwarded;
+        let origin = |number| Origin { node: owner.node, incarnation: owner.incarnation, number };
+        let mut sequencer = self.sequencer.lock();
+        if sequencer.epoch() != Some(leader_epoch) {
+            return Err(ForwardRejection::NotLeading);
+        }
+        if !sequencer.has_seen(origin(after)) {
+            // These writes would count as seen after those before them; the node sends all of them again.
+            return Err(ForwardRejection::Gap);
+        }
+        state.heard_of(heard_of, owner);
+        let (reading, time_ms) = (state.read(), self.clock.wall_ms());
+        let mut verdicts = Vec::with_capacity(asks.len());
+        for (number, ask) in (first..).zip(&asks) {
+            let origin = origin(number);
+            let verdict = match sequencer.is_first_sight(origin) {
+                true => self.judge_ask(&mut sequencer, state, &reading.tree, time_ms, origin, ask),
+                false => Ok(LeaderDecision::Seen { position: sequencer.next_offset() }),
+            };
+            verdicts.push(verdict.map_err(ForwardRejection::Failed)?);
+        }
+        Ok(verdicts)
+    }
+
+    fn judge_ask(
+        &self,
+        sequencer: &mut Sequencer,
+        state: &State,
+        tree: &Tree,
+        time_ms: i64,
+        origin: Origin,
+        ask: &LeaderRequest,
+    ) -> Result<LeaderDecision, String> {
+        let owner = Owner { node: origin.node, incarnation: origin.incarnation };
+        let position = sequencer.next_offset();
+        match ask {
+            LeaderRequest::Sync => {
+                sequencer.note_sync(state.announced());
+                Ok(LeaderDecision::Answer { position, result: Ok(Vec::new()) })
+            }
+            LeaderRequest::Attach { session, password_sha256 } => {
+                self.measures.revalidations.add(1);
+                let result = attach_elsewhere(sequencer, state, tree, *session, password_sha256, owner);
+                Ok(LeaderDecision::Answer { position, result })
+            }
+            LeaderRequest::Write { session, auth, request } => {
+                if let Some(session) = *session
+                    && !state.claim(session, owner)
+                {
+                    return Ok(LeaderDecision::Answer { position, result: Err(Refusal::SessionMoved) });
+                }
+                if let Request::CloseSession { id } = request {
+                    state.mark_closing(*id);
+                }
+                let asker = Requester { session: *session, auth, time_ms, options: &self.place.options };
+                sequencer.submit_forwarded(tree, &asker, request, origin)
+            }
+        }
+    }
+}
+
+/// Lets a session go over to a connection of another node; one of this node loses it.
+fn attach_elsewhere(
+    sequencer: &Sequencer,
+    state: &State,
+    tree: &Tree,
+    session: SessionId,
+    password_sha256: &PasswordDigest,
+    owner: Owner,
+) -> Result<Vec<OpResult>, Refusal> {
+    if !sequencer.session_open(tree, session) {
+        return Err(expired());
+    }
+    match tree.session(session) {
+        Some(known) if known.password_sha256 == *password_sha256 => {}
+        Some(_) => return Err(expired()),
+        // Its beginning is committed and not applied here yet: the client tries again.
+        None => return Err(Refusal::NotServing),
+    }
+    state.attach_elsewhere(session, owner);
+    Ok(Vec::new())
+}

@@ -1,0 +1,518 @@
+//! What sessions ask of the quorum's leader, as one node forwards it to another, and what the leader decides.
+//!
+//! Invariants: an ask and its verdict survive the way over the wire unchanged; what can't be read is refused as a whole, so that a
+//! verdict always belongs to its ask.
+use crate::state::{Identities, OpResult, Refusal};
+use bytes::{Bytes, BytesMut};
+use kafka_wire::Few;
+use kafka_wire::messages::forwarded::{
+    ForwardedAcl, ForwardedId, ForwardedOp, ForwardedPlan, ForwardedResult, ForwardedWrite,
+};
+use std::sync::Arc;
+use tree::{
+    Acl, AclList, AuthId, Create, CreateMode, Op, PasswordDigest, Perms, Plan, Planned, Refused, Request,
+    SessionId, TreeError, ZnodePath, Zxid,
+};
+
+/// What a session, or the server itself, wants of the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LeaderRequest {
+    /// To change the tree.
+    Write {
+        /// Whose write it is; none for the server's own.
+        session: Option<SessionId>,
+        /// With which rights.
+        auth: Identities,
+        /// The change.
+        request: Request,
+    },
+    /// To know when everything before is applied.
+    Sync,
+    /// To attach a connection of the asking node to a session.
+    Attach {
+        /// The session.
+        session: SessionId,
+        /// SHA-256 of the password that the client gave.
+        password_sha256: PasswordDigest,
+    },
+}
+
+impl LeaderRequest {
+    /// About how many bytes it takes on its way.
+    pub(crate) fn weight(&self) -> usize {
+        /// Kind, session, lengths.
+        const FIXED: usize = 64;
+        let acl = |acl: &AclList| acl.entries().iter().map(|entry| FIXED + entry.id.size()).sum::<usize>();
+        let op = |op: &Op| {
+            FIXED
+                + match op {
+                    Op::Create(create) => {
+                        create.path.len() + create.data.as_ref().map_or(0, Bytes::len) + acl(&create.acl)
+                    }
+                    Op::SetData { path, data, .. } | Op::Put { path, data } => {
+                        path.len() + data.as_ref().map_or(0, Bytes::len)
+                    }
+                    Op::SetAcl { path, acl: entries, .. } => path.len() + acl(entries),
+                    Op::Delete { path, .. }
+                    | Op::DeleteContainer { path }
+                    | Op::Check { path, .. }
+                    | Op::RaiseCounters { path, .. }
+                    | Op::Remove { path } => path.len(),
+                }
+        };
+        let LeaderRequest::Write { auth, request, .. } = self else { return FIXED };
+        let request = match request {
+            Request::Op(one) => op(one),
+            Request::Multi(ops) => ops.iter().map(op).sum(),
+            _ => FIXED,
+        };
+        auth.iter().map(AuthId::size).sum::<usize>() + request
+    }
+}
+
+/// What the leader decided about an ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LeaderDecision {
+    /// It became this transaction; the plan says which of its changes answers which operation.
+    Sequenced {
+        /// The transaction.
+        zxid: Zxid,
+        /// One entry per operation.
+        plan: Plan,
+    },
+    /// There is nothing to log. The answer may be given once everything below the position is applied.
+    Answer {
+        /// The end of everything that it was judged against.
+        position: i64,
+        /// The answer.
+        result: Result<Vec<OpResult>, Refusal>,
+    },
+    /// The leader has seen the ask before, on a connection that broke. If it was logged, that is below the position.
+    Seen {
+        /// The end of everything that was sequenced until now.
+        position: i64,
+    },
+}
+
+const WRITE_OP: i8 = 0;
+const WRITE_MULTI: i8 = 1;
+const OPEN_SESSION: i8 = 2;
+const CLOSE_SESSION: i8 = 3;
+const SYNC: i8 = 4;
+const ATTACH: i8 = 5;
+const RENEW_SESSION: i8 = 6;
+
+const CREATE: i8 = 0;
+const DELETE: i8 = 1;
+const DELETE_CONTAINER: i8 = 2;
+const SET_DATA: i8 = 3;
+const SET_ACL: i8 = 4;
+const CHECK: i8 = 5;
+const PUT: i8 = 6;
+const REMOVE: i8 = 7;
+const RAISE_COUNTERS: i8 = 8;
+
+const SEQUENCED: i8 = 0;
+const ANSWER: i8 = 1;
+const SEEN: i8 = 2;
+
+/// No session asks: session ids are never 0.
+const NO_SESSION: i64 = 0;
+/// Verdicts that are no error of the tree.
+const GRANTED: i32 = 0;
+const MOVED: i32 = -118;
+const NOT_SERVING: i32 = 1;
+
+/// The texts of asks that are written together share blocks of this size.
+const TEXTS_BYTES: usize = 1 << 10;
+
+/// Asks as they are written.
+pub(in crate::order) fn encode_asks<'a>(
+    asks: impl IntoIterator<Item = &'a LeaderRequest>,
+) -> Vec<ForwardedWrite> {
+    let mut texts = BytesMut::new();
+    asks.into_iter().map(|ask| encode_ask(ask, &mut texts)).collect()
+}
+
+fn encode_ask(ask: &LeaderRequest, texts: &mut BytesMut) -> ForwardedWrite {
+    match ask {
+        LeaderRequest::Sync => ForwardedWrite { kind: SYNC, ..Default::default() },
+        LeaderRequest::Attach { session, password_sha256 } => ForwardedWrite {
+            kind: ATTACH,
+            session: session.0,
+            password_digest: Bytes::copy_from_slice(password_sha256),
+            ..Default::default()
+        },
+        LeaderRequest::Write { session, auth, request } => {
+            let id = |id: &AuthId| ForwardedId {
+                scheme: wire_text(&id.scheme, texts),
+                id: wire_text(&id.id, texts),
+            };
+            let mut wire = ForwardedWrite {
+                session: session.map_or(NO_SESSION, |session| session.0),
+                auth: auth.iter().map(id).collect(),
+                ..Default::default()
+            };
+            match request {
+                Request::Op(op) => {
+                    wire.kind = WRITE_OP;
+                    wire.ops.push(encode_op(op, texts));
+                }
+                Request::Multi(ops) => {
+                    wire.kind = WRITE_MULTI;
+                    wire.ops = ops.iter().map(|op| encode_op(op, texts)).collect();
+                }
+                Request::OpenSession { id, timeout_ms, password_sha256 } => {
+                    wire.kind = OPEN_SESSION;
+                    wire.session = id.0;
+                    wire.timeout_ms = *timeout_ms;
+                    wire.password_digest = Bytes::copy_from_slice(password_sha256);
+                }
+                Request::RenewSession { id, timeout_ms } => {
+                    wire.kind = RENEW_SESSION;
+                    wire.session = id.0;
+                    wire.timeout_ms = *timeout_ms;
+                }
+                // Only the leader reaps, so that this is never forwarded; as a removal it would mean the same.
+                Request::Reap { path } => {
+                    wire.kind = WRITE_OP;
+                    wire.ops.push(encode_op(&Op::DeleteContainer { path: path.clone() }, texts));
+                }
+                // The same is true of this.
+                Request::Configure { members } => {
+                    let (path, data) =
+                        (tree::CONFIG.into(), Some(Bytes::copy_from_slice(members.as_bytes())));
+                    wire.kind = WRITE_OP;
+                    wire.ops.push(encode_op(&Op::SetData { path, data, version: tree::ANY_VERSION }, texts));
+                }
+                Request::CloseSession { id } => {
+                    wire.kind = CLOSE_SESSION;
+                    // The session that asks is the one that closes, or none: the server ends sessions on its own account.
+                    wire.timeout_ms = i32::from(session.is_some());
+                    wire.session = id.0;
+                }
+            }
+            wire
+        }
+    }
+}
+
+/// Reads asks; `None` if one makes no sense.
+pub(crate) fn decode_asks(mut wire: Vec<ForwardedWrite>) -> Option<Vec<LeaderRequest>> {
+    let mut auth = Identities::default();
+    let mut asks = Vec::with_capacity(wire.len());
+    for ask in &mut wire {
+        // Asks of one connection mostly follow each other.
+        if !are_the_same(&ask.auth, &auth) {
+            let id = |id: &ForwardedId| Some(AuthId::new(text(&id.scheme)?, text(&id.id)?));
+            auth = Arc::new(ask.auth.iter().map(id).collect::<Option<_>>()?);
+        }
+        asks.push(decode_ask(ask, &auth)?);
+    }
+    Some(asks)
+}
+
+fn are_the_same(wire: &[ForwardedId], ids: &[AuthId]) -> bool {
+    let wire = wire.iter().map(|id| (&id.scheme[..], &id.id[..]));
+    wire.eq(ids.iter().map(|id| (id.scheme.as_bytes(), id.id.as_bytes())))
+}
+
+fn decode_ask(wire: &mut ForwardedWrite, auth: &Identities) -> Option<LeaderRequest> {
+    let session = (wire.session != NO_SESSION).then_some(SessionId(wire.session));
+    let digest = |bytes: &Bytes| PasswordDigest::try_from(&bytes[..]).ok();
+    let (session, request) = match wire.kind {
+        SYNC => return Some(LeaderRequest::Sync),
+        ATTACH => {
+            let password_sha256 = digest(&wire.password_digest)?;
+            return Some(LeaderRequest::Attach { session: session?, password_sha256 });
+        }
+        WRITE_OP => (session, Request::Op(decode_op(wire.ops.first_mut()?)?)),
+        WRITE_MULTI => {
+            let mut ops = Vec::with_capacity(wire.ops.len());
+            for op in &mut wire.ops {
+                ops.push(decode_op(op)?);
+            }
+            (session, Request::Multi(ops))
+        }
+        OPEN_SESSION => {
+            let password_sha256 = digest(&wire.password_digest)?;
+            (None, Request::OpenSession { id: session?, timeout_ms: wire.timeout_ms, password_sha256 })
+        }
+        RENEW_SESSION => (None, Request::RenewSession { id: session?, timeout_ms: wire.timeout_ms }),
+        CLOSE_SESSION => {
+            let by_itself = wire.timeout_ms != 0;
+            (session.filter(|_| by_itself), Request::CloseSession { id: session? })
+        }
+        _ => return None,
+    };
+    Some(LeaderRequest::Write { session, auth: auth.clone(), request })
+}
+
+fn wire_text(text: &str, texts: &mut BytesMut) -> Bytes {
+    if texts.capacity() < text.len() {
+        *texts = BytesMut::with_capacity(text.len().max(TEXTS_BYTES));
+    }
+    texts.extend_from_slice(text.as_bytes());
+    texts.split().freeze()
+}
+
+fn text(wire: &[u8]) -> Option<&str> {
+    std::str::from_utf8(wire).ok()
+}
+
+fn encode_op(op: &Op, texts: &mut BytesMut) -> ForwardedOp {
+    let wire = ForwardedOp { path: wire_text(op.path(), texts), ..Default::default() };
+    match op {
+        Op::Create(create) => ForwardedOp {
+            kind: CREATE,
+            data: create.data.clone(),
+            mode: create.mode.to_flag(),
+            has_ttl: create.ttl_ms.is_some(),
+            ttl_ms: create.ttl_ms.unwrap_or_default(),
+            acl: encode_acl(&create.acl, texts),
+            ..wire
+        },
+        Op::Delete { version, .. } => ForwardedOp { kind: DELETE, version: *version, ..wire },
+        Op::DeleteContainer { .. } => ForwardedOp { kind: DELETE_CONTAINER, ..wire },
+        Op::SetData { data, version, .. } => {
+            ForwardedOp { kind: SET_DATA, data: data.clone(), version: *version, ..wire }
+        }
+        Op::SetAcl { acl, version, .. } => {
+            ForwardedOp { kind: SET_ACL, acl: encode_acl(acl, texts), version: *version, ..wire }
+        }
+        Op::Check { version, .. } => ForwardedOp { kind: CHECK, version: *version, ..wire },
+        Op::Put { data, .. } => ForwardedOp { kind: PUT, data: data.clone(), ..wire },
+        Op::Remove { .. } => ForwardedOp { kind: REMOVE, ..wire },
+        Op::RaiseCounters { version, cversion, .. } => {
+            ForwardedOp { kind: RAISE_COUNTERS, version: *version, cversion: *cversion, ..wire }
+        }
+    }
+}
+
+fn decode_op(wire: &mut ForwardedOp) -> Option<Op> {
+    let path = ZnodePath::from(text(&wire.path)?);
+    let version = wire.version;
+    Some(match wire.kind {
+        CREATE => Op::Create(Create {
+            path,
+            data: wire.data.take(),
+            acl: decode_acl(&wire.acl)?,
+            mode: CreateMode::from_flag(wire.mode)?,
+            ttl_ms: wire.has_ttl.then_some(wire.ttl_ms),
+        }),
+        DELETE => Op::Delete { path, version },
+        DELETE_CONTAINER => Op::DeleteContainer { path },
+        SET_DATA => Op::SetData { path, data: wire.data.take(), version },
+        SET_ACL => Op::SetAcl { path, acl: decode_acl(&wire.acl)?, version },
+        CHECK => Op::Check { path, version },
+        PUT => Op::Put { path, data: wire.data.take() },
+        REMOVE => Op::Remove { path },
+        RAISE_COUNTERS => Op::RaiseCounters { path, version, cversion: wire.cversion },
+        _ => return None,
+    })
+}
+
+fn encode_acl(acl: &AclList, texts: &mut BytesMut) -> Few<ForwardedAcl> {
+    if acl.is_open() {
+        let (scheme, id) = (Bytes::from_static(b"world"), Bytes::from_static(b"anyone"));
+        return Few::from_buf([ForwardedAcl { perms: Perms::ALL.0, scheme, id }]);
+    }
+    let entry = |acl: &Acl| ForwardedAcl {
+        perms: acl.perms.0,
+        scheme: wire_text(&acl.id.scheme, texts),
+        id: wire_text(&acl.id.id, texts),
+    };
+    acl.entries().iter().map(entry).collect()
+}
+
+fn decode_acl(wire: &[ForwardedAcl]) -> Option<AclList> {
+    if let [ForwardedAcl { perms, scheme, id }] = wire
+        && (Perms(*perms), &scheme[..], &id[..]) == (Perms::ALL, b"world", b"anyone")
+    {
+        return Some(AclList::open());
+    }
+    let entry = |wire: &ForwardedAcl| Some(Acl::new(Perms(wire.perms), text(&wire.scheme)?, text(&wire.id)?));
+    wire.iter().map(entry).collect::<Option<Vec<Acl>>>().map(AclList::from)
+}
+
+/// A verdict as it is written. Answers without an error have at most results of checks, which their number tells.
+pub(crate) fn encode_verdict(verdict: &LeaderDecision) -> ForwardedResult {
+    match verdict {
+        LeaderDecision::Sequenced { zxid, plan } => ForwardedResult {
+            kind: SEQUENCED,
+            position: zxid.0,
+            plan: plan.iter().map(encode_plan).collect(),
+            ..Default::default()
+        },
+        LeaderDecision::Seen { position } => {
+            ForwardedResult { kind: SEEN, position: *position, ..Default::default() }
+        }
+        LeaderDecision::Answer { position, result } => {
+            let wire = ForwardedResult { kind: ANSWER, position: *position, ..Default::default() };
+            match result {
+                Ok(results) => ForwardedResult {
+                    error: GRANTED,
+                    plan: results.iter().map(|_| encode_plan(&Planned::Check)).collect(),
+                    ..wire
+                },
+                Err(Refusal::Tree(refused)) => ForwardedResult {
+                    error: refused.error.code(),
+                    index: i32::try_from(refused.index).unwrap_or(i32::MAX),
+                    ..wire
+                },
+                Err(Refusal::SessionMoved) => ForwardedResult { error: MOVED, index: -1, ..wire },
+                Err(Refusal::NotServing) => ForwardedResult { error: NOT_SERVING, ..wire },
+            }
+        }
+    }
+}
+
+/// Reads a verdict; `None` if it makes no sense.
+pub(crate) fn decode_verdict(wire: &ForwardedResult) -> Option<LeaderDecision> {
+    let position = wire.position;
+    match wire.kind {
+        SEQUENCED => {
+            let plan: Option<Plan> = wire.plan.iter().map(decode_plan).collect();
+            Some(LeaderDecision::Sequenced { zxid: Zxid(position), plan: plan? })
+        }
+        SEEN => Some(LeaderDecision::Seen { position }),
+        ANSWER => {
+            let result = match (wire.error, wire.index) {
+                (GRANTED, _) => Ok(wire.plan.iter().map(|_| OpResult::Checked).collect()),
+                (MOVED, -1) => Err(Refusal::SessionMoved),
+                (NOT_SERVING, _) => Err(Refusal::NotServing),
+                (code, index) => Err(Refusal::Tree(Refused {
+                    error: TreeError::from_code(code)?,
+                    index: usize::try_from(index).ok()?,
+                })),
+            };
+            Some(LeaderDecision::Answer { position, result })
+        }
+        _ => None,
+    }
+}
+
+fn encode_plan(planned: &Planned) -> ForwardedPlan {
+    let change = |index: usize| i32::try_from(index).unwrap_or(i32::MAX);
+    match *planned {
+        Planned::Create(index) => ForwardedPlan { kind: CREATE, change: change(index) },
+        Planned::SetData(index) => ForwardedPlan { kind: SET_DATA, change: change(index) },
+        Planned::SetAcl(index) => ForwardedPlan { kind: SET_ACL, change: change(index) },
+        Planned::Delete(index) => ForwardedPlan { kind: DELETE, change: change(index) },
+        Planned::Check => ForwardedPlan { kind: CHECK, change: 0 },
+    }
+}
+
+fn decode_plan(wire: &ForwardedPlan) -> Option<Planned> {
+    let index = usize::try_from(wire.change).ok()?;
+    Some(match wire.kind {
+        CREATE => Planned::Create(index),
+        SET_DATA => Planned::SetData(index),
+        SET_ACL => Planned::SetAcl(index),
+        DELETE => Planned::Delete(index),
+        CHECK => Planned::Check,
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kafka_wire::messages::forwarded::ForwardedWrites;
+
+    fn op(kind: u8) -> Op {
+        let path = ZnodePath::from("/a/b");
+        match kind {
+            0 => Op::Create(Create {
+                path,
+                data: None,
+                acl: AclList::from(vec![Acl::new(Perms(3), "digest", "u:p")]),
+                mode: CreateMode::TtlSequential,
+                ttl_ms: Some(-5),
+            }),
+            1 => Op::Delete { path, version: -1 },
+            2 => Op::DeleteContainer { path },
+            3 => Op::SetData { path, data: Some(Bytes::new()), version: 3 },
+            4 => Op::SetAcl { path, acl: AclList::open(), version: 4 },
+            5 => Op::Check { path, version: 0 },
+            6 => Op::Put { path, data: Some(Bytes::from_static(b"x")) },
+            7 => Op::RaiseCounters { path, version: 3, cversion: 9 },
+            _ => Op::Remove { path },
+        }
+    }
+
+    #[test]
+    fn every_ask_survives_the_wire() {
+        let session = Some(SessionId(77));
+        let write = |session, request| LeaderRequest::Write {
+            session,
+            auth: Arc::new(vec![AuthId::superuser()]),
+            request,
+        };
+        let digest = [9; 32];
+        let asks = [
+            LeaderRequest::Sync,
+            LeaderRequest::Attach { session: SessionId(5), password_sha256: digest },
+            write(session, Request::Multi((0..9).map(op).collect())),
+            write(session, Request::Op(op(0))),
+            write(None, Request::OpenSession { id: SessionId(6), timeout_ms: 4000, password_sha256: digest }),
+            write(None, Request::RenewSession { id: SessionId(6), timeout_ms: 5000 }),
+            write(None, Request::CloseSession { id: SessionId(6) }),
+            write(session, Request::CloseSession { id: SessionId(77) }),
+        ];
+        assert_eq!(over_the_wire(&asks), asks);
+    }
+
+    #[test]
+    fn no_ask_gets_the_identities_of_the_one_before() {
+        let (ann, bob) = (AuthId::new("digest", "ann"), AuthId::new("digest", "bob"));
+        let long = AuthId::new("x509", &"x".repeat(2 * TEXTS_BYTES));
+        let lists = [
+            vec![ann.clone()],
+            vec![ann.clone()],
+            vec![ann.clone(), bob.clone()],
+            vec![ann],
+            vec![bob],
+            vec![AuthId::new("sasl", "bob")],
+            vec![],
+            vec![long],
+        ];
+        let asks = lists.map(|auth| LeaderRequest::Write {
+            session: None,
+            auth: Arc::new(auth),
+            request: Request::Op(op(1)),
+        });
+        assert_eq!(over_the_wire(&asks), asks);
+    }
+
+    fn over_the_wire(asks: &[LeaderRequest]) -> Vec<LeaderRequest> {
+        let sent = ForwardedWrites { asks: encode_asks(asks), ..Default::default() };
+        let bytes = kafka_wire::encode_prefixed(&sent, 0).unwrap();
+        decode_asks(kafka_wire::decode_prefixed::<ForwardedWrites>(bytes).unwrap().1.asks).unwrap()
+    }
+
+    #[test]
+    fn every_verdict_survives_the_wire() {
+        let refused = |error| Err(Refusal::Tree(Refused { error, index: 2 }));
+        let answer = |result| LeaderDecision::Answer { position: 12, result };
+        let verdicts = [
+            LeaderDecision::Sequenced {
+                zxid: Zxid(9),
+                plan: vec![Planned::Create(0), Planned::Check].into(),
+            },
+            LeaderDecision::Sequenced {
+                zxid: Zxid(9),
+                plan: vec![Planned::SetAcl(4), Planned::Delete(5)].into(),
+            },
+            LeaderDecision::Seen { position: 44 },
+            answer(Ok(vec![OpResult::Checked, OpResult::Checked])),
+            answer(refused(TreeError::NoNode)),
+            answer(refused(TreeError::SessionMoved)),
+            answer(Err(Refusal::SessionMoved)),
+            answer(Err(Refusal::NotServing)),
+        ];
+        for verdict in verdicts {
+            assert_eq!(decode_verdict(&encode_verdict(&verdict)), Some(verdict));
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Drives the quorum: hands it events, and carries out its actions in their order.
+//!
+//! Invariant: one lock spans a step and all its actions, so that the log view of the next step shows what the actions did. When an action or
+//! the caller fails, what is left of the step is never carried out.
+use crate::log::{SnapshotReceiver, ZnodeLog};
+use crate::replica::catch_up_throttle::CatchUpThrottle;
+use crate::replica::confirmed::Confirmed;
+use crate::replica::learners::Learners;
+use crate::replica::links::Call;
+use crate::replica::{Consensus, Replica, Waiting, vote_file};
+use base::lock::MutexGuard;
+use kafka_wire::Records;
+use log::Batch;
+use quorum::message::{ErrorCode, Response};
+use quorum::{Action, ControlRecord, Event, Millis, Quorum};
+use std::collections::VecDeque;
+use std::vec;
+use tokio::sync::oneshot;
+
+/// What happened in the quorum that the rest of the node sees to before the step goes on.
+pub(crate) enum QuorumUpdate {
+    /// Everything below this offset is committed.
+    Committed(i64),
+    /// This node was elected; its tree is complete once it has come behind `start_offset`.
+    Leads { epoch: i32, start_offset: i64 },
+    /// This node leads no more.
+    LostLead,
+    /// There is another leader, or none.
+    Follows { leader: Option<i32>, epoch: i32 },
+    /// The quorum has records of its own for the log; see [`QuorumDriver::append_control`].
+    Interjects { epoch: i32, records: Vec<ControlRecord> },
+    /// A request leaves; what comes of it is for [`QuorumDriver::heard`].
+    Calls(Call),
+    /// A whole snapshot came that is to take the place of log and tree. The quorum waits for `SnapshotInstalled` or `SnapshotRejected`.
+    StartsOver(SnapshotReceiver),
+}
+
+/// The bytes of a response: entries of the log, or a piece of a snapshot.
+#[derive(Default)]
+pub(super) struct Received {
+    pub(super) batches: Vec<Batch>,
+    pub(super) piece: Records,
+}
+
+/// Events in their order. One at a time, as is usual, takes no memory of its own.
+#[derive(Default)]
+struct Events {
+    /// There is one if there is any.
+    next: Option<Event>,
+    rest: VecDeque<Event>,
+}
+
+impl Events {
+    fn push(&mut self, event: Event) {
+        match self.next {
+            None => self.next = Some(event),
+            Some(_) => self.rest.push_back(event),
+        }
+    }
+
+    fn pop(&mut self) -> Option<Event> {
+        let event = self.next.take()?;
+        self.next = self.rest.pop_front();
+        Some(event)
+    }
+}
+
+/// The quorum, as long as somebody has it.
+pub(crate) struct QuorumDriver<'a> {
+    pub(super) replica: &'a Replica,
+    pub(super) consensus: MutexGuard<'a, Consensus>,
+    pub(super) log: &'a ZnodeLog,
+    /// The time of the last step.
+    now: Millis,
+    /// What is left of it.
+    actions: vec::IntoIter<Action>,
+    /// What its actions led to.
+    events: Events,
+    /// What the response that is being handled carries.
+    pub(super) received: Received,
+}
+
+impl<'a> QuorumDriver<'a> {
+    pub(super) fn new(
+        replica: &'a Replica,
+        mut consensus: MutexGuard<'a, Consensus>,
+        log: &'a ZnodeLog,
+    ) -> QuorumDriver<'a> {
+        let actions = std::mem::take(&mut consensus.begun).into_iter();
+        QuorumDriver {
+            replica,
+            consensus,
+            log,
+            now: Millis(0),
+            actions,
+            events: Events::default(),
+            received: Received::default(),
+        }
+    }
+
+    /// Lets the quorum take an event: [`QuorumDriver::proceed`] tells the news, until there is none.
+    pub(crate) fn take(&mut self, event: Event) {
+        self.events.push(event);
+    }
+
+    /// Goes on until there is news, or nothing is left to do.
+    pub(crate) fn proceed(&mut self) -> Result<Option<QuorumUpdate>, String> {
+        loop {
+            while let Some(action) = self.actions.next() {
+                if let Some(news) = self.carry_out(action)? {
+                    return Ok(Some(news));
+                }
+            }
+            let Some(event) = self.events.pop() else { return Ok(None) };
+            self.now = Millis(self.replica.world.clock.monotonic_ms());
+            self.actions = self.consensus.quorum.step(event, self.log, self.now).into_iter();
+        }
+    }
+
+    fn carry_out(&mut self, action: Action) -> Result<Option<QuorumUpdate>, String> {
+        let consensus = &mut *self.consensus;
+        match action {
+            Action::PersistVote(vote) => {
+                let path = &consensus.vote_path;
+                vote_file::store(&*self.replica.world.disk, path, &vote)
+                    .map_err(|error| format!("storing the vote in {}: {error}", path.display()))?;
+            }
+            Action::AppendControl { epoch, records } => {
+                return Ok(Some(QuorumUpdate::Interjects { epoch, records }));
+            }
+            Action::AppendFetched { .. } => {
+                let batches = std::mem::take(&mut self.received.batches);
+                let voters = self.log.append_fetched(batches).map_err(|error| error.to_string())?;
+                self.events.push(Event::Appended { voters });
+            }
+            Action::TruncateTo { offset } => {
+                self.log.truncate_to(offset).map_err(|error| error.to_string())?;
+                self.events.push(Event::Truncated);
+            }
+            Action::AppendSnapshot(piece) => {
+                let bytes = std::mem::take(&mut self.received.piece);
+                consensus.receive_snapshot(&*self.replica.world.disk, self.log.dir(), piece, &bytes)?;
+            }
+            Action::InstallSnapshot(id) => {
+                let receiver = consensus.receiver.take().filter(|receiver| receiver.id == id);
+                return receiver.map(|receiver| Some(QuorumUpdate::StartsOver(receiver))).ok_or_else(|| {
+                    format!("the quorum requires a snapshot at {} that was not fetched", id.offset)
+                });
+            }
+            Action::HighWatermark(offset) => {
+                self.log.set_high_watermark(offset);
+                return Ok(Some(QuorumUpdate::Committed(offset)));
+            }
+            Action::BecameLeader { epoch, start_offset } => {
+                consensus.leading = Some(epoch);
+                consensus.confirmed = Confirmed::default();
+                consensus.learners = Learners::default();
+                *self.replica.pace.lock() = CatchUpThrottle::default();
+                return Ok(Some(QuorumUpdate::Leads { epoch, start_offset }));
+            }
+            Action::Renewed { voters } => {
+                tracing::warn!(
+                    ?voters,
+                    "these voters rejoined with new disks, and all voters agreed to continue with this \
+                     node's data; data stored only on their previous disks is lost"
+                );
+            }
+            Action::LostLeadership { .. } => {
+                consensus.leading = None;
+                return Ok(Some(QuorumUpdate::LostLead));
+            }
+            Action::LeaderChanged { leader, epoch } => {
+                consensus.links.leader_known(leader);
+                return Ok(Some(QuorumUpdate::Follows { leader, epoch }));
+            }
+            Action::SetTimer(deadline) => {
+                self.replica.timer.send_replace(deadline.0);
+            }
+            Action::ShutdownComplete => {
+                if let Some(shutdown) = consensus.shutdown.take() {
+                    // Whoever asked may have lost its patience.
+                    let _gone = shutdown.send(());
+                }
+            }
+            Action::Repaired => self.log.forget_damage().map_err(|error| error.to_string())?,
+            Action::Fatal(reason) => return Err(reason.to_string()),
+            Action::Send { to, correlation, request } => {
+                match self.replica.call(consensus, to, correlation, request) {
+                    Ok(call) => return Ok(Some(QuorumUpdate::Calls(call))),
+                    Err(failed) => self.events.push(failed),
+                }
+            }
+            Action::Reply { correlation, response } => {
+                if let Some(Waiting { answer, fetcher }) = consensus.replies.remove(&correlation) {
+                    if let (Some(fetcher), Response::Fetch(fetch)) = (fetcher, &response)
+                        && fetch.error == ErrorCode::None
+                    {
+                        let by_snapshot = fetch.snapshot_id.is_some();
+                        consensus.learners.answered(fetcher, by_snapshot, &self.replica.measures);
+                        if consensus.quorum.voters().contains(fetcher) {
+                            consensus.confirmed.answered(fetcher, self.now.0);
+                        }
+                    }
+                    // The peer's connection may have ended.
+                    let _gone = answer.send(response);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Appends what clients' writes have queued, and behind it the quorum's own records. Returns where the log ends then.
+    pub(crate) fn append_control(
+        &mut self,
+        queued: Option<(i32, Vec<Batch>)>,
+        epoch: i32,
+        records: Vec<ControlRecord>,
+    ) -> Result<i64, String> {
+        if let Some((_, batches)) = queued {
+            self.log.append(&batches).map_err(|error| error.to_string())?;
+        }
+        let voters = self.log.append_control(epoch, records).map_err(|error| error.to_string())?;
+        self.events.push(Event::Appended { voters });
+        Ok(self.log.end())
+    }
+
+    /// Appends what clients' writes have queued in an epoch, unless that leadership is over; those who wait have been told then.
+    pub(crate) fn append(&mut self, epoch: i32, batches: &[Batch]) -> Result<(), String> {
+        if self.consensus.leading == Some(epoch) {
+            self.log.append(batches).map_err(|error| error.to_string())?;
+            self.events.push(Event::Appended { voters: Vec::new() });
+        }
+        Ok(())
+    }
+
+    /// The quorum's view of itself.
+    pub(crate) fn quorum(&self) -> &Quorum {
+        &self.consensus.quorum
+    }
+
+    /// Whether this node leads that epoch.
+    pub(crate) fn leads(&self, epoch: i32) -> bool {
+        self.consensus.leading == Some(epoch)
+    }
+
+    /// The latest moment at which this node is known to have been the only leader, in monotonic milliseconds; 0 if it doesn't lead.
+    pub(crate) fn led_at(&self) -> u64 {
+        let Consensus { quorum, confirmed, leading, .. } = &*self.consensus;
+        match leading {
+            Some(_) => confirmed.at(quorum.voters(), self.replica.local),
+            None => 0,
+        }
+    }
+
+    /// Gives up leadership, and tells when the others know.
+    pub(crate) fn shut_down(&mut self) -> oneshot::Receiver<()> {
+        let (send, told) = oneshot::channel();
+        self.consensus.shutdown = Some(send);
+        self.take(Event::Shutdown);
+        told
+    }
+}

@@ -1,0 +1,33 @@
+//! Tells of most paths that nobody watches them, without hashing them: every write asks for its znode and for each of its ancestors.
+//!
+//! Invariant: a path that was added more often than removed is never ruled out.
+
+/// How many paths there are of each kind.
+pub(super) struct WatchFilter([u32; 256]);
+
+impl Default for WatchFilter {
+    fn default() -> WatchFilter {
+        WatchFilter([0; 256])
+    }
+}
+
+impl WatchFilter {
+    pub(super) fn add(&mut self, path: &str) {
+        self.0[kind_of(path)] += 1;
+    }
+
+    /// Takes out a path that was added.
+    pub(super) fn remove(&mut self, path: &str) {
+        self.0[kind_of(path)] -= 1;
+    }
+
+    pub(super) fn rules_out(&self, path: &str) -> bool {
+        self.0[kind_of(path)] == 0
+    }
+}
+
+/// By its length and its last byte.
+fn kind_of(path: &str) -> usize {
+    let last = path.as_bytes().last().copied().unwrap_or_default();
+    usize::from((path.len() as u8).wrapping_mul(37).wrapping_add(last))
+}

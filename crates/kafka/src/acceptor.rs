@@ -1,0 +1,293 @@
+//! What all connections of a node share from the opening of its ports on, before there is anything to serve clients with.
+//!
+//! Invariants: requests of other nodes to the ensemble are answered as soon as the ports are open, since the node cannot serve anybody
+//! before its ensemble has found a leader; requests of clients wait for the [`Frontend`]; the stages of the end follow each other and none
+//! is left out, so that whoever is to leave in one has left in the next.
+use crate::budget::Budget;
+use crate::connection::Runtimes;
+use crate::dynamic_sasl::DynamicSasl;
+use crate::dynamic_tls::DynamicTls;
+use crate::exchange::Peer;
+use crate::frontend::{Frontend, PeerGate};
+use crate::inter_node::InterNode;
+use crate::limits::{ConnectionRate, Limits, Register};
+use crate::listeners::Listeners;
+use crate::meters::Meters;
+use crate::ports::BoundListener;
+use crate::quorum;
+use crate::quotas::Quotas;
+use crate::rejections::Rejections;
+use crate::tokens::token_secret;
+use base::{Mutex, RwLock, World};
+use controller::config::BrokerConfig;
+use ensemble::Ensemble;
+use kafka_wire::ApiKey;
+use net::{Peers, Stream};
+use security::{NoRuleFits, Subject, SubjectRules, TokenSecret};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tokio::sync::{Semaphore, watch};
+
+/// How many connections may wait to be closed.
+const REJECTED_CONNECTIONS_MAX: usize = 1_000;
+
+/// Whom the entrance lets through.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    /// Everyone.
+    Open,
+    /// The other nodes' requests to the ensemble. Clients leave once the request that they are at is answered.
+    PeersOnly,
+    /// Nobody. Everyone leaves once the request that they are at is answered.
+    Closing,
+    /// Nobody, and who has not left is cut off.
+    Cut,
+}
+
+/// Why a request to the ensemble is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// The listener is not the quorum's. A node that looks for its cluster there is told the leader's address.
+    WrongListener,
+    /// The principal may not send it.
+    Unauthorized,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Counters {
+    pub(crate) accepted: AtomicU64,
+    pub(crate) refused: AtomicU64,
+    pub(crate) requests: AtomicU64,
+    pub(crate) faults: AtomicU64,
+}
+
+/// Everything that connections share.
+pub(crate) struct Acceptor {
+    pub(crate) world: World,
+    /// Who answers the other nodes.
+    pub(crate) ensemble: Ensemble,
+    /// How other nodes are asked; none in a cluster of one.
+    pub(crate) peers: Option<Peers>,
+    /// None if one runtime serves all connections.
+    pub(crate) runtimes: Option<Runtimes>,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) counters: Counters,
+    pub(crate) meters: Arc<Meters>,
+    pub(crate) register: Arc<Register>,
+    /// Places for connections that are refused and not closed yet.
+    pub(crate) turned_away: Arc<Semaphore>,
+    /// Where other nodes come in.
+    pub(crate) listeners: Listeners,
+    /// Where clients log in, and how.
+    pub(crate) logins: Arc<DynamicSasl>,
+    pub(crate) tls: Arc<DynamicTls>,
+    pub(crate) inter_node: Arc<InterNode>,
+    pub(crate) rejections: Arc<Rejections>,
+    /// What delegation tokens are signed with, if there are any.
+    pub(crate) token_secret: Option<TokenSecret>,
+    /// Who somebody is that has proven something.
+    pub(crate) subjects: SubjectRules,
+    /// The settings of the file, for as long as there are no others.
+    file_config: Arc<BrokerConfig>,
+    limits: RwLock<Arc<Limits>>,
+    /// How quickly connections come through all listeners for clients.
+    pub(crate) pace: Mutex<ConnectionRate>,
+    frontend: watch::Sender<Option<Arc<Frontend>>>,
+    stage: watch::Sender<Stage>,
+}
+
+impl Acceptor {
+    pub(crate) async fn new(config: &BrokerConfig, bound: &[BoundListener], gate: PeerGate) -> Acceptor {
+        let PeerGate { world, ensemble, peers, logins, inter_node, broker_runtime } = gate;
+        let network = &config.network;
+        // Nodes do everything that super users do.
+        let super_users =
+            config.access.super_users.iter().cloned().chain(inter_node.broker_principals(config)).collect();
+        let subjects = SubjectRules { super_users, ..config.access.subject_rules() };
+        let (file_config, inter_node) = (Arc::new(config.clone()), Arc::new(inter_node));
+        let request_bytes_max = usize::try_from(network.socket_request_max_bytes).unwrap_or(0);
+        Acceptor {
+            quotas: Arc::new(Quotas::new(world.clock.clone(), config)),
+            logins: Arc::new(DynamicSasl::new(logins, config, inter_node.clone(), world.clone())),
+            tls: Arc::new(DynamicTls::new(&file_config, bound, &inter_node, &subjects)),
+            rejections: Arc::new(Rejections::new(world.clock.clone())),
+            world,
+            ensemble,
+            peers,
+            runtimes: broker_runtime.map(Runtimes::beside_current),
+            budget: Arc::new(Budget::new(network.queued_max_request_bytes, request_bytes_max)),
+            counters: Counters::default(),
+            meters: Arc::default(),
+            register: Arc::default(),
+            turned_away: Arc::new(Semaphore::new(REJECTED_CONNECTIONS_MAX)),
+            listeners: Listeners::new(config, bound),
+            inter_node,
+            token_secret: token_secret(config),
+            subjects,
+            file_config,
+            limits: RwLock::new(Arc::new(Limits::resolve(config).await)),
+            pace: Mutex::default(),
+            frontend: watch::Sender::new(None),
+            stage: watch::Sender::new(Stage::Open),
+        }
+    }
+
+    /// The client as far as the connection itself identifies it, and whether it may be a node.
+    pub(crate) fn identify(
+        &self,
+        stream: &Stream,
+        listener: &str,
+    ) -> Result<(Arc<Subject>, bool), NoRuleFits> {
+        let Some((stream, tls)) = stream.tls().zip(self.tls.at(listener)) else {
+            return Ok((self.listeners.nobody(), true));
+        };
+        tls.identify(stream.subject()).map(|(subject, can_be_node)| (Arc::new(subject), can_be_node))
+    }
+
+    /// Whether a listener accepts requests of the quorum. That includes one where the others may still look for this node, because it was there
+    /// before its configuration changed.
+    pub(crate) fn carries_quorum(&self, listener: &str) -> bool {
+        self.listeners.is_for_quorum(listener)
+            || self.ensemble.is_looked_for_at(self.listeners.ports(listener))
+    }
+
+    /// Whether requests of the quorum are accepted from `peer`.
+    pub(crate) fn takes_for_node(&self, peer: &Peer) -> bool {
+        peer.can_be_node && (peer.is_on_quorum_listener || self.carries_quorum(&peer.listener))
+    }
+
+    /// Why a request to the ensemble is refused, if it is.
+    pub(crate) fn refusal(&self, peer: &Peer, api: ApiKey) -> Option<Refusal> {
+        if !self.refuses(peer, api) {
+            return None;
+        }
+        if !quorum::is_for_nodes(api) {
+            return Some(Refusal::Unauthorized);
+        }
+        if !self.carries_quorum(&peer.listener) {
+            return Some(Refusal::WrongListener);
+        }
+        self.rejections.quorum_request(peer, api);
+        Some(Refusal::Unauthorized)
+    }
+
+    /// Whether `peer` may not ask the ensemble this: only nodes do, and it came where clients come, or Kafka's ACLs forbid it. Before there are any,
+    /// nobody has rights but super users.
+    fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
+        let is_node = || {
+            self.takes_for_node(peer) && !(self.is_standalone_client(peer) && self.fails_client_policy(peer))
+        };
+        let Some(right) = quorum::right(api) else { return !is_node() };
+        // Changing the voters is a reconfiguration of the ZooKeeper ensemble.
+        if api != ApiKey::DescribeQuorum && !is_node() && self.fails_client_policy(peer) {
+            return true;
+        }
+        match self.frontend() {
+            Some(frontend) => !frontend.rights(peer, api).on_cluster(right),
+            None => self.file_config.access.has_authorizer && !peer.subject.is_super(),
+        }
+    }
+
+    /// Whether `peer` is on a client listener of a standalone node, where it could pose as a joining node. In a
+    /// cluster, such a client cannot be told from the other nodes.
+    fn is_standalone_client(&self, peer: &Peer) -> bool {
+        let cluster = &self.ensemble.config().cluster;
+        cluster.voters.is_empty()
+            && cluster.bootstrap.is_empty()
+            && !self.file_config.controller_listener_names.iter().any(|name| **name == *peer.listener)
+            && self.ensemble.standing().1 <= 1
+    }
+
+    /// Whether `peer` is anonymous and does not meet what the ZooKeeper configuration requires of clients.
+    fn fails_client_policy(&self, peer: &Peer) -> bool {
+        peer.subject.ids().is_empty()
+            && ensemble::ZnodeTopic::new(&self.ensemble).check_access(&peer.identities).is_err()
+    }
+
+    /// Lets clients in.
+    pub(crate) fn serve(&self, frontend: Arc<Frontend>) {
+        self.logins.follow_views(frontend.node.controller.subscribe());
+        self.frontend.send_replace(Some(frontend));
+    }
+
+    /// Lets go of what clients were served with.
+    pub(crate) fn close(&self) {
+        self.frontend.send_replace(None);
+    }
+
+    /// What clients are served with, if they are already.
+    pub(crate) fn frontend(&self) -> Option<Arc<Frontend>> {
+        self.frontend.borrow().clone()
+    }
+
+    /// Waits until clients are served.
+    pub(crate) async fn served(&self) -> Arc<Frontend> {
+        let mut frontends = self.frontend.subscribe();
+        loop {
+            if let Some(frontend) = frontends.borrow_and_update().clone() {
+                return frontend;
+            }
+            // The sender lives in the entrance, so waiting can't fail.
+            let _changed = frontends.changed().await;
+        }
+    }
+
+    /// The settings of the moment.
+    pub(crate) fn config(&self) -> Arc<BrokerConfig> {
+        match &*self.frontend.borrow() {
+            Some(frontend) => frontend.view().broker_config.clone(),
+            None => self.file_config.clone(),
+        }
+    }
+
+    /// Changes with the stages of the end.
+    pub(crate) fn stages(&self) -> watch::Receiver<Stage> {
+        self.stage.subscribe()
+    }
+
+    /// Goes on to a stage; there is no way back.
+    pub(crate) fn go_on_to(&self, stage: Stage) {
+        self.stage.send_modify(|current| *current = stage.max(*current));
+    }
+
+    pub(crate) fn limits(&self) -> Arc<Limits> {
+        self.limits.read().clone()
+    }
+
+    /// Applies changes of the dynamic TLS settings, from when clients are served.
+    pub(crate) async fn follow_tls(self: Arc<Self>) {
+        let controller = self.served().await.node.controller.clone();
+        self.tls.follow(&controller).await;
+    }
+
+    /// Keeps the quotas of clients as the tree says, from when clients are served.
+    pub(crate) async fn follow_quotas(self: Arc<Self>) {
+        let controller = self.served().await.node.controller.clone();
+        let mut views = controller.subscribe();
+        loop {
+            views.mark_unchanged();
+            self.quotas.refresh(&controller).await;
+            if views.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Keeps the limits of connections as the settings say, from when clients are served.
+    pub(crate) async fn follow_limits(self: Arc<Self>) {
+        let mut views = self.served().await.views();
+        let mut config = self.file_config.clone();
+        loop {
+            let new = views.borrow_and_update().broker_config.clone();
+            if new != config {
+                let limits = Limits::resolve(&new).await;
+                *self.limits.write() = Arc::new(limits);
+                config = new;
+            }
+            if views.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}

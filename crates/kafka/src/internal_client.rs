@@ -1,0 +1,287 @@
+//! Clients whom the node itself speaks for, such as people at the console: they log in and are answered as at a listener, by this node or another.
+//!
+//! Invariants: a guest is the client of a listener that he could reach himself, and has no right that he wouldn't have there; he is never a node.
+//! Another node is asked in an Envelope that names him (KIP-590). It takes that from nodes alone, and judges the request by its own ACLs.
+use crate::acceptor::Acceptor;
+use crate::exchange::Peer;
+use crate::in_process::InProcessConnection;
+use crate::login::{self, Registry};
+use crate::tls;
+use bytes::Bytes;
+use controller::ClusterLevel;
+use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
+use kafka_wire::{ApiKey, ErrorCode, Request, RequestHeader, Response, Str};
+use net::{CallError, Lane};
+use security::authorizer::AclOperation;
+use security::{Principal, Proof, Secret, Subject};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The name that guests have as clients, in quotas for instance.
+const CLIENT_ID: &str = "zoolog-console";
+/// How long another node may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The size in front of a frame.
+const SIZE_BYTES: usize = 4;
+/// What a guest asks of another node: what only the leader of a partition, the coordinator of a group or a broker itself can answer.
+const CARRIED: [ApiKey; 12] = [
+    ApiKey::Produce,
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+    ApiKey::OffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::DescribeGroups,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::ListGroups,
+    ApiKey::DeleteGroups,
+    ApiKey::DescribeConfigs,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::DescribeLogDirs,
+];
+
+/// Where guests come in.
+#[derive(Clone)]
+pub struct InternalConnector {
+    acceptor: Arc<Acceptor>,
+    /// The listeners for clients, with the addresses that they have.
+    listeners: Arc<[(String, SocketAddr)]>,
+}
+
+/// Who has logged in, and where.
+#[derive(Clone, Debug)]
+pub struct Credentials {
+    subject: Arc<Subject>,
+    listener: Arc<str>,
+    /// How long the login lasts, in milliseconds, if it doesn't for ever.
+    pub lifetime_ms: Option<u64>,
+}
+
+/// Somebody who was let in.
+pub struct InternalClient {
+    acceptor: Arc<Acceptor>,
+    connection: InProcessConnection,
+}
+
+/// Why a guest has no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum InternalClientError {
+    /// This node doesn't answer.
+    #[error("this node is not currently serving Kafka clients")]
+    NotServed,
+    /// Another one doesn't.
+    #[error("the request to node {node} failed: {reason}")]
+    Unreachable {
+        /// Which one.
+        node: i32,
+        /// Why not.
+        reason: String,
+    },
+    /// The request or its answer makes no sense.
+    #[error("cannot forward a {0} request: {1}")]
+    Unreadable(ApiKey, String),
+}
+
+impl InternalConnector {
+    pub(crate) fn new(acceptor: Arc<Acceptor>, bound: &[(String, SocketAddr)]) -> InternalConnector {
+        let config = acceptor.config();
+        let for_clients = bound.iter().filter(|(name, _)| !config.controller_listener_names.contains(name));
+        InternalConnector { listeners: for_clients.cloned().collect(), acceptor }
+    }
+
+    /// Whether there is a listener where clients must prove who they are.
+    pub fn demands_proof(&self) -> bool {
+        self.listeners.iter().any(|(name, _)| !self.is_open(name))
+    }
+
+    fn is_open(&self, listener: &str) -> bool {
+        self.acceptor.logins.at(listener).is_none() && !self.demands_certificates(listener)
+    }
+
+    fn demands_certificates(&self, listener: &str) -> bool {
+        tls::demands_certificates(&self.acceptor.config(), listener)
+    }
+
+    /// The listeners at addresses that somebody `reaches`.
+    fn within(&self, reaches: impl Fn(IpAddr) -> bool) -> impl Iterator<Item = &str> {
+        self.listeners.iter().filter(move |(_, address)| reaches(address.ip())).map(|(name, _)| name.as_str())
+    }
+
+    /// The pass of somebody who proves nothing, if he `reaches` the address of a listener that asks for nothing.
+    pub fn without_login(&self, reaches: impl Fn(IpAddr) -> bool) -> Option<Credentials> {
+        let listener = self.within(reaches).find(|name| self.is_open(name))?;
+        Some(Credentials {
+            subject: self.acceptor.listeners.nobody(),
+            listener: listener.into(),
+            lifetime_ms: None,
+        })
+    }
+
+    /// Logs in at the first listener that somebody `reaches` and that knows the password. SCRAM keeps the processor busy for milliseconds.
+    pub fn log_in(
+        &self,
+        name: &str,
+        password: &Secret,
+        reaches: impl Fn(IpAddr) -> bool,
+    ) -> Option<Credentials> {
+        let access = self.acceptor.frontend()?.node.controller.view().access.clone();
+        let registry = Registry { acceptor: &self.acceptor, access: &access };
+        self.within(reaches).filter(|listener| !self.demands_certificates(listener)).find_map(|listener| {
+            let at = self.acceptor.logins.at(listener)?;
+            let (subject, lifetime_ms) = login::by_password(&at, name, password, &registry)?;
+            Some(Credentials { subject: Arc::new(subject), listener: listener.into(), lifetime_ms })
+        })
+    }
+
+    /// Lets in the holder of a pass, who is at `remote`.
+    pub fn admit(&self, pass: &Credentials, remote: SocketAddr) -> InternalClient {
+        let (listener, subject) = (pass.listener.clone(), pass.subject.clone());
+        InternalClient {
+            acceptor: self.acceptor.clone(),
+            connection: connect(&self.acceptor, remote, listener, subject),
+        }
+    }
+}
+
+impl Credentials {
+    /// Who it is.
+    pub fn subject(&self) -> &Subject {
+        &self.subject
+    }
+}
+
+fn connect(
+    acceptor: &Arc<Acceptor>,
+    remote: SocketAddr,
+    listener: Arc<str>,
+    subject: Arc<Subject>,
+) -> InProcessConnection {
+    let peer = Peer { can_be_node: false, ..Peer::proven(remote, listener, &acceptor.listeners, subject) };
+    InProcessConnection { acceptor: acceptor.clone(), peer }
+}
+
+impl InternalClient {
+    /// Replaces the identities that apply to `__znodes`, so that a client has the same ones on every path to the tree.
+    pub fn with_znode_identities(mut self, identities: ensemble::Identities) -> InternalClient {
+        self.connection.peer.identities = identities;
+        self
+    }
+
+    /// Whether he may see what is about the cluster as a whole. Nobody is told of a refusal.
+    pub fn may_describe_cluster(&self) -> bool {
+        self.acceptor.frontend().is_some_and(|frontend| {
+            let rights = frontend.rights(&self.connection.peer, ApiKey::DescribeCluster);
+            rights.quietly().on_cluster(AclOperation::Describe)
+        })
+    }
+
+    /// Has a node answer a request.
+    ///
+    /// # Errors
+    /// Why there is no answer; what the node refuses stands in the answer.
+    pub async fn ask(
+        &self,
+        node: i32,
+        version: i16,
+        request: Request,
+    ) -> Result<Response, InternalClientError> {
+        let api = request.api();
+        let unreadable =
+            |error: &dyn std::error::Error| InternalClientError::Unreadable(api, error.to_string());
+        let client_id = Some(Str::from_static(CLIENT_ID));
+        let header = RequestHeader { api, version, correlation_id: 0, client_id };
+        let frame = without_size(&request.to_frame(&header).map_err(|error| unreadable(&error))?);
+        let frontend = self.acceptor.frontend().ok_or(InternalClientError::NotServed)?;
+        let answer = if node == self.acceptor.ensemble.config().node_id {
+            without_size(&self.connection.pass(frame).await.ok_or(InternalClientError::NotServed)?)
+        } else {
+            // A node of level 1 takes every Envelope for forwarded znode writes.
+            let level =
+                frontend.view().member_levels().get(&node).map_or(ClusterLevel::LATEST, |it| it.level);
+            let allowed = level.require(ClusterLevel::TRANSACTIONS, "Console requests to other nodes");
+            allowed.map_err(|reason| InternalClientError::Unreachable { node, reason })?;
+            let mut places: Vec<_> = self.acceptor.ensemble.address_of(node).into_iter().collect();
+            places.extend(frontend.node.broker.places_of(node));
+            places.dedup();
+            let carried = self.carry(&places, frame).await;
+            carried.map_err(|reason| InternalClientError::Unreachable { node, reason })?
+        };
+        let (_, response) =
+            kafka_wire::decode_response(api, version, answer).map_err(|error| unreadable(&error))?;
+        Ok(response)
+    }
+
+    /// Asks at one place after the other, as long as it is sure that the request was not carried out.
+    async fn carry(&self, places: &[net::Address], frame: Bytes) -> Result<Bytes, String> {
+        let peers = self.acceptor.peers.as_ref().ok_or("this node has no peers")?;
+        let Peer { subject, remote, .. } = &self.connection.peer;
+        let envelope = EnvelopeRequest {
+            request_data: frame,
+            request_principal: Some(subject.principal().to_string().into()),
+            client_host_address: match remote.ip() {
+                IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
+                IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
+            },
+        };
+        let mut reason = "it is not registered".to_owned();
+        for place in places {
+            match peers.call(place, Lane::Broker, 0, envelope.clone().into(), TIMEOUT).await {
+                Ok(Response::Envelope(answer)) if answer.error_code.is_error() => {
+                    reason = format!("{place} returned {}", answer.error_code);
+                }
+                Ok(Response::Envelope(answer)) => return Ok(answer.response_data.unwrap_or_default()),
+                Ok(_) => return Err(format!("{place} sent an unexpected response")),
+                Err(error @ CallError::Refused(_)) => reason = error.to_string(),
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Err(reason)
+    }
+}
+
+fn without_size(pieces: &[Bytes]) -> Bytes {
+    let whole = Bytes::from(pieces.concat());
+    whole.slice(SIZE_BYTES.min(whole.len())..)
+}
+
+/// Whether an envelope holds a guest's request; those for the ensemble name nobody.
+pub(crate) fn is_of_internal_client(envelope: &EnvelopeRequest) -> bool {
+    envelope.request_principal.as_ref().is_some_and(|principal| !principal.is_empty())
+}
+
+/// Answers what another node asks for its guest.
+pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) -> EnvelopeResponse {
+    let refused = |error_code| EnvelopeResponse { error_code, ..Default::default() };
+    let api = kafka_wire::read_request(envelope.request_data.clone()).map(|(header, _)| header.api);
+    let Some(mut connection) =
+        sender(acceptor, &envelope).filter(|_| api.is_ok_and(|it| CARRIED.contains(&it)))
+    else {
+        return refused(ErrorCode::INVALID_REQUEST);
+    };
+    // Every node has `__znodes` itself, so that no envelope needs a right to znodes.
+    connection.peer.identities = Arc::default();
+    if acceptor.frontend().is_none() {
+        return refused(ErrorCode::BROKER_NOT_AVAILABLE);
+    }
+    match connection.pass_as_client(envelope.request_data).await {
+        Some(pieces) => {
+            EnvelopeResponse { response_data: Some(without_size(&pieces)), error_code: ErrorCode::NONE }
+        }
+        None => refused(ErrorCode::INVALID_REQUEST),
+    }
+}
+
+/// The guest that an envelope names, as this node's settings see him.
+fn sender(acceptor: &Arc<Acceptor>, envelope: &EnvelopeRequest) -> Option<InProcessConnection> {
+    let owner: Principal = std::str::from_utf8(envelope.request_principal.as_ref()?).ok()?.parse().ok()?;
+    let subject = match owner == Principal::anonymous() {
+        true => acceptor.listeners.nobody(),
+        false => Arc::new(acceptor.subjects.subject(&Proof::Token { owner }).ok()?),
+    };
+    let address = &envelope.client_host_address[..];
+    let address = <[u8; 4]>::try_from(address)
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+    let listener = acceptor.config().inter_broker_listener_name.as_str().into();
+    Some(connect(acceptor, SocketAddr::new(address.ok()?, 0), listener, subject))
+}

@@ -1,0 +1,38 @@
+//! How connections begin at a port: with TLS, without it, or as each likes.
+//!
+//! Invariant: a port that is for TLS alone never serves anybody without.
+use crate::{Stream, TlsServer};
+use std::io;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+
+/// The first byte of every TLS connection: a handshake. No request of HTTP begins with it, and a frame that did would be longer than 350 MiB.
+const TLS_HANDSHAKE: u8 = 22;
+
+/// How connections begin at a port.
+#[derive(Clone, Debug)]
+pub enum TlsMode {
+    /// At once.
+    Plain,
+    /// With a TLS handshake.
+    Tls(Arc<TlsServer>),
+    /// As they like, which ZooKeeper calls port unification.
+    Either(Arc<TlsServer>),
+}
+
+impl TlsMode {
+    /// Greets who has connected. Where he has the choice, this waits for his first byte for as long as the caller lets it.
+    ///
+    /// # Errors
+    /// He has gone, or the handshake failed.
+    pub async fn greet(&self, socket: TcpStream) -> io::Result<Stream> {
+        let mut first = [0];
+        match self {
+            TlsMode::Plain => Ok(socket.into()),
+            TlsMode::Either(_) if socket.peek(&mut first).await? == 0 || first != [TLS_HANDSHAKE] => {
+                Ok(socket.into())
+            }
+            TlsMode::Tls(tls) | TlsMode::Either(tls) => tls.accept(socket).await.map(Stream::from),
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! The data folders: locked for this process, known by their identity, and not another program's.
+//!
+//! Invariants: while [`DataDirectories`] lives no other process uses the folders; all of them belong to one node of one cluster; partitions
+//! that no znodes know of are refused before anything is changed. Data of another node, or of this one under another number, is taken
+//! over: see [`Identity`].
+use crate::settings::Settings;
+use base::{Disk, World};
+use controller::admin::HeldLogs;
+use log::{FoundLog, Identity, LogDir, LogDirError, LogError, MetaProperties};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The folder of the znode log within a data folder.
+pub(crate) const ZNODES_DIR: &str = "__znodes-0";
+
+/// Why the data folders cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    /// Locked, of another node, or on a disk that fails.
+    #[error("cannot use a data directory: {error}")]
+    Unusable {
+        /// What is wrong.
+        #[source]
+        error: LogDirError,
+    },
+    /// A folder cannot be listed.
+    #[error("cannot read a data directory: {0}")]
+    Log(#[from] LogError),
+    /// No znodes where some should be.
+    #[error("{} contains no znodes; pass the configuration files and overrides that the node runs with", path.display())]
+    NoZnodes {
+        /// The folder.
+        path: PathBuf,
+    },
+    /// Partitions without their metadata.
+    #[error(
+        "{} contains partitions ({example}, ...), but {} contains no metadata for them; set dataDir or \
+         metadata.log.dir to the location of the Zoolog or Apache Kafka metadata, or choose another \
+         directory in log.dirs",
+        path.display(), znodes.display()
+    )]
+    ForeignPartitions {
+        /// The folder.
+        path: PathBuf,
+        /// One of its partitions.
+        example: String,
+        /// The folder without znodes.
+        znodes: PathBuf,
+    },
+}
+
+impl From<LogDirError> for DirectoryError {
+    fn from(error: LogDirError) -> DirectoryError {
+        DirectoryError::Unusable { error }
+    }
+}
+
+/// The opened folders of a node.
+pub(crate) struct DataDirectories {
+    /// Whose they are. The folder of the znode log decides.
+    pub(crate) identity: Identity,
+    /// The folders of `log.dirs`.
+    pub(crate) logs: Vec<Arc<LogDir>>,
+    /// The folder of the znode log; often one of `logs`.
+    znodes: Arc<LogDir>,
+}
+
+impl DataDirectories {
+    /// Creates what is missing, locks all, and makes sure that they belong together.
+    pub(crate) fn open(world: &World, settings: &Settings) -> Result<DataDirectories, DirectoryError> {
+        let open = |path: &Path| {
+            let dir = LogDir::open(world.clone(), path)?;
+            Ok::<_, LogDirError>(Arc::new(dir.leaving_alone(takeover::foreign_folders(&*world.disk, path))))
+        };
+        let (znodes_dir, node_id) = (&settings.ensemble.dir, settings.ensemble.node_id);
+        let logs = settings.log_dirs.iter().map(|path| open(path)).collect::<Result<Vec<_>, _>>()?;
+        let shared = logs.iter().find(|dir| absolute(dir.path()) == absolute(znodes_dir));
+        let znodes = match shared {
+            Some(dir) => dir.clone(),
+            None => open(znodes_dir)?,
+        };
+        refuse_foreign_data(world, &znodes, &logs)?;
+        let others = logs.iter().filter(|dir| !Arc::ptr_eq(dir, &znodes));
+        let all = others.chain([&znodes]).cloned().collect();
+        let identity = Identity::establish(&*world.random, node_id, all)?;
+        if identity.is_taken_over() {
+            let (former, folder) = (identity.former_node_ids(), absolute(znodes.path()));
+            tracing::warn!(
+                ?former,
+                dir = %folder.display(),
+                "node {node_id} is adopting data that was written under another node ID"
+            );
+        }
+        Ok(DataDirectories { identity, logs, znodes })
+    }
+
+    /// Refuses a folder without a znode log, before anything is created in it.
+    pub(crate) fn refuse_without_znodes(disk: &dyn Disk, znodes_dir: &Path) -> Result<(), DirectoryError> {
+        match disk.exists(&znodes_dir.join(ZNODES_DIR)) {
+            true => Ok(()),
+            false => Err(DirectoryError::NoZnodes { path: absolute(znodes_dir) }),
+        }
+    }
+
+    /// The partitions whose logs are here.
+    pub(crate) fn held_logs(&self) -> Result<HeldLogs, DirectoryError> {
+        let mut held = HeldLogs::new();
+        for dir in &self.logs {
+            for FoundLog { partition, topic_id, .. } in dir.logs()? {
+                held.entry(partition.topic).or_default().insert(partition.partition, topic_id);
+            }
+        }
+        held.remove(ensemble::ZNODES_TOPIC);
+        Ok(held)
+    }
+
+    /// The broker epoch under which all log directories were closed, if the last shutdown was clean.
+    pub(crate) fn clean_shutdown_epoch(&self) -> Option<i64> {
+        let mut epochs = self.logs.iter().map(|dir| dir.clean_shutdown_epoch());
+        let first = epochs.next()??;
+        epochs.all(|epoch| epoch == Some(first)).then_some(first)
+    }
+
+    /// Whether any partition's folder holds anything.
+    pub(crate) fn has_partitions(&self, world: &World) -> Result<bool, DirectoryError> {
+        Ok(used_partition(world, &self.logs)?.is_some())
+    }
+
+    /// The paths from the root, for people.
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+        let apart = Some(&self.znodes).filter(|znodes| !self.logs.iter().any(|dir| Arc::ptr_eq(dir, znodes)));
+        self.logs.iter().chain(apart).map(|dir| absolute(dir.path())).collect()
+    }
+}
+
+/// The number of the node whose data a folder holds, if it holds any. The folder may be in use; what can't be read is reported at the start.
+pub fn number_in(disk: &dyn Disk, folder: &Path) -> Option<i32> {
+    MetaProperties::read(disk, folder).ok()??.node_id
+}
+
+/// A path from the root, without touching the disk; a path that has none stays as it is.
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+fn refuse_foreign_data(world: &World, znodes: &LogDir, logs: &[Arc<LogDir>]) -> Result<(), DirectoryError> {
+    if world.disk.exists(&znodes.path().join(ZNODES_DIR)) {
+        return Ok(());
+    }
+    match used_partition(world, logs)? {
+        None => Ok(()),
+        Some((dir, found)) => Err(DirectoryError::ForeignPartitions {
+            path: absolute(dir.path()),
+            example: found.partition.to_string(),
+            znodes: absolute(znodes.path()),
+        }),
+    }
+}
+
+/// The first partition whose folder holds anything. ZooKeeper's tools make an empty version-2, which has a partition's name.
+fn used_partition<'a>(
+    world: &World,
+    logs: &'a [Arc<LogDir>],
+) -> Result<Option<(&'a LogDir, FoundLog)>, DirectoryError> {
+    for dir in logs {
+        for found in dir.logs_in_turn()? {
+            let found = found?;
+            let list = |source| LogError::Io { action: "listing", path: found.dir.clone(), source };
+            if found.partition.topic != ensemble::ZNODES_TOPIC
+                && !world.disk.read_dir(&found.dir).map_err(list)?.is_empty()
+            {
+                return Ok(Some((dir, found)));
+            }
+        }
+    }
+    Ok(None)
+}

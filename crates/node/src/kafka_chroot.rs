@@ -1,0 +1,129 @@
+//! Where in the tree Kafka's metadata lies: at the root, or below the path that `zookeeper.connect` ends with.
+//!
+//! Invariants: a cluster has one place, whatever its nodes are told. The first broker settles it by a note in the tree, which only one can
+//! write. Metadata that is at the root stays there, also that of a version which knew no other place. Znodes that others have
+//! written are never taken for this cluster's, but for the metadata of the very partitions that a node brings along.
+use controller::layout;
+use ensemble::{Chroot, Ensemble, Refusal};
+use std::time::Duration;
+use takeover::{is_kafka_at_root, kafka_place};
+use tree::{AclList, AuthId, Create, CreateMode, Op, Request, Tree};
+
+/// The znode that names the place. While that is the root, the note is there only until the metadata is.
+const NOTE: &str = takeover::KAFKA_CHROOT_ZNODE;
+/// The place where others use the names at the root.
+const ASIDE: &str = "/zoolog";
+/// The pause before the note is written again.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// What a broker knows of its place before that is settled.
+pub(crate) struct ChrootClaim<'a> {
+    /// The path that `zookeeper.connect` ends with.
+    pub(crate) told: &'a Chroot,
+    /// Whether that key is set at all.
+    pub(crate) is_named: bool,
+    /// The cluster that its folders are of.
+    pub(crate) cluster_id: Option<&'a str>,
+    /// Whether they hold partitions.
+    pub(crate) has_partitions: bool,
+}
+
+impl ChrootClaim<'_> {
+    /// The place in a tree that has none yet; an error says why there is none.
+    fn choose(&self, tree: &Tree) -> Result<Chroot, String> {
+        let told = self.told;
+        let has = |path: &str| tree.get(&told.full(path)).is_some();
+        let data = tree.get(&told.full(layout::CLUSTER_ID)).and_then(|node| node.data());
+        let there = data.and_then(|data| {
+            layout::decode::<layout::ClusterId>("cluster id", layout::CLUSTER_ID, data).ok()
+        });
+        let is_own = match (self.cluster_id, there) {
+            (Some(own), Some(there)) => own == there.id,
+            _ => self.has_partitions,
+        };
+        if has(layout::TOPICS) && is_own {
+            return Ok(told.clone());
+        }
+        if self.has_partitions {
+            return Err(format!(
+                "log.dirs contains partitions, but their metadata is not under the chroot {told}; set \
+                 zookeeper.connect to the migrated ZooKeeper nodes, with the chroot that Kafka used"
+            ));
+        }
+        if self.is_named || !told.is_root() {
+            return match has(layout::TOPICS) {
+                false => Ok(told.clone()),
+                true => Err(format!(
+                    "the chroot {told} contains another Kafka cluster's metadata, but log.dirs contains \
+                     none of its data; set log.dirs to that cluster's directories to migrate it, or use \
+                     another chroot in zookeeper.connect"
+                )),
+            };
+        }
+        let Some(taken) = layout::CLOSED_ROOTS.into_iter().find(|path| has(path)) else {
+            return Ok(told.clone());
+        };
+        let mut path = ASIDE.to_owned();
+        while tree.get(&path).is_some() {
+            path.push('_');
+        }
+        tracing::info!("{taken} is already in use; storing this cluster's Kafka metadata under {path}");
+        Chroot::parse(&path).ok_or(path)
+    }
+}
+
+/// The place, as this node's tree shows it; `None` before it is settled.
+///
+/// # Errors
+/// What is wrong with the note, for the user.
+pub(crate) fn shown(ensemble: &Ensemble) -> Result<Option<Chroot>, String> {
+    ensemble.read(|view| kafka_place(view.tree()))
+}
+
+/// Settles the place: this node's claim counts if no broker was here before.
+pub(crate) async fn settle(ensemble: &Ensemble, claim: &ChrootClaim<'_>) -> Result<Chroot, String> {
+    let told = claim.told;
+    loop {
+        // At one look: what another node writes once it has settled the place must not pass for a stranger's.
+        let (place, is_settled) = ensemble.read(|view| match kafka_place(view.tree())? {
+            Some(place) => Ok((place, true)),
+            None => claim.choose(view.tree()).map(|place| (place, false)),
+        })?;
+        if is_settled {
+            if !told.is_root() && place != *told {
+                tracing::warn!(
+                    "ignoring the chroot {told} in zookeeper.connect: this cluster's Kafka metadata is already stored under {place}"
+                );
+            }
+            return Ok(place);
+        }
+        let note = Create {
+            path: NOTE.into(),
+            data: Some(place.to_string().into()),
+            acl: AclList::read_only(),
+            mode: CreateMode::Persistent,
+            ttl_ms: None,
+        };
+        if let Err(error) = write(ensemble, Op::Create(note)).await {
+            // Another node was faster, or nobody leads at the moment.
+            tracing::debug!(%error, "retrying the lookup of the Kafka chroot");
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+}
+
+/// Removes the note once the root itself shows the metadata.
+pub(crate) async fn tidy(ensemble: &Ensemble) {
+    let is_superfluous =
+        ensemble.read(|view| is_kafka_at_root(view.tree()) && view.tree().get(NOTE).is_some());
+    if !is_superfluous {
+        return;
+    }
+    if let Err(error) = write(ensemble, Op::Delete { path: NOTE.into(), version: -1 }).await {
+        tracing::debug!(%error, "the next start removes {NOTE}");
+    }
+}
+
+async fn write(ensemble: &Ensemble, op: Op) -> Result<(), Refusal> {
+    ensemble.write(None, &[AuthId::superuser()], Request::Op(op)).await.map(|_| ())
+}

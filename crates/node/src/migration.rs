@@ -1,0 +1,104 @@
+//! Moving in and out: a start on the folders of Apache's servers, and a stopped node's data written for them. The crate `takeover` does the work.
+//!
+//! Invariant: nothing is taken over while the old server holds this node's ports: what it wrote afterwards would be missing.
+use crate::bind_retry::open_ports;
+use crate::data_dirs::DataDirectories;
+use crate::node::StartError;
+use crate::settings::{Network, Settings};
+use base::World;
+use ensemble::{Chroot, ForcedQuorum, MemberList};
+use std::path::Path;
+use takeover::{Directories, Report};
+use tree::Tree;
+
+/// The folders of a node, as a takeover or an import needs them.
+pub fn folders_of(settings: &Settings) -> Directories {
+    Directories {
+        znodes: settings.ensemble.dir.clone(),
+        data_dir: settings.data_dir.clone(),
+        log_dirs: settings.log_dirs.clone(),
+        chroot: settings.chroot.clone(),
+        is_alone: settings.is_alone(),
+    }
+}
+
+/// Takes over what Apache's servers have left in the node's folders, unless the node has znodes of its own.
+pub(crate) async fn move_in(world: &World, network: &Network, settings: &Settings) -> Result<(), StartError> {
+    let folders = folders_of(settings);
+    if !folders.is_takeover_due(&*world.disk)? {
+        return Ok(folders.require_one_history(&*world.disk)?);
+    }
+    let _held = match network {
+        Network::Sockets => Some(open_ports(world, settings).await?),
+        Network::Opened(_) | Network::Carried(_) => None,
+    };
+    let Report { taken, left } = folders.take_over(world)?;
+    world.workers.give_memory_back();
+    for (index, line) in taken.iter().enumerate() {
+        tracing::info!("{}{line}", if index == 0 { "migrated " } else { "" });
+    }
+    for line in left {
+        tracing::warn!("not migrated: {line}");
+    }
+    Ok(())
+}
+
+/// The data of a stopped node, to be written for Apache's servers. Nobody else uses its folders meanwhile.
+pub struct Export {
+    world: World,
+    node_id: i32,
+    folders: DataDirectories,
+    tree: Tree,
+    members: Option<MemberList>,
+    /// Where the tree has Kafka's metadata, if it has any.
+    place: Option<Chroot>,
+}
+
+impl Export {
+    /// Reads the tree.
+    ///
+    /// # Errors
+    /// Folders without znodes, in use, or damaged.
+    pub fn open(world: World, settings: &Settings) -> Result<Export, StartError> {
+        DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
+        let folders = DataDirectories::open(&world, settings)?;
+        let voters = ForcedQuorum::open(world.clone(), settings.ensemble.clone())?.into_voters();
+        let tree = ensemble::stored_tree(world.clone(), &settings.ensemble)?;
+        if tree.node_count() == 0 {
+            return Err(crate::DirectoryError::NoZnodes { path: settings.ensemble.dir.clone() }.into());
+        }
+        let place = takeover::kafka_place(&tree).map_err(StartError::Failed)?;
+        let membership = settings.ensemble.membership.as_ref().filter(|_| !voters.is_empty());
+        let members = membership.map(|membership| MemberList::stored(membership, &tree, &voters));
+        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, members, place })
+    }
+
+    /// The members according to the log; `None` if the node has never had a leader.
+    pub fn members(&self) -> Option<&MemberList> {
+        self.members.as_ref()
+    }
+
+    /// Writes a `dataDir` for Apache ZooKeeper.
+    ///
+    /// # Errors
+    /// A folder that isn't empty, or a disk that fails.
+    pub fn to_zookeeper(&self, target: &Path) -> Result<Report, StartError> {
+        Ok(takeover::export_zookeeper(
+            &*self.world.disk,
+            &self.tree,
+            self.place.as_ref(),
+            self.node_id,
+            target,
+        )?)
+    }
+
+    /// Writes a log dir for Apache Kafka; `None` if this cluster has never had a broker.
+    ///
+    /// # Errors
+    /// A folder that isn't empty, metadata that makes no sense, or a disk that fails.
+    pub fn to_kafka(&self, target: &Path) -> Result<Option<Report>, StartError> {
+        let Export { world, node_id, folders, tree, place, .. } = self;
+        let export = |place| takeover::export_kafka(world, tree, place, &folders.logs, *node_id, target);
+        Ok(place.as_ref().map(export).transpose()?)
+    }
+}

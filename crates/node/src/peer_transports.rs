@@ -1,0 +1,102 @@
+//! How this node calls the others: at the listener where the quorum meets, and at that of brokers. Each is spoken to with its own TLS and login.
+//!
+//! Invariant: a password goes only where this node's own listener of that kind asks for one.
+use crate::settings::Settings;
+use controller::config::SecurityProtocol;
+use kafka::InterNode;
+use kafka_wire::Request;
+use net::{Address, Lane, Peers, PendingCall, Tcp, TcpOptions, Transport};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// The ways to the other nodes.
+#[derive(Clone)]
+pub(crate) struct PeerTransports {
+    /// To where the quorum knows them.
+    pub(crate) to_quorum: Peers,
+    /// To brokers, who are called at their lines in the configuration or where they say that they are.
+    pub(crate) to_brokers: Peers,
+}
+
+impl PeerTransports {
+    /// One way for everything.
+    pub(crate) fn carried(peers: Peers) -> PeerTransports {
+        PeerTransports { to_quorum: peers.clone(), to_brokers: peers }
+    }
+
+    /// Ways over sockets. The quorum's connections run on the current runtime, those between brokers on `broker_runtime`.
+    pub(crate) fn by_sockets(
+        settings: &Settings,
+        inter_node: &InterNode,
+        broker_runtime: &Handle,
+    ) -> PeerTransports {
+        let broker = &settings.broker;
+        let way = |listener: &str, runtime: &Handle| -> Peers {
+            let listener = inter_node.listener(listener);
+            let options = TcpOptions {
+                login: listener.and_then(|it| it.login.clone()),
+                tls: listener.and_then(|it| it.tls.clone()),
+                ..TcpOptions::new(settings.ensemble.node_id, runtime.clone())
+            };
+            Arc::new(Tcp::new(options))
+        };
+        let (of_quorum, of_brokers) = (quorum_listener(settings), &broker.inter_broker_listener_name);
+        let to_quorum = way(of_quorum, &Handle::current());
+        let at_lines = way(of_quorum, broker_runtime);
+        if of_quorum == of_brokers {
+            return PeerTransports { to_quorum, to_brokers: at_lines };
+        }
+        let lines = settings.ensemble.cluster.places().map(|(_, address)| address.clone()).collect();
+        let to_brokers = Arc::new(ByPlace { lines, at_lines, elsewhere: way(of_brokers, broker_runtime) });
+        PeerTransports { to_quorum, to_brokers }
+    }
+}
+
+/// The name of the listener where the quorum meets. Other nodes are taken to have theirs as this one has.
+pub(crate) fn quorum_listener(settings: &Settings) -> &String {
+    let broker = &settings.broker;
+    let at_port = |port: u16| broker.listeners.iter().find(|it| it.port == port).map(|it| &it.name);
+    let at_own_line = settings.own_line.as_ref().and_then(|own| at_port(own.port));
+    // A node without a line keeps using the voters' listener when the inter-broker listener changes.
+    let at_other_line = || settings.ensemble.cluster.places().find_map(|(_, address)| at_port(address.port));
+    at_own_line
+        .or(broker.controller_listener_names.first())
+        .or_else(at_other_line)
+        .unwrap_or(&broker.inter_broker_listener_name)
+}
+
+/// The quorum addresses that brokers may use besides the inter-broker listener. There are none if that listener was chosen for a security
+/// protocol that the quorum does not have, so that replication never falls back to plaintext or to an anonymous principal.
+pub(crate) fn broker_fallbacks(settings: &Settings) -> BTreeMap<i32, Address> {
+    let broker = &settings.broker;
+    let protocol = |name: &str| broker.listener_protocol(name).unwrap_or(SecurityProtocol::Plaintext);
+    let (brokers, quorum) =
+        (protocol(&broker.inter_broker_listener_name), protocol(quorum_listener(settings)));
+    let is_weaker =
+        (brokers.is_encrypted() && !quorum.is_encrypted()) || (brokers.has_logins() && !quorum.has_logins());
+    let places = settings.ensemble.cluster.places().filter(|_| !is_weaker);
+    places.map(|(id, place)| (id, place.clone())).collect()
+}
+
+/// Two transports, of which the address chooses one.
+struct ByPlace {
+    lines: Vec<Address>,
+    at_lines: Peers,
+    elsewhere: Peers,
+}
+
+impl Transport for ByPlace {
+    fn call(
+        &self,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
+        let way = if self.lines.contains(to) { &self.at_lines } else { &self.elsewhere };
+        way.call(to, lane, version, request, timeout)
+    }
+}

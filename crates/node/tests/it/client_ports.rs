@@ -1,0 +1,81 @@
+//! Each door can be closed, and a port that nobody asked for can be done without.
+use crate::some::{ask, open_ensemble, serve_all, settings, start, within};
+use base::World;
+use node::{Network, Node, StartError};
+use std::net::{SocketAddr, TcpListener};
+
+const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_broker_the_tree_is_as_empty_as_apaches() {
+    let running = start(|settings| settings.is_broker = false).await;
+    let client = running.client().await;
+    assert_eq!(within(client.list_children("/")).await.expect("listed"), ["zookeeper"]);
+    assert!(running.node.controller().is_none() && running.node.places().kafka.is_empty());
+    drop(client);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_without_brokers_make_an_ensemble() {
+    let opened = open_ensemble(3, |settings| settings.is_broker = false).await;
+    // Before there is a quorum health checks are answered.
+    let lone = opened[0].zookeeper();
+    assert_eq!(ask(lone, "ruok").await, "imok");
+    assert_eq!(ask(lone, "srvr").await, NOT_SERVING);
+    let servers = serve_all(opened).await;
+    let client = servers[2].client().await;
+    assert_eq!(within(client.list_children("/")).await.expect("listed"), ["zookeeper"]);
+    drop(client);
+    for server in servers {
+        within(server.node.stop()).await.expect("a clean stop");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_needs_no_port_for_zookeeper_clients() {
+    let running = start(|settings| settings.zookeeper = None).await;
+    let places = running.node.places();
+    assert!(places.zookeeper.is_none() && places.kafka.len() == 1);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_port_that_nobody_asked_for_may_be_taken() {
+    let (first, second) = (taken(), taken());
+    let (zookeeper, kafka) = (port(&first), port(&second));
+    let running = start(|settings| {
+        ask_for(settings, zookeeper, kafka);
+        settings.zookeeper_port_is_default = true;
+        settings.kafka_port_is_default = true;
+        settings.for_clients[0].port = 0;
+    })
+    .await;
+    let places = running.node.places();
+    assert!(places.zookeeper.is_none(), "{places:?}");
+    let view = running.node.controller().expect("a broker").view();
+    let told = view.brokers[&0].endpoints[0].port;
+    assert_eq!((told, told == kafka), (places.kafka[0].port(), false), "clients are told where it is");
+    running.stop().await;
+    // One that was asked for is another matter.
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let mut settings = settings(&folder, 0);
+    ask_for(&mut settings, zookeeper, kafka);
+    let refused = Node::start(World::system(), Network::Sockets, settings).await.err();
+    assert!(matches!(refused, Some(StartError::ZooKeeperPort(_))), "{refused:?}");
+}
+
+fn ask_for(settings: &mut node::Settings, zookeeper: u16, kafka: u16) {
+    if let Some(frontend) = &mut settings.zookeeper {
+        frontend.client_port = zookeeper;
+    }
+    settings.broker.listeners[0].port = kafka;
+}
+
+fn taken() -> TcpListener {
+    TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port")
+}
+
+fn port(listener: &TcpListener) -> u16 {
+    listener.local_addr().expect("an address").port()
+}

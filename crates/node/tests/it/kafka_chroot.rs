@@ -1,0 +1,116 @@
+//! Where in the tree Kafka's metadata lies, whatever nodes are told about it.
+use crate::some::{open_ensemble, serve_all, settings, until, within};
+use base::World;
+use controller::admin::NewTopic;
+use ensemble::Chroot;
+use node::{Network, Node};
+use tempfile::TempDir;
+use zookeeper_client::Client;
+
+fn path(text: &str) -> Chroot {
+    Chroot::parse(text).expect("a path")
+}
+
+/// Starts the node of a folder that is told a path.
+async fn start(folder: &TempDir, told: &str) -> Node {
+    let settings = node::Settings { chroot: path(told), ..settings(folder, 0) };
+    within(Node::start(World::system(), Network::Sockets, settings)).await.expect("the node starts")
+}
+
+async fn create_topic(node: &Node) {
+    let topic = NewTopic {
+        name: "t".to_owned(),
+        partitions: 1,
+        replication_factor: 1,
+        assignments: Vec::new(),
+        configs: Vec::new(),
+    };
+    let controller = node.controller().expect("a broker");
+    within(controller.create_topic(&topic, false, 20_000)).await.expect("the topic is created");
+}
+
+fn has_topic(node: &Node) -> bool {
+    node.controller().expect("a broker").view().topic("t").is_some()
+}
+
+/// The names of a znode's children, sorted.
+fn children(node: &Node, path: &str) -> Vec<String> {
+    let mut names: Vec<String> = node.ensemble().read(|view| {
+        let found = view.tree().get(path).expect("it is there");
+        found.children().map(str::to_owned).collect()
+    });
+    names.sort();
+    names
+}
+
+async fn stop(node: Node) {
+    within(node.stop()).await.expect("a clean stop");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kafkas_metadata_lies_below_the_path_and_stays_there() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let node = start(&folder, "/shop/kafka").await;
+    create_topic(&node).await;
+    assert_eq!(
+        (children(&node, "/"), children(&node, "/shop")),
+        (names(&["shop", "zookeeper"]), names(&["kafka"]))
+    );
+    assert_eq!(children(&node, "/shop/kafka/brokers/ids"), ["0"]);
+    // What Kafka's older tools write there changes the cluster.
+    let frontend = node.places().zookeeper.expect("a door for ZooKeeper clients");
+    let client = within(Client::connect(&frontend.to_string())).await.expect("a session");
+    let more = br#"{"version":1,"partitions":{"0":[0],"1":[0]}}"#;
+    within(client.set_data("/shop/kafka/brokers/topics/t", more, None)).await.expect("it is written");
+    let controller = node.controller().expect("a broker");
+    until(|| async { controller.view().partition("t", 1).is_some_and(|partition| partition.leader == 0) })
+        .await;
+    drop(client);
+    stop(node).await;
+    for told in ["", "/elsewhere", "/shop/kafka"] {
+        let node = start(&folder, told).await;
+        assert!(has_topic(&node), "{told}");
+        assert_eq!(children(&node, "/"), ["shop", "zookeeper"], "{told}");
+        stop(node).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_an_earlier_version_put_at_the_root_stays_there() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let node = start(&folder, "").await;
+    create_topic(&node).await;
+    assert_eq!(children(&node, "/zookeeper"), ["config", "quota"]);
+    let at_root = children(&node, "/");
+    stop(node).await;
+    let node = start(&folder, "/kafka").await;
+    assert!(has_topic(&node));
+    assert_eq!(children(&node, "/"), at_root);
+    stop(node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_are_told_different_paths_settle_on_one() {
+    const TOLD: [&str; 3] = ["", "/a", "/b"];
+    let opened = open_ensemble(3, |settings| {
+        let index = usize::try_from(settings.broker.node_id).expect("a number") - 1;
+        settings.chroot = path(TOLD[index]);
+    });
+    let nodes = serve_all(opened.await).await;
+    for running in &nodes {
+        let controller = running.node.controller().expect("a broker");
+        until(|| async { controller.view().brokers.len() == TOLD.len() }).await;
+    }
+    let is_there = |told: &&str| {
+        let brokers = path(told).full("/brokers").into_owned();
+        nodes[0].node.ensemble().read(|view| view.tree().get(&brokers).is_some())
+    };
+    assert_eq!(TOLD.iter().copied().filter(|told| is_there(told)).count(), 1);
+    for running in nodes {
+        running.stop().await;
+    }
+}
+
+fn names(all: &[&str]) -> Vec<String> {
+    all.iter().map(|name| (*name).to_owned()).collect()
+}

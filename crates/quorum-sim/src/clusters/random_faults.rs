@@ -1,0 +1,286 @@
+//! A storm over a cluster: one seed decides who takes part and everything that goes wrong. Then everything heals, progress
+//! is demanded, and one more node comes and goes without anybody else's taking harm.
+
+use std::collections::BTreeSet;
+
+use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request};
+use quorum::{Config, Event, Quorum, ReplicaId, Voter, VoterSet};
+use uuid::Uuid;
+
+use super::clock::TRUE_RATE;
+use super::cluster::Cluster;
+use super::random::Random;
+use super::traffic::FaultRates;
+use crate::mutant::Mutant;
+
+const STORM_MS: u64 = 30_000;
+const HEAL_MS: u64 = 60_000;
+/// Time enough to join, to be announced to, and to fetch.
+const QUIET_MS: u64 = 5_000;
+/// Long enough for check-quorum to end a lonely leadership, and for pre-votes.
+const ABSENCE_MS: u64 = 4_000;
+/// Two rounds of hops of at most 10 ms, and the flushes; a fetch may wait for much longer.
+const PROMPT_MS: u64 = 200;
+
+fn directory(id: i32, life: u128) -> Uuid {
+    Uuid::from_u128((life << 32) + u128::from(id.unsigned_abs()) + 1)
+}
+
+fn build(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
+    let mut random = Random(seed);
+    let voters = [1, 2, 3, 3, 3, 4, 5][random.below(7) as usize];
+    let observers = random.below(3) as i32;
+    let known_directories = random.one_in(2);
+    let follows_files = random.one_in(3);
+    let set = VoterSet::new((1..=voters).map(|id| {
+        let directory = if known_directories { directory(id, 1) } else { Uuid::nil() };
+        Voter { replica: ReplicaId::new(id, directory), endpoints: Vec::new() }
+    }));
+    let mut cluster = Cluster::haunted(random.draw(), mutant, is_loud);
+    for id in 1..=voters + observers {
+        let mut config = Config::new(ReplicaId::new(id, directory(id, 1)), set.clone());
+        config.jitter = seed;
+        config.auto_join = true;
+        config.follows_files = follows_files;
+        config.local.directory = directory(id, 1);
+        if id > voters {
+            config.auto_join = random.one_in(2);
+        }
+        cluster.add(config);
+        if random.one_in(2) {
+            let rate = TRUE_RATE - 50 + random.below(101);
+            cluster.set_clock_rate(id, rate);
+        }
+    }
+    cluster
+}
+
+fn bad_weather(random: &mut Random) -> FaultRates {
+    let pick = |random: &mut Random, choices: [u64; 4]| choices[random.below(4) as usize];
+    FaultRates {
+        drop: pick(random, [0, 100, 20, 5]),
+        repeat: pick(random, [0, 100, 20, 5]),
+        slow: pick(random, [0, 100, 20, 10]),
+        crash_mid_step: pick(random, [0, 0, 2_000, 500]),
+        flush_fails: pick(random, [0, 0, 500, 100]),
+        ..FaultRates::default()
+    }
+}
+
+/// One thing that goes wrong, or that somebody does.
+fn disturb(cluster: &mut Cluster, random: &mut Random) {
+    let ids = cluster.ids();
+    let id = ids[random.below(ids.len() as u64) as usize];
+    let now = cluster.now();
+    match random.below(17) {
+        0 | 1 => {
+            cluster.crash(id);
+            cluster.restart_later(id, random.below(5_000));
+        }
+        2 => cluster.isolate(id),
+        3 => {
+            let other = ids[random.below(ids.len() as u64) as usize];
+            cluster.cut(id, other);
+        }
+        4..=6 => cluster.join(),
+        7 => cluster.pause(id, now + random.below(6_000)),
+        8 => cluster.set_weather(bad_weather(random)),
+        9 => cluster.step(id, Event::Resign),
+        10 => {
+            cluster.step(id, Event::Shutdown);
+            cluster.run_for(random.below(100));
+            cluster.crash(id);
+            cluster.restart_later(id, random.below(3_000));
+        }
+        11 => {
+            let log = cluster.log(id);
+            let committed = cluster.committed().len() as i64;
+            let known = cluster.running(id).map_or(0, Quorum::high_watermark);
+            let top = known.min(committed).min(log.flushed);
+            if top > log.start {
+                let offset = log.start + 1 + random.below((top - log.start) as u64) as i64;
+                if log.is_edge(offset) {
+                    cluster.log_mut(id).compact(offset);
+                }
+            }
+        }
+        12 | 15 => change_voters(cluster, random, id),
+        13 if cluster.can_lose_one() => {
+            cluster.wipe(id, directory(id, u128::from(now) + 2));
+            let config = cluster.config_mut(id);
+            // A lone voter with an empty disk would found a cluster of its own, so it joins as others do.
+            if config.voters.len() == 1 || random.one_in(2) {
+                config.voters = VoterSet::default();
+                config.bootstrap_servers = ids.len() as u32;
+            }
+            cluster.restart_later(id, random.below(5_000));
+        }
+        14 if cluster.can_lose_one() => {
+            cluster.damage(id, 1 + random.below(20) as i64);
+            cluster.restart_later(id, random.below(5_000));
+        }
+        16 => change_file(cluster, random, id),
+        _ => {}
+    }
+}
+
+/// An operator changes the lines of one server and restarts it.
+fn change_file(cluster: &mut Cluster, random: &mut Random, id: i32) {
+    let config = cluster.config_mut(id);
+    if !config.follows_files || config.voters.is_empty() {
+        return;
+    }
+    let named: Vec<i32> = cluster.ids().into_iter().filter(|_| !random.one_in(3)).collect();
+    // Lines that name only servers without data found another cluster, and no protocol can tell that from a first start.
+    let has_data = |id: &i32| {
+        let (log, first) = (cluster.log(*id), cluster.committed().first().map(|(entry, _)| entry));
+        log.flushed > 0 && first.is_some() && log.entries.first() == first
+    };
+    if named.len() < 2 || !named.iter().any(has_data) {
+        return;
+    }
+    cluster.config_mut(id).voters = VoterSet::new(
+        named
+            .into_iter()
+            .map(|id| Voter { replica: ReplicaId::of_unknown_directory(id), endpoints: Vec::new() }),
+    );
+    cluster.crash(id);
+    cluster.restart_later(id, random.below(2_000));
+}
+
+fn voters_of(cluster: &Cluster, id: i32) -> VoterSet {
+    cluster.running(id).map(|quorum| quorum.voters().clone()).unwrap_or_default()
+}
+
+fn change_voters(cluster: &mut Cluster, random: &mut Random, id: i32) {
+    let Some(leader) = cluster.leader() else { return };
+    let replica = cluster.machine(id).config.local;
+    let voters = voters_of(cluster, leader);
+    // An operator doesn't take voters away while another one is lost: the rest might be no majority any more.
+    if voters.contains(replica) && (voters.len() == 2 || voters.len() > 2 && cluster.can_lose_one()) {
+        cluster.ask(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica }));
+    } else {
+        let timeout_ms = random.below(5_000);
+        let request = AddVoterRequest { voter: replica, endpoints: Vec::new(), timeout_ms };
+        cluster.ask(leader, Request::AddVoter(request));
+    }
+}
+
+/// Runs one seed to its end; a promise that is broken is a panic.
+pub(super) fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
+    let mut cluster = build(seed, mutant, is_loud);
+    let mut random = Random(seed ^ 0x5EED);
+    storm(&mut cluster, &mut random);
+    calm(&mut cluster);
+    if !cluster.traffic.is_overtaken {
+        heal(&mut cluster);
+        come_and_go(&mut cluster, &mut random);
+    }
+    cluster
+}
+
+fn storm(cluster: &mut Cluster, random: &mut Random) {
+    cluster.set_weather(bad_weather(random));
+    while cluster.now() < STORM_MS {
+        cluster.run_for(random.below(200));
+        for leader in cluster.leaders() {
+            cluster.write(leader, random.below(5));
+        }
+        if random.one_in(4) {
+            disturb(cluster, random);
+        }
+    }
+}
+
+/// Everything runs and reaches everything, until every leader can know what was lost.
+fn calm(cluster: &mut Cluster) {
+    cluster.set_weather(FaultRates::default());
+    cluster.join();
+    for id in cluster.ids() {
+        let now = cluster.now();
+        cluster.pause(id, now);
+        if cluster.running(id).is_some() && cluster.has_left(id) {
+            cluster.crash(id);
+        }
+        cluster.start(id);
+    }
+    cluster.run_until_holds(HEAL_MS, "a loss is known", |cluster| {
+        cluster.traffic.loss.as_ref().is_none_or(|loss| loss.known_at() <= cluster.now())
+    });
+}
+
+/// One leader, and each replica holds what is written from now on.
+fn heal(cluster: &mut Cluster) {
+    cluster.run_until_holds(HEAL_MS, "one leader that everybody follows", |cluster| {
+        let leader = cluster.leader();
+        leader.is_some()
+            && cluster.leaders().len() == 1
+            && cluster.ids().into_iter().all(|id| cluster.running(id).and_then(Quorum::leader) == leader)
+    });
+    let before = cluster.committed().len();
+    let end = cluster.now() + HEAL_MS;
+    while cluster.now() < end && cluster.committed().len() < before + 10 {
+        for leader in cluster.leaders() {
+            cluster.write(leader, 1);
+        }
+        cluster.run_for(50);
+    }
+    assert!(cluster.committed().len() >= before + 10, "no write is committed; {}", cluster.describe());
+    cluster.run_until_holds(HEAL_MS, "every replica holds everything", |cluster| {
+        let committed = cluster.committed().len() as i64;
+        cluster.quorums().all(|quorum| quorum.high_watermark() == committed)
+    });
+}
+
+/// Nobody is harmed by a voter that was cut off for a while and comes back: a leader has stepped down meanwhile, and
+/// any other one unseats no leader. What is written is known everywhere at once.
+fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
+    cluster.run_for(QUIET_MS);
+    let Some(leader) = cluster.leader() else { panic!("the leader is gone; {}", cluster.describe()) };
+    let set = voters_of(cluster, leader);
+    let voters = set.iter().map(|voter| voter.replica);
+    let voters: Vec<i32> = voters
+        .filter(|voter| voter.names(cluster.machine(voter.id).config.local))
+        .map(|voter| voter.id)
+        .collect();
+    if voters.len() <= set.majority() {
+        return;
+    }
+    tell_at_once(cluster, leader);
+    let epoch = cluster.node(leader).leads;
+    let absent = voters[random.below(voters.len() as u64) as usize];
+    let is_heard = random.one_in(2);
+    for other in cluster.ids().into_iter().filter(|id| *id != absent) {
+        cluster.cut(other, absent);
+        if !is_heard {
+            cluster.cut(absent, other);
+        }
+    }
+    cluster.run_for(ABSENCE_MS + random.below(ABSENCE_MS));
+    if absent == leader {
+        assert_ne!(cluster.node(leader).leads, epoch, "{leader} leads on although nobody follows");
+    }
+    cluster.join();
+    cluster.run_for(QUIET_MS);
+    // While files differ, the voters rightly change with whose files are heard of.
+    if absent != leader && !files_differ(cluster) {
+        let newest = cluster.quorums().map(Quorum::epoch).max();
+        let now = (cluster.node(leader).leads, newest);
+        assert_eq!(now, (epoch, epoch), "{absent} unseats the leader {leader}; {}", cluster.describe());
+    }
+}
+
+fn files_differ(cluster: &Cluster) -> bool {
+    let configs = cluster.ids().into_iter().map(|id| &cluster.machine(id).config);
+    let files = configs.filter(|config| config.follows_files && !config.voters.is_empty());
+    let named = files.map(|config| config.voters.iter().map(|voter| voter.replica.id).collect::<Vec<_>>());
+    named.collect::<BTreeSet<_>>().len() > 1
+}
+
+fn tell_at_once(cluster: &mut Cluster, leader: i32) {
+    cluster.write(leader, 1);
+    let end = cluster.log(leader).end_offset();
+    cluster.run_until_holds(PROMPT_MS, "everybody knows a commit at once", |cluster| {
+        cluster.quorums().all(|quorum| quorum.high_watermark() >= end)
+    });
+}

@@ -1,0 +1,165 @@
+//! What happened at all during a search or a storm: counts, so that a clean result says that there was something to
+//! find. Not part of any state.
+
+use std::cell::Cell;
+use std::sync::Once;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorum::message::{ErrorCode, MembershipResponse, Response};
+
+/// Something worth having seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum CoveragePoint {
+    /// A leader was elected.
+    Leader,
+    /// A leader gave up or was deposed.
+    LostLeader,
+    /// A vote was granted to another replica.
+    VoteGranted,
+    /// A vote was refused.
+    VoteRefused,
+    /// The first entry of an epoch was committed.
+    CommittedEpoch,
+    /// A client's entry was committed.
+    CommittedWrite,
+    /// A voter set was committed.
+    CommittedVoters,
+    /// A leader found that a log parts from its own.
+    Divergence,
+    /// A log was truncated.
+    Truncation,
+    /// A process died between the actions of one step.
+    DeathMidStep,
+    /// A change of the voters was confirmed.
+    ChangeDone,
+    /// A voter was added.
+    VoterAdded,
+    /// A voter was removed.
+    VoterRemoved,
+    /// A voter's place in the set was brought up to date.
+    VoterUpdated,
+    /// A voter heard that its leader has ended the epoch.
+    EpochEnded,
+    /// A snapshot took the place of a log.
+    SnapshotInstalled,
+    /// A replica that had lost flushed entries has everything again.
+    Repair,
+    /// A flush failed.
+    FailedFlush,
+}
+
+impl CoveragePoint {
+    /// Every sight.
+    pub const ALL: [CoveragePoint; 18] = [
+        CoveragePoint::Leader,
+        CoveragePoint::LostLeader,
+        CoveragePoint::VoteGranted,
+        CoveragePoint::VoteRefused,
+        CoveragePoint::CommittedEpoch,
+        CoveragePoint::CommittedWrite,
+        CoveragePoint::CommittedVoters,
+        CoveragePoint::Divergence,
+        CoveragePoint::Truncation,
+        CoveragePoint::DeathMidStep,
+        CoveragePoint::ChangeDone,
+        CoveragePoint::VoterAdded,
+        CoveragePoint::VoterRemoved,
+        CoveragePoint::VoterUpdated,
+        CoveragePoint::EpochEnded,
+        CoveragePoint::SnapshotInstalled,
+        CoveragePoint::Repair,
+        CoveragePoint::FailedFlush,
+    ];
+
+    /// Its name in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            CoveragePoint::Leader => "leaders elected",
+            CoveragePoint::LostLeader => "leaders deposed",
+            CoveragePoint::VoteGranted => "votes granted",
+            CoveragePoint::VoteRefused => "votes refused",
+            CoveragePoint::CommittedEpoch => "epochs committed",
+            CoveragePoint::CommittedWrite => "writes committed",
+            CoveragePoint::CommittedVoters => "voter sets committed",
+            CoveragePoint::Divergence => "divergences",
+            CoveragePoint::Truncation => "truncations",
+            CoveragePoint::DeathMidStep => "deaths within a step",
+            CoveragePoint::ChangeDone => "changes confirmed",
+            CoveragePoint::VoterAdded => "voters added",
+            CoveragePoint::VoterRemoved => "voters removed",
+            CoveragePoint::VoterUpdated => "voters updated",
+            CoveragePoint::EpochEnded => "epochs ended",
+            CoveragePoint::SnapshotInstalled => "snapshots installed",
+            CoveragePoint::Repair => "repairs",
+            CoveragePoint::FailedFlush => "failed flushes",
+        }
+    }
+
+    /// What an answer shows; `is_vote` if it answers a request for a vote that counts.
+    pub(crate) fn of_answer(response: &Response, is_vote: bool) -> &'static [CoveragePoint] {
+        let is_done = |answer: &MembershipResponse| answer.error == ErrorCode::None;
+        match response {
+            Response::Vote(answer) if is_vote && answer.vote_granted => &[CoveragePoint::VoteGranted],
+            Response::Vote(_) if is_vote => &[CoveragePoint::VoteRefused],
+            Response::Fetch(answer) if answer.diverging_epoch.is_some() => &[CoveragePoint::Divergence],
+            Response::AddVoter(answer) if is_done(answer) => {
+                &[CoveragePoint::ChangeDone, CoveragePoint::VoterAdded]
+            }
+            Response::RemoveVoter(answer) if is_done(answer) => {
+                &[CoveragePoint::ChangeDone, CoveragePoint::VoterRemoved]
+            }
+            Response::UpdateVoter(answer) if is_done(answer) => {
+                &[CoveragePoint::ChangeDone, CoveragePoint::VoterUpdated]
+            }
+            Response::EndQuorumEpoch(answer) if answer.error == ErrorCode::None => {
+                &[CoveragePoint::EpochEnded]
+            }
+            _ => &[],
+        }
+    }
+}
+
+/// How often each was seen.
+#[derive(Debug, Default)]
+pub struct Coverage {
+    counts: [AtomicU64; CoveragePoint::ALL.len()],
+}
+
+impl Coverage {
+    pub(crate) fn note(&self, sight: CoveragePoint) {
+        self.counts[sight as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Adds what was seen elsewhere.
+    pub(crate) fn add(&self, other: &Coverage) {
+        for (count, more) in self.counts.iter().zip(&other.counts) {
+            count.fetch_add(more.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
+    }
+
+    /// How many transitions showed it.
+    pub fn count(&self, sight: CoveragePoint) -> u64 {
+        self.counts[sight as usize].load(Ordering::Relaxed)
+    }
+}
+
+thread_local! {
+    static QUIET: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `work`, whose panics are caught and reported elsewhere, without the default message on standard error.
+pub(crate) fn quietly<T>(work: impl FnOnce() -> T) -> T {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let loud = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            if !QUIET.get() {
+                loud(panic);
+            }
+        }));
+    });
+    let before = QUIET.replace(true);
+    let result = work();
+    QUIET.set(before);
+    result
+}

@@ -1,0 +1,229 @@
+//! What the replicas' own files say about who votes, and the change of the voters that follows from it.
+//!
+//! An operator changes the lines of the voters on one server after the other and restarts each; the quorum follows. While the files differ, the one
+//! that was read last counts, as far as it is safe:
+//!
+//! - A replica that the newest file names, and its own file, too, becomes a voter.
+//! - A voter that the newest file doesn't name leaves once it is silent, so that a new server takes a dead one's place before others restart.
+//! - A voter that is heard of leaves if its own file doesn't name it, or if a majority of those that the newest file names say the same.
+//!
+//! Invariants: one voter at a time; only as long as a majority of the voters that remain is heard of, and for one to leave, up to date; what a replica says counts while it is heard of.
+
+use std::collections::BTreeSet;
+
+use crate::leader::Leader;
+use crate::message::UpdateVoterRequest;
+use crate::quorum::{Quorum, Step};
+use crate::role::Role;
+use crate::voters::{Endpoint, ReplicaId, Voter, VoterSet};
+use crate::{Config, Millis};
+
+/// The most voters that a file may name.
+pub const MAX_NAMED: usize = 1000;
+/// For how many fetch timeouts a voter must have been silent to be taken for gone.
+const GONE_TIMEOUTS: u64 = 5;
+/// How often in a fetch timeout a leader compares the voters with the files.
+const REVIEWS: u64 = 8;
+
+/// What a replica's files say.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ConfiguredVoters {
+    /// The voters that they name.
+    voters: BTreeSet<i32>,
+    /// When the replica read them, by the leader's clock; negative before that began.
+    since_ms: i64,
+    endpoints: Vec<Endpoint>,
+}
+
+impl ConfiguredVoters {
+    /// What a replica says of itself at its start; nothing where files leave the voters to the quorum.
+    pub(crate) fn at_start(config: &Config, now: Millis) -> Option<ConfiguredVoters> {
+        config.follows_files.then(|| ConfiguredVoters {
+            voters: config.voters.iter().map(|voter| voter.replica.id).collect(),
+            since_ms: signed(now.0),
+            endpoints: config.local_endpoints.clone(),
+        })
+    }
+
+    /// What another one tells.
+    fn told(request: &UpdateVoterRequest, now: Millis) -> Option<ConfiguredVoters> {
+        (!request.named.is_empty()).then(|| ConfiguredVoters {
+            voters: request.named.iter().copied().collect(),
+            since_ms: signed(now.0).saturating_sub(signed(request.uptime_ms)),
+            endpoints: request.endpoints.clone(),
+        })
+    }
+
+    /// The voters' ids, to be told to a leader.
+    pub(crate) fn named(&self) -> Vec<i32> {
+        self.voters.iter().copied().collect()
+    }
+
+    /// For how long the files have been read.
+    pub(crate) fn uptime_ms(&self, now: Millis) -> u64 {
+        u64::try_from(signed(now.0).saturating_sub(self.since_ms)).unwrap_or(0)
+    }
+}
+
+fn signed(ms: u64) -> i64 {
+    i64::try_from(ms).unwrap_or(i64::MAX)
+}
+
+/// A change that the files ask for.
+#[derive(Debug, PartialEq, Eq)]
+enum Wanted {
+    Join(Voter),
+    Leave(i32),
+}
+
+/// What a leader compares.
+struct Review<'a> {
+    local: ReplicaId,
+    voters: &'a VoterSet,
+    leader: &'a Leader,
+    high_watermark: i64,
+    fetch_timeout_ms: u64,
+    now: Millis,
+}
+
+impl Quorum {
+    /// Takes note of what a replica's files say. Only of one that has fetched, so that there are no more of them than replicas.
+    pub(crate) fn note_said(&mut self, request: &UpdateVoterRequest, now: Millis) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        if let Some(said) = ConfiguredVoters::told(request, now)
+            && !self.config.by_request
+            && leader.replicas.contains_key(&request.voter)
+        {
+            leader.said.insert(request.voter, said);
+        }
+    }
+
+    /// Whether a replica's own files say that it doesn't vote.
+    pub(crate) fn is_left_out(&self, replica: ReplicaId) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        leader.said.get(&replica).is_some_and(|said| !said.voters.contains(&replica.id))
+    }
+
+    /// Whether a majority of these voters is heard of, as the leader.
+    pub(crate) fn can_do_with(&self, voters: &VoterSet, now: Millis) -> bool {
+        self.review(now).is_some_and(|review| review.can_do_with(voters))
+    }
+
+    fn review(&self, now: Millis) -> Option<Review<'_>> {
+        let Role::Leader(leader) = &self.role else { return None };
+        let (high_watermark, fetch_timeout_ms) = (self.high_watermark, self.config.fetch_timeout_ms);
+        Some(Review {
+            local: self.config.local,
+            voters: self.voters(),
+            leader,
+            high_watermark,
+            fetch_timeout_ms,
+            now,
+        })
+    }
+
+    /// Begins the next change of the voters that the files ask for.
+    pub(crate) fn follow_files(&mut self, step: &mut Step<'_>) {
+        let pause = (self.config.fetch_timeout_ms / REVIEWS).max(1);
+        let Role::Leader(leader) = &mut self.role else { return };
+        if leader.said.is_empty() || leader.reviewed.plus(pause) > step.now || step.log_changes {
+            return;
+        }
+        leader.reviewed = step.now;
+        if self.refuse_change().is_some() {
+            return;
+        }
+        let wanted = self.review(step.now).and_then(|review| review.wanted());
+        match wanted {
+            Some(Wanted::Join(voter)) => self.promote(voter, step),
+            Some(Wanted::Leave(id)) => self.append_voters(None, self.voters().without(id), step),
+            None => {}
+        }
+    }
+}
+
+impl Review<'_> {
+    fn wanted(&self) -> Option<Wanted> {
+        let newest = self.present().filter(|(replica, said)| said.voters.contains(&replica.id));
+        let (_, newest) = newest.max_by_key(|(replica, said)| (said.since_ms, replica.id))?;
+        let named = &newest.voters;
+        let leaves = self.gone(named).or_else(|| self.leaving(named));
+        let leaves = leaves.filter(|id| self.can_do_without(*id)).map(Wanted::Leave);
+        // A dead voter makes room first: with one more to count, the others might be too few.
+        match self.joining(named) {
+            Some(voter) if self.gone(named).is_none() => Some(Wanted::Join(voter)),
+            _ => leaves,
+        }
+    }
+
+    /// What those say that are heard of.
+    fn present(&self) -> impl Iterator<Item = (&ReplicaId, &ConfiguredVoters)> {
+        self.leader.said.iter().filter(|(replica, _)| self.is_heard(**replica))
+    }
+
+    fn is_heard(&self, replica: ReplicaId) -> bool {
+        let last = self.leader.progress(replica).last_fetch;
+        replica.names(self.local) || last.is_some_and(|last| last.plus(self.fetch_timeout_ms) > self.now)
+    }
+
+    /// Whether a majority of these voters is heard of.
+    fn can_do_with(&self, voters: &VoterSet) -> bool {
+        let heard = voters.iter().filter(|voter| self.is_heard(voter.replica)).count();
+        !voters.is_empty() && heard >= voters.majority()
+    }
+
+    /// Whether a majority of the others is heard of and has all that is committed. One that lacks something may be damaged, and then gives no
+    /// vote: if the leader went now, nobody could be elected to repair it.
+    fn can_do_without(&self, id: i32) -> bool {
+        let is_fit = |replica: ReplicaId| {
+            let end = self.leader.progress(replica).end_offset;
+            replica.names(self.local)
+                || (self.is_heard(replica) && end.is_some_and(|end| end >= self.high_watermark))
+        };
+        let others = self.voters.without(id);
+        !others.is_empty() && others.iter().filter(|voter| is_fit(voter.replica)).count() >= others.majority()
+    }
+
+    /// A replica that is to become a voter.
+    fn joining(&self, named: &BTreeSet<i32>) -> Option<Voter> {
+        let mut wanting = self.present().filter(|(replica, said)| {
+            let is_new = self.voters.get(replica.id).is_none();
+            is_new && named.contains(&replica.id) && said.voters.contains(&replica.id)
+        });
+        let (replica, said) = wanting.next()?;
+        let voter = Voter { replica: *replica, endpoints: said.endpoints.clone() };
+        self.can_do_with(&self.voters.with(voter.clone())).then_some(voter)
+    }
+
+    /// A voter that is silent, and that isn't to come back: no file names it, or another disk has its place.
+    fn gone(&self, named: &BTreeSet<i32>) -> Option<i32> {
+        let time_limit = self.fetch_timeout_ms.saturating_mul(GONE_TIMEOUTS);
+        let is_gone = |voter: &&Voter| {
+            let replica = voter.replica;
+            let is_silent = self.leader.last_heard(replica).plus(time_limit) <= self.now;
+            let successor = |other: &ReplicaId| other.id == replica.id && !replica.names(*other);
+            !self.is_heard(replica)
+                && (self.present().any(|(other, _)| successor(other))
+                    || (is_silent && !named.contains(&replica.id)))
+        };
+        self.voters.iter().find(is_gone).map(|voter| voter.replica.id)
+    }
+
+    /// A voter that is heard of and has no vote any more. The leader is the last to go.
+    fn leaving(&self, named: &BTreeSet<i32>) -> Option<i32> {
+        let agreeing =
+            self.present().filter(|(replica, said)| named.contains(&replica.id) && said.voters == *named);
+        let is_agreed = agreeing.count() > named.len() / 2;
+        let leaves = |voter: &&Voter| {
+            let own = self.present().find(|(replica, _)| voter.replica.names(**replica));
+            own.is_some_and(|(replica, said)| {
+                !said.voters.contains(&replica.id) || (is_agreed && !named.contains(&replica.id))
+            })
+        };
+        let leaving = self.voters.iter().filter(leaves);
+        leaving
+            .map(|voter| voter.replica)
+            .min_by_key(|replica| replica.names(self.local))
+            .map(|replica| replica.id)
+    }
+}

@@ -1,0 +1,276 @@
+//! A member of a share group. It accepts most of its records, releases some, and lets the locks of a few run out.
+//!
+//! Invariant: it says something of a record once, with its next request to the node that it has the record from; if that is not answered, the
+//! record may or may not come again.
+use super::agent::VersionedRequest;
+use super::shares::Place;
+use super::{PARTITIONS, TOPIC, Tally};
+use crate::nodes::random::SeededRandom;
+use bytes::Bytes;
+use kafka_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
+use kafka_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData};
+use kafka_wire::messages::{
+    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
+    ShareFetchRequest, ShareFetchResponse, ShareGroupHeartbeatRequest,
+};
+use kafka_wire::{ErrorCode, Request, Response, Str, Uuid};
+use log::{Batch, Scratch};
+use std::collections::BTreeMap;
+
+const GROUP: &str = "sharers";
+/// What acknowledgements say.
+pub(in crate::nodes) const ACCEPT: i8 = 1;
+pub(in crate::nodes) const RELEASE: i8 = 2;
+
+/// The member.
+pub(super) struct ShareConsumer {
+    member: String,
+    coordinator: Option<usize>,
+    is_configured: bool,
+    /// Known once the group has a state in every partition.
+    topic_id: Option<Uuid>,
+    /// The next epoch of its session with each node.
+    sessions: BTreeMap<usize, i32>,
+    /// The node that was asked for records last, and the moment of that.
+    asked: (usize, usize),
+    /// The records that it has from there.
+    held: Vec<Place>,
+    /// What it has said in the request under way, and the moment at which it had asked for these records.
+    said: (Vec<(Place, i8)>, usize),
+    /// Where the coordinator says that the group starts.
+    starts: BTreeMap<i32, i64>,
+    rests: bool,
+    confirmed: u64,
+}
+
+impl ShareConsumer {
+    pub(super) fn new(id: usize) -> ShareConsumer {
+        ShareConsumer {
+            member: format!("member{id}"),
+            coordinator: None,
+            is_configured: false,
+            topic_id: None,
+            sessions: BTreeMap::new(),
+            asked: (0, 0),
+            held: Vec::new(),
+            said: (Vec::new(), 0),
+            starts: BTreeMap::new(),
+            rests: false,
+            confirmed: 0,
+        }
+    }
+
+    pub(super) fn rest(&mut self) {
+        self.rests = true;
+    }
+
+    /// Whether the group is said to be done with everything before these ends.
+    pub(super) fn is_at(&self, ends: &BTreeMap<i32, i64>) -> bool {
+        ends.iter().all(|(partition, end)| self.starts.get(partition) == Some(end))
+    }
+
+    pub(super) fn confirmed(&self) -> u64 {
+        self.confirmed
+    }
+
+    /// Joins the group again, which the coordinator may have lost.
+    pub(super) fn rejoin(&mut self) {
+        self.topic_id = None;
+        self.held.clear();
+    }
+
+    /// The connection broke.
+    pub(super) fn forget_nodes(&mut self) {
+        self.coordinator = None;
+        self.sessions.clear();
+    }
+
+    pub(super) fn next(
+        &mut self,
+        dice: &mut SeededRandom,
+        leaders: &BTreeMap<i32, usize>,
+        tally: &mut Tally,
+    ) -> Option<(Option<usize>, VersionedRequest)> {
+        let talks_to_coordinator = self.held.is_empty() && dice.chance(if self.rests { 400 } else { 50 });
+        if let Some(topic_id) = self.topic_id.filter(|_| !talks_to_coordinator) {
+            let any = *leaders.get(&(dice.index(PARTITIONS as usize) as i32))?;
+            let node = if self.held.is_empty() { any } else { self.asked.0 };
+            let led = leaders.iter().filter(|(_, leader)| **leader == node).map(|(partition, _)| *partition);
+            return Some((Some(node), (self.fetch(node, topic_id, led, dice, tally), 2)));
+        }
+        let group_id = Str::from(GROUP);
+        let ask = match self.coordinator {
+            None => (FindCoordinatorRequest { key: group_id, ..Default::default() }.into(), 2),
+            Some(_) if self.rests && self.topic_id.is_some() => {
+                let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }];
+                (DescribeShareGroupOffsetsRequest { groups }.into(), 1)
+            }
+            Some(_) if !self.is_configured => (configuration(), 1),
+            Some(_) => {
+                let (member_id, subscribed_topic_names) =
+                    (self.member.as_str().into(), Some(vec![TOPIC.into()]));
+                (
+                    ShareGroupHeartbeatRequest {
+                        group_id,
+                        member_id,
+                        subscribed_topic_names,
+                        ..Default::default()
+                    }
+                    .into(),
+                    1,
+                )
+            }
+        };
+        Some((self.coordinator, ask))
+    }
+
+    fn fetch(
+        &mut self,
+        node: usize,
+        topic_id: Uuid,
+        led: impl Iterator<Item = i32>,
+        dice: &mut SeededRandom,
+        tally: &mut Tally,
+    ) -> Request {
+        let epoch = self.sessions.get(&node).copied().unwrap_or(0);
+        self.sessions.insert(node, epoch + 1);
+        let mut held = std::mem::take(&mut self.held);
+        // The request that opens a session says nothing of records.
+        if epoch == 0 || (!self.rests && dice.chance(20)) {
+            held.clear();
+        }
+        let verdict = |place| (place, if !self.rests && dice.chance(50) { RELEASE } else { ACCEPT });
+        self.said = (held.into_iter().map(verdict).collect(), self.asked.1);
+        self.asked = (node, tally.shares.moment());
+        let mut partitions: BTreeMap<i32, Vec<AcknowledgementBatch>> =
+            led.map(|partition| (partition, Vec::new())).collect();
+        for &(place @ (partition, offset), verdict) in &self.said.0 {
+            let batch = AcknowledgementBatch {
+                first_offset: offset,
+                last_offset: offset,
+                acknowledge_types: vec![verdict],
+            };
+            partitions.entry(partition).or_default().push(batch);
+            if verdict == ACCEPT {
+                tally.shares.accept(place);
+            }
+        }
+        let partition = |(partition_index, acknowledgement_batches)| FetchPartition {
+            partition_index,
+            acknowledgement_batches,
+        };
+        let request = ShareFetchRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some(self.member.as_str().into()),
+            share_session_epoch: epoch,
+            max_wait_ms: 50,
+            max_records: 1 + dice.below(200) as i32,
+            share_acquire_mode: dice.chance(500).into(),
+            topics: vec![FetchTopic {
+                topic_id,
+                partitions: partitions.into_iter().map(partition).collect(),
+            }],
+            ..Default::default()
+        };
+        request.into()
+    }
+
+    /// Takes an answer; false if the metadata is to be asked anew, after a pause.
+    pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
+        let error = match response {
+            Response::ShareFetch(fetched) => return self.take(fetched, tally),
+            Response::FindCoordinator(found) => {
+                self.coordinator = usize::try_from(found.node_id).ok();
+                found.error_code
+            }
+            Response::IncrementalAlterConfigs(altered) => {
+                self.is_configured = altered.responses.iter().all(|one| one.error_code == ErrorCode::NONE);
+                return Ok(self.is_configured);
+            }
+            Response::ShareGroupHeartbeat(beaten) => {
+                // All partitions have their states at once, but for faults; then it is told of the rest by the leaders.
+                let assigned = beaten
+                    .assignment
+                    .and_then(|assignment| Some(assignment.topic_partitions.first()?.topic_id));
+                self.topic_id = self.topic_id.or(assigned);
+                beaten.error_code
+            }
+            Response::DescribeShareGroupOffsets(described) => {
+                let partitions = described
+                    .groups
+                    .iter()
+                    .flat_map(|group| &group.topics)
+                    .flat_map(|topic| &topic.partitions);
+                self.starts
+                    .extend(partitions.map(|partition| (partition.partition_index, partition.start_offset)));
+                described.groups.first().map_or(ErrorCode::NONE, |group| group.error_code)
+            }
+            response => return Err(format!("{} got {response:?}", self.member)),
+        };
+        if error.is_error() {
+            self.coordinator = None;
+        }
+        Ok(!error.is_error() && self.topic_id.is_some())
+    }
+
+    fn take(&mut self, fetched: ShareFetchResponse, tally: &mut Tally) -> Result<bool, String> {
+        let mut went_well = !fetched.error_code.is_error();
+        for partition in fetched.responses.iter().flat_map(|topic| &topic.partitions) {
+            went_well &= !partition.error_code.is_error();
+            let said = self.said.0.iter().filter(|((index, _), _)| *index == partition.partition_index);
+            for (place, verdict) in said.filter(|_| !partition.acknowledge_error_code.is_error()) {
+                tally.shares.confirm(*place, *verdict == ACCEPT, self.said.1)?;
+                self.confirmed += 1;
+            }
+            self.hold(partition, tally)?;
+        }
+        if !went_well {
+            self.sessions.remove(&self.asked.0);
+        }
+        Ok(went_well)
+    }
+
+    /// Keeps the acquired records, each of which must be in the answer and be what consumers are shown there.
+    fn hold(&mut self, fetched: &PartitionData, tally: &mut Tally) -> Result<(), String> {
+        let (mut values, mut scratch) = (BTreeMap::new(), Scratch::new());
+        for batch in Batch::iter(fetched.records.to_bytes()) {
+            let batch = batch.map_err(|fault| format!("a shared batch: {fault:?}"))?;
+            for record in batch.records(&mut scratch).map_err(|fault| format!("a shared batch: {fault}"))? {
+                let record = record.map_err(|fault| format!("a shared record: {fault}"))?;
+                values.insert(record.offset, Bytes::copy_from_slice(record.value.unwrap_or_default()));
+            }
+        }
+        let partition = fetched.partition_index;
+        for offset in fetched.acquired_records.iter().flat_map(|range| range.first_offset..=range.last_offset)
+        {
+            let value = values
+                .remove(&offset)
+                .ok_or_else(|| format!("{partition}/{offset} is acquired and was not sent"))?;
+            tally.show(partition, offset, value)?;
+            self.held.push((partition, offset));
+        }
+        Ok(())
+    }
+}
+
+/// The group reads from the first record on, and gives up none that faults keep from it.
+fn configuration() -> Request {
+    let config = |(name, value): (&str, &str)| AlterableConfig {
+        name: name.into(),
+        config_operation: 0,
+        value: Some(value.into()),
+    };
+    let configs =
+        [("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "25")].map(config).into();
+    let resources = vec![AlterConfigsResource { resource_type: 32, resource_name: GROUP.into(), configs }];
+    IncrementalAlterConfigsRequest { resources, validate_only: false }.into()
+}
+
+/// Has a request say one thing of all its records, whatever its member meant.
+pub(in crate::nodes) fn twist_verdicts(request: &mut ShareFetchRequest, verdict: i8) {
+    let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    for batch in partitions.flat_map(|partition| &mut partition.acknowledgement_batches) {
+        batch.acknowledge_types.fill(verdict);
+    }
+}

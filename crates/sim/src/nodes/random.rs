@@ -1,0 +1,69 @@
+//! Randomness from a seed: what the simulator decides by, and what nodes get as their random bytes.
+use base::{Mutex, Random};
+
+/// A generator of numbers from a seed (SplitMix64). Not secret, but the same on every machine.
+#[derive(Clone, Debug)]
+pub(super) struct SeededRandom(u64);
+
+impl SeededRandom {
+    pub(super) fn new(seed: u64) -> SeededRandom {
+        SeededRandom(seed)
+    }
+
+    /// A generator of its own, so that its draws don't move those of others.
+    pub(super) fn fork(&mut self) -> SeededRandom {
+        SeededRandom(self.next())
+    }
+
+    pub(super) fn next(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.0;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        z ^ (z >> 31)
+    }
+
+    /// A number below `end`; 0 if there is none.
+    pub(super) fn below(&mut self, end: u64) -> u64 {
+        self.next().checked_rem(end).unwrap_or(0)
+    }
+
+    /// A number from `low` to `high`, both included.
+    pub(super) fn between(&mut self, low: u64, high: u64) -> u64 {
+        low + self.below(high.saturating_sub(low) + 1)
+    }
+
+    /// An index into something of this length.
+    pub(super) fn index(&mut self, length: usize) -> usize {
+        self.below(length as u64) as usize
+    }
+
+    /// True so many times in a thousand.
+    pub(super) fn chance(&mut self, per_mille: u64) -> bool {
+        self.below(1000) < per_mille
+    }
+
+    /// One of several.
+    pub(super) fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
+        &of[self.index(of.len())]
+    }
+}
+
+/// A node's random bytes.
+pub(super) struct SimRandom(Mutex<SeededRandom>);
+
+impl SimRandom {
+    pub(super) fn new(dice: SeededRandom) -> SimRandom {
+        SimRandom(Mutex::new(dice))
+    }
+}
+
+impl Random for SimRandom {
+    fn fill(&self, buffer: &mut [u8]) {
+        let mut dice = self.0.lock();
+        for chunk in buffer.chunks_mut(8) {
+            let bytes = dice.next().to_le_bytes();
+            chunk.copy_from_slice(&bytes[..chunk.len()]);
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! A tour of what operators do to a cluster, and what each leg costs: so clusters of different sizes can be compared.
+//!
+//! Invariants: each node has as many partitions in a large cluster as in a small one; the clients of every run work meanwhile, and the same
+//! laws judge them in the end.
+use super::super::network::{Network, Packet};
+use super::super::plan::Plan;
+use super::super::process::Process;
+use super::super::random::SeededRandom;
+use super::super::trace::Trace;
+use super::{Simulation, TIMEOUT_MS};
+use controller::Controller;
+use controller::admin::{NewTopic, WantedReassignment};
+use controller::view::PartitionView;
+use std::collections::BTreeMap;
+
+const WIDE: &str = "wide";
+/// How many of its partitions each node leads.
+const PARTITIONS_OF_A_NODE: usize = 20;
+const COPIES: usize = 3;
+
+/// What went between the nodes.
+#[derive(Default)]
+pub(super) struct Traffic {
+    /// By the node that was called.
+    calls: BTreeMap<usize, u64>,
+    bytes: usize,
+}
+
+impl Traffic {
+    pub(super) fn count(&mut self, parcel: &Packet) {
+        if let Packet::Call { line, .. } = parcel {
+            *self.calls.entry(line.to).or_default() += 1;
+        }
+        if let Packet::Call { frame, .. } | Packet::Return { result: Ok(frame), .. } = parcel {
+            self.bytes += frame.len();
+        }
+    }
+}
+
+/// What one thing cost, with what the clients' work cost meanwhile.
+#[derive(Clone, Copy, Debug)]
+pub struct StageCost {
+    /// What was done.
+    pub name: &'static str,
+    /// Simulated time, in which only messages and timers take any.
+    pub ms: u64,
+    /// Calls between nodes.
+    pub calls: u64,
+    /// Those of them to the node that got most.
+    pub calls_of_busiest: u64,
+    /// Of all calls and their answers.
+    pub bytes: usize,
+}
+
+type Act = fn(&mut Simulation) -> Result<(), String>;
+
+const LEGS: [(&str, Act); 6] = [
+    ("a topic is created", Simulation::create_wide),
+    ("a quiet second", Simulation::rest_a_second),
+    ("the quorum's leader is lost", Simulation::lose_leader),
+    ("it comes back", Simulation::bring_back),
+    ("a rolling restart", Simulation::roll),
+    ("each partition moves one replica", Simulation::rebalance),
+];
+
+/// Takes a cluster of three nodes or more through all legs.
+///
+/// # Errors
+/// What did not come about in time, or what law was broken.
+pub fn tour(seed: u64, nodes: usize, loud: bool) -> Result<Vec<StageCost>, String> {
+    if nodes < COPIES {
+        return Err(format!("a tour takes {COPIES} nodes or more"));
+    }
+    let (mut dice, plan) = (SeededRandom::new(seed), Plan::calm(nodes));
+    let network = Network::new(dice.fork(), plan.fair.clone(), None, Trace::new(loud));
+    let mut simulation = Simulation::new(plan, None, dice, network);
+    simulation.trouble = false;
+    simulation.until(0, "all nodes know each other", |simulation| {
+        simulation.controllers().filter(|controller| controller.view().brokers.len() == nodes).count()
+            == nodes
+    })?;
+    let legs = LEGS.into_iter().map(|(name, act)| simulation.leg(name, act)).collect::<Result<_, _>>()?;
+    simulation.peace()?;
+    simulation.judge()?;
+    Ok(legs)
+}
+
+impl Simulation {
+    fn leg(&mut self, name: &'static str, act: Act) -> Result<StageCost, String> {
+        let begun = self.now_ms;
+        self.traffic = Traffic::default();
+        act(self)?;
+        let Traffic { calls, bytes } = &self.traffic;
+        let calls_of_busiest = calls.values().copied().max().unwrap_or_default();
+        Ok(StageCost {
+            name,
+            ms: self.now_ms - begun,
+            calls: calls.values().sum(),
+            calls_of_busiest,
+            bytes: *bytes,
+        })
+    }
+
+    fn controllers(&self) -> impl Iterator<Item = Controller> {
+        self.machines.iter().filter_map(|machine| machine.process.as_ref()?.controller())
+    }
+
+    /// Steps until every node that serves sees that of each partition of the wide topic.
+    fn until_all(&mut self, what: &str, holds: impl Fn(usize, &PartitionView) -> bool) -> Result<(), String> {
+        let is_seen = |controller: Controller| {
+            let view = controller.view();
+            view.topic(WIDE)
+                .is_some_and(|topic| topic.partitions.iter().enumerate().all(|(index, it)| holds(index, it)))
+        };
+        self.until(self.now_ms, what, |simulation| simulation.controllers().all(&is_seen))
+    }
+
+    /// Lets the first node do something. What comes of it shows in the views.
+    fn ask<F: Future<Output: Send> + Send + 'static>(
+        &self,
+        work: impl FnOnce(Controller) -> F,
+    ) -> Result<(), String> {
+        let process = self.machines[0].process.as_ref().ok_or("the first node is down")?;
+        let controller = process.controller().ok_or("the first node doesn't serve")?;
+        process.look(|| drop(tokio::spawn(work(controller))));
+        Ok(())
+    }
+
+    fn create_wide(&mut self) -> Result<(), String> {
+        let nodes = self.machines.len();
+        let assignments =
+            (0..nodes * PARTITIONS_OF_A_NODE).map(|index| (index as i32, replicas(index, nodes, 0)));
+        let (name, assignments) = (WIDE.to_owned(), assignments.collect());
+        let topic =
+            NewTopic { name, partitions: -1, replication_factor: -1, assignments, configs: Vec::new() };
+        self.ask(|controller| async move { controller.create_topic(&topic, false, TIMEOUT_MS).await })?;
+        self.until_all("the wide topic is there", |_, partition| is_whole(partition))
+    }
+
+    fn rest_a_second(&mut self) -> Result<(), String> {
+        let end = self.now_ms + 1_000;
+        self.until(self.now_ms, "a second is over", |simulation| simulation.now_ms >= end)
+    }
+
+    fn lose_leader(&mut self) -> Result<(), String> {
+        let node = self.reigns.last().and_then(|(_, leader)| *leader).ok_or("nobody leads the quorum")?;
+        self.end(node, false);
+        self.machines[node].starts_at_ms = u64::MAX;
+        self.until_all("others lead", |_, partition| {
+            partition.leader >= 0 && !partition.isr.contains(&(node as i32))
+        })
+    }
+
+    fn bring_back(&mut self) -> Result<(), String> {
+        for machine in &mut self.machines {
+            machine.starts_at_ms = machine.starts_at_ms.min(self.now_ms);
+        }
+        self.until(self.now_ms, "all nodes serve", |simulation| {
+            simulation.controllers().count() == simulation.machines.len()
+        })?;
+        self.until_all("all replicas are in sync", |_, partition| is_whole(partition))
+    }
+
+    fn roll(&mut self) -> Result<(), String> {
+        for node in 0..self.machines.len() {
+            let runs = self.machines[node].runs;
+            self.machines[node].process.iter().for_each(Process::stop);
+            self.until(self.now_ms, "the node has started anew", |simulation| {
+                simulation.machines[node].runs > runs
+            })?;
+            self.bring_back()?;
+        }
+        Ok(())
+    }
+
+    fn rebalance(&mut self) -> Result<(), String> {
+        let nodes = self.machines.len();
+        let moved = |index| WantedReassignment {
+            topic: WIDE.into(),
+            partition: index as i32,
+            replicas: Some(replicas(index, nodes, 1)),
+        };
+        let wanted: Vec<_> = (0..nodes * PARTITIONS_OF_A_NODE).map(moved).collect();
+        self.ask(|controller| async move {
+            controller.alter_partition_reassignments(wanted, false, TIMEOUT_MS).await
+        })?;
+        self.until_all("all have moved", |index, partition| {
+            partition.replicas == replicas(index, nodes, 1) && is_whole(partition)
+        })
+    }
+}
+
+fn is_whole(partition: &PartitionView) -> bool {
+    partition.leader >= 0 && partition.isr.len() == COPIES
+}
+
+/// Three of a row of nodes, from the `first` of them on. The rows have different strides, so that a node has many neighbours.
+fn replicas(index: usize, nodes: usize, first: usize) -> Vec<i32> {
+    let stride = 1 + index / nodes % ((nodes - 1) / COPIES).max(1);
+    (first..first + COPIES).map(|place| ((index + place * stride) % nodes) as i32).collect()
+}

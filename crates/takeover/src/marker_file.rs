@@ -1,0 +1,33 @@
+//! The file `.zoolog_taken_over` in `__znodes-0`: how far the old files went when they were taken over.
+//!
+//! They stay where they are, so somebody can start the old server on them again. What it writes then is in no log of ours, and the next start
+//! here must not pass over that in silence.
+use crate::error::{Result, failed};
+use base::Disk;
+use std::path::Path;
+
+const FILE: &str = ".zoolog_taken_over";
+const BYTES_MAX: u64 = 256;
+
+/// What is noted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MigrationMarker {
+    /// The last zxid, or the end of KRaft's log.
+    pub(crate) last: i64,
+    /// When the newest of the files was changed; while that holds, they need not be read again.
+    pub(crate) changed_ms: i64,
+}
+
+impl MigrationMarker {
+    /// The note in a folder, if there is one.
+    pub(crate) fn read(disk: &dyn Disk, folder: &Path) -> Option<MigrationMarker> {
+        let text = String::from_utf8(disk.read_file(&folder.join(FILE), BYTES_MAX).ok()?).ok()?;
+        let (last, changed_ms) = text.trim_end().strip_prefix("last=")?.split_once("\nchanged=")?;
+        Some(MigrationMarker { last: last.parse().ok()?, changed_ms: changed_ms.parse().ok()? })
+    }
+
+    pub(crate) fn write(self, disk: &dyn Disk, folder: &Path) -> Result<()> {
+        let (path, text) = (folder.join(FILE), format!("last={}\nchanged={}\n", self.last, self.changed_ms));
+        disk.write_file_atomic(&path, text.as_bytes()).map_err(failed("writing", &path))
+    }
+}

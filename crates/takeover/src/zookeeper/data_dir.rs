@@ -1,0 +1,368 @@
+//! The files of one server of Apache ZooKeeper: which of them count, and whether they tell its whole history.
+//!
+//! Invariants: nothing is written. A tree is returned only if no transaction is missing between its snapshot and the end of the logs, no file
+//! knows of a later one, and its digest is Apache's where the files have one.
+use super::digest;
+use super::input::FormatError;
+use super::replay::Replay;
+use super::snappy::SnappyStream;
+use super::snapshot::{ApacheSnapshot, read_snapshot};
+use super::txn::count_of;
+use super::txn_log::TxnLog;
+use crate::error::{Result, TakeoverError, absolute, failed, refused};
+use crate::files::{self, name_of};
+use crate::report::{Report, counted};
+use crate::source::{Converted, Position};
+use base::Disk;
+use flate2::bufread::MultiGzDecoder;
+use history::znodes::Znodes;
+use std::io::{BufReader, Read};
+use std::path::{Path, PathBuf};
+use tree::Zxid;
+
+/// The folder within `dataDir` and `dataLogDir`.
+pub(crate) const DIR: &str = "version-2";
+/// The last epoch in which a member of an ensemble had all that its leader had.
+pub(super) const CURRENT_EPOCH: &str = "currentEpoch";
+/// Where zkServer.sh notes the server's process, in `dataDir`.
+const PID_FILE: &str = "zookeeper_server.pid";
+/// The most bytes of these two files.
+const NUMBER_BYTES_MAX: u64 = 64;
+/// How much of a process's command line is looked at.
+const COMMAND_BYTES_MAX: u64 = 1 << 20;
+/// Twice an epoch must stay an epoch.
+const EPOCH_MAX: i64 = 1 << 29;
+
+const DAMAGED: &str = "If other servers in the ensemble have the data, start this one with empty \
+                       directories. Otherwise restore the file from a backup, or start and stop Apache \
+                       ZooKeeper to write a new snapshot of the readable data and then move this file \
+                       elsewhere.";
+const INCOMPLETE: &str = "Check that dataDir and dataLogDir match the Apache server's configuration. If \
+                          other servers in the ensemble have the data, start this one with empty \
+                          directories. Otherwise start and stop Apache ZooKeeper to write a new \
+                          snapshot of the readable data.";
+
+/// Whether a name is that of a snapshot or a log.
+fn is_data(name: &str) -> bool {
+    name.starts_with("snapshot.") || name.starts_with("log.")
+}
+
+/// Whether this is a `version-2` that a server has used, and no partition of a topic `version`.
+pub(crate) fn is_used(disk: &dyn Disk, folder: &Path) -> bool {
+    let names = files::named(disk, folder).unwrap_or_default();
+    names.iter().any(|(name, _)| is_data(name) || name == CURRENT_EPOCH)
+}
+
+/// The files of a server.
+pub(crate) struct Directory {
+    /// The first `version-2` with data, to speak of.
+    pub(crate) path: PathBuf,
+    /// By the zxids in their names.
+    snapshots: Vec<(Zxid, PathBuf)>,
+    logs: Vec<(Zxid, PathBuf)>,
+    /// Files with names like those, but not quite.
+    unknown: Vec<PathBuf>,
+    epoch_file: Option<PathBuf>,
+    pid_files: Vec<PathBuf>,
+}
+
+/// A history while it is read.
+struct History {
+    replay: Replay,
+    last: Zxid,
+    /// What Apache says of the tree as it is now, and in which file.
+    digest: Option<(u64, PathBuf)>,
+    /// The latest transaction that a file knows of.
+    known: (Zxid, PathBuf),
+    read: Vec<String>,
+    /// The zxid of the newest damaged snapshot, until the logs prove that they contain its history.
+    unproven: Option<Zxid>,
+    /// Damage in a log, until the next transaction proves that it hides nothing.
+    log_damage: Option<TakeoverError>,
+}
+
+impl Directory {
+    /// Lists the files below `dataDir` and `dataLogDir`; none if there are no snapshots and no logs.
+    pub(crate) fn find(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<Directory>> {
+        let mut all = Vec::new();
+        for dir in dirs {
+            all.extend(files::named(disk, &dir.join(DIR))?);
+        }
+        let Some(path) = all.iter().find(|(name, _)| is_data(name)).and_then(|(_, path)| path.parent())
+        else {
+            return Ok(None);
+        };
+        let mut folder = Directory {
+            path: absolute(path),
+            snapshots: Vec::new(),
+            logs: Vec::new(),
+            unknown: Vec::new(),
+            epoch_file: None,
+            pid_files: dirs.iter().map(|dir| dir.join(PID_FILE)).collect(),
+        };
+        for (name, path) in all {
+            let parts: Vec<&str> = name.split('.').collect();
+            let zxid = parts
+                .get(1)
+                .and_then(|digits| i64::from_str_radix(digits, 16).ok())
+                .filter(|zxid| *zxid >= 0);
+            match (&parts[..], zxid.map(Zxid)) {
+                (["snapshot", _] | ["snapshot", _, "gz" | "snappy"], Some(zxid)) => {
+                    folder.snapshots.push((zxid, path))
+                }
+                (["log", _], Some(zxid)) => folder.logs.push((zxid, path)),
+                ([CURRENT_EPOCH], _) => folder.epoch_file = Some(path),
+                _ if is_data(&name) => folder.unknown.push(path),
+                _ => {}
+            }
+        }
+        folder.snapshots.sort();
+        folder.logs.sort();
+        Ok(Some(folder))
+    }
+
+    /// The snapshots and logs.
+    pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
+        self.snapshots.iter().chain(&self.logs).map(|(_, path)| path.as_path())
+    }
+
+    /// Refuses a folder whose server runs. Apache locks nothing, but its script notes the process.
+    pub(crate) fn require_stopped(&self, disk: &dyn Disk) -> Result<()> {
+        for file in &self.pid_files {
+            let Some(pid) = number_in(disk, file) else { continue };
+            // The number outlives a server that was killed, and may be another process's by now.
+            let Ok(stream) = files::reader(disk, Path::new(&format!("/proc/{pid}/cmdline"))) else {
+                continue;
+            };
+            let mut command = Vec::new();
+            let is_read = stream.take(COMMAND_BYTES_MAX).read_to_end(&mut command).is_ok();
+            if is_read && String::from_utf8_lossy(&command).contains("org.apache.zookeeper.server") {
+                return Err(refused(
+                    file,
+                    format!("Apache ZooKeeper is running as process {pid}"),
+                    "Stop it first.",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the tree.
+    pub(crate) fn convert(&self, disk: &dyn Disk) -> Result<Converted> {
+        if let Some(path) = self.unknown.first() {
+            let advice = "Snapshots are snapshot.<zxid>, also with .gz or .snappy, and logs are log.<zxid>. Move other files away.";
+            return Err(refused(path, "it is not a recognized Apache ZooKeeper file", advice));
+        }
+        let mut damage = None;
+        let converted =
+            self.newest_snapshot(disk, &mut damage).and_then(|history| self.replay(disk, history));
+        // If the older files cannot replace a damaged snapshot, that snapshot is the cause.
+        converted.map_err(|error| damage.unwrap_or(error))
+    }
+
+    fn replay(&self, disk: &dyn Disk, mut history: History) -> Result<Converted> {
+        let begun = history.last;
+        let first = self.logs.iter().rposition(|(zxid, _)| zxid.0 - 1 <= begun.0).unwrap_or(0);
+        let mut count = 0;
+        for (_, path) in &self.logs[first..] {
+            count += history.follow(disk, path)?;
+        }
+        history.read.push(format!(
+            "{} of {}",
+            counted(count, "transaction"),
+            counted(self.logs.len() - first, "log")
+        ));
+        let last = history.last;
+        let (mut znodes, proof) = history.prove(&self.path)?;
+        let left = crate::znodes::settle(&mut znodes)
+            .map_err(|incomplete| refused(&self.path, incomplete, INCOMPLETE))?;
+        let ephemerals = znodes.nodes.values().filter(|node| node.session().is_some()).count();
+        let what = format!(
+            "Apache ZooKeeper's data in {}: {}, {} with {}, up to zxid {last}",
+            self.path.display(),
+            counted(znodes.node_count(), "znode"),
+            counted(znodes.sessions.len(), "session"),
+            counted(ephemerals, "ephemeral"),
+        );
+        let report = Report { taken: vec![what, proof], left };
+        Ok(Converted { znodes, position: self.position(disk, last)?, report })
+    }
+
+    /// Begins with the newest snapshot that is intact. `damage` receives the error of the newest damaged one.
+    fn newest_snapshot(&self, disk: &dyn Disk, damage: &mut Option<TakeoverError>) -> Result<History> {
+        let mut known = (Zxid(0), self.path.clone());
+        let (mut read, mut unproven) = (Vec::new(), None);
+        for (zxid, path) in self.snapshots.iter().rev() {
+            let snapshot = match open_snapshot(disk, path) {
+                Ok(snapshot) => snapshot,
+                Err(FormatError::Cut) => {
+                    known = known.max((*zxid, path.clone()));
+                    read.push(format!("not {}, which is truncated", name_of(path)));
+                    continue;
+                }
+                Err(error @ FormatError::Damaged(_)) => {
+                    unproven.get_or_insert(*zxid);
+                    damage.get_or_insert(unreadable(path, error));
+                    read.push(format!("not {}, which is damaged", name_of(path)));
+                    continue;
+                }
+                Err(error) => return Err(unreadable(path, error)),
+            };
+            read.insert(0, name_of(path));
+            // A last zxid without a count is a new leader's, and no transaction.
+            let completed = snapshot.last_zxid.filter(|last| count_of(*last) > 0).unwrap_or_default();
+            return Ok(History {
+                last: *zxid,
+                digest: snapshot
+                    .digest
+                    .filter(|(at, _)| at == zxid)
+                    .map(|(_, digest)| (digest, path.clone())),
+                known: known.max((completed, path.clone())),
+                replay: Replay::new(snapshot.znodes),
+                read,
+                unproven,
+                log_damage: None,
+            });
+        }
+        // A server of 3.4 that is alone writes no snapshot at first; the very first transaction shows that none is needed.
+        if self.logs.first().is_none_or(|(zxid, _)| zxid.0 != 1) {
+            return Err(match self.snapshots.last() {
+                Some((_, path)) => refused(
+                    path,
+                    "this Apache ZooKeeper snapshot is truncated, and there is no intact one",
+                    DAMAGED,
+                ),
+                None => refused(
+                    &self.path,
+                    "it contains Apache ZooKeeper transaction logs, but no snapshot",
+                    INCOMPLETE,
+                ),
+            });
+        }
+        read.insert(0, "no snapshot".to_owned());
+        Ok(History {
+            replay: Replay::new(Znodes::new_tree()),
+            last: Zxid(0),
+            digest: None,
+            known,
+            read,
+            unproven,
+            log_damage: None,
+        })
+    }
+
+    /// Servers are ranked as ZAB does it: by the last epoch that they were in step with, then by their last transaction. Clients may have seen
+    /// the first zxid of that epoch, even if nothing was written in it, and refuse a server that is behind what they saw.
+    fn position(&self, disk: &dyn Disk, last: Zxid) -> Result<Position> {
+        let written = last.0 >> 32;
+        let current = match &self.epoch_file {
+            Some(file) => {
+                number_in(disk, file).ok_or_else(|| refused(file, "it does not contain a number", DAMAGED))?
+            }
+            None => written,
+        };
+        if current.max(written) > EPOCH_MAX {
+            return Err(refused(&self.path, format!("its epoch is beyond {EPOCH_MAX}"), DAMAGED));
+        }
+        let rank = if current > written { 2 * current + 1 } else { 2 * written + 2 };
+        Ok(Position { end: (rank << 32) | count_of(last), epoch: rank as i32, last: last.0 })
+    }
+}
+
+impl History {
+    /// Applies what a log has beyond the last transaction, and says how many that were.
+    fn follow(&mut self, disk: &dyn Disk, path: &Path) -> Result<usize> {
+        let stream = files::reader(disk, path).map_err(failed("reading", path))?;
+        let Some(mut log) = TxnLog::open(stream).map_err(|error| unreadable(path, error))? else {
+            return Ok(0);
+        };
+        let mut count = 0;
+        loop {
+            let txn = match log.next() {
+                Ok(Some(txn)) => txn,
+                Ok(None) => break,
+                Err(error @ FormatError::Damaged(_)) => {
+                    self.read.push(format!("not the damaged end of {}", name_of(path)));
+                    self.log_damage.get_or_insert(unreadable(path, error));
+                    break;
+                }
+                Err(error) => return Err(unreadable(path, error)),
+            };
+            if txn.zxid <= self.last {
+                continue;
+            }
+            if let Some(damage) = self.log_damage.take().filter(|_| txn.zxid.0 - 1 != self.last.0) {
+                return Err(damage);
+            }
+            // A server that received a snapshot from its leader has a gap in its logs, which a new epoch can hide.
+            self.unproven
+                .take_if(|snapshot| txn.zxid == *snapshot || (txn.zxid > *snapshot && txn.digest.is_some()));
+            if !txn.follows(self.last) {
+                let what = format!("the transactions between {} and {} are missing", self.last, txn.zxid);
+                return Err(refused(path, what, INCOMPLETE));
+            }
+            self.digest = match (txn.digest, self.digest.take()) {
+                (Some(digest), Some((_, file))) if file == path => Some((digest, file)),
+                (Some(digest), _) => Some((digest, path.to_owned())),
+                (None, before) => before.filter(|_| txn.changes.is_empty()),
+            };
+            self.last = txn.zxid;
+            self.replay.apply(txn);
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    /// The tree, unless something shows that it isn't Apache's; and how it is known.
+    fn prove(self, folder: &Path) -> Result<(Znodes, String)> {
+        let History { replay, last, digest, known: (known, witness), read, unproven, log_damage } = self;
+        if let Some(damage) = log_damage {
+            return Err(damage);
+        }
+        if let Some(zxid) = unproven {
+            return Err(refused(folder, format!("the logs lack transaction {zxid}"), INCOMPLETE));
+        }
+        let znodes = replay.finish();
+        let shown = znodes.highest_zxid();
+        for (zxid, path) in [(known, witness.as_path()), (shown, folder)] {
+            if zxid > last && count_of(zxid) > 0 {
+                return Err(refused(
+                    path,
+                    format!("it refers to transaction {zxid}, but the logs end at {last}"),
+                    INCOMPLETE,
+                ));
+            }
+        }
+        let verdict = match digest {
+            Some((digest, _)) if digest::matches(&znodes, digest) => "the tree's digest equals Apache's",
+            Some((_, path)) => {
+                let what = format!(
+                    "the digest of the tree at {last} does not match this file, so a file is missing or belongs to another server"
+                );
+                return Err(refused(&path, what, INCOMPLETE));
+            }
+            None => "the files have no digest to compare",
+        };
+        Ok((znodes, format!("read from {}; {verdict}", read.join(", "))))
+    }
+}
+
+fn open_snapshot(disk: &dyn Disk, path: &Path) -> std::result::Result<ApacheSnapshot, FormatError> {
+    let stream = files::reader(disk, path)?;
+    match path.extension().and_then(|ending| ending.to_str()) {
+        Some("gz") => read_snapshot(BufReader::new(MultiGzDecoder::new(stream))),
+        Some("snappy") => read_snapshot(SnappyStream::new(stream)?),
+        _ => read_snapshot(stream),
+    }
+}
+
+fn unreadable(path: &Path, error: FormatError) -> TakeoverError {
+    match error {
+        FormatError::Io(source) => failed("reading", path)(source),
+        other => refused(path, format!("this Apache ZooKeeper file is corrupt: {other}"), DAMAGED),
+    }
+}
+
+fn number_in(disk: &dyn Disk, file: &Path) -> Option<i64> {
+    String::from_utf8(disk.read_file(file, NUMBER_BYTES_MAX).ok()?).ok()?.trim().parse().ok()
+}

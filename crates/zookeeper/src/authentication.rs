@@ -1,0 +1,170 @@
+//! What a client has to prove before it may ask for anything, and its logins by SASL.
+//!
+//! Invariants: a request of somebody who hasn't proven what he must is refused before anybody looks at it, and ends his connection; a login under
+//! way is one small state, and a message of it costs a few hashes or the check of one ticket.
+use crate::auth;
+use crate::frontend::Frontend;
+use crate::request::{Body, Read, Refused};
+use bytes::Bytes;
+use jute::{AuthPacket, ErrorCode, OpCode};
+use security::Proof;
+use security::sasl::gssapi::GssapiServer;
+use security::sasl::{DigestMd5Server, RANDOM_BYTES, SaslError, Step};
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The scheme of those who log in by SASL.
+pub(crate) const SASL: &str = "sasl";
+
+/// How far one connection is with proving who its client is.
+#[derive(Debug, Default)]
+pub(crate) struct Authentication {
+    /// Whether it may ask for more than to log in.
+    is_open: bool,
+    /// A login under way.
+    login: Option<Box<Login>>,
+}
+
+/// The server's side of a login.
+#[derive(Debug)]
+enum Login {
+    Digest(DigestMd5Server),
+    Gssapi(GssapiServer),
+}
+
+impl Login {
+    /// The login that a first message begins; none if nobody can log in. Clients name no mechanism, but only a ticket comes unasked.
+    fn begin(message: &[u8], frontend: &Frontend) -> Option<Login> {
+        match (&frontend.config.kerberos, &frontend.config.logins) {
+            (Some(kerberos), passwords) if !message.is_empty() || passwords.is_none() => {
+                Some(Login::Gssapi(GssapiServer::new(kerberos)))
+            }
+            (_, passwords) => passwords.as_ref().map(|_| {
+                let mut random = [0; RANDOM_BYTES];
+                frontend.world.random.fill(&mut random);
+                Login::Digest(DigestMd5Server::new(&random))
+            }),
+        }
+    }
+
+    fn step(&mut self, message: &[u8], frontend: &Frontend) -> Result<Step, SaslError> {
+        match self {
+            Login::Digest(server) => {
+                server.step(message, frontend.config.logins.as_ref().ok_or(SaslError::Over)?)
+            }
+            Login::Gssapi(server) => server.step(message),
+        }
+    }
+}
+
+impl Authentication {
+    /// A gate for somebody who has proven something by these schemes, as everybody has by his address.
+    pub(crate) fn new(frontend: &Frontend, schemes: &[&str]) -> Authentication {
+        let mut gate = Authentication { is_open: frontend.config.required_schemes.is_empty(), login: None };
+        schemes.iter().for_each(|scheme| gate.note(frontend, scheme));
+        gate
+    }
+
+    /// A gate for somebody who was let in before.
+    pub(crate) fn open() -> Authentication {
+        Authentication { is_open: true, login: None }
+    }
+
+    /// Whether the client has proven what it must and is not about to prove more.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_open && self.login.is_none()
+    }
+
+    fn note(&mut self, frontend: &Frontend, scheme: &str) {
+        self.is_open |= frontend.config.required_schemes.iter().any(|required| required == scheme);
+    }
+
+    /// Why a request is not looked at, if it isn't.
+    pub(crate) fn refusal(&self, op: Option<OpCode>) -> Option<Read> {
+        let may_pass = self.is_open || matches!(op, Some(OpCode::Auth | OpCode::Sasl));
+        (!may_pass).then(|| Refused::and_close(ErrorCode::SessionClosedRequireSaslAuth, 0))
+    }
+
+    /// What an auth packet proves.
+    pub(crate) fn prove(&mut self, packet: &AuthPacket, remote: SocketAddr, frontend: &Frontend) -> Read {
+        if let Some(names) =
+            frontend.config.ensemble_names.as_ref().filter(|_| packet.scheme.as_str() == "ensemble")
+        {
+            return Authentication::check_ensemble(
+                names,
+                packet.auth.as_deref().unwrap_or_default(),
+                remote,
+                frontend,
+            );
+        }
+        match auth::prove(packet, remote.ip(), &frontend.config) {
+            Some(identities) => {
+                self.note(frontend, &packet.scheme);
+                Read::Auth { identities, body: Body::None }
+            }
+            None => Refused::and_close(ErrorCode::AuthFailed, 0),
+        }
+    }
+
+    /// A client that expects another ensemble is disconnected without an error, so that it tries its next server.
+    fn check_ensemble(names: &[String], expected: &[u8], remote: SocketAddr, frontend: &Frontend) -> Read {
+        if names.is_empty() || expected.is_empty() {
+            frontend.stats.ensemble_auth_skipped.fetch_add(1, Relaxed);
+        } else if names.iter().any(|name| name.as_bytes() == expected) {
+            frontend.stats.ensemble_auth_succeeded.fetch_add(1, Relaxed);
+        } else {
+            frontend.stats.ensemble_auth_failed.fetch_add(1, Relaxed);
+            tracing::info!(%remote, "disconnecting a client that expects an ensemble name that is not in ensembleAuthName");
+            return Read::Disconnect;
+        }
+        Read::Auth { identities: Vec::new(), body: Body::None }
+    }
+
+    /// Takes the next message of a login by SASL.
+    pub(crate) fn log_in(&mut self, message: Option<&[u8]>, remote: SocketAddr, frontend: &Frontend) -> Read {
+        let message = message.unwrap_or_default();
+        let Some(mut login) = self.login.take().or_else(|| Login::begin(message, frontend).map(Box::new))
+        else {
+            tracing::info!(%remote, "a client attempted SASL authentication, but no JAAS file is configured (java.security.auth.login.config)");
+            // As in ZooKeeper, the session continues unauthenticated.
+            return Read::Auth { identities: Vec::new(), body: Body::Token(None) };
+        };
+        match login.step(message, frontend) {
+            Ok(Step::Continue(challenge)) => {
+                self.login = Some(login);
+                Read::Auth { identities: Vec::new(), body: Body::Token(Some(challenge.into())) }
+            }
+            Ok(Step::Done(done)) => self.logged_in(&done.proof, done.answer.into(), remote, frontend),
+            Err(error) => {
+                tracing::info!(%remote, %error, "SASL authentication failed");
+                self.failed(frontend)
+            }
+        }
+    }
+
+    fn logged_in(&mut self, proof: &Proof, answer: Bytes, remote: SocketAddr, frontend: &Frontend) -> Read {
+        match frontend.config.subjects.subject(proof) {
+            Ok(subject) => {
+                self.note(frontend, SASL);
+                tracing::debug!(%remote, principal = %subject.principal(), "a client authenticated with SASL");
+                let identities = ensemble::proven_identities(&subject).collect();
+                // Java's client knows the end of a login by Kerberos from the null.
+                Read::Auth { identities, body: Body::Token(Some(answer).filter(|it| !it.is_empty())) }
+            }
+            Err(error) => {
+                tracing::warn!(%remote, %error, "client authentication failed");
+                self.failed(frontend)
+            }
+        }
+    }
+
+    /// The answer to a login that has failed: the end, unless the configuration lets such clients stay (`processSasl`).
+    fn failed(&self, frontend: &Frontend) -> Read {
+        let needs_sasl = frontend.config.required_schemes.iter().any(|scheme| scheme == SASL);
+        if frontend.config.keeps_failed_logins && !needs_sasl {
+            return Read::Auth { identities: Vec::new(), body: Body::Token(None) };
+        }
+        let err = if needs_sasl { ErrorCode::SessionClosedRequireSaslAuth } else { ErrorCode::AuthFailed };
+        Read::Refused(Refused { err, zxid: Some(0), body: Body::Token(None), then_close: true })
+    }
+}

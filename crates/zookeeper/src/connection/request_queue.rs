@@ -1,0 +1,126 @@
+//! The requests of a connection that are started and not answered, in the order in which they were sent.
+//!
+//! The ensemble keeps what a write is about, so writes are only counted here: how many stand before each read, and how many behind the last.
+use crate::request::{Read, RequestInfo};
+use std::collections::VecDeque;
+
+/// The line.
+#[derive(Default)]
+pub(super) struct RequestQueue {
+    reads: VecDeque<WaitingRead>,
+    last_writes: usize,
+    writes: usize,
+}
+
+struct WaitingRead {
+    /// Between it and the read before.
+    writes_before: usize,
+    asked: RequestInfo,
+    read: Read,
+}
+
+impl RequestQueue {
+    pub(super) fn len(&self) -> usize {
+        self.writes + self.reads.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        self.writes > 0
+    }
+
+    pub(super) fn has_reads(&self) -> bool {
+        !self.reads.is_empty()
+    }
+
+    /// Whether identities wait to be added.
+    pub(super) fn has_auth(&self) -> bool {
+        self.reads.iter().any(|waiting| matches!(waiting.read, Read::Auth { .. }))
+    }
+
+    pub(super) fn begins_with_read(&self) -> bool {
+        self.reads.front().is_some_and(|first| first.writes_before == 0)
+    }
+
+    pub(super) fn push_writes(&mut self, count: usize) {
+        self.last_writes += count;
+        self.writes += count;
+    }
+
+    pub(super) fn push_read(&mut self, asked: RequestInfo, read: Read) {
+        self.reads.push_back(WaitingRead {
+            writes_before: std::mem::take(&mut self.last_writes),
+            asked,
+            read,
+        });
+    }
+
+    /// Takes out the read that it begins with.
+    pub(super) fn pop_read(&mut self) -> Option<(RequestInfo, Read)> {
+        self.reads.pop_front_if(|first| first.writes_before == 0).map(|first| (first.asked, first.read))
+    }
+
+    /// Takes out the first write. Reads are before it only if the connection has ended; they stay.
+    pub(super) fn pop_write(&mut self) {
+        let mut counts = self.reads.iter_mut().map(|waiting| &mut waiting.writes_before);
+        *counts.find(|count| **count > 0).unwrap_or(&mut self.last_writes) -= 1;
+        self.writes -= 1;
+    }
+
+    /// Takes out all reads.
+    pub(super) fn take_reads(&mut self) -> Vec<RequestInfo> {
+        self.last_writes = self.writes;
+        self.reads.drain(..).map(|waiting| waiting.asked).collect()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// `w` is a write, a digit a read of that xid.
+    pub(in crate::connection) fn line(requests: &str) -> RequestQueue {
+        let mut line = RequestQueue::default();
+        for request in requests.chars() {
+            match request.to_digit(10) {
+                Some(xid) => line.push_read(
+                    RequestInfo { xid: xid as i32, op: None, arrived_ms: 0, bytes: 0 },
+                    Read::WhoAmI,
+                ),
+                None => line.push_writes(1),
+            }
+        }
+        line
+    }
+
+    #[test]
+    fn requests_leave_in_the_order_in_which_they_came() {
+        for requests in ["", "w", "1", "ww12w3ww", "1w2"] {
+            let (mut line, mut left) = (line(requests), String::new());
+            while !line.is_empty() {
+                assert_eq!(line.len(), requests.len() - left.len());
+                match line.pop_read() {
+                    Some((asked, _)) => left += &asked.xid.to_string(),
+                    None => {
+                        line.pop_write();
+                        left.push('w');
+                    }
+                }
+            }
+            assert_eq!(left, requests);
+        }
+    }
+
+    #[test]
+    fn a_write_that_completes_after_the_end_takes_no_read_with_it() {
+        let mut line = line("w1w2w");
+        line.pop_write();
+        line.pop_write();
+        assert_eq!(line.take_reads().iter().map(|asked| asked.xid).collect::<Vec<_>>(), [1, 2]);
+        line.pop_write();
+        assert!(line.is_empty());
+    }
+}

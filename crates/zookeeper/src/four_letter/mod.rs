@@ -1,0 +1,257 @@
+//! Four-letter words: which there are, which may be used, and what each answers.
+//!
+//! A word is the first four bytes of a fresh connection (reference 3.23); its answer is plain text, then the connection ends.
+//! Invariant: a word that isn't on the whitelist reveals nothing but that.
+mod dump;
+mod environment;
+mod monitor;
+mod server;
+pub(crate) mod text;
+
+pub(crate) use dump::sessions_by_watcher;
+pub(crate) use environment::{configuration, data_bytes, environment};
+pub(crate) use monitor::metrics as numbers;
+pub use monitor::open_files;
+pub(crate) use server::interest;
+pub use text::java_date;
+
+use crate::frontend::Frontend;
+use base::Disk;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+macro_rules! words {
+    ($(#[doc = $about:literal] $variant:ident = $name:literal;)*) => {
+        /// A four-letter word (`FourLetterCommands`).
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum Word {
+            $(#[doc = $about] $variant,)*
+        }
+
+        impl Word {
+            /// Every word.
+            const ALL: &'static [Word] = &[$(Word::$variant,)*];
+
+            /// The word's four letters.
+            pub(crate) fn name(self) -> &'static str {
+                match self {
+                    $(Word::$variant => $name,)*
+                }
+            }
+
+            /// What the word answers.
+            fn about(self) -> &'static str {
+                match self {
+                    $(Word::$variant => $about,)*
+                }
+            }
+        }
+    };
+}
+
+words! {
+    /// The configuration.
+    Conf = "conf";
+    /// Every connection with its statistics.
+    Cons = "cons";
+    /// Resets the connection statistics.
+    Crst = "crst";
+    /// Sizes of the data directories.
+    Dirs = "dirs";
+    /// Sessions, ephemerals and connections.
+    Dump = "dump";
+    /// The environment of the process.
+    Envi = "envi";
+    /// The trace mask, which has no effect.
+    Gtmk = "gtmk";
+    /// Digests of the tree: none.
+    Hash = "hash";
+    /// Whether the server is read-only.
+    Isro = "isro";
+    /// Metrics.
+    Mntr = "mntr";
+    /// Whether the process is running.
+    Ruok = "ruok";
+    /// Sets the trace mask, which has no effect.
+    Stmk = "stmk";
+    /// Resets the server's statistics.
+    Srst = "srst";
+    /// The server's statistics.
+    Srvr = "srvr";
+    /// The server's statistics and its connections.
+    Stat = "stat";
+    /// Watches by session.
+    Wchc = "wchc";
+    /// Watches by path.
+    Wchp = "wchp";
+    /// A summary of watches.
+    Wchs = "wchs";
+}
+
+/// How many bytes follow the word `stmk`: the mask.
+pub(crate) const TRACE_MASK_BYTES: usize = 8;
+/// The mask that `gtmk` answers: CLIENT_REQUEST, SESSION and EVENT_DELIVERY as in ZooKeeper's `ZooTrace`.
+pub(crate) const TRACE_MASK: u64 = 306;
+
+impl Word {
+    /// How long a word is.
+    pub(crate) const BYTES: usize = 4;
+
+    /// The word that a connection's first four bytes are, if they are one.
+    pub(crate) fn of_bytes(bytes: [u8; 4]) -> Option<Word> {
+        Word::ALL.iter().copied().find(|word| word.name().as_bytes() == bytes)
+    }
+}
+
+/// Every four-letter word with what it answers.
+pub fn four_letter_words() -> impl Iterator<Item = (&'static str, &'static str)> {
+    Word::ALL.iter().map(|word| (word.name(), word.about().trim()))
+}
+
+/// Which words may be used (`4lw.commands.whitelist`). `srvr` always may, because `zkServer.sh` needs it. Without a list `ruok` may, too: the probes
+/// of Kubernetes' tutorial ask it, and its configuration is older than the list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Whitelist(BTreeSet<Word>);
+
+impl Default for Whitelist {
+    fn default() -> Self {
+        Whitelist::parse("ruok")
+    }
+}
+
+impl Whitelist {
+    /// Reads a list separated by commas; `*` is every word. Unknown words have no effect, as in ZooKeeper.
+    pub fn parse(list: &str) -> Whitelist {
+        let mut words = BTreeSet::from([Word::Srvr]);
+        for entry in list.split(',').map(str::trim) {
+            if entry == "*" {
+                words.extend(Word::ALL);
+            }
+            words.extend(Word::ALL.iter().filter(|word| word.name() == entry));
+        }
+        Whitelist(words)
+    }
+
+    /// Adds a word by its name, as `readonlymode.enabled` adds `isro`.
+    pub fn allow(&mut self, name: &str) {
+        self.0.extend(Word::ALL.iter().filter(|word| word.name() == name));
+    }
+
+    /// Whether the word may be used.
+    pub(crate) fn contains(&self, word: Word) -> bool {
+        self.0.contains(&word)
+    }
+}
+
+/// The text that a word answers. `mask` is the argument of `stmk`.
+pub(crate) async fn answer(frontend: &Arc<Frontend>, word: Word, mask: u64) -> String {
+    if !frontend.config.four_letter_words.contains(word) {
+        return refusal(word);
+    }
+    let is_read_only = frontend.read_only.is_on();
+    if let Some(text) = without_service(word).filter(|_| !is_read_only && !frontend.is_serving()) {
+        return text.to_owned();
+    }
+    match word {
+        Word::Conf => environment::configuration(frontend).await,
+        Word::Cons => server::connections(frontend),
+        Word::Crst => server::reset_connections(frontend),
+        Word::Dirs => environment::folders(frontend).await,
+        Word::Dump => dump::sessions(frontend),
+        Word::Envi => environment(frontend.world.disk.as_ref()),
+        Word::Gtmk => TRACE_MASK.to_string(),
+        // The tree keeps no history of digests, so the list is empty.
+        Word::Hash => String::new(),
+        Word::Isro => String::from(if is_read_only { "ro" } else { "rw" }),
+        Word::Mntr => numbers(frontend).await,
+        Word::Ruok => String::from("imok"),
+        // Accepted for the sake of scripts; what is traced is chosen by the node's log filter.
+        Word::Stmk => mask.cast_signed().to_string(),
+        Word::Srst => server::reset(frontend),
+        Word::Srvr => server::server(frontend).await,
+        Word::Stat => server::statistics(frontend).await,
+        Word::Wchc => dump::watches_by_session(frontend),
+        Word::Wchp => dump::watches_by_path(frontend),
+        Word::Wchs => dump::watches_summary(frontend),
+    }
+}
+
+/// Resets what one of the two words for it resets.
+pub(crate) fn reset(frontend: &Frontend, word: Word) {
+    let _told = match word {
+        Word::Crst => server::reset_connections(frontend),
+        _ => server::reset(frontend),
+    };
+}
+
+/// The text that a word answers before there is a server.
+pub(crate) fn answer_without_server(allowed: &Whitelist, disk: &dyn Disk, word: Word) -> String {
+    if !allowed.contains(word) {
+        return refusal(word);
+    }
+    match word {
+        Word::Envi => environment(disk),
+        Word::Ruok => String::from("imok"),
+        Word::Gtmk | Word::Stmk => TRACE_MASK.to_string(),
+        other => without_service(other).unwrap_or_default().to_owned(),
+    }
+}
+
+/// What a word answers on a node that serves nobody at the moment, if that differs (`AbstractFourLetterCommand`).
+fn without_service(word: Word) -> Option<&'static str> {
+    match word {
+        Word::Envi | Word::Gtmk | Word::Ruok | Word::Stmk => None,
+        Word::Isro => Some("null"),
+        // Unlike the others this one ends without a line break.
+        Word::Hash => Some("This ZooKeeper instance is not currently serving requests"),
+        Word::Conf
+        | Word::Cons
+        | Word::Crst
+        | Word::Dirs
+        | Word::Dump
+        | Word::Mntr
+        | Word::Srst
+        | Word::Srvr
+        | Word::Stat
+        | Word::Wchc
+        | Word::Wchp
+        | Word::Wchs => Some("This ZooKeeper instance is not currently serving requests\n"),
+    }
+}
+
+fn refusal(word: Word) -> String {
+    format!("{} is not executed because it is not in the whitelist.\n", word.name())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_word_is_recognised_by_its_bytes() {
+        for word in Word::ALL {
+            let bytes = word.name().as_bytes().first_chunk::<4>().copied().expect("words have four letters");
+            assert_eq!(Word::of_bytes(bytes), Some(*word));
+        }
+        assert_eq!(Word::of_bytes(*b"RUOK"), None);
+        assert_eq!(Word::of_bytes([0, 0, 0, 45]), None);
+    }
+
+    #[test]
+    fn a_list_allows_what_it_names_and_srvr() {
+        let allowed =
+            |list: &str| -> Vec<&str> { Whitelist::parse(list).0.iter().map(|word| word.name()).collect() };
+        assert_eq!(allowed(""), ["srvr"]);
+        assert_eq!(allowed(" ruok , nope,,mntr"), ["mntr", "ruok", "srvr"]);
+        assert_eq!(allowed("*").len(), Word::ALL.len());
+        let mut list = Whitelist::default();
+        assert!(list.contains(Word::Ruok) && !list.contains(Word::Isro));
+        list.allow("isro");
+        assert!(list.contains(Word::Isro));
+    }
+
+    #[test]
+    fn the_refusal_has_the_exact_text() {
+        assert_eq!(refusal(Word::Ruok), "ruok is not executed because it is not in the whitelist.\n");
+    }
+}

@@ -1,0 +1,528 @@
+//! The door itself: the listener, the register of its connections, its limits and its numbers.
+//!
+//! Invariants: a connection is in the register exactly while its socket is served; a connection beyond a limit is closed before a
+//! byte of it is read; once the door is told to stop it accepts nobody, tells every connection and waits for them.
+use crate::audit;
+use crate::client_port::{ClientPort, Rebind};
+use crate::commands::Commands;
+use crate::config::ZooKeeperConfig;
+use crate::connection::Connection;
+use crate::four_letter::text::java_ip;
+use crate::handshake;
+use crate::idle::{self, IdlePoller};
+use crate::ports::{Addresses, Listeners};
+use crate::readonly::{self, ReadOnly};
+use crate::serving::{self, Served};
+use crate::startup_listener::StartupListener;
+use crate::stats::ServerStats;
+use crate::throttle::Throttle;
+use base::{Mutex, World};
+use ensemble::{Ensemble, FollowerCounts, Identities, Mode};
+use hashbrown::{DefaultHashBuilder, HashTable};
+use net::{Stream, TlsMode};
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, mpsc};
+use tokio::task::JoinHandle;
+use tree::AuthId;
+
+/// The version of ZooKeeper that this door behaves as, then our own: tools read the numbers up to the first `-`. Metricbeat and Go's client fail
+/// without a date behind it, which is the version's and not a build's, so that builds can be repeated.
+pub const VERSION: &str =
+    concat!("3.9.5-zoolog-", env!("CARGO_PKG_VERSION"), ", built on 2026-12-20 00:00 UTC");
+
+/// How long accepting rests after the kernel refused to give a connection, for instance for want of file descriptors.
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a stopping door waits for its connections to deliver what they have.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bytes of unanswered requests of all connections beyond which a connection that has one is read no further.
+const REQUEST_BYTES_MAX: usize = 64 << 20;
+
+/// A server's part in the ensemble, in ZooKeeper's words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// It is alone.
+    Standalone,
+    /// It leads those that were counted.
+    Leader(FollowerCounts),
+    /// It votes and follows.
+    Follower,
+    /// It follows.
+    Observer,
+    /// It has no quorum and lets clients read.
+    ReadOnly,
+}
+
+impl Role {
+    /// How `srvr` and `mntr` call it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Role::Standalone => "standalone",
+            Role::Leader(_) => "leader",
+            Role::Follower => "follower",
+            Role::Observer => "observer",
+            Role::ReadOnly => "read-only",
+        }
+    }
+}
+
+/// Everything that the connections of one door share.
+pub(crate) struct Frontend {
+    pub(crate) config: ZooKeeperConfig,
+    pub(crate) world: World,
+    pub(crate) ensemble: Ensemble,
+    pub(crate) stats: ServerStats,
+    pub(crate) resting: IdlePoller,
+    addresses: Mutex<Addresses>,
+    started_ms: u64,
+    register: Mutex<Register>,
+    /// Whether clients are let in.
+    serving: AtomicBool,
+    pub(crate) read_only: ReadOnly,
+    pub(crate) throttle: Throttle,
+    stopping: AtomicBool,
+    stop: Notify,
+    /// Notified whenever a connection leaves while the door is stopping.
+    left: Notify,
+    outstanding: AtomicUsize,
+    request_bytes: AtomicUsize,
+    /// How many requests may be unanswered.
+    outstanding_max: AtomicUsize,
+}
+
+#[derive(Default)]
+struct Register {
+    next: u64,
+    /// By their numbers, which they know themselves.
+    connections: HashTable<Arc<Connection>>,
+    hasher: DefaultHashBuilder,
+    per_address: HashMap<IpAddr, Visitors>,
+}
+
+impl Register {
+    fn get(&self, id: u64) -> Option<&Arc<Connection>> {
+        self.connections.find(self.hasher.hash_one(id), |connection| connection.id() == id)
+    }
+
+    fn insert(&mut self, connection: Arc<Connection>) {
+        let Register { connections, hasher, .. } = self;
+        let hash = hasher.hash_one(connection.id());
+        connections.insert_unique(hash, connection, |other| hasher.hash_one(other.id()));
+    }
+
+    fn remove(&mut self, id: u64) {
+        let hash = self.hasher.hash_one(id);
+        if let Ok(found) = self.connections.find_entry(hash, |connection| connection.id() == id) {
+            found.remove();
+        }
+    }
+}
+
+/// The connections from one address.
+struct Visitors {
+    count: u32,
+    /// What the address alone proves; all of them share it.
+    identities: Identities,
+}
+
+/// An open door. It answers four-letter words, and lets clients in from [`RunningFrontend::serve`] on. Dropping it doesn't stop it;
+/// [`RunningFrontend::stop`] does.
+pub struct RunningFrontend {
+    frontend: Arc<Frontend>,
+    /// None without ports.
+    accepting: Option<JoinHandle<()>>,
+    client_port: Option<ClientPort>,
+    /// They end with the door.
+    tasks: Vec<JoinHandle<()>>,
+}
+
+/// Puts a server behind an open port. Until it serves, clients are sent to another one.
+///
+/// # Errors
+/// The system gives no means to watch sockets.
+pub async fn open(
+    startup_listener: StartupListener,
+    config: ZooKeeperConfig,
+    ensemble: Ensemble,
+) -> io::Result<RunningFrontend> {
+    let (resting, poll) = IdlePoller::open()?;
+    let addresses = startup_listener.addresses();
+    let listener = startup_listener.leave().await?;
+    let mut running = start(config, ensemble, addresses, resting);
+    let (client_port, rebinds) = ClientPort::channel();
+    running.client_port = addresses.client.map(|_| client_port);
+    running.accepting = Some(tokio::spawn(accept(running.frontend.clone(), listener, rebinds)));
+    running.tasks.push(tokio::spawn(idle::watch(running.frontend.clone(), poll)));
+    Ok(running)
+}
+
+/// A server that clients reach through [`RunningFrontend::in_process`] alone, for a simulator.
+pub fn open_without_ports(config: ZooKeeperConfig, ensemble: Ensemble) -> RunningFrontend {
+    start(config, ensemble, Addresses::default(), IdlePoller::default())
+}
+
+fn start(
+    config: ZooKeeperConfig,
+    ensemble: Ensemble,
+    addresses: Addresses,
+    resting: IdlePoller,
+) -> RunningFrontend {
+    let world = ensemble.world().clone();
+    let outstanding_max = AtomicUsize::new(config.global_outstanding_limit as usize);
+    let frontend = Arc::new(Frontend {
+        addresses: Mutex::new(addresses),
+        started_ms: world.clock.monotonic_ms(),
+        throttle: Throttle::new(
+            config.connection_throttle.clone(),
+            ensemble.keeps_sessions(),
+            world.clock.monotonic_ms(),
+        ),
+        config,
+        world,
+        ensemble,
+        stats: ServerStats::default(),
+        resting,
+        register: Mutex::default(),
+        serving: AtomicBool::new(false),
+        read_only: ReadOnly::default(),
+        stopping: AtomicBool::new(false),
+        stop: Notify::new(),
+        left: Notify::new(),
+        outstanding: AtomicUsize::new(0),
+        request_bytes: AtomicUsize::new(0),
+        outstanding_max,
+    });
+    if frontend.config.audits {
+        audit::follow_sessions(&frontend.ensemble);
+    }
+    let mut tasks = vec![tokio::spawn(idle::sweep(frontend.clone()))];
+    if frontend.config.read_only_mode {
+        tasks.push(tokio::spawn(readonly::attend(frontend.clone())));
+    }
+    RunningFrontend { frontend, accepting: None, client_port: None, tasks }
+}
+
+/// A way through the door without a socket: the same bytes, and the same code behind them.
+#[derive(Clone)]
+pub struct InProcess {
+    frontend: Arc<Frontend>,
+}
+
+impl InProcess {
+    /// Connects somebody at `remote`; his end of the connection, which is closed if the door doesn't take him. It must be called inside the
+    /// node's runtime.
+    pub fn connect(&self, remote: SocketAddr) -> Stream {
+        let [client, server] = Stream::pair();
+        let frontend = self.frontend.clone();
+        if let Some(connection) =
+            Some(&frontend).filter(|frontend| !frontend.is_stopping()).and_then(|it| it.register(remote))
+        {
+            tokio::spawn(
+                async move { frontend.after(&connection, serving::open(&connection, server).await) },
+            );
+        }
+        client
+    }
+}
+
+impl RunningFrontend {
+    /// Lets clients in. The node must be ready.
+    pub fn serve(&self) {
+        self.frontend.share_limit();
+        if self.frontend.config.audits {
+            audit::server("serverStart", audit::Result::Success);
+        }
+        self.frontend.serving.store(true, Relaxed);
+    }
+
+    /// Another way through this door, without a socket.
+    pub fn in_process(&self) -> InProcess {
+        InProcess { frontend: self.frontend.clone() }
+    }
+
+    /// What the AdminServer answers of this door.
+    pub fn commands(&self) -> Commands {
+        Commands::new(self.frontend.clone())
+    }
+
+    /// Where clients connect without TLS (`clientPort`).
+    pub fn local_addr(&self) -> Option<SocketAddr> {
+        self.frontend.addresses().client
+    }
+
+    /// The handle that moves `clientPort`, if the server has that port.
+    pub fn client_port(&self) -> Option<ClientPort> {
+        self.client_port.clone()
+    }
+
+    /// Where clients connect with TLS alone (`secureClientPort`).
+    pub fn secure_addr(&self) -> Option<SocketAddr> {
+        self.frontend.addresses().secure
+    }
+
+    /// How many connections there are.
+    pub fn connection_count(&self) -> usize {
+        self.frontend.connection_count()
+    }
+
+    /// Closes the port, lets every connection deliver the replies it has, and returns when they are gone (or don't go).
+    pub async fn stop(self) {
+        if self.frontend.config.audits {
+            audit::server("serverStop", audit::Result::Invoked);
+        }
+        self.frontend.stopping.store(true, Relaxed);
+        self.frontend.stop.notify_one();
+        if let Some(accepting) = self.accepting {
+            // A panic of the accept loop has been reported by the runtime; the connections are told in any case.
+            let _ = accepting.await;
+        }
+        for connection in self.frontend.connections() {
+            connection.finish();
+        }
+        let gone = async {
+            while self.frontend.connection_count() > 0 {
+                self.frontend.left.notified().await;
+            }
+        };
+        if tokio::time::timeout(STOP_TIMEOUT, gone).await.is_err() {
+            tracing::warn!(
+                connections = self.frontend.connection_count(),
+                "ZooKeeper connections are still open at shutdown"
+            );
+        }
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+async fn accept(frontend: Arc<Frontend>, mut listener: Listeners, mut rebinds: mpsc::Receiver<Rebind>) {
+    loop {
+        let accepted = tokio::select! {
+            () = frontend.stop.notified() => return,
+            accepted = listener.accept() => accepted,
+            Some(Rebind { host, port, done }) = rebinds.recv() => {
+                let result = listener.rebind(host.as_deref(), port).await;
+                frontend.addresses.lock().client = listener.addresses().ok().and_then(|bound| bound.client);
+                // The caller is gone if the node is stopping.
+                let _ = done.send(result);
+                continue;
+            }
+        };
+        match accepted {
+            Ok((stream, remote, greeting)) => frontend.clone().admit(stream, remote, greeting),
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a ZooKeeper connection; retrying");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+impl Frontend {
+    /// Serves a new client, unless a limit is reached.
+    fn admit(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, greeting: &TlsMode) {
+        let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
+        // Replies are whole when they are written, so there is nothing that delaying could join.
+        if let Err(error) = stream.set_nodelay(true) {
+            tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
+        }
+        let Some(connection) = self.register(remote) else {
+            self.stats.connections_rejected.fetch_add(1, Relaxed);
+            return;
+        };
+        let greeting = greeting.clone();
+        tokio::spawn(async move {
+            let stream = match greeting {
+                TlsMode::Plain => Some(stream.into()),
+                greeting => Box::pin(handshake::greet(&connection, stream, greeting)).await,
+            };
+            let served = match stream {
+                Some(stream) => serving::open(&connection, stream).await,
+                None => Served::Ended,
+            };
+            self.after(&connection, served);
+        });
+    }
+
+    /// Serves a client again that rested; nothing happens if it doesn't rest.
+    pub(crate) fn rouse(self: &Arc<Self>, id: u64) {
+        let Some(connection) = self.register.lock().get(id).cloned() else { return };
+        let Some((session, stream)) = connection.rise() else { return };
+        let frontend = self.clone();
+        tokio::spawn(async move {
+            let served = serving::resume(&connection, session, stream).await;
+            frontend.after(&connection, served);
+        });
+    }
+
+    fn after(&self, connection: &Connection, served: Served) {
+        match served {
+            Served::Rests => {}
+            Served::Ended => self.unregister(connection),
+        }
+    }
+
+    fn register(self: &Arc<Self>, remote: SocketAddr) -> Option<Arc<Connection>> {
+        let mut register = self.register.lock();
+        let total = register.connections.len();
+        let from_here = register.per_address.get(&remote.ip()).map_or(0, |visitors| visitors.count);
+        if self.config.max_cnxns > 0 && total >= self.config.max_cnxns as usize {
+            tracing::warn!(%remote, limit = self.config.max_cnxns, "too many connections (maxCnxns)");
+            return None;
+        }
+        if self.config.max_client_cnxns > 0 && from_here >= self.config.max_client_cnxns {
+            let limit = self.config.max_client_cnxns;
+            tracing::warn!(%remote, limit, "too many connections from this address (maxClientCnxns)");
+            return None;
+        }
+        register.next += 1;
+        let id = register.next;
+        let visitors = register.per_address.entry(remote.ip()).or_insert_with(|| Visitors {
+            count: 0,
+            identities: Arc::new(vec![AuthId::new("ip", &java_ip(remote.ip()))]),
+        });
+        visitors.count += 1;
+        let connection = Arc::new(Connection::new(id, self.clone(), remote, visitors.identities.clone()));
+        register.insert(connection.clone());
+        Some(connection)
+    }
+
+    fn unregister(&self, connection: &Connection) {
+        let mut register = self.register.lock();
+        register.remove(connection.id());
+        let address = connection.remote().ip();
+        if let Some(visitors) = register.per_address.get_mut(&address) {
+            visitors.count -= 1;
+            if visitors.count == 0 {
+                register.per_address.remove(&address);
+            }
+        }
+        drop(register);
+        if self.is_stopping() {
+            self.left.notify_one();
+        }
+    }
+
+    /// Whether clients are served at the moment.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.serving.load(Relaxed) && self.ensemble.is_serving()
+    }
+
+    /// For how long there has been no quorum, as far as this server knows.
+    pub(crate) fn cut_off_for_ms(&self) -> u64 {
+        self.ensemble.cut_off_for_ms().unwrap_or_else(|| self.uptime_ms())
+    }
+
+    /// Whether the door has been told to stop.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Relaxed)
+    }
+
+    /// Every connection, oldest first.
+    pub(crate) fn connections(&self) -> Vec<Arc<Connection>> {
+        let mut connections: Vec<_> = self.register.lock().connections.iter().cloned().collect();
+        connections.sort_unstable_by_key(|connection| connection.id());
+        connections
+    }
+
+    /// How many connections there are.
+    pub(crate) fn connection_count(&self) -> usize {
+        self.register.lock().connections.len()
+    }
+
+    /// Where clients connect.
+    pub(crate) fn addresses(&self) -> Addresses {
+        *self.addresses.lock()
+    }
+
+    /// How long the door has served.
+    pub(crate) fn uptime_ms(&self) -> u64 {
+        self.now_ms().saturating_sub(self.started_ms)
+    }
+
+    /// Monotonic milliseconds.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.world.clock.monotonic_ms()
+    }
+
+    /// The wall-clock time of a monotonic reading, as the clock stands now.
+    pub(crate) fn to_wall_ms(&self, monotonic_ms: u64) -> i64 {
+        self.world.clock.wall_ms() + monotonic_ms.cast_signed() - self.now_ms().cast_signed()
+    }
+
+    /// The server's part in the ensemble. A leader whom nobody follows or could follow is a standalone server, unless it may be none.
+    pub(crate) async fn role(&self) -> Role {
+        if self.read_only.is_on() {
+            return Role::ReadOnly;
+        }
+        match self.ensemble.standing().0 {
+            Mode::Standalone => Role::Standalone,
+            Mode::Follower => Role::Follower,
+            Mode::Observer => Role::Observer,
+            Mode::Leader => match self.ensemble.census().await {
+                Some(FollowerCounts { voters: 1, observers: 0, .. })
+                    if self.ensemble.config().may_be_standalone() =>
+                {
+                    Role::Standalone
+                }
+                census => Role::Leader(census.unwrap_or_default()),
+            },
+        }
+    }
+
+    /// Whether the server has no vote at the moment.
+    pub(crate) fn is_observer(&self) -> bool {
+        self.ensemble.standing().0 == Mode::Observer
+    }
+
+    /// Notes that requests have arrived, of so many bytes together.
+    pub(crate) fn requests_arrived(&self, count: usize, bytes: usize) {
+        self.outstanding.fetch_add(count, Relaxed);
+        self.request_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    /// Notes that one was answered, or never will be.
+    pub(crate) fn request_done(&self, bytes: usize) {
+        self.outstanding.fetch_sub(1, Relaxed);
+        self.request_bytes.fetch_sub(bytes, Relaxed);
+    }
+
+    /// Requests that arrived and are not answered.
+    pub(crate) fn outstanding(&self) -> usize {
+        self.outstanding.load(Relaxed)
+    }
+
+    /// Whether no further write is to be started for now (`request_throttle_max_requests`).
+    pub(crate) fn is_stalled(&self) -> bool {
+        let most = self.config.request_throttle_max as usize;
+        most > 0 && self.ensemble.outstanding() >= most
+    }
+
+    /// Whether a write that arrived then has waited for too long to be started (`throttled_op_wait_time`).
+    pub(crate) fn is_overdue(&self, arrived_ms: u64) -> bool {
+        let most_ms = u64::from(self.config.throttled_op_wait_ms);
+        most_ms > 0 && self.now_ms().saturating_sub(arrived_ms) > most_ms
+    }
+
+    /// Works out this node's share of `globalOutstandingLimit`, which is meant for the voters together; an observer has the whole
+    /// (`getGlobalOutstandingLimit`).
+    pub(crate) fn share_limit(&self) {
+        let whole = self.config.global_outstanding_limit as usize;
+        let share = match self.ensemble.standing() {
+            (Mode::Leader | Mode::Follower, voters) if voters > 2 => whole / (voters - 1),
+            _ => whole,
+        };
+        self.outstanding_max.store(share.max(1), Relaxed);
+    }
+
+    /// Whether a connection that has unanswered requests should not be read any further; `count` requests of `bytes` are not noted yet.
+    pub(crate) fn is_crowded(&self, count: usize, bytes: usize) -> bool {
+        self.outstanding() + count > self.outstanding_max.load(Relaxed)
+            || self.request_bytes.load(Relaxed) + bytes > REQUEST_BYTES_MAX
+    }
+}

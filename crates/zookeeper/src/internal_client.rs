@@ -1,0 +1,304 @@
+//! Clients whom the node itself speaks for, such as people at the console: they have no session, and pass the same gate and ACLs as all others.
+//!
+//! Invariants: a guest has proven no more than a connection could with the same name and password; he learns of a znode only what a read would
+//! tell him; what he changes stands in the audit log.
+use crate::audit::{AuditedWrite, Requester};
+use crate::auth;
+use crate::authentication::{Authentication, SASL};
+use crate::four_letter::Word;
+use crate::four_letter::text::java_ip;
+use crate::frontend::Frontend;
+use crate::reads::permitted;
+use bytes::Bytes;
+use ensemble::{Identities, OpResult, Refusal, WatcherId};
+use jute::{AuthPacket, ErrorCode};
+use security::{Proof, Secret, Subject};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use tree::{AclList, AuthId, NodeRef, Op, Options, Perms, Request, SessionId, Tree, TreeError, ZnodePath};
+
+/// Where guests come in.
+#[derive(Clone)]
+pub struct InternalConnector {
+    frontend: Arc<Frontend>,
+}
+
+/// What somebody has proven besides his address.
+#[derive(Clone, Debug, Default)]
+pub struct Credentials {
+    identities: Vec<AuthId>,
+    schemes: Vec<&'static str>,
+    is_known: bool,
+}
+
+/// Somebody who was let in.
+pub struct InternalClient {
+    frontend: Arc<Frontend>,
+    ip: IpAddr,
+    identities: Identities,
+}
+
+/// The tree at one moment, as a guest may see it.
+#[derive(Clone, Copy)]
+pub struct AuthorizedView<'a> {
+    tree: &'a Tree,
+    identities: &'a [AuthId],
+    options: &'a Options,
+}
+
+/// A client that is connected to this node.
+#[derive(Clone, Copy, Debug)]
+pub struct Client {
+    /// Its session.
+    pub session: SessionId,
+    /// That session's timeout.
+    pub timeout_ms: i32,
+    /// Where it is.
+    pub remote: SocketAddr,
+    /// Since when it is connected, in milliseconds since 1970.
+    pub since_ms: i64,
+    /// How many requests it has sent.
+    pub requests: u64,
+    /// Its name in the table of watches.
+    pub watcher: WatcherId,
+}
+
+/// Why a guest's change was not made.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    /// No client could send it.
+    #[error("the change has {bytes} bytes, and jute.maxbuffer allows {most}")]
+    TooLarge {
+        /// Its paths and data.
+        bytes: usize,
+        /// The limit.
+        most: u32,
+    },
+    /// The ensemble refused it.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+impl Credentials {
+    /// Whether the server knew the password. Anybody can make up a `digest`: it opens the znodes that name it, and says nothing about him.
+    pub fn is_known(&self) -> bool {
+        self.is_known
+    }
+
+    /// The authenticated identities, without the address.
+    pub fn identities(&self) -> &[AuthId] {
+        &self.identities
+    }
+
+    /// Adds who he has proven to be at the other door.
+    pub fn add(&mut self, subject: &Subject) {
+        self.identities.extend(ensemble::proven_identities(subject));
+    }
+}
+
+impl InternalConnector {
+    pub(crate) fn new(frontend: Arc<Frontend>) -> InternalConnector {
+        InternalConnector { frontend }
+    }
+
+    /// Whether clients from other machines must prove who they are.
+    pub fn demands_proof(&self) -> bool {
+        let by_certificate = self.frontend.addresses().secure.is_some() && self.demands_certificates();
+        !Authentication::new(&self.frontend, &["ip"]).is_settled()
+            || (by_certificate && self.ports().all(|ip| ip.is_loopback()))
+    }
+
+    fn demands_certificates(&self) -> bool {
+        self.frontend.config.tls.as_ref().is_some_and(|tls| tls.client_auth == net::ClientAuth::Required)
+    }
+
+    /// The addresses where one comes in without a certificate.
+    fn ports(&self) -> impl Iterator<Item = IpAddr> {
+        let addresses = self.frontend.addresses();
+        let secure = addresses.secure.filter(|_| !self.demands_certificates());
+        addresses.client.into_iter().chain(secure).map(|address| address.ip())
+    }
+
+    /// What a name and a password prove: a login by SASL if the JAAS file has them, and a `digest` in any case.
+    pub fn log_in(&self, name: &str, password: &Secret, remote: IpAddr) -> Credentials {
+        let config = &self.frontend.config;
+        let mut pass = self.digest(format!("{name}:{}", password.expose()).into(), remote);
+        let fits = config.logins.as_ref().is_some_and(|known| known.fit(name, password.expose()));
+        let subject = fits.then(|| config.subjects.subject(&Proof::Sasl { name: name.to_owned() }).ok());
+        if let Some(subject) = subject.flatten() {
+            pass.add(&subject);
+            pass.schemes.push(SASL);
+            pass.is_known = true;
+        }
+        pass
+    }
+
+    /// What `addauth digest` proves.
+    pub fn digest(&self, credentials: Bytes, remote: IpAddr) -> Credentials {
+        let packet = AuthPacket { auth_type: 0, scheme: "digest".into(), auth: Some(credentials) };
+        let Some(identities) = auth::prove(&packet, remote, &self.frontend.config) else {
+            return Credentials::default();
+        };
+        Credentials { is_known: tree::is_super(&identities), identities, schemes: vec!["digest"] }
+    }
+
+    /// What the certificate of this subject proves; nothing if no rule fits it.
+    pub fn certificate(&self, subject: &str) -> Option<Credentials> {
+        let subject = self
+            .frontend
+            .config
+            .subjects
+            .subject(&Proof::Certificate { subject: subject.to_owned() })
+            .ok()?;
+        let identities = ensemble::proven_identities(&subject).collect();
+        Some(Credentials { identities, schemes: vec!["x509"], is_known: true })
+    }
+
+    /// Admits a client at `remote` that `reaches` the address of a port and meets that port's requirements.
+    pub fn admit(
+        &self,
+        pass: &Credentials,
+        remote: IpAddr,
+        is_encrypted: bool,
+        reaches: impl Fn(IpAddr) -> bool,
+    ) -> Option<InternalClient> {
+        let (schemes, addresses) = ([&["ip"], &pass.schemes[..]].concat(), self.frontend.addresses());
+        let meets_tls = is_encrypted && (!self.demands_certificates() || schemes.contains(&"x509"));
+        let mut ports = addresses.client.into_iter().chain(addresses.secure.filter(|_| meets_tls));
+        let may_enter = ports.any(|port| reaches(port.ip()))
+            && Authentication::new(&self.frontend, &schemes).is_settled();
+        may_enter.then(|| self.internal_client(pass, remote))
+    }
+
+    /// The same for those whom not the gate judges but an ACL alone, as the AdminServer's snapshots.
+    pub fn internal_client(&self, pass: &Credentials, remote: IpAddr) -> InternalClient {
+        let address = AuthId::new("ip", &java_ip(remote));
+        let identities = std::iter::once(address).chain(pass.identities.iter().cloned()).collect();
+        InternalClient { frontend: self.frontend.clone(), ip: remote, identities: Arc::new(identities) }
+    }
+}
+
+impl InternalClient {
+    /// Whether reads are answered at the moment.
+    pub fn is_served(&self) -> bool {
+        self.frontend.is_serving() || self.frontend.read_only.is_on()
+    }
+
+    /// Whether no ACL binds him.
+    pub fn is_super(&self) -> bool {
+        tree::is_super(&self.identities)
+    }
+
+    /// Whether `acl` grants each of `perms` to this client.
+    pub fn is_granted(&self, acl: &AclList, perms: &[Perms]) -> bool {
+        let options = &self.frontend.ensemble.config().tree;
+        perms.iter().all(|perm| tree::permits(acl, &self.identities, *perm, options))
+    }
+
+    /// Himself as one whom no ACL binds. The audit log still names him.
+    pub fn above_acls(self) -> InternalClient {
+        let identities = self.identities.iter().cloned().chain([AuthId::superuser()]).collect();
+        InternalClient { identities: Arc::new(identities), ..self }
+    }
+
+    /// How many bytes the operations of one [write](InternalClient::write) may have.
+    pub fn write_bytes_max(&self) -> usize {
+        self.frontend.config.jute_max_buffer as usize
+    }
+
+    /// Whether the words are open to everybody that tell where clients are and what they watch.
+    pub fn are_clients_public(&self) -> bool {
+        [Word::Cons, Word::Wchc].into_iter().all(|word| self.frontend.config.four_letter_words.contains(word))
+    }
+
+    /// Looks at the tree. Writes wait meanwhile, so that it must be short.
+    pub fn read<R>(&self, read: impl FnOnce(AuthorizedView<'_>) -> R) -> R {
+        let options = &self.frontend.ensemble.config().tree;
+        self.frontend
+            .ensemble
+            .read(|view| read(AuthorizedView { tree: view.tree(), identities: &self.identities, options }))
+    }
+
+    /// Makes changes as one transaction.
+    ///
+    /// # Errors
+    /// Why none of them was made, or nobody knows.
+    pub async fn write(&self, ops: Vec<Op>) -> Result<Vec<OpResult>, WriteError> {
+        let (bytes, most) = (ops.iter().map(Op::size).sum(), self.frontend.config.jute_max_buffer);
+        if bytes > most as usize {
+            return Err(WriteError::TooLarge { bytes, most });
+        }
+        if !self.frontend.is_serving() {
+            return Err(Refusal::NotServing.into());
+        }
+        // A multi can't carry the change of an ACL.
+        let request = match <[Op; 1]>::try_from(ops) {
+            Ok([op]) => Request::Op(op),
+            Err(ops) => Request::Multi(ops),
+        };
+        let trail = self
+            .frontend
+            .config
+            .audits
+            .then(|| AuditedWrite::new(Requester::at(self.ip, &self.identities), &request));
+        let result =
+            self.frontend.ensemble.write(None, &self.identities, request).await.map(|(_, results)| results);
+        if let Some(trail) = trail {
+            trail.tell(&result);
+        }
+        Ok(result?)
+    }
+
+    /// The clients with a session that are connected to this node.
+    pub fn clients(&self) -> Vec<Client> {
+        let clients = self.frontend.connections().into_iter().filter_map(|connection| {
+            let snapshot = connection.snapshot();
+            let session = snapshot.session?;
+            Some(Client {
+                session: session.id,
+                timeout_ms: session.timeout_ms,
+                remote: connection.remote(),
+                since_ms: connection.established_wall_ms(),
+                requests: snapshot.stats.received,
+                watcher: session.watcher,
+            })
+        });
+        clients.collect()
+    }
+}
+
+impl<'a> AuthorizedView<'a> {
+    /// A znode whose data and children he may read.
+    ///
+    /// # Errors
+    /// There is none, or he may not.
+    pub fn node(&self, path: &str) -> Result<NodeRef<'a>, TreeError> {
+        permitted(self.tree, path, self.identities, Perms::READ, self.options).map_err(|error| match error {
+            ErrorCode::NoAuth => TreeError::NoAuth,
+            _ => TreeError::NoNode,
+        })
+    }
+
+    /// The ACL of a znode that he may read, as `getACL` shows it.
+    pub fn acl(&self, node: NodeRef<'_>) -> AclList {
+        tree::masked_for(node.acl(), self.identities, self.options)
+    }
+
+    /// Whether he may know of a path: he can read his way down to it from the root, and may read what is there, if anything is.
+    pub fn may_know(&self, path: &str) -> bool {
+        let ancestors = path.match_indices('/').map(|(at, _)| &path[..at]);
+        ancestors.chain([path]).all(|path| !matches!(self.node(path), Err(TreeError::NoAuth)))
+    }
+
+    /// All sessions with their timeouts and how many ephemeral znodes they have, in the order of their ids.
+    pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32, usize)> + use<'a> {
+        self.tree.sessions().map(|(id, session)| (id, session.timeout_ms, session.ephemeral_count()))
+    }
+
+    /// The ephemeral znodes of a session that he may know of.
+    pub fn ephemerals(&self, session: SessionId) -> Vec<ZnodePath> {
+        let mut paths = self.tree.ephemerals(session, "");
+        paths.retain(|path| self.may_know(path));
+        paths
+    }
+}

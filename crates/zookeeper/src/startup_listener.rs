@@ -1,0 +1,122 @@
+//! What stands at the port while there is no server behind it yet: health checks are answered, clients are sent to another server.
+//!
+//! Orchestrators ask `ruok` from the first seconds on and end a process that doesn't answer, even one that still reads its log.
+//!
+//! Invariants: at most [`STARTUP_CONNECTIONS_MAX`] are looked after at a time, each for a moment; who comes beyond that is let go unread.
+use crate::config::ZooKeeperConfig;
+use crate::four_letter::{self, Whitelist, Word};
+use crate::frontend::ACCEPT_PAUSE;
+use crate::ports::{Addresses, BoundPort, Listeners};
+use base::{Disk, World};
+use bytes::BytesMut;
+use net::TlsMode;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
+
+/// How many are looked after at a time.
+const STARTUP_CONNECTIONS_MAX: usize = 64;
+/// How long one of them may take.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// More than a word and the end of its line is not read.
+const FIRST_BYTES_MAX: usize = 64;
+
+/// An open port without a server. Dropping it closes the port.
+pub struct StartupListener {
+    addresses: Addresses,
+    leave: Arc<Notify>,
+    /// One task, which ends with this.
+    receiving: JoinSet<Listeners>,
+}
+
+/// Opens a port before there is a server. [`crate::open`] takes it over.
+///
+/// # Errors
+/// Another process opened the same port meanwhile, or the server's key can't be used.
+pub fn listen(port: BoundPort, config: &ZooKeeperConfig, world: &World) -> io::Result<StartupListener> {
+    let listener = port.listen(config)?;
+    let addresses = listener.addresses()?;
+    let leave = Arc::new(Notify::new());
+    let words = Words { allowed: config.four_letter_words.clone(), disk: world.disk.clone() };
+    let mut receiving = JoinSet::new();
+    receiving.spawn(receive(listener, Arc::new(words), leave.clone()));
+    Ok(StartupListener { addresses, leave, receiving })
+}
+
+impl StartupListener {
+    /// Where clients connect without TLS.
+    pub fn local_addr(&self) -> Option<SocketAddr> {
+        self.addresses.client
+    }
+
+    pub(crate) fn addresses(&self) -> Addresses {
+        self.addresses
+    }
+
+    /// Closes the ports, and returns once they can be bound again.
+    pub async fn close(mut self) {
+        self.receiving.shutdown().await;
+    }
+
+    /// Makes room for the server. Those who are being looked after are answered on.
+    pub(crate) async fn leave(mut self) -> io::Result<Listeners> {
+        self.leave.notify_one();
+        let left = self.receiving.join_next().await;
+        left.ok_or(io::ErrorKind::NotConnected)?.map_err(io::Error::other)
+    }
+}
+
+/// What visitors are answered from.
+struct Words {
+    allowed: Whitelist,
+    disk: Arc<dyn Disk>,
+}
+
+async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> Listeners {
+    let room = Arc::new(Semaphore::new(STARTUP_CONNECTIONS_MAX));
+    loop {
+        let accepted = tokio::select! {
+            () = leave.notified() => return listener,
+            accepted = listener.accept() => accepted,
+        };
+        match accepted {
+            Ok((stream, _, greeting)) => {
+                let Ok(place) = room.clone().try_acquire_owned() else { continue };
+                let (words, greeting) = (words.clone(), greeting.clone());
+                tokio::spawn(async move {
+                    // Whoever asks too slowly, or has gone, is let go as well.
+                    let _answered = tokio::time::timeout(TIMEOUT, answer(stream, &greeting, &words)).await;
+                    drop(place);
+                });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a ZooKeeper connection; retrying");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn answer(socket: TcpStream, greeting: &TlsMode, words: &Words) -> io::Result<()> {
+    let stream = greeting.greet(socket).await?;
+    let mut first = BytesMut::with_capacity(FIRST_BYTES_MAX);
+    while first.len() < Word::BYTES {
+        if stream.read_buf(&mut first).await? == 0 {
+            return Ok(());
+        }
+    }
+    // Anything else is a client, who finds another server.
+    let Some(word) = first.first_chunk().and_then(|bytes| Word::of_bytes(*bytes)) else { return Ok(()) };
+    let text = four_letter::answer_without_server(&words.allowed, &*words.disk, word);
+    stream.write_all(text.as_bytes()).await?;
+    stream.finish().await?;
+    // Bytes that nobody reads would cost the client the answer.
+    while stream.read_buf(&mut first).await? > 0 {
+        first.clear();
+    }
+    Ok(())
+}

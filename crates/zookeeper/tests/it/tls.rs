@@ -1,0 +1,174 @@
+//! TLS at the door: the port that is for it alone, the port for both, and who a certificate makes of a client.
+use crate::harness::*;
+use bytes::{Buf as _, Bytes, BytesMut};
+use jute::{ConnectResponse, ReplyHeader, Request, RequestHeader, Response, Wire, put_frame};
+use net::{ClientAuth, Store, StoreSource, Stream, TlsClient, TlsOptions};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use std::io;
+use std::net::SocketAddr;
+use tokio::net::TcpStream;
+use zookeeper::{SecurePort, ZooKeeperConfig};
+
+const WHO_AM_I: i32 = 107;
+
+/// A server's options, and those of a client with a certificate of the name `ann`.
+fn options() -> (TlsOptions, TlsOptions, tempfile::TempDir) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut params = CertificateParams::new(Vec::new()).expect("no names");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"));
+    let authority = authority.expect("a certificate");
+    let store = |name: &str, content: String| {
+        let path = folder.path().join(name);
+        std::fs::write(&path, content).expect("a file");
+        let (setting, source) = (name.to_owned(), StoreSource::File(path));
+        Some(Store { setting, source, password: None, key_password: None })
+    };
+    let signed = |params: &CertificateParams| {
+        let key = KeyPair::generate().expect("a key");
+        key.serialize_pem() + &params.signed_by(&key, &authority).expect("a certificate").pem()
+    };
+    let trust_store = store("ca.pem", authority.pem());
+    let named = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
+    let mut ann = CertificateParams::new(Vec::new()).expect("no names");
+    ann.distinguished_name = rcgen::DistinguishedName::new();
+    ann.distinguished_name.push(DnType::CommonName, "ann");
+    let of = |key_store| TlsOptions { key_store, trust_store: trust_store.clone(), ..TlsOptions::default() };
+    let server = TlsOptions { client_auth: ClientAuth::Required, ..of(store("server.pem", signed(&named))) };
+    (server, of(store("ann.pem", signed(&ann))), folder)
+}
+
+/// A client that speaks TLS if it has options for that.
+struct Caller(Stream);
+
+impl Caller {
+    async fn connect(address: SocketAddr, tls: Option<&TlsOptions>) -> io::Result<Caller> {
+        let socket = TcpStream::connect(address).await?;
+        Ok(Caller(match tls {
+            Some(tls) => TlsClient::open(tls).expect("a client").connect(socket, "localhost").await?.into(),
+            None => socket.into(),
+        }))
+    }
+
+    async fn send(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match self.0.try_write(bytes) {
+                Ok(count) => bytes = &bytes[count..],
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.0.writable().await?,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// At least so many bytes, or all up to the end.
+    async fn receive(&self, least: usize) -> io::Result<BytesMut> {
+        let mut bytes = BytesMut::with_capacity(4096);
+        while bytes.len() < least {
+            self.0.readable().await?;
+            match self.0.try_read_buf(&mut bytes) {
+                Ok(0) => break,
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// The answer to a frame; none if the connection ends.
+    async fn ask(&self, frame: impl FnOnce(&mut BytesMut)) -> Option<Bytes> {
+        let mut out = BytesMut::new();
+        put_frame(&mut out, frame);
+        within(self.send(&out)).await.ok()?;
+        let mut answer = within(self.receive(5)).await.ok()?;
+        if answer.len() < 4 {
+            return None;
+        }
+        let length = answer.get_i32() as usize;
+        if answer.len() < length {
+            let rest = within(self.receive(length - answer.len())).await.ok()?;
+            answer.unsplit(rest);
+        }
+        Some(answer.freeze())
+    }
+
+    /// Opens a session; who it is to the server.
+    async fn introduce(&self) -> Option<Vec<String>> {
+        let mut session = self.ask(|out| connect_request().encode(out)).await?;
+        assert_ne!(ConnectResponse::decode(&mut session).expect("a session").session_id, 0);
+        let mut answer = self
+            .ask(|out| {
+                RequestHeader { xid: 1, op: WHO_AM_I }.encode(out);
+                Request::WhoAmI.encode(out);
+            })
+            .await?;
+        assert_eq!(ReplyHeader::decode(&mut answer).expect("a header").err, 0);
+        let Ok(Response::WhoAmI(answer)) = Response::decode(WHO_AM_I, &mut answer) else {
+            panic!("no answer")
+        };
+        Some(answer.client_info.iter().map(|info| format!("{}:{}", info.auth_scheme, info.user)).collect())
+    }
+}
+
+fn with_secure_port(config: &mut ZooKeeperConfig, tls: &TlsOptions) {
+    config.secure_port = Some(SecurePort { address: Some("127.0.0.1".to_owned()), port: 0 });
+    config.tls = Some(tls.clone());
+}
+
+#[tokio::test]
+async fn a_certificate_is_who_acls_name() {
+    let (server, ann, _folder) = options();
+    let node = node_with(|config, _| {
+        with_secure_port(config, &server);
+        config.required_schemes = vec!["x509".to_owned()];
+        config.subjects.x509_super_user = Some("CN=ann".to_owned());
+    })
+    .await;
+    let secure = node.frontend.secure_addr().expect("a port with TLS");
+    let caller = within(Caller::connect(secure, Some(&ann))).await.expect("a connection");
+    let who = caller.introduce().await.expect("a session");
+    assert_eq!(who, ["ip:127.0.0.1", "super:", "x509:CN=ann", "sasl:CN=ann"]);
+
+    let caller = within(Caller::connect(secure, Some(&ann))).await.expect("a connection");
+    within(caller.send(b"conf")).await.expect("it is sent");
+    let conf = within(caller.receive(usize::MAX)).await.expect("an answer");
+    let line = format!("clientPort={}\nsecureClientPort={}\n", node.address.port(), secure.port());
+    assert!(String::from_utf8_lossy(&conf).starts_with(&line), "{conf:?}");
+
+    // The port without TLS proves nothing, and the one with it serves nobody without.
+    let plain = within(Caller::connect(node.address, None)).await.expect("a connection");
+    assert_eq!(
+        plain.ask(|out| connect_request().encode(out)).await.map(|answer| answer.is_empty()),
+        Some(false)
+    );
+    let stranger = within(Caller::connect(secure, None)).await.expect("a connection");
+    let answer = stranger.ask(|out| connect_request().encode(out)).await;
+    assert!(answer.is_none_or(|answer| ConnectResponse::decode(&mut answer.clone()).is_err()));
+    let nobody = TlsOptions { key_store: None, ..ann };
+    let refused = match within(Caller::connect(secure, Some(&nobody))).await {
+        Ok(caller) => caller.introduce().await.is_none(),
+        Err(_) => true,
+    };
+    assert!(refused, "it has shown no certificate");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn one_port_takes_clients_with_and_without_tls() {
+    let (server, ann, _folder) = options();
+    let node = node_with(|config, _| {
+        config.tls = Some(server);
+        config.unifies_ports = true;
+    })
+    .await;
+    for (tls, who) in
+        [(None, &["ip:127.0.0.1"][..]), (Some(&ann), &["ip:127.0.0.1", "x509:CN=ann", "sasl:CN=ann"])]
+    {
+        let caller = within(Caller::connect(node.address, tls)).await.expect("a connection");
+        assert_eq!(caller.introduce().await.expect("a session"), who);
+        let caller = within(Caller::connect(node.address, tls)).await.expect("a connection");
+        within(caller.send(b"ruok")).await.expect("it is sent");
+        assert_eq!(&within(caller.receive(4)).await.expect("an answer")[..], b"imok");
+    }
+    node.stop().await;
+}
