@@ -1,6 +1,6 @@
-//! One statement, from its text to its end.
+//! Executes one statement.
 //!
-//! Invariant: it ends with a word on how, and soon after its time is over, whatever it computes.
+//! Invariant: the output ends with a status, at the latest soon after the timeout.
 use crate::catalog::Catalog;
 use crate::meter::Meter;
 use crate::output::Output;

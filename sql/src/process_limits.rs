@@ -1,7 +1,7 @@
-//! What the system lets this process take: it yields the processor to a node, is the first to be killed when memory runs out, and has a
-//! bound on its own.
+//! The resource limits of this process: it has a lower CPU priority than a node, is the OOM killer's first
+//! choice, and has a memory limit.
 //!
-//! Invariant: a process that reaches that bound says so on the standard error, whichever allocation it was.
+//! Invariant: reaching the memory limit is always reported on stderr.
 use crate::meter::Limits;
 use anyhow::{Context as _, Result};
 use std::alloc::{GlobalAlloc, Layout, System};

@@ -1,8 +1,8 @@
-//! What a node needs of the outside world, behind narrow traits: clock, disk, randomness, dedicated threads, locks and running numbers.
+//! Abstractions of the operating system: clock, disk, random numbers, threads, locks and counters.
 //!
-//! Invariant: no domain noun (znode, topic, session, batch) appears in this crate, and no other crate of the server
-//! reads a clock, opens a file or draws a random number except through [`World`]. A simulator replaces `World` and
-//! owns everything that could differ between two runs.
+//! Invariants: this crate has no domain concepts. The other server crates read clocks, open files and draw
+//! random numbers only through [`World`], so a simulator that replaces it controls everything that could
+//! differ between runs.
 pub mod clock;
 mod descriptors;
 pub mod disk;

@@ -468,7 +468,8 @@ impl Broker {
     /// The producers that this node's replica of a partition knows, by id (DescribeProducers). A follower answers, too.
     ///
     /// # Errors
-    /// 3 for what does not exist, 6 for what this node does not have, 56 for what it cannot open.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` for what does not exist, `NOT_LEADER_OR_FOLLOWER` for what this node does
+    /// not have, `KAFKA_STORAGE_ERROR` for what it cannot open.
     pub fn producers_of(
         &self,
         topic: &str,
@@ -561,7 +562,9 @@ impl Broker {
     /// Has a replica of this node moved into another folder of `log.dirs` (AlterReplicaLogDirs).
     ///
     /// # Errors
-    /// 57 for a folder that isn't one of `log.dirs`, 56 for one that has failed, 9 for a replica that this node hasn't got, 3 for none at all.
+    /// `LOG_DIR_NOT_FOUND` for a directory that isn't one of `log.dirs`, `KAFKA_STORAGE_ERROR` for one that
+    /// has failed, `REPLICA_NOT_AVAILABLE` for a replica that this node hasn't got,
+    /// `UNKNOWN_TOPIC_OR_PARTITION` for none at all.
     pub fn move_replica(&self, topic: &str, partition: i32, path: &str) -> Result<(), ErrorCode> {
         self.partitions.move_to(&TopicPartition::new(topic, partition), path)
     }

@@ -1,8 +1,9 @@
-//! Partitions and their replication, delayed fetches, producer ids, groups and transactions: Kafka's broker without its sockets.
+//! The Kafka broker's data path: partitions, replication, produce and delayed fetches.
 //!
-//! The door `kafka` calls a [`Broker`] with requests in domain terms and gets replies in the same; versions, frames and
-//! authorization are the door's. Nothing here knows znode paths: what exists comes from the controller's view, and the
-//! znode log is one more source of records behind [`znodes::ZnodeFeed`].
+//! The `kafka` crate handles framing, API versions and authorization, and calls [`Broker`] with
+//! version-independent requests. The `coordinators` crate builds on [`Partitions`] and [`PartitionListener`].
+//! This crate knows no znode paths: metadata comes from the controller's view, and the znode log is a record
+//! source behind [`znodes::ZnodeFeed`].
 mod adapters;
 mod broker;
 mod cold_reads;

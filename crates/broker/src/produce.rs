@@ -1,7 +1,7 @@
-//! A produce request between its appends and its replies.
+//! A produce request from its appends to its response.
 //!
-//! Invariants: the batches of a partition are appended in the order of their requests; a request gets the same replies whether it comes alone or
-//! together with others, and waits for nothing of those behind it.
+//! Invariants: the batches of a partition are appended in request order. A request gets the same response
+//! whether it is handled alone or together with others, and never waits for a later request.
 use crate::ErrorCode;
 use crate::lease::BrokerLease;
 use crate::partition::{Appended, Guard, Partition};

@@ -1,7 +1,10 @@
-//! A small Kafka client and a small ZooKeeper client over our own codecs. They speak to any server of these protocols, Apache's too.
+//! Small Kafka and ZooKeeper clients that work with any server of these protocols.
 //!
-//! [`Access`] says how a server is entered: TLS, a login, and how long to wait. [`kafka::Kafka`] and [`zookeeper::ZooKeeper`] are the two
-//! clients. Invariants: nothing runs in the background; every wait ends; every call can be dropped halfway; an [`Error`] is a sentence for people.
+//! [`Access`] holds the connection settings: TLS, credentials and the timeout. [`kafka::Kafka`] and
+//! [`zookeeper::ZooKeeper`] are the clients.
+//!
+//! Invariants: nothing runs in the background, every wait has a timeout, every call can be cancelled, and an
+//! [`Error`] is a readable sentence.
 mod access;
 mod error;
 pub mod kafka;

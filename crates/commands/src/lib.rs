@@ -1,8 +1,10 @@
-//! The verbs of the command line that ask a running cluster, ours or Apache's, over the protocols that every client speaks.
+//! The subcommands that query a running Zoolog or Apache cluster through the client protocols.
 //!
-//! [`ClientCommand`] is what can be typed, with a file for each. `target` says which cluster is asked and how, `output` writes tables and JSON,
-//! `failure` has the exit codes. Invariants: results go to the standard output and nothing else does; colour, progress and questions are for
-//! terminals; what users have stored can't steer a terminal; nothing is deleted without a yes.
+//! [`ClientCommand`] lists them, with one file each. `target` has the connection flags, `output` writes
+//! tables and JSON, and `failure` has the exit codes.
+//!
+//! Invariants: only results go to stdout. Colour, progress and prompts appear only at a terminal. Stored data
+//! cannot inject terminal escapes. Nothing is deleted without confirmation.
 mod acl;
 mod completions;
 mod config;

@@ -1,4 +1,4 @@
-//! The verbs, and which file carries out each.
+//! The subcommands, and the dispatch to their modules.
 use crate::failure::Failure;
 use crate::output::{Format, Output};
 use crate::target::{Context, Target};

@@ -1,9 +1,9 @@
-//! One coordination session, from registration to its end: follow the tree, publish pictures, and do the controller's duties while
-//! elected.
+//! The controller's event loop for one coordination session: it follows the tree, publishes views and, while
+//! elected, reconciles them.
 //!
-//! Invariants: a session that is only out of reach is kept and tried again, because its ephemerals live as long as it does; one that
-//! has ended is left at once, with everything that was judged in it. Duties and requests to the controller are done one after the
-//! other in one task, each on the newest picture.
+//! Invariants: a disconnected session is kept and retried, because it owns ephemeral znodes. An expired
+//! session is abandoned at once, with every decision made in it. Actions and requests run sequentially in one
+//! task, each on the newest view.
 use crate::admin::{AdminError, close_users, remove_expired};
 use crate::config::ConfigValue;
 use crate::controller::Shared;

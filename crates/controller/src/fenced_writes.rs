@@ -1,8 +1,9 @@
-//! Writes that hold only as long as the controller is the one they were judged under.
+//! Writes that are fenced by the controller epoch.
 //!
-//! Invariant: every transaction begins with a check of /controller_epoch, as Kafka's controller does it, so that a controller that
-//! lost its place changes nothing, and a request that was judged under another controller is judged anew. States of partitions are
-//! written only if no broker has registered since they were judged: a state that is newer than a registration vouches for that incarnation.
+//! Invariants: as in Kafka, every transaction starts with a check of `/controller_epoch`, so a deposed
+//! controller changes nothing and a request validated under another controller is validated again. Partition
+//! states are written only if no broker has registered since they were computed, because a state that is
+//! newer than a registration confirms that incarnation.
 use crate::layout::{self, TopicAssignment};
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write};

@@ -1,14 +1,20 @@
-//! Owns Kafka's znode layout, decides leaders and publishes an immutable [`view::ClusterView`].
+//! The Kafka controller: owns Kafka's znode layout, elects partition leaders and publishes an immutable
+//! [`view::ClusterView`].
 //!
-//! `layout` is every path and payload; `view_builder` turns znodes into the view, whose topics lie in a `shared_map`, and of which `access` is who may log in and do what, and `quotas` how much; `election` and `reassignment` judge partitions, `reconcile` says
-//! what the controller has to write, `executor` writes it, `fenced_writes` under which condition; `registration` is what a node writes of itself
-//! and `event_loop` one session of it all; `isr` is what the leaders of partitions write themselves; `admin` is what Kafka's administrative
-//! requests come down to; `level` is the cluster level that features are gated on. Every setting comes from the crate `settings`.
+//! - `layout` defines every path and payload. `view_builder` turns znodes into the view, including `access`
+//!   and `quotas`.
+//! - `election` and `reassignment` decide on partitions, `reconcile` computes the necessary writes, and
+//!   `executor` performs them through `fenced_writes`.
+//! - `registration` registers the broker, and `event_loop` runs one session. `isr` has the ISR changes of
+//!   partition leaders.
+//! - `admin` implements the administrative requests, and `level` the cluster level.
+//! - After all ISR members were offline, `recovery` elects by the `evidence` in the partition state and the
+//!   brokers' `log_reports`. `incarnation` detects clean shutdowns.
+//! - `lease` limits how long a broker may trust its view, and `warnings` reports conditions that need an
+//!   operator.
 //!
-//! After all ISR members of a partition have been away, `recovery` elects by the `evidence` in its state, to which brokers add their
-//! `log_reports`; `incarnation` detects clean shutdowns. `lease` says for how long a broker may trust its view, and `warnings` what needs an operator.
-//!
-//! This crate knows nothing of segments or sockets, and of coordination only the client API ([`ensemble::Coordinator`]).
+//! This crate knows nothing of segments or sockets, and uses coordination only through
+//! [`ensemble::Coordinator`].
 pub mod access;
 pub mod admin;
 mod controller;

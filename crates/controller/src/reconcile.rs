@@ -1,7 +1,7 @@
-//! What the controller has to write, judged from a picture alone: leaders and in-sync sets of partitions, ids for topics written by
-//! hand, the end of topics that are to be deleted, reassignments, and requests that were written as znodes.
+//! Computes from a view what the controller must write: partition leaders and ISRs, IDs for manually created
+//! topics, topic deletions, reassignments, and requests that were written as znodes.
 //!
-//! Invariant: pure. The same picture gives the same duties, and a picture in which all are done gives none.
+//! Invariant: this is a pure function. A view in which all actions are complete yields none.
 use crate::election::{ElectionContext, NextState};
 use crate::layout::{self, TopicAssignment};
 use crate::reassignment::{Completion, RequestStep, completion, request_step};

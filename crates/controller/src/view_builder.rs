@@ -1,7 +1,7 @@
-//! Turns znodes into the [`ClusterView`]: reads everything once, then only what watch events name.
+//! Builds the [`ClusterView`] from znodes: reads everything once, then only the paths of watch events.
 //!
-//! Invariants: the picture only ever shows what was read from the tree; an entity whose znode makes no sense keeps its last good
-//! form and is reported; what did not change is shared with the picture before.
+//! Invariants: the view shows only what was read from the tree. An entity with an invalid znode keeps its
+//! last valid state and is reported. Unchanged parts are shared with the previous view.
 use crate::access::AccessView;
 use crate::config::{BrokerConfig, ConfigMap, TopicConfig, effective_group_config, validate_group_config};
 use crate::features::{FeatureLevels, Features};

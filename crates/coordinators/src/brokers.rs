@@ -1,4 +1,4 @@
-//! Calls of a coordinator to other brokers, by their number.
+//! Requests from a coordinator to other brokers, by node ID.
 use broker::PeerBrokers;
 use kafka_wire::ErrorCode;
 use kafka_wire::{Request, Response};
@@ -33,7 +33,7 @@ impl Brokers {
     /// Sends a request that may be executed twice, in its newest version. Calls with the same `kind` of lane and the same `line` keep their order.
     ///
     /// # Errors
-    /// 13 if the broker answers at none of its places.
+    /// `NETWORK_EXCEPTION` if the broker answers at none of its places.
     pub(crate) async fn call(
         &self,
         broker: i32,

@@ -1,4 +1,4 @@
-//! What one decision of a machine asks of its shard.
+//! The records and tasks that result from one decision of a state machine.
 use super::machine::Machine;
 use broker::Guard;
 

@@ -1,6 +1,6 @@
-//! The entities of one shard as its records make them, with their timers. Live records and loaded ones take the same way through here.
+//! The state machines of one shard, with their timers. New and replayed records are applied by the same code.
 //!
-//! Invariant: no vacant entity is kept once [`Entities::settle`] has seen it.
+//! Invariant: [`Entities::settle`] removes an entity that is empty.
 use super::machine::{Machine, Now, Record, RecordPosition};
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashMap};

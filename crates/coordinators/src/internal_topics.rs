@@ -1,4 +1,4 @@
-//! Topics that the broker keeps its own state in, and who creates them.
+//! Creation of the topics that hold the coordinators' state.
 use controller::Controller;
 use controller::admin::AdminError;
 use std::future::Future;

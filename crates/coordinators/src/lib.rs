@@ -1,16 +1,13 @@
-//! Coordinators: state that lives in a compacted topic and is ruled by whoever leads its partition. One mechanism serves all of them.
+//! The group, transaction and share coordinators. Each keeps its state in a compacted topic, and the leader
+//! of a partition coordinates its keys.
 //!
-//! | file | what it is |
-//! |---|---|
-//! | `machine` | the rules of one entity (a group, a transactional id), without I/O |
-//! | `effects` | what a decision of such a machine asks for |
-//! | `entities` | the machines of one partition, as its records make them |
-//! | `shard` | one led partition: loads it, appends and applies under one lock, answers once committed, runs timers |
-//! | `shards` | all of them that this node leads, and the way from a key to its coordinator |
-//! | `brokers` | calls to other nodes |
-//! | `epoch_ends` | where leader epochs end in partitions of any broker |
-//! | `groups`, `share`, `transactions` | the coordinators themselves |
-//! | `scan` | a partition's records and markers from end to end |
+//! All run on one runtime. A `machine` is the state machine of one group or transactional ID and returns
+//! `effects`. A `shard` loads the `entities` of one partition with `scan`, appends and applies records under
+//! one lock, responds after the commit and runs timers. `shards` maps keys to shards, and `brokers` and
+//! `epoch_ends` query other nodes.
+//!
+//! [`groups`], [`transactions`] and [`share`] are the coordinators. [`delivery`] is the data path of share
+//! groups. [`Coordinators`] starts them all.
 mod brokers;
 mod coordinators;
 pub mod delivery;

@@ -1,8 +1,9 @@
-//! The rules of one entity of a coordinator, such as a group or a transactional id: no clock, no disk, no network.
+//! The state machine of one coordinated entity, such as a group or a transactional ID. It uses no clock, disk
+//! or network.
 //!
-//! Invariant: only [`Machine::apply`] and [`Machine::decided`] change what lasts, for records that were just appended as for those that are
-//! loaded. So a shard that was loaded equals the live one, and a refused append leaves nothing to undo. Events and requests change only what a
-//! new coordinator may forget: sessions, timers, parked replies.
+//! Invariant: only [`Machine::apply`] and [`Machine::decided`] change persistent state, for new and replayed
+//! records alike. A loaded shard therefore equals the live one, and a failed append needs no rollback. Events
+//! and requests change only soft state: sessions, timers and pending responses.
 use super::effects::Effects;
 use crate::internal_topics::NewTopic;
 use bytes::Bytes;

@@ -16,7 +16,7 @@ impl Pattern {
     /// Compiles an expression.
     ///
     /// # Errors
-    /// 128 for what is no expression, or too large a one.
+    /// `INVALID_REGULAR_EXPRESSION` for what is no expression, or too large a one.
     pub fn new(expression: &str) -> Result<Pattern, ErrorCode> {
         if expression.len() > EXPRESSION_BYTES_MAX {
             return Err(ErrorCode::INVALID_REGULAR_EXPRESSION);

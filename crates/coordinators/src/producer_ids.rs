@@ -1,4 +1,4 @@
-//! Producer ids: handed out from blocks that the cluster gives to this broker, each id once.
+//! Allocates unique producer IDs from the blocks that this broker has reserved.
 use kafka_wire::ErrorCode;
 use std::future::Future;
 use std::ops::RangeInclusive;
@@ -54,7 +54,7 @@ impl ProducerIds {
     /// An id that nobody has had.
     ///
     /// # Errors
-    /// 14, which clients try again, if no block can be had.
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, which clients try again, if no block can be had.
     pub(crate) async fn next(&self) -> Result<i64, ErrorCode> {
         let mut left = self.left.lock().await;
         loop {

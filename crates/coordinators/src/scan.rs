@@ -1,4 +1,4 @@
-//! A partition from its start to its end, as a coordinator loads it: records with the transaction that they belong to, and markers.
+//! Reads a whole partition for loading a coordinator: records with their transactions, and markers.
 use bytes::Bytes;
 use kafka_wire::decode_prefixed;
 use kafka_wire::messages::ControlRecordTypeSchema;

@@ -1,8 +1,10 @@
-//! One partition of a coordinator's topic that this node leads: it loads the entities, carries out their decisions and runs their timers.
+//! The coordinator runtime for one partition that this node leads: it loads the state machines, writes their
+//! records and runs their timers.
 //!
-//! Invariants: an entity decides, its records are appended and they are applied under one lock, so memory follows the order of the log. An
-//! [`PendingResponse`] is given once everything that the entity has written until then is committed; so a request may build on records that are still on
-//! their way. Nothing is appended once another node has led in between. A shard that is closed stays closed: the next one loads anew.
+//! Invariants: deciding, appending and applying happen under one lock, so memory follows the log order. A
+//! [`PendingResponse`] completes when all earlier records of its entity are committed, so a request may
+//! depend on uncommitted records. Nothing is appended after another node has been leader. A closed shard is
+//! never reopened.
 use super::effects::{Effects, OpenTransaction};
 use super::entities::Entities;
 use super::machine::{Context, Event, Machine, Now, Record, RecordPosition, StateTopic};
@@ -89,7 +91,8 @@ impl<T> PendingResponse<T> {
     /// The decision, once it can't be lost any more.
     ///
     /// # Errors
-    /// 16 if this node stops leading, 15 if the replicas take too long.
+    /// `NOT_COORDINATOR` if this node stops leading, `COORDINATOR_NOT_AVAILABLE` if the replicas take too
+    /// long.
     pub(crate) async fn committed(self) -> Result<T, ErrorCode> {
         let outcome = match self.partition.commit_outcome(self.last_write, self.epoch) {
             Some(outcome) => outcome,
@@ -133,7 +136,8 @@ impl<M: Machine> Shard<M> {
     /// Has an entity decide, and carries that out. An unknown entity is a new one, which is forgotten again if it stays vacant.
     ///
     /// # Errors
-    /// 14 while the shard is loading, 16 when it is closed; why the records could not be appended.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while the shard is loading, `NOT_COORDINATOR` when it is closed; why
+    /// the records could not be appended.
     pub(crate) fn step<T>(
         self: &Arc<Self>,
         key: &Arc<str>,
@@ -149,7 +153,8 @@ impl<M: Machine> Shard<M> {
     /// Ends a producer's transaction in this partition and tells the entities that it has written to.
     ///
     /// # Errors
-    /// 14 while the shard is loading, 16 when it is closed; those of [`Partition::append_marker`].
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while the shard is loading, `NOT_COORDINATOR` when it is closed; those
+    /// of [`Partition::append_marker`].
     pub(crate) fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
         let mut state = self.state.lock();
         self.check_active()?;
@@ -186,7 +191,7 @@ impl<M: Machine> Shard<M> {
     /// Shows every entity to `visit`.
     ///
     /// # Errors
-    /// 14 while the shard is loading, 16 when it is closed.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while the shard is loading, `NOT_COORDINATOR` when it is closed.
     pub(super) fn visit(&self, visit: impl FnMut(&M)) -> Result<(), ErrorCode> {
         let state = self.state.lock();
         self.check_active()?;

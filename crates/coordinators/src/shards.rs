@@ -1,6 +1,6 @@
-//! The shards of one coordinator that this node leads, and the way from a key to the node that coordinates it.
+//! The shards of one coordinator on this node, and the lookup of a key's coordinator.
 //!
-//! Invariant: a key belongs to the partition that Kafka would choose, so that Kafka's folders open here and ours there.
+//! Invariant: a key maps to the same partition as in Kafka, so data directories are interchangeable.
 use super::effects::Effects;
 use super::machine::{Context, Machine};
 use super::shard::{PendingResponse, Shard, Sweep, TaskRunner};
@@ -135,7 +135,7 @@ impl<M: Machine> Shards<M> {
     /// The broker that coordinates a key (FindCoordinator); the first call creates the topic.
     ///
     /// # Errors
-    /// 15 while there is none.
+    /// `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub(crate) async fn find(&self, key: &str) -> Result<i32, ErrorCode> {
         self.check_lease()?;
         if self.partitions.view().topic(M::TOPIC).is_none() {
@@ -153,7 +153,7 @@ impl<M: Machine> Shards<M> {
     /// The broker that leads a partition of the topic.
     ///
     /// # Errors
-    /// 15 while there is none.
+    /// `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub(crate) fn leader_of(&self, index: i32) -> Result<i32, ErrorCode> {
         let view = self.partitions.view();
         let leader = view.partition(M::TOPIC, index).map(|partition| partition.leader);

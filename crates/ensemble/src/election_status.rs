@@ -1,4 +1,5 @@
-//! What a node knows of the others while it waits for a leader: who is missing, and whether fewer would do.
+//! The state of an election while a node waits for a leader: which voters are missing, and whether they are
+//! needed.
 use crate::ensemble::Ensemble;
 use crate::replica::OtherVoter;
 

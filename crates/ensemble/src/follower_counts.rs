@@ -1,4 +1,4 @@
-//! Who follows the leader, for `srvr`, `mntr` and metrics.
+//! Counts the leader's followers and observers, for `srvr`, `mntr` and metrics.
 use crate::ensemble::Ensemble;
 use kafka_wire::messages::DescribeQuorumRequest;
 use kafka_wire::messages::describe_quorum::ReplicaState;

@@ -1,7 +1,8 @@
-//! A new quorum out of what one node has, for when the data of the others is lost. The node is stopped meanwhile.
+//! Forces a new quorum from the data of one stopped node, after the other nodes have lost theirs.
 //!
-//! Invariant: only what an elected leader writes: its vote, then the control batch of its epoch with the voters, each flushed before the next. So a
-//! crash leaves the old quorum or the new one, and every version opens the folder.
+//! Invariant: this writes only what an elected leader writes: its vote, then the control batch of its epoch
+//! with the voters, each fsynced in turn. A crash therefore leaves the old quorum or the new one, and every
+//! version can open the directory.
 use crate::config::EnsembleConfig;
 use crate::log::{DIR, ZnodeLog};
 use crate::replica::Replica;

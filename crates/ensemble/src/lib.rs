@@ -1,27 +1,24 @@
-//! Drives quorum, log and tree together: the order of writes, their commit, sessions, watches, snapshots.
+//! Combines quorum, log and tree: write ordering, commit, sessions, watches and snapshots.
 //!
-//! Where to look:
+//! - `log/`: the records, segments and snapshots of `__znodes`
+//! - `state/`: the tree, watches and sessions
+//! - `metrics.rs`, `wakeups.rs`: metrics, and signals between tasks
+//! - `order/`: validating, queuing and completing writes
+//! - `replica/`: this node's quorum replica
+//! - `core.rs`: connects the parts above
+//! - `members/`: the membership as ZooKeeper clients see it
+//! - `tasks/`: threads and tasks
+//! - the other files: the public API
 //!
-//! | folder or file | owns |
-//! |---|---|
-//! | `log/` | `__znodes` on the disk: records, segments, snapshots |
-//! | `state/` | the tree, watches, sessions |
-//! | `metrics.rs` | what a node measures of its own work |
-//! | `wakeups.rs` | who wakes whom |
-//! | `order/` | the order of writes: judge, queue, answer |
-//! | `replica/` | this node's part in the quorum: events in, news out |
-//! | `core.rs` | holds these five, and carries out what one tells another |
-//! | `members/` | who belongs to the ensemble, as ZooKeeper's clients read it |
-//! | `tasks/` | the threads and tasks of a node |
-//! | the other files | what other crates use |
+//! A file may import from its own item, from those above it and from `config.rs`. Each lock belongs to one
+//! directory, and locks of later items are taken first.
 //!
-//! A file may import from its own row and those above it, and from `config.rs`. Each lock belongs to one folder; the lower its row, the earlier it is taken.
+//! The path of a write: [`Session::submit_all`] -> `order` (validate, assign the zxid, encode a batch) ->
+//! `tasks::writer` (write, fsync) -> `replica` (high watermark) -> `order` and `state` (apply, watch events,
+//! response).
 //!
-//! The walk of a write: [`Session::submit_all`] -> `order` (judge it, the next zxid, one batch) -> `tasks::writer` (one write, one flush) ->
-//! `replica` (high watermark) -> `order` and `state` (apply, watch events, the answer).
-//!
-//! This crate knows no topic but `__znodes` and no socket. Whoever serves a protocol hands in a [`Subscriber`] and gets events and
-//! answers in the order of the log.
+//! This crate knows no sockets and no topic except `__znodes`. A front end provides a [`Subscriber`] and
+//! receives events and responses in log order.
 mod chroot;
 mod client;
 mod client_policy;

@@ -1,6 +1,7 @@
-//! What a node measures of its own work, for `srvr` and `mntr`. The names in brackets are those of ZooKeeper's `ServerMetrics`.
+//! The metrics of a node, for `srvr` and `mntr`. The names in brackets are those of ZooKeeper's
+//! `ServerMetrics`.
 //!
-//! Invariant: what happens for each write costs no lock.
+//! Invariant: metrics that are updated for each write take no lock.
 use base::{Counter, Histogram, Mutex, Sizes};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

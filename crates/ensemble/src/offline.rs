@@ -1,7 +1,8 @@
-//! The log of znodes while no node runs on it: one is begun with a tree from elsewhere, or the tree is read out of one.
+//! Offline access to the znode log: creating one from an imported tree, and reading the tree from one.
 //!
-//! Invariants: a log that is begun here is what a node has after it took a snapshot from its leader, without voters; the tree that is read has
-//! every whole entry, because what a stopped node has last may be acknowledged although it never heard of the commit.
+//! Invariants: a log created here equals that of a node that has installed a snapshot, without voters. A tree
+//! read here includes every complete entry, because the last entries of a stopped node may have been
+//! acknowledged without its knowledge.
 use crate::config::EnsembleConfig;
 use crate::log::{
     AclHorizon, ApplyQueue, Content, Restoring, SnapshotRecord, SnapshotWriter, Summary, ZnodeLog,

@@ -1,6 +1,8 @@
-//! What a node can show without a quorum: everything that it knows to be committed, also from before its start.
+//! The state that a node may serve without a quorum: everything that it knows to be committed, including from
+//! before its start.
 //!
-//! Invariant: nothing else is ever shown. What the log has beyond that may have been refused to its clients, and the next leader may lack it.
+//! Invariant: later entries are never served. Their clients may have received an error, and the next leader
+//! may lack them.
 use crate::ensemble::Ensemble;
 use quorum::Event;
 

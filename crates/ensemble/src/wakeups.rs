@@ -1,16 +1,20 @@
-//! Who wakes whom, and when nobody needs to be woken. All the rules stand here; the threads and tasks themselves stand in `tasks`.
+//! The rules for waking the threads and tasks in `tasks`.
 //!
-//! The plain rules, which are right by themselves:
-//! - who queues a transaction wakes the writer, which appends, flushes and tells the quorum;
-//! - who moves the high watermark wakes the applier, which applies and answers;
-//! - who keeps an ask for the leader wakes the forwarder; the leader's verdict wakes the applier, if the tree waits for it.
+//! These rules are sufficient for correctness:
 //!
-//! The shortcuts, which save threads from being woken and can be switched off by `EnsembleConfig::shortcuts`:
-//! - *Awaited.* What nobody can use yet isn't written yet. A leader's own flush is of no use while it has flushed more than the others
-//!   that a majority needs, and entries are of no use to followers that are busy with what they have. The next fetch or flush takes all that
-//!   has gathered.
-//! - *A fetch waits.* Then whoever queued a transaction appends it at once, which answers the fetch without the writer.
-//! - *Seen to.* Whoever learns that something is committed applies it in quiet times, instead of waking the applier for it.
+//! - Queuing a transaction wakes the writer, which appends, fsyncs and notifies the quorum.
+//! - Advancing the high watermark wakes the applier, which applies and responds.
+//! - Queuing a request for the leader wakes the forwarder. The leader's decision wakes the applier if the
+//!   tree waits for it.
+//!
+//! These optimizations save wake-ups and can be disabled by `EnsembleConfig::shortcuts`:
+//!
+//! - Writes are deferred while they cannot advance the commit: while the leader has fsynced more than the
+//!   followers that a majority needs, or while the followers are busy. The next fetch or fsync takes
+//!   everything that has accumulated.
+//! - If a fetch is waiting, the thread that queues a transaction appends it at once, which completes the
+//!   fetch without the writer.
+//! - Under low load, the thread that learns of a commit applies it instead of waking the applier.
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, watch};
 

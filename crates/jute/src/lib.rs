@@ -1,11 +1,12 @@
-//! ZooKeeper's wire codec: bounded decoding that borrows from the frame, and encoding into a buffer.
+//! ZooKeeper's wire codec: bounded zero-copy decoding, and encoding into a buffer.
 //!
-//! A connection opens with a [`ConnectRequest`]; after that each frame is a [`RequestHeader`] and a [`Request`], each
-//! answer a [`ReplyHeader`] and, unless it is an error, a [`Response`]. Frames are four bytes of length and the rest
-//! ([`put_frame`]). Decoding consumes the front of a `Bytes`; strings ([`Text`]) and buffers are slices of it.
+//! A connection starts with a [`ConnectRequest`]. Each later request is a [`RequestHeader`] and a
+//! [`Request`]; each response is a [`ReplyHeader`] and, on success, a [`Response`]. Frames have a four-byte
+//! length prefix ([`put_frame`]). Decoding consumes the front of a `Bytes`, and strings ([`Text`]) and
+//! buffers are slices of it.
 //!
-//! This crate knows nothing of what a request does. A server that has its answer at hand as slices need not build a
-//! `Response`: the `put_*` functions write the same bytes.
+//! This crate does not interpret requests. The `put_*` functions encode a response from slices without
+//! building a `Response`.
 
 mod connect;
 mod consts;

@@ -6,7 +6,7 @@
 //!   [`Decoder::memory_limit`] bytes on arrays;
 //! - strings, byte fields and record sets borrow the frame they came in (by reference count, see [`Str`]);
 //! - encoding never copies record sets: a frame is a list of chunks for one vectored write (see [`Encoder`]), and of ranges of files for
-//!   whoever can send them (see [`Piece`]);
+//!   callers that use `sendfile` (see [`Piece`]);
 //! - no field is lost silently: a value that a version cannot carry is an [`EncodeError`] unless Kafka marks the field
 //!   as ignorable.
 

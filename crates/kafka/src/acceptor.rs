@@ -1,8 +1,8 @@
-//! What all connections of a node share from the opening of its ports on, before there is anything to serve clients with.
+//! The state that all connections share from the time that the listeners open, before the broker is ready.
 //!
-//! Invariants: requests of other nodes to the ensemble are answered as soon as the ports are open, since the node cannot serve anybody
-//! before its ensemble has found a leader; requests of clients wait for the [`Frontend`]; the stages of the end follow each other and none
-//! is left out, so that whoever is to leave in one has left in the next.
+//! Invariants: quorum requests are served as soon as the listeners are open, because the node needs a quorum
+//! leader to become ready. Client requests wait for the [`Frontend`]. The stages of a shutdown run in order,
+//! and the connections of one stage are closed before the next.
 use crate::budget::Budget;
 use crate::connection::Runtimes;
 use crate::dynamic_sasl::DynamicSasl;

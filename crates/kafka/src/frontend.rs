@@ -1,7 +1,8 @@
-//! The door itself: opened for the other nodes, then for clients, and closed in the reverse order.
+//! The life cycle of the Kafka front end: it opens for other nodes, then for clients, and closes in reverse
+//! order.
 //!
-//! Invariants: no client is served before the node is; a door that is told to stop accepts nobody, lets the requests under way be answered
-//! for a moment, and is closed soon whatever its connections do.
+//! Invariants: no client is served before the node is ready. During shutdown no connection is accepted,
+//! requests in flight get a short grace period, and no connection can delay the end.
 use crate::acceptor::{Acceptor, Stage};
 use crate::access::Permissions;
 use crate::budget::Budget;

@@ -1,7 +1,9 @@
-//! Clients whom the node itself speaks for, such as people at the console: they log in and are answered as at a listener, by this node or another.
+//! In-process clients, such as console users. They authenticate and are served as on a listener, by this node
+//! or another.
 //!
-//! Invariants: a guest is the client of a listener that he could reach himself, and has no right that he wouldn't have there; he is never a node.
-//! Another node is asked in an Envelope that names him (KIP-590). It takes that from nodes alone, and judges the request by its own ACLs.
+//! Invariants: an internal client uses a listener that the user could reach directly, has the same
+//! permissions as there, and never counts as a node. A request for another node is sent in an Envelope with
+//! the principal (KIP-590). That node accepts envelopes only from nodes and applies its own ACLs.
 use crate::acceptor::Acceptor;
 use crate::exchange::Peer;
 use crate::in_process::InProcessConnection;

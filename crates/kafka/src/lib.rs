@@ -1,20 +1,20 @@
-//! Door 9092: frames, versions and one file per Kafka API.
+//! The Kafka protocol front end: framing, API versions and one file per API.
 //!
-//! The way of a request: `ports` lets the connection in, `connection` reads a frame (within `budget`), `api` decodes it; `exchange` has it
-//! answered by the ensemble (`quorum` says which those are, `listeners` where they may come in) or by the handler of its API, which translates it for `broker` or
-//! `controller` and their answer back, as far as `access` says that the client may; `connection` writes the response as it was encoded, records in place.
-//! `quotas` says for how long it then doesn't listen.
+//! `ports` accepts a connection, `connection` reads a frame within the memory `budget`, and `api` decodes it.
+//! `exchange` passes it to the ensemble (see `quorum` and `listeners`) or to the API's handler, which
+//! authorizes it with `access` and calls `broker`, `coordinators` or `controller`. `connection` writes the
+//! response without copying records, and `quotas` throttles the client.
 //!
-//! `logins` says where clients log in first and by what they are recognized, `login` is the conversation about that. `oauth` judges tokens.
+//! `logins` has the SASL configuration, `login` the exchange, and `oauth` token validation. `internal_client`
+//! serves in-process clients.
+//!
+//! A node starts in two phases: [`open`] serves other nodes, and [`RunningFrontend::serve`] admits clients.
+//! It stops in reverse order.
+//!
+//! This crate knows nothing of znode paths or ZooKeeper sessions. A comment such as `(reference 2.15)` refers
+//! to docs/compatibility/kafka.md.
+//!
 //! `inter_node` holds the accounts of nodes. `dynamic_sasl` and `dynamic_tls` apply dynamic broker settings to the listeners.
-//! `internal_client` are clients whom the node itself speaks for.
-//!
-//! A node is opened in two phases: [`open`] answers the other nodes and holds clients, [`RunningFrontend::serve`] lets clients in. It is closed in
-//! the reverse order.
-//!
-//! This crate knows nothing of znode paths or ZooKeeper sessions, and keeps no state of the domain.
-//!
-//! A comment that says `(reference 2.15)` means that number in docs/compatibility/kafka.md.
 mod acceptor;
 mod access;
 mod api;

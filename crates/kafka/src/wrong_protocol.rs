@@ -1,4 +1,4 @@
-//! What the log says of a frame that is too large: most often it is none, but the beginning of another protocol.
+//! Explains an oversized frame in the log. It is usually the start of another protocol.
 use kafka_wire::BadSize;
 
 pub(crate) fn explain(bad: &BadSize) -> String {

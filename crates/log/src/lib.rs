@@ -1,14 +1,14 @@
-//! Record batches, segments, indexes, recovery, compaction and retention, in Kafka's on-disk format (record batch v2).
+//! Record batches, segments, indexes, recovery, compaction and retention, in Kafka's on-disk format (record
+//! batch v2).
 //!
-//! A [`Log`] is one partition folder. A [`LogDir`] is one entry of `log.dirs`: its lock, its `meta.properties` and its
-//! checkpoints. Everything of a partition that must survive is in its folder; nothing here knows topics' settings
-//! beyond [`LogConfig`], other nodes, or the network.
+//! A [`Log`] is one partition directory and holds all its durable state. A [`LogDir`] is one entry of
+//! `log.dirs`, with its lock, `meta.properties` and checkpoints. This crate knows no other nodes and no
+//! settings beyond [`LogConfig`].
 //!
-//! Cost of a record on its way in, uncompressed: one pass for the CRC (in hardware) and one for the structure, no
-//! allocation and no copy; the body of a batch is the slice of the frame that it arrived in until it is on the disk. The
-//! example `append_cost` measures it: some 30 to 40 ns to validate a record of 100 bytes, 70 ns for one of 1 KiB, and per
-//! append one vectored write. Compressed records are decoded for the check, through a window of fixed size, and thrown
-//! away. Small batches (up to 2 KiB) are copied once into the tail cache; of larger ones only the place is kept.
+//! An uncompressed record costs one CRC pass and one structural pass, without allocation or copy: a batch
+//! stays a slice of its request until one vectored write appends it. The example `append_cost` measures 30 to
+//! 40 ns to validate 100 bytes and 70 ns for 1 KiB. Compressed records are validated through a fixed-size
+//! window. The tail cache copies batches of up to 2 KiB and keeps only the position of larger ones.
 mod aborted;
 pub mod batch;
 pub mod builder;

@@ -1,6 +1,6 @@
-//! Names of partition folders, and the file `partition.metadata` in them.
+//! The names of partition directories, and the file `partition.metadata` in them.
 //!
-//! `<topic>-<partition>` holds a log; `<topic>-<partition>.<32 hex digits>-delete` waits for its removal.
+//! `<topic>-<partition>` holds a log; `<topic>-<partition>.<32 hex digits>-delete` is scheduled for removal.
 use crate::checkpoint::TopicPartition;
 use crate::error::LogError;
 use crate::id::{format_id, parse_id};

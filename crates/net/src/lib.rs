@@ -1,8 +1,7 @@
-//! The network as the rest of the node sees it: ports that are listened on, connections with and without TLS, and calls to other nodes over the
-//! Kafka protocol.
+//! Networking: listening sockets, plaintext and TLS connections, and Kafka protocol requests to other nodes.
 //!
-//! This room carries bytes and requests and knows nothing of what they mean. [`Stream`] is a connection of either door or to another node, and
-//! `tls` what it is secured with; `calls` are the requests of nodes to each other, and `web` gets a document that the configuration names.
+//! This crate does not interpret requests. [`Stream`] is a connection and `tls` secures it. `calls` sends
+//! requests between nodes, and `web` downloads a configured URL.
 mod address;
 mod calls;
 mod listening;

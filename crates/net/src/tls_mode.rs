@@ -1,6 +1,6 @@
-//! How connections begin at a port: with TLS, without it, or as each likes.
+//! Whether a port requires TLS, uses plaintext, or accepts both.
 //!
-//! Invariant: a port that is for TLS alone never serves anybody without.
+//! Invariant: a TLS-only port never serves a plaintext connection.
 use crate::{Stream, TlsServer};
 use std::io;
 use std::sync::Arc;

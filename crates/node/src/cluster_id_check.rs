@@ -1,7 +1,8 @@
-//! Tells a node that was told of others whose data its folders hold: theirs, or those of a cluster that it is alone in.
+//! Checks that a node's data belongs to the same cluster as its configured peers.
 //!
-//! The voters in a node's own log count more than its configuration, so a node that was alone before leads itself again and takes the others in as they
-//! come. If they have a cluster of their own, it would serve other data than they do, which must not go unnoticed.
+//! The voters in a node's log take precedence over its configuration, so a formerly standalone node elects
+//! itself and adds the others as they connect. If they already form a cluster, it would serve different data,
+//! which must be reported.
 use ensemble::{ClusterConfig, Ensemble, FollowerCounts};
 use kafka_wire::messages::DescribeClusterRequest;
 use net::{Address, Lane, Peers};

@@ -1,4 +1,4 @@
-//! What a stopping broker asks of the others: to take over the leaderships that it has.
+//! Controlled shutdown: a stopping broker moves its partition leaderships to other brokers.
 use broker::Broker;
 use controller::Controller;
 use kafka_wire::ErrorCode;

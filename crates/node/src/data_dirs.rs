@@ -1,8 +1,8 @@
-//! The data folders: locked for this process, known by their identity, and not another program's.
+//! Locks the data directories and checks their identity.
 //!
-//! Invariants: while [`DataDirectories`] lives no other process uses the folders; all of them belong to one node of one cluster; partitions
-//! that no znodes know of are refused before anything is changed. Data of another node, or of this one under another number, is taken
-//! over: see [`Identity`].
+//! Invariants: while [`DataDirectories`] exists, no other process uses the directories. All belong to one
+//! node of one cluster. Partitions without metadata stop the start before anything is changed. Data of
+//! another node ID is adopted; see [`Identity`].
 use crate::settings::Settings;
 use base::{Disk, World};
 use controller::admin::HeldLogs;

@@ -1,8 +1,8 @@
-//! Where in the tree Kafka's metadata lies: at the root, or below the path that `zookeeper.connect` ends with.
+//! Chooses the chroot of Kafka's metadata: the root, or the path at the end of `zookeeper.connect`.
 //!
-//! Invariants: a cluster has one place, whatever its nodes are told. The first broker settles it by a note in the tree, which only one can
-//! write. Metadata that is at the root stays there, also that of a version which knew no other place. Znodes that others have
-//! written are never taken for this cluster's, but for the metadata of the very partitions that a node brings along.
+//! Invariants: a cluster has one chroot, whatever its nodes' settings say. The first broker records it in a
+//! znode. Metadata at the root stays there, including that of older versions. Existing znodes of other
+//! writers are adopted only if they describe the partitions that a node brings.
 use controller::layout;
 use ensemble::{Chroot, Ensemble, Refusal};
 use std::time::Duration;

@@ -1,9 +1,12 @@
-//! A node put together: folders, ensemble, controller, broker and the two doors, started and stopped in the right order.
+//! Assembles a node from its data directories, ensemble, controller, broker, coordinators and front ends, and
+//! starts and stops them in order.
 //!
-//! [`Node::start`] takes a [`World`](base::World), a [`Network`] and [`Settings`]. The binary gives it the machine's, the simulator and the guard give it their own, so that all of
-//! them run the same node. Whoever needs it before it serves takes the two steps of the start apart: [`Node::open`] and [`Node::serve`].
+//! [`Node::start`] takes a [`World`](base::World), a [`Network`] and [`Settings`], so the binary, the
+//! simulator and the tests run the same code. [`Node::open`] and [`Node::serve`] are the two phases of the
+//! start.
 //!
-//! Invariant: this crate reads no configuration file and no command line, and knows nothing of signals or exit codes.
+//! Invariant: this crate reads no configuration file or command line, and knows nothing of signals or exit
+//! codes.
 mod bind_retry;
 mod check;
 mod cluster_id_check;

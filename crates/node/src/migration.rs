@@ -1,6 +1,8 @@
-//! Moving in and out: a start on the folders of Apache's servers, and a stopped node's data written for them. The crate `takeover` does the work.
+//! Migration: starting on the directories of Apache's servers, and exporting a stopped node for them. The
+//! formats are in `takeover`.
 //!
-//! Invariant: nothing is taken over while the old server holds this node's ports: what it wrote afterwards would be missing.
+//! Invariant: nothing is migrated while the old server holds this node's ports, because its later writes
+//! would be lost.
 use crate::bind_retry::open_ports;
 use crate::data_dirs::DataDirectories;
 use crate::node::StartError;

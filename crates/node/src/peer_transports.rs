@@ -1,6 +1,7 @@
-//! How this node calls the others: at the listener where the quorum meets, and at that of brokers. Each is spoken to with its own TLS and login.
+//! The transports to other nodes: one to the quorum listener and one to the inter-broker listener, each with
+//! its own TLS and SASL settings.
 //!
-//! Invariant: a password goes only where this node's own listener of that kind asks for one.
+//! Invariant: a password is sent only if this node's own listener of that kind requires one.
 use crate::settings::Settings;
 use controller::config::SecurityProtocol;
 use kafka::InterNode;

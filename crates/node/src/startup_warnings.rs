@@ -1,4 +1,5 @@
-//! What a node says while it waits for a leader: who is missing, who has other data, and what helps.
+//! The warnings that a node logs while it waits for a leader: missing voters, voters of another cluster, and
+//! the fix.
 use crate::cluster_id_check;
 use ensemble::{ClusterConfig, ElectionStatus, OtherVoter, Presence};
 

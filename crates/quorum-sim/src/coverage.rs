@@ -1,5 +1,5 @@
-//! What happened at all during a search or a storm: counts, so that a clean result says that there was something to
-//! find. Not part of any state.
+//! Counts the situations that a run has covered, to show that a passing run was not trivial. The counts are
+//! not part of any state.
 
 use std::cell::Cell;
 use std::sync::Once;

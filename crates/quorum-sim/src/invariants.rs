@@ -1,5 +1,7 @@
-//! The laws, and the history that they need. Invariant: the history holds nothing that no law can ask for again, for it
-//! is part of the state that the search compares.
+//! The invariants, and the history that is needed to check them.
+//!
+//! The history is part of the state that the model checker compares, so it holds nothing that no check can
+//! still use.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,10 @@
-//! Virtual clusters that run the real consensus core, `quorum`. README.md says what a clean run shows and what it doesn't.
+//! Simulated clusters that run the real consensus core, `quorum`. README.md states what a passing run proves.
 //!
-//! [`Node`] is a node with a virtual disk; its shell carries out what the core asks for, under the [`Invariant`]s, and a [`Mutant`] is a bug
-//! planted between the two. Two worlds drive it: [`model`] visits every state of small clusters, in [`clusters`] time passes.
+//! [`Node`] has a simulated disk and executes the core's actions while each [`Invariant`] is checked. A
+//! [`Mutant`] is an injected bug. [`model`] explores every state of small clusters, and [`clusters`]
+//! simulates time.
 //!
-//! Nothing that runs in production may depend on this crate.
+//! Production code must not depend on this crate.
 
 pub mod clusters;
 mod coverage;

@@ -1,13 +1,16 @@
-//! What the replicas' own files say about who votes, and the change of the voters that follows from it.
+//! Derives voter changes from the voters that each replica's configuration file lists.
 //!
-//! An operator changes the lines of the voters on one server after the other and restarts each; the quorum follows. While the files differ, the one
-//! that was read last counts, as far as it is safe:
+//! An operator edits and restarts one server at a time. While the files differ, the one that was read last
+//! takes precedence where that is safe:
 //!
-//! - A replica that the newest file names, and its own file, too, becomes a voter.
-//! - A voter that the newest file doesn't name leaves once it is silent, so that a new server takes a dead one's place before others restart.
-//! - A voter that is heard of leaves if its own file doesn't name it, or if a majority of those that the newest file names say the same.
+//! - A replica that both the newest file and its own file list becomes a voter.
+//! - A voter that the newest file omits is removed once it is unresponsive, so a new server can replace a
+//!   dead one before the others restart.
+//! - A responsive voter is removed if its own file omits it, or if a majority of the voters in the newest
+//!   file omit it.
 //!
-//! Invariants: one voter at a time; only as long as a majority of the voters that remain is heard of, and for one to leave, up to date; what a replica says counts while it is heard of.
+//! Invariants: one voter changes at a time, and only while a majority of the remaining voters is responsive
+//! and, for a removal, caught up. A replica's configuration counts only while it is responsive.
 
 use std::collections::BTreeSet;
 

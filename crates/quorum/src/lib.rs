@@ -1,8 +1,8 @@
 //! Consensus: a pure `step(event, log view, now) -> actions`, in the shape of KRaft (KIP-595, 630, 853, 996, 1166).
 //!
-//! The core does no I/O, owns no clock and rolls no dice, so that a simulator or a model checker runs the code that
-//! production runs. It decides; a shell (the `ensemble` room) reads and writes the log, keeps the vote file, maps the
-//! [`message`]s to Kafka's wire and carries them. Replication is by pull: followers fetch, and the offset that a fetch
+//! The core does no I/O, reads no clock and has no random source, so that a simulator or a model checker runs the code that
+//! production runs. It decides; a shell (the `ensemble` crate) reads and writes the log, keeps the vote file, maps the
+//! [`message`]s to Kafka's wire and sends them. Replication is by pull: followers fetch, and the offset that a fetch
 //! asks for is the acknowledgement of everything below it.
 //!
 //! # Roles
@@ -30,23 +30,23 @@
 //! ```
 //!
 //! A single voter passes from Unattached to Leader within [`Quorum::start`]. A replica that isn't a voter (an
-//! *observer*) is only ever Unattached, when it asks every peer in turn who leads, or Follower. A voter whose log lost
+//! *observer*) is only ever Unattached, when it polls its peers to find the leader, or Follower. A voter whose log lost
 //! flushed entries ([`Start::damaged`]) behaves like an observer until it has them again.
 //!
 //! # One node id, one replica
 //!
 //! A leader answers a fetch with `DuplicateVoter` while another replica with the same node id and another directory is
 //! alive, or may be: one that fetched within the fetch timeout, or a voter for so long after the election. The voter
-//! in the incarnation that the others know is never turned away. A follower says the same of the node that it follows. A node
+//! in the incarnation that the others know is never rejected. A follower applies the same rule to the node that it follows. A node
 //! that lost its disk therefore waits for one fetch timeout, until its former incarnation is forgotten, and joins; a
-//! replica that is still told so after three of them ends with [`Fatal::NodeIdTaken`]. No voter is removed, by whomever,
-//! while it and such a namesake are both heard from.
+//! replica that is still rejected after three of them ends with [`Fatal::NodeIdTaken`]. No voter is removed
+//! while it and a replica with the same ID are both active.
 //!
-//! # What the shell promises
+//! # Requirements on the shell
 //!
 //! 1. The actions of a step are carried out in order, each finished as [`Action`] says before the next one starts, and
-//!    all of them before the next step. So whatever follows a `PersistVote` rests on a durable vote: the answer to a
-//!    vote request, our own requests for votes, the first batch of an epoch, an answer that carries the epoch.
+//!    all of them before the next step. So whatever follows a `PersistVote` rests on a durable vote: the response to a
+//!    vote request, our own requests for votes, the first batch of an epoch, a response that carries the epoch.
 //! 2. The [`LogView`] of a step shows the effect of every earlier action. Appending may only reach the page cache;
 //!    `TruncateTo`, `InstallSnapshot` and `PersistVote` are durable when done.
 //! 3. After `AppendControl` and `AppendFetched` the next event is `Event::Appended`; after `TruncateTo` it is
@@ -63,16 +63,16 @@
 //! |---|---|---|
 //! | a granted vote's `Reply`; `Send` of a vote request | the vote and its epoch | `PersistVote` ahead in the list |
 //! | `AppendControl` and `BecameLeader` of an epoch | the vote for oneself | `PersistVote` of the candidate |
-//! | any answer in a new epoch | the epoch | `PersistVote` ahead in the list |
+//! | any response in a new epoch | the epoch | `PersistVote` ahead in the list |
 //! | the next `Send` of a fetch | everything appended | the view's `flushed`, which must have reached `end` |
 //! | the leader's own acknowledgement | its entries | the view's `flushed` |
 //! | `HighWatermark` | the entries on a majority | the two lines above |
 //! | `Reply` to a change of the voters | its record on a majority of the *new* set | `HighWatermark` |
 //!
-//! Neither a leader that becomes known nor a pre-vote is worth a flush: a replica that forgets them still can't give
-//! its vote twice.
+//! Neither a leader that becomes known nor a pre-vote is worth a flush: a replica that forgets them still can't
+//! vote twice.
 //!
-//! # What never happens
+//! # Excluded states
 //!
 //! Asserted where it is decided, and checked by the tests over many seeds: two leaders in an epoch; two votes of a
 //! replica in an epoch; two different entries with the same offset and epoch; a committed entry missing from a later

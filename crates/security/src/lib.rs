@@ -1,10 +1,10 @@
-//! Who somebody is and what he may do, the same for both doors, and pure: callers bring moments and random bytes.
+//! Authentication, Kafka ACLs and client quotas for both protocols. The crate is pure: callers supply time
+//! and random bytes.
 //!
-//! [`sasl`] are the logins, and [`jaas`] reads the configuration that has their passwords; [`jwt`] judges tokens of OAuth, [`kerberos`] names principals.
-//! What a connection has proven ([`Proof`]) becomes one
-//! [`Subject`] by the [`SubjectRules`] of the configuration: a principal for Kafka and identities for ZooKeeper. What it may do with topics and
-//! groups is for the [`Authorizer`] to say, and how much of it for [`quota`]; znodes have their own ACLs, in the crate `tree`. The names are
-//! Kafka's and ZooKeeper's own.
+//! [`sasl`] has the mechanisms, [`jaas`] parses their configuration, [`jwt`] validates OAuth tokens and
+//! [`kerberos`] maps principals. [`SubjectRules`] turn a connection's [`Proof`] into a [`Subject`]: a Kafka
+//! principal and ZooKeeper identities. The [`Authorizer`] applies Kafka ACLs and [`quota`] applies quotas.
+//! Znode ACLs are in the crate `tree`.
 
 pub mod authorizer;
 mod id;

@@ -1,13 +1,12 @@
-//! Every configuration key of ZooKeeper and Kafka: what values it takes, what it does in this server, what it is now, and where that comes
-//! from.
+//! Every configuration key of ZooKeeper and Kafka: its valid values, effect, current value and source.
 //!
-//! The tables in `tables/` have one row per key of either world; `registry` finds rows, `value` checks values against them, `effect` says
-//! what a key does here. `broker`, `topic` and `zookeeper` give the server its settings as typed fields (`fields`); `describe` and `alter`
-//! serve DescribeConfigs and the two AlterConfigs APIs; `support` tells people what became of what they set. docs/operating/settings.md is
-//! written from the tables.
+//! `tables/` has one row per key. `registry` finds rows, `value` validates values and `effect` states what a
+//! key does here. `broker`, `topic` and `zookeeper` provide typed `fields`. `describe` and `alter` implement
+//! the configuration APIs, and `support` reports ignored and rejected keys. docs/operating/settings.md is
+//! generated from the tables.
 //!
-//! Invariants: this crate reads no file, no clock and no znode, it computes from what it is given. A setting that it accepts is either
-//! acted on or listed with a warning; none is silently dropped.
+//! Invariants: this crate reads no file, clock or znode. An accepted setting takes effect or produces a
+//! warning.
 mod access;
 mod alter;
 mod bounds;

@@ -1,5 +1,5 @@
-//! Virtual worlds for real code: whole nodes from a seed. README.md says what a clean run shows and what it doesn't.
+//! Deterministic simulation of whole nodes from a seed. README.md states what a passing run proves.
 //!
-//! Nothing that runs in production may depend on this crate.
+//! Production code must not depend on this crate.
 
 pub mod nodes;

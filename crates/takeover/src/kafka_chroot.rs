@@ -1,4 +1,4 @@
-//! Where a tree has the metadata of this cluster's own Kafka.
+//! Finds the chroot of this cluster's Kafka metadata in a tree.
 use controller::layout;
 use ensemble::{Chroot, ZNODES_TOPIC};
 use tree::Tree;

@@ -1,16 +1,17 @@
-//! Reads and writes the folders of Apache ZooKeeper and Apache Kafka, so that a node starts on their data and they start on a node's.
+//! Reads and writes the data directories of Apache ZooKeeper and Apache Kafka, for migration in both
+//! directions.
 //!
-//! | file or folder | owns |
-//! |---|---|
-//! | `source.rs` | what a node's folders hold of Apache's, and the takeover itself |
-//! | `marker_file.rs` | what was taken over, so that a later start notices if the old server ran again |
-//! | `kafka_chroot.rs` | where a tree has this cluster's own Kafka |
-//! | `znodes.rs` | validation of Apache's znodes, and the first znode log |
-//! | `zookeeper/` | snapshots and transaction logs, and the tree of a running ensemble |
-//! | `kafka/` | KRaft's metadata, a look at the partitions, which are used as they lie, and the copy of a running cluster |
+//! - `source.rs` detects Apache's data and converts it, and `marker_file.rs` detects if the old server runs
+//!   again.
+//! - `znodes.rs` validates the tree and writes the first znode log. `kafka_chroot.rs` finds Kafka's metadata
+//!   in it.
+//! - `zookeeper/` has snapshots, transaction logs and the import from a running ensemble.
+//! - `kafka/` has KRaft metadata, checks of the partitions, which are used in place, and the import from a
+//!   running cluster.
 //!
-//! Invariants: no file of Apache's is changed. A takeover makes one folder, `__znodes-0`, which appears whole or not at all. Servers with the
-//! same history make the same one, and a later history makes one that wins the election. The rest of a node never learns where data came from.
+//! Invariants: Apache's files are never changed. A migration atomically creates one directory, `__znodes-0`.
+//! Servers with the same history create the same one, and a later history wins the election. The rest of the
+//! node does not know where its data came from.
 mod error;
 mod files;
 mod kafka;

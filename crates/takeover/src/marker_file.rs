@@ -1,7 +1,7 @@
-//! The file `.zoolog_taken_over` in `__znodes-0`: how far the old files went when they were taken over.
+//! The file `.zoolog_taken_over` in `__znodes-0`, which records where Apache's files ended at the migration.
 //!
-//! They stay where they are, so somebody can start the old server on them again. What it writes then is in no log of ours, and the next start
-//! here must not pass over that in silence.
+//! Those files stay in place, so the old server can be started on them again. Its new writes would be missing
+//! here, which the next start must report.
 use crate::error::{Result, failed};
 use base::Disk;
 use std::path::Path;

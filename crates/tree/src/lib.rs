@@ -1,13 +1,11 @@
-//! The znode state machine, pure: no disk, clock or random number, so that every server that applies the same
-//! transactions holds the same tree.
+//! The znode state machine. It is pure, so all servers that apply the same transactions hold the same tree.
 //!
-//! A write goes through here twice. [`prepare`] judges a [`Request`] against the [`Tree`] plus the changes in flight
-//! ([`Pending`]) and resolves it to a [`Txn`]; once that is committed, [`Tree::apply`] executes it and says which events
-//! watches may be waiting for. Reads look at the applied tree only. [`Tree::begin_snapshot`] and [`TreeBuilder`] take
-//! the tree apart into [`Image`]s and put it together again. Sessions are kept in a [`DenseMap`]; the ensemble has use for it too.
+//! [`prepare()`] validates a [`Request`] against the [`Tree`] and the [`Pending`] changes and resolves it to
+//! a [`Txn`]. After the commit, [`Tree::apply`] executes it and returns the watch events. Reads see only the
+//! applied tree. [`Tree::begin_snapshot`] and [`TreeBuilder`] convert the tree to and from [`Image`]s.
 //!
-//! Semantics are those of Apache ZooKeeper's `PrepRequestProcessor` and `DataTree`, with the differences that
-//! docs/compatibility/zookeeper.md and the docs of the items name.
+//! The semantics are those of Apache ZooKeeper's `PrepRequestProcessor` and `DataTree`, except as listed in
+//! docs/compatibility/zookeeper.md.
 
 mod acl;
 mod acl_table;

@@ -1,7 +1,8 @@
-//! What a client has to prove before it may ask for anything, and its logins by SASL.
+//! Enforces required authentication on a connection, and runs its SASL exchange.
 //!
-//! Invariants: a request of somebody who hasn't proven what he must is refused before anybody looks at it, and ends his connection; a login under
-//! way is one small state, and a message of it costs a few hashes or the check of one ticket.
+//! Invariants: a request from a client that lacks the required authentication is rejected unprocessed and
+//! closes the connection. An exchange holds little state, and each message costs a few hashes or one ticket
+//! check.
 use crate::auth;
 use crate::frontend::Frontend;
 use crate::request::{Body, Read, Refused};

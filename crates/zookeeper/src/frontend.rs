@@ -1,7 +1,7 @@
-//! The door itself: the listener, the register of its connections, its limits and its numbers.
+//! The ZooKeeper front end: the listener, the connection registry, limits and statistics.
 //!
-//! Invariants: a connection is in the register exactly while its socket is served; a connection beyond a limit is closed before a
-//! byte of it is read; once the door is told to stop it accepts nobody, tells every connection and waits for them.
+//! Invariants: a connection is registered exactly while its socket is served. A connection over a limit is
+//! closed unread. During shutdown no connection is accepted, and all connections are notified and awaited.
 use crate::audit;
 use crate::client_port::{ClientPort, Rebind};
 use crate::commands::Commands;

@@ -1,7 +1,7 @@
-//! The first bytes of a connection: perhaps a TLS handshake, then a four-letter word or a request for a session.
+//! The start of a connection: an optional TLS handshake, then a four-letter command or a connect request.
 //!
-//! Invariant: a client that sends neither within `sessionlessCnxnTimeout` is gone; before it has a session it can make the server
-//! hold no more than one small frame.
+//! Invariants: a client that sends neither within `sessionlessCnxnTimeout` is disconnected. Without a
+//! session, it can make the server buffer only one small frame.
 use crate::authentication::Authentication;
 use crate::connection::{Connection, Ending, SessionInfo};
 use crate::four_letter::{self, TRACE_MASK_BYTES, Word};

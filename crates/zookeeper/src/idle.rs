@@ -1,13 +1,12 @@
-//! Where connections rest that have nothing to do: their sockets are watched together, by one task for all of them.
+//! Polls the sockets of all idle connections in one task.
 //!
-//! A connection that is served costs a task, a place in the runtime's I/O driver and what is on its hands; ten thousand sessions
-//! that only ping would hold all that for nothing. So a connection with nothing to do gives its socket to the [`IdlePoller`] and ends
-//! its task: at once if it only pinged or got a watch event, after a silence if it asked for something. A byte of the client, a
-//! watch event or the end of its session brings it back.
+//! An active connection costs a task, a registration with the runtime and its buffers, which sessions that
+//! only ping do not need. An idle connection passes its socket to the [`IdlePoller`] and ends its task: at
+//! once after a ping or a watch event, and after a delay otherwise. Input, a watch event or the end of its
+//! session reactivates it.
 //!
-//! Invariants: a socket is watched either here or by the runtime; a call that comes while a connection goes to rest, or
-//! rests, is never lost, because both are decided under the connection's lock; a call may come for one that doesn't rest (any
-//! more), which means nothing.
+//! Invariants: a socket is polled either here or by the runtime. No wake-up is lost, because both transitions
+//! happen under the connection's lock. A wake-up of an active connection has no effect.
 #![allow(unsafe_code, reason = "registers a descriptor with the runtime")]
 use crate::connection::{Connection, SessionInfo};
 use crate::frontend::Frontend;

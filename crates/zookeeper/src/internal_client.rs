@@ -1,7 +1,8 @@
-//! Clients whom the node itself speaks for, such as people at the console: they have no session, and pass the same gate and ACLs as all others.
+//! In-process clients, such as console users. They have no session, and are subject to the same
+//! authentication and ACLs as other clients.
 //!
-//! Invariants: a guest has proven no more than a connection could with the same name and password; he learns of a znode only what a read would
-//! tell him; what he changes stands in the audit log.
+//! Invariants: an internal client has no more identities than a connection with the same credentials, and
+//! sees only what a read would return. Its changes appear in the audit log.
 use crate::audit::{AuditedWrite, Requester};
 use crate::auth;
 use crate::authentication::{Authentication, SASL};

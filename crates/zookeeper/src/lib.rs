@@ -1,14 +1,14 @@
-//! Door 2181: frames, sessions' connections, reply order and four-letter words.
+//! The ZooKeeper protocol front end: framing, connections, response order and four-letter commands.
 //!
-//! [`bind`] takes the port and [`listen`] opens it, before there is a server (`startup_listener`); [`open`] puts one behind it, which lets clients in once it
-//! is told to ([`RunningFrontend::serve`]). Each client has one outbox (`connection`), into which the ensemble puts
-//! answers and watch events in the order of the tree, and while it is not idle (`idle`) one task (`serving`). What a frame asks for is
-//! judged in `request`, and whether it may ask at all in `authentication`; `reads` answers from the tree at one moment, `writes` from what became of a transaction. `four_letter` are
-//! the four-letter words, `frontend` holds the listener and its limits. `audit` tells who changed what. `internal_client` are clients whom the node itself speaks for.
+//! [`bind`] reserves the port, [`listen`] starts the `startup_listener`, [`open`] attaches the server and
+//! [`RunningFrontend::serve`] admits clients. Each `connection` has an output queue that the ensemble fills
+//! with responses and watch events in zxid order, and a task (`serving`) unless it is `idle`.
+//! `authentication` admits a request and `request` decodes it; `reads` and `writes` build the responses.
+//! `frontend` holds the listener and its limits, `four_letter` the commands, `audit` the audit log and
+//! `internal_client` in-process clients.
 //!
-//! Invariant: this crate knows the client protocol and nothing of topics, offsets or the log.
-//!
-//! A comment that says `(reference 3.6)` means that number in docs/compatibility/zookeeper.md.
+//! This crate knows nothing of topics, offsets or the log. A comment such as `(reference 3.6)` refers to
+//! docs/compatibility/zookeeper.md.
 mod audit;
 mod auth;
 mod authentication;

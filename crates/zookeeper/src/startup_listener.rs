@@ -1,8 +1,11 @@
-//! What stands at the port while there is no server behind it yet: health checks are answered, clients are sent to another server.
+//! Serves the client port during startup: responds to health checks and closes client connections, so that
+//! they try another server.
 //!
-//! Orchestrators ask `ruok` from the first seconds on and end a process that doesn't answer, even one that still reads its log.
+//! Orchestrators send `ruok` from the first seconds on and kill a process that does not respond, even while
+//! it loads its log.
 //!
-//! Invariants: at most [`STARTUP_CONNECTIONS_MAX`] are looked after at a time, each for a moment; who comes beyond that is let go unread.
+//! Invariant: at most [`STARTUP_CONNECTIONS_MAX`] connections are served at a time, each briefly. Further
+//! ones are closed unread.
 use crate::config::ZooKeeperConfig;
 use crate::four_letter::{self, Whitelist, Word};
 use crate::frontend::ACCEPT_PAUSE;

@@ -1,4 +1,4 @@
-//! `zoolog` without any argument. It starts a node for whoever relies on that, and asks a person who may only want to see what the program is.
+//! `zoolog` without arguments. It starts a node in scripts, and asks first at a terminal.
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 

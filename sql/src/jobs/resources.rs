@@ -1,4 +1,4 @@
-//! What a job has in Kafka: the group with its offsets, the topic of its state, and the topics that it writes.
+//! The Kafka resources of a job: its consumer group, its state topic and its output topics.
 use super::job::Plan;
 use crate::flow::OnError;
 use crate::table::Keeps;

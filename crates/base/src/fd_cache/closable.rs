@@ -1,7 +1,8 @@
-//! A file that can be closed between two calls.
+//! A file whose descriptor can be closed between two calls.
 //!
-//! Invariants: it is closed only while its path leads to it or once it is abandoned, and nothing else is ever opened in its place. What was written is flushed before,
-//! because the system may forget a failed write of a file that nobody has open. Who locks several files locks them in the order of their ids.
+//! Invariants: it is closed only while its path refers to it or after it was abandoned, and no other file is
+//! ever opened in its place. It is fsynced before it is closed, because the kernel may forget a write error
+//! of a file that is not open. Several files are locked in the order of their IDs.
 use super::registry::{FileId, FileRegistry};
 use crate::disk::{File, OpenMode, SystemFile};
 use crate::lock::Mutex;

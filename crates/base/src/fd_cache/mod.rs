@@ -1,7 +1,8 @@
-//! A disk on which a process can have more files than it may keep open: those that were not used lately are closed, and opened again when they are.
+//! A file descriptor cache: a disk that closes files that were not used recently and reopens them on demand.
 //!
-//! Invariant: whoever has a [`File`] doesn't notice. It stays the same file when this disk renames, replaces or removes it, and a flush
-//! still tells of every write that failed. Only the files of a removed folder end when they are closed: there may be more than can be open.
+//! Invariant: this is invisible to the holder of a [`File`]. The handle refers to the same file after this
+//! disk renames, replaces or removes it, and fsync still reports every failed write. Only the files of a
+//! removed directory become invalid when they are closed, because there may be more of them than descriptors.
 mod closable;
 mod registry;
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Which files there are, which of them are open, and which is closed next.
+//! Tracks all files, which of them are open, and which is closed next.
 //!
-//! Invariant: the ledger's lock is the last one taken. No file is asked anything under it, or let go of.
+//! Invariant: the registry's lock is taken last. No file is called or dropped while it is held.
 use super::closable::ClosableFile;
 use crate::lock::Mutex;
 use std::collections::BTreeMap;

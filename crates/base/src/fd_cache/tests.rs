@@ -1,4 +1,4 @@
-//! A sparing disk with room for three files, on the machine's own file system.
+//! Tests of a cache of three descriptors on the real file system.
 use super::*;
 use std::cell::Cell;
 use std::fs;

@@ -148,7 +148,8 @@ impl FetchSessions {
     /// Relates a request to its session and says what it wants fetched.
     ///
     /// # Errors
-    /// 70 for an unknown session, 71 for a wrong epoch, 106 if the client changed between names and ids.
+    /// `FETCH_SESSION_ID_NOT_FOUND` for an unknown session, `INVALID_FETCH_SESSION_EPOCH` for a wrong epoch,
+    /// `FETCH_SESSION_TOPIC_ID_ERROR` if the client changed between names and ids.
     pub(crate) fn open(
         &self,
         request: &mut FetchRequest,

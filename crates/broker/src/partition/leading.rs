@@ -248,7 +248,8 @@ impl Partition {
     /// Removes the records below an offset, -1 for all that is committed; that offset.
     ///
     /// # Errors
-    /// 44 for a topic that is only compacted, 1 for an offset that is not committed.
+    /// `POLICY_VIOLATION` for a topic that is only compacted, `OFFSET_OUT_OF_RANGE` for an offset that is not
+    /// committed.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
         self.check_leader(-1)?;
         let cleanup = self.log.config().cleanup;
@@ -270,7 +271,7 @@ impl Partition {
     /// Where the logs of all live replicas have their start, the smallest of them (Kafka's low watermark).
     ///
     /// # Errors
-    /// 6 if this node does not lead.
+    /// `NOT_LEADER_OR_FOLLOWER` if this node does not lead.
     pub(crate) fn low_watermark(&self) -> Result<i64, ErrorCode> {
         let leadership = self.leadership.read();
         self.check_role(&leadership, -1, true)?;

@@ -439,7 +439,8 @@ impl Partition {
     /// Waits until records up to `last_offset`, appended in `leader_epoch`, are committed.
     ///
     /// # Errors
-    /// 7 if it takes too long, 6 if this node stops leading, 20 if the ISR has shrunk too much meanwhile.
+    /// `REQUEST_TIMED_OUT` if it takes too long, `NOT_LEADER_OR_FOLLOWER` if this node stops leading,
+    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if the ISR has shrunk too much meanwhile.
     pub async fn wait_for_commit(
         &self,
         last_offset: i64,

@@ -145,7 +145,9 @@ impl Partition {
     /// leader how far the replica has come; what is read again while the request waits does not.
     ///
     /// # Errors
-    /// 1 for an offset outside the log, 78 for one that this follower may lack, 74 and 75 for a wrong leader epoch, 6 and 56.
+    /// `OFFSET_OUT_OF_RANGE` for an offset outside the log, `OFFSET_NOT_AVAILABLE` for one that this follower
+    /// may lack, `FENCED_LEADER_EPOCH` and `UNKNOWN_LEADER_EPOCH` for a wrong leader epoch,
+    /// `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR`.
     pub fn read(
         &self,
         request: &FetchPartition,
@@ -298,7 +300,8 @@ impl Partition {
     /// Looks up an offset by time (ListOffsets).
     ///
     /// # Errors
-    /// 78 while the high watermark lies before this leader's epoch, and those of [`Partition::read`].
+    /// `OFFSET_NOT_AVAILABLE` while the high watermark lies before this leader's epoch, and those of
+    /// [`Partition::read`].
     pub fn list_offset(
         &self,
         timestamp: i64,
@@ -351,7 +354,7 @@ impl Partition {
     /// The producers that this replica knows, by id.
     ///
     /// # Errors
-    /// 6 and 56.
+    /// `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR`.
     pub(crate) fn producers(&self) -> Result<Vec<(i64, log::ProducerEntry)>, ErrorCode> {
         self.check_role(&self.leadership.read(), -1, false)?;
         Ok(self.log.producers())

@@ -12,7 +12,7 @@ impl Partition {
     /// `first_sequence` doesn't matter.
     ///
     /// # Errors
-    /// 47 for an old epoch, 6 and 56.
+    /// `INVALID_PRODUCER_EPOCH` for an old epoch, `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR`.
     pub fn verification(
         &self,
         producer_id: i64,
@@ -28,7 +28,8 @@ impl Partition {
     /// Appends a batch of this node's own to a producer's transaction; the offset of its last record.
     ///
     /// # Errors
-    /// 47 for an old epoch, 48 for a first batch without its guard, and those of [`Partition::append_own`].
+    /// `INVALID_PRODUCER_EPOCH` for an old epoch, `INVALID_TXN_STATE` for a first batch without its guard,
+    /// and those of [`Partition::append_own`].
     pub fn append_own_transactional(
         &self,
         batch: BatchBuilder,
@@ -43,7 +44,8 @@ impl Partition {
     /// Ends a producer's transaction here. It counts once it is committed: see [`Partition::wait_for_commit`].
     ///
     /// # Errors
-    /// 47 for an old epoch of the producer, 52 for one of the coordinator, and as for a producer with acks=all.
+    /// `INVALID_PRODUCER_EPOCH` for an old epoch of the producer, `TRANSACTION_COORDINATOR_FENCED` for one of
+    /// the coordinator, and as for a producer with acks=all.
     pub fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
         let appended = self.append(Acks::All, |epoch| self.log.append_marker(marker, epoch));
         appended.map(|(appended, _)| appended).map_err(|(code, _)| code)

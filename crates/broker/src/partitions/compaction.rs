@@ -1,7 +1,8 @@
-//! Compaction of the logs whose `cleanup.policy` asks for it: which one next, and where the last cleaning of each ended.
+//! Schedules log compaction and records the cleaner offset of each log.
 //!
-//! Invariants: the dirtiest log that is due goes first; a log that cannot be cleaned is left out until the next start and no other
-//! waits for it; where a cleaning ended is written down before the next one begins, so that a crash repeats at most one.
+//! Invariants: the dirtiest eligible log is compacted first. An uncleanable log is skipped until the next
+//! start and blocks no other. The cleaner offset is written before the next compaction starts, so a crash
+//! repeats at most one.
 use super::log_dirs::LogDirectory;
 use super::maintenance::millis;
 use super::{Partitions, Replica};

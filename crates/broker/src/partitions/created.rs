@@ -1,9 +1,12 @@
-//! Which partitions have had a folder on this node, so that a folder that has gone is told from one that never was.
+//! Records which partitions have had a directory on this node, to distinguish a lost directory from one that
+//! never existed.
 //!
-//! The file `.zoolog_partitions` in each folder of `log.dirs` names a transaction of the tree: every partition that was created up to it and given
-//! to this node has got its folder. Whoever is on record as in sync and older than that, and is found in no folder, has lost its records: a volume
-//! isn't mounted, a disk is new. Invariant: the number is written after the folders' names are durable, and never names a partition whose folder
-//! could not be made. It is not flushed itself: a power failure leaves an older one, which claims less.
+//! The file `.zoolog_partitions` in each log directory holds a zxid: every partition that was created up to
+//! it and assigned to this node has had a directory. An older replica that is in the ISR but has no directory
+//! has lost its records, for example because a volume is not mounted.
+//!
+//! Invariant: the zxid is written after the directory entries are durable, and never covers a partition whose
+//! directory could not be created. The file is not fsynced: a power loss leaves an older zxid, which is safe.
 use base::{Mutex, OpenMode, World};
 use log::{Checkpoint, LogDir, TopicPartition};
 use std::collections::BTreeSet;

@@ -1,8 +1,9 @@
-//! The folders of `log.dirs`: finding partitions in them at start, making and removing partitions' folders, checkpoints.
+//! The directories of `log.dirs`: finding partitions at startup, creating and removing partition directories,
+//! and checkpoints.
 //!
-//! Invariants: a folder is opened only for the topic id that it was made for; a folder that belongs to no partition of this node
-//! is set aside under the suffix `-stray`, never deleted; a deleted partition's folder is renamed before the partition is
-//! forgotten, so that a crash does not bring it back.
+//! Invariants: a directory is opened only for the topic ID that it was created for. A directory that belongs
+//! to no partition of this node gets the suffix `-stray` and is never deleted. The directory of a deleted
+//! partition is renamed before the partition is dropped, so that a crash does not bring it back.
 use super::created::CreatedDirectories;
 use super::moving::COPY_SUFFIX;
 use crate::partition::Partition;

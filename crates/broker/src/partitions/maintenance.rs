@@ -1,7 +1,7 @@
-//! The work on logs in the background: retention, compaction, flushes, checkpoints, memory.
+//! Background work on logs: retention, compaction, flushes, checkpoints and releasing memory.
 //!
-//! Each loop takes its interval from the view that is applied, so a changed setting holds from the next round on. A log
-//! whose disk fails is logged once by the log itself and left out afterwards.
+//! Each loop reads its interval from the applied view, so a changed setting takes effect in the next round. A
+//! log whose disk fails reports that once and is skipped afterwards.
 use super::follow::share_out;
 use super::{Partitions, Replica};
 use base::Mutex;

@@ -165,7 +165,8 @@ impl Partitions {
     /// Where records of a partition come from and go to.
     ///
     /// # Errors
-    /// 3 or 100 for what does not exist, 6 for what this node does not have, 56 for what it cannot open.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` or `UNKNOWN_TOPIC_ID` for what does not exist, `NOT_LEADER_OR_FOLLOWER`
+    /// for what this node does not have, `KAFKA_STORAGE_ERROR` for what it cannot open.
     pub fn source(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
         let view;
         let name = match topic {

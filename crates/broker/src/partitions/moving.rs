@@ -80,8 +80,10 @@ impl Partitions {
     /// Has a replica moved into the folder of `log.dirs` with this path. Answers before it is there.
     ///
     /// # Errors
-    /// 57 for a folder that isn't one of `log.dirs`, 56 for a folder or a replica that has failed, 9 for a replica that this node hasn't got: should it get
-    /// it, it will be made there. 3 for a partition that doesn't exist.
+    /// `LOG_DIR_NOT_FOUND` for a directory that isn't one of `log.dirs`, `KAFKA_STORAGE_ERROR` for a
+    /// directory or a replica that has failed, `REPLICA_NOT_AVAILABLE` for a replica that this node hasn't
+    /// got: should it get it, it will be made there. `UNKNOWN_TOPIC_OR_PARTITION` for a partition that
+    /// doesn't exist.
     pub(crate) fn move_to(&self, name: &TopicPartition, path: &str) -> Result<(), ErrorCode> {
         let mut folders = self.folders.all().iter();
         let to =

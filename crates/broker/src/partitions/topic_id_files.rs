@@ -1,6 +1,8 @@
-//! Marks new partitions' folders with their topics in the background. A log that gets a batch before its turn marks its folder itself.
+//! Writes `partition.metadata` for new partitions in the background. A log that receives a batch earlier
+//! writes the file itself.
 //!
-//! Invariant: each mark takes flushes, so a node makes few a second, however many partitions are new and in how many lots they came.
+//! Invariant: each file needs fsyncs, so a node writes only a few per second, however many partitions are
+//! created.
 use crate::partition::Partition;
 use base::Workers;
 use std::sync::{Arc, Weak};

@@ -1,7 +1,8 @@
-//! How long a leader may take for an answer beyond the time that the fetch was to wait.
+//! The adaptive timeout of a replica fetch, in addition to its maximum wait time.
 //!
-//! A cut line looks like a leader that takes its time. Giving up early finds the way back soon after a cut, but from a slow leader nothing would ever
-//! arrive that way. So each answer that is missed doubles the patience, and a leader that is known to be slow keeps what it needs.
+//! A network partition looks like a slow leader. A short timeout reconnects quickly after a partition, but
+//! would never get a response from a slow leader. Each missed response therefore doubles the timeout, and a
+//! leader that is known to be slow keeps the longer one.
 
 /// The least patience: longer than a busy disk usually takes, far shorter than the system takes to repeat what a cut swallowed.
 const BEYOND_MS_MIN: u64 = 2_000;

@@ -1,6 +1,7 @@
-//! What the partitions of this node know of the other brokers: who is alive, under which epoch, where, and how far a replica may lag.
+//! The other brokers as this node's partitions see them: liveness, broker epochs, addresses and the allowed
+//! replica lag.
 //!
-//! Invariant: the picture is the newest one that the broker has begun to follow; partitions judge by it and never wait for it.
+//! Invariant: the view is the newest one that the broker has started to apply. Partitions never wait for it.
 use super::throttle::Throttle;
 use crate::ErrorCode;
 use crate::partition::FollowerState;

@@ -1,6 +1,8 @@
-//! Requests that somebody else takes to the brokers: a node does so for the queries of its console.
+//! A pluggable transport for requests. A node provides one for its console and for SQL queries.
 //!
-//! Invariant: versions are not negotiated, so the carrier's brokers must support all that this client uses.
+//! Invariant: such a request has the highest version that this client supports, so the brokers must support
+//! it too.
+//! Versions are not negotiated, so the brokers must support all that this client uses.
 use super::Call;
 use crate::Error;
 use futures_util::future::BoxFuture;

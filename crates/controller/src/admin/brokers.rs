@@ -16,7 +16,7 @@ impl Controller {
     /// Whether a broker is gone, so that it can be unregistered.
     ///
     /// # Errors
-    /// 102 for a broker that is not known, 42 for one that is alive.
+    /// `BROKER_ID_NOT_REGISTERED` for a broker that is not known, `INVALID_REQUEST` for one that is alive.
     pub fn check_gone(&self, id: i32) -> Result<(), AdminError> {
         let view = self.view();
         if !view.knows_broker(id) {

@@ -26,7 +26,8 @@ impl Controller {
     /// Changes all of these levels or none.
     ///
     /// # Errors
-    /// 95 for a level that there is not, or that lies in the other direction; 42 for a feature that is named twice.
+    /// `INVALID_UPDATE_VERSION` for a level that there is not, or that lies in the other direction;
+    /// `INVALID_REQUEST` for a feature that is named twice.
     pub async fn update_features(
         &self,
         updates: &[FeatureUpdate],

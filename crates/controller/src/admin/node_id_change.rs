@@ -1,11 +1,12 @@
-//! What a broker inherits from a number that its data had before: the partitions whose logs are in its folders.
+//! Reassigns the partitions in a broker's directories from its former node ID to its current one.
 //!
-//! The tree names replicas by number. When a lone node becomes one of three, or a copy of a folder starts on another machine, the partitions would stay
-//! assigned to somebody who is gone, and their logs would be strays.
+//! The tree identifies replicas by node ID. When a standalone node joins a cluster, or a copied directory
+//! starts on another host, the partitions would otherwise stay assigned to a missing broker and their logs
+//! would become strays.
 //!
-//! Invariants: only what belongs to a broker that nobody is registered as; every partition changes by one compare-and-set, so that of several copies of
-//! a folder one inherits, and the others' logs are strays. The heir counts as a broker that was away: where others stayed in sync it copies what it lacks
-//! from them before it counts.
+//! Invariants: only partitions of an unregistered ID move. Each moves by one compare-and-set, so only one of
+//! several copies of a directory gets it. The broker counts as one that was offline: if other replicas stayed
+//! in the ISR, it catches up before it rejoins.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::election::{ElectionContext, NextState};

@@ -1,4 +1,4 @@
-//! Pictures and what the controller has to write in them.
+//! Tests of the actions that the controller computes from a view.
 mod recovery;
 
 use super::*;

@@ -1,8 +1,9 @@
-//! A share fetch over the partitions of a session, which waits until there is something to be acquired.
+//! A delayed share fetch: waits until records can be acquired in a partition of the session.
 //!
-//! It registers at the log and at the share partition of each, and looks again only where there was news. Invariants: nothing is acquired
-//! before the fetch is answered with it, and nothing for a session that has ended; each request begins with another partition, so that a full
-//! one does not starve the others.
+//! It registers with each log and share partition, and rechecks only those that changed.
+//!
+//! Invariants: records are acquired only when the response is built, and never for a closed session. The
+//! first partition rotates, so a busy one cannot starve the others.
 use super::loaded::LoadedPartition;
 use super::partition::Acquisition;
 use super::reading::FetchBudget;

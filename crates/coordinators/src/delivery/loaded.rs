@@ -1,8 +1,10 @@
-//! A share partition at the leader of its partition, with the task that loads it, writes its progress and takes back locks that run out.
+//! A share partition at the partition leader, with the task that loads it, persists its state and expires
+//! acquisition locks.
 //!
-//! Invariants: nothing is handed out before the start is written, so a group that begins at the end of a log misses nothing when its leader
-//! dies. One write is under way at a time and takes along all that has come meanwhile; it goes on whether or not anybody waits for it. A share
-//! partition ends with its leadership, when it is fenced, and when nobody has used it for a while.
+//! Invariants: no record is delivered before the start offset is persisted, so a group that starts at the log
+//! end misses nothing after a leader change. One write is in flight at a time; it includes all pending
+//! changes and continues even if no request waits for it. A share partition is unloaded when leadership is
+//! lost, when it is fenced and when it is idle.
 use super::partition::{AcknowledgeType, SharePartition};
 use crate::share::persister::{Persister, is_passing};
 use crate::share::progress::{NO_START, Progress};
@@ -131,7 +133,7 @@ impl LoadedPartition {
     /// Takes what a member says of records; nothing to wait for if it counts already.
     ///
     /// # Errors
-    /// 121 for a record that is not his.
+    /// `INVALID_RECORD_STATE` for a record that the member has not acquired.
     pub(super) fn acknowledge(
         &self,
         member: &str,

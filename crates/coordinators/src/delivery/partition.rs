@@ -1,9 +1,12 @@
-//! A share partition: which records of one partition are with which member of one group (KIP-932). It decides and does no I/O.
+//! The state machine of a share partition: which member of a group has acquired which record (KIP-932). It
+//! does no I/O.
 //!
-//! A record is available, locked for a member, settling, or done with. Invariants: only an available record is handed out; what a member says
-//! of a record counts once it is written, and until then the record is nobody else's and its lock doesn't run out; a write that fails gives the
-//! record back to the member. What happens without a member's word (a lock runs out, a record is none for consumers) counts at once and is
-//! written afterwards: if that is lost, a record is delivered once more than its count says, and nothing else.
+//! A record is available, acquired, being acknowledged or finished.
+//!
+//! Invariants: only an available record is delivered. An acknowledgement takes effect once it is persisted;
+//! until then the lock does not expire, and a failed write returns the record to the member. Lock expiry and
+//! skipped records take effect at once and are persisted later. If that write is lost, a record is only
+//! delivered once more than its count says.
 use crate::share::progress::{Delivery, DeliveryState, Progress};
 use crate::share::spans::{Span, Spans};
 use controller::config::GroupConfig;

@@ -1,7 +1,7 @@
-//! How a share partition reads the log for a member.
+//! Reads the log for a share fetch.
 //!
-//! Invariants: a member gets whole batches, and only those of which he has acquired a record. Markers, what compaction has removed, and under
-//! `read_committed` aborted records are passed over and reach nobody.
+//! Invariants: a member receives whole batches, and only those in which it has acquired a record. Markers,
+//! compacted offsets and, with `read_committed`, aborted records are skipped.
 use super::loaded::LoadedPartition;
 use super::partition::{Acquisition, SharePartition};
 use broker::{FetchPartition, Isolation, TopicKey};

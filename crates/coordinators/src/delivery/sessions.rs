@@ -1,7 +1,7 @@
-//! Share sessions: which partitions a member fetches from at this node, so that a request names only what changes.
+//! Share sessions: the partitions that a member fetches from this node, so that a request lists only changes.
 //!
-//! Invariants: there are at most `group.share.max.share.sessions`; each has no more partitions than the cluster, and a few that this node may not
-//! have heard of yet; a session belongs to the connection that opened it.
+//! Invariants: there are at most `group.share.max.share.sessions`. A session has at most the cluster's
+//! partitions plus a few unknown ones, and belongs to the connection that opened it.
 use crate::share::PartitionId;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
@@ -33,7 +33,7 @@ impl Sessions {
     /// Opens a session without partitions, in the place of the member's former one.
     ///
     /// # Errors
-    /// 133 if there is no room.
+    /// `SHARE_SESSION_LIMIT_REACHED` if there is no room.
     pub(super) fn open(
         &mut self,
         key: &SessionKey,
@@ -51,7 +51,8 @@ impl Sessions {
     /// Takes the next request of a session, or its last.
     ///
     /// # Errors
-    /// 122 if there is no session, 123 if the request is not the next.
+    /// `SHARE_SESSION_NOT_FOUND` if there is no session, `INVALID_SHARE_SESSION_EPOCH` if the request is not
+    /// the next.
     pub(super) fn advance(&mut self, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
         let session = self.0.get_mut(key).ok_or(ErrorCode::SHARE_SESSION_NOT_FOUND)?;
         match epoch {
@@ -65,7 +66,7 @@ impl Sessions {
     /// Adds and removes partitions; all that the session has now, each with whether it is new.
     ///
     /// # Errors
-    /// 133 if they are too many; then the session has none.
+    /// `SHARE_SESSION_LIMIT_REACHED` if they are too many; then the session has none.
     pub(super) fn change(
         &mut self,
         key: &SessionKey,

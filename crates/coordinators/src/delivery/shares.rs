@@ -1,7 +1,7 @@
-//! What the door asks about the records of share groups: ShareFetch, ShareAcknowledge, and the requests of other nodes about their state.
+//! Handles ShareFetch, ShareAcknowledge and the share state requests of other nodes.
 //!
-//! Invariants: a group has one share partition for each partition that this node leads; an acknowledgement is answered once it is written;
-//! whatever is locked for a member comes back when his session ends, be it by a request or with its connection.
+//! Invariants: a group has one share partition for each partition that this node leads. An acknowledgement is
+//! confirmed once it is persisted. A member's records are released when its session or connection closes.
 use super::fetch::{self, ShareFetch};
 use super::loaded::{LoadedPartition, Settled};
 use super::partition::{AcknowledgeType, AcquiredRecords};
@@ -112,7 +112,7 @@ impl Shares {
     /// The broker that keeps the state of `GROUP:TOPIC_ID:PARTITION` (FindCoordinator); the first call creates `__share_group_state`.
     ///
     /// # Errors
-    /// 42 for a key of another form, 15 while there is none.
+    /// `INVALID_REQUEST` for a key of another form, `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub async fn find(&self, key: &str) -> Result<i32, ErrorCode> {
         let parsed = || {
             let mut parts = key.rsplitn(3, ':');
@@ -140,7 +140,7 @@ impl Shares {
     /// ShareAcknowledge. `may_read` says which topics are open to the client.
     ///
     /// # Errors
-    /// 122 and 123 of the session.
+    /// `SHARE_SESSION_NOT_FOUND` and `INVALID_SHARE_SESSION_EPOCH` of the session.
     pub async fn acknowledge(
         &self,
         request: ShareRequest,
@@ -159,7 +159,8 @@ impl Shares {
     /// ShareFetch: takes the acknowledgements, and acquires records of the session's partitions, waiting for them if need be.
     ///
     /// # Errors
-    /// 42 for acknowledgements that open a session; 122, 123 and 133 of the session.
+    /// `INVALID_REQUEST` for acknowledgements that open a session; `SHARE_SESSION_NOT_FOUND`,
+    /// `INVALID_SHARE_SESSION_EPOCH` and `SHARE_SESSION_LIMIT_REACHED` of the session.
     pub async fn fetch(
         self: &Arc<Self>,
         connection: &ShareConnection,

@@ -1,5 +1,4 @@
-//! Requests and replies of the classic group protocol in the coordinator's own words; the door translates them from and
-//! to every version of the wire format.
+//! The requests and responses of the classic group protocol, independent of API versions.
 use crate::groups::Protocol;
 use bytes::Bytes;
 use kafka_wire::ErrorCode;

@@ -1,7 +1,7 @@
-//! The group coordinator: carries requests to the entry of their group.
+//! The group coordinator: routes requests to the state machine of their group.
 //!
-//! Invariants: a request is answered only after the records that it caused are committed; strings and blobs that are kept
-//! beyond a request are copies, so that no network frame stays in memory for a group's sake.
+//! Invariants: a response is sent only after the request's records are committed. Retained strings and bytes
+//! are copied, so a group never keeps a network buffer alive.
 use super::api::{
     CommitRequest, DescribedGroup, FetchedOffset, HeartbeatRequest, JoinReply, JoinRequest, LeaveReply,
     LeavingMember, ListedGroup, OffsetFetchRequest, SyncReply, SyncRequest,
@@ -88,7 +88,7 @@ impl Groups {
     /// The broker that coordinates a group (FindCoordinator); the first call creates `__consumer_offsets`.
     ///
     /// # Errors
-    /// 15 while there is none.
+    /// `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub async fn find(&self, group_id: &str) -> Result<i32, ErrorCode> {
         self.shards.find(group_id).await
     }
@@ -197,7 +197,7 @@ impl Groups {
     /// One group of OffsetFetch: its offsets, those that were asked for in the order of the request.
     ///
     /// # Errors
-    /// 16 and 14 for the whole group.
+    /// `NOT_COORDINATOR` and `COORDINATOR_LOAD_IN_PROGRESS` for the whole group.
     pub async fn fetch_offsets(&self, request: OffsetFetchRequest) -> Result<Vec<FetchedOffset>, ErrorCode> {
         self.fetch_offsets_as(None, request).await
     }
@@ -205,7 +205,7 @@ impl Groups {
     /// The same for somebody who may name his member id and epoch (v9 on).
     ///
     /// # Errors
-    /// Also 25 and 113 if those are not the group's.
+    /// Also `UNKNOWN_MEMBER_ID` and `STALE_MEMBER_EPOCH` if those are not the group's.
     pub async fn fetch_offsets_as(
         &self,
         member: Option<(&str, i32)>,
@@ -226,7 +226,8 @@ impl Groups {
     /// OffsetDelete: a result for each partition, in order.
     ///
     /// # Errors
-    /// 69 for an unknown group, 68 for one that is in use by something else than consumers, and the coordinator's own.
+    /// `GROUP_ID_NOT_FOUND` for an unknown group, `NON_EMPTY_GROUP` for one that is in use by something else
+    /// than consumers, and the coordinator's own.
     pub async fn delete_offsets(
         &self,
         group_id: Arc<str>,
@@ -261,7 +262,7 @@ impl Groups {
     /// are compared without regard to case.
     ///
     /// # Errors
-    /// 14 while any group is still being loaded.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while any group is still being loaded.
     pub fn list(&self, states: &[String], types: &[String]) -> Result<Vec<ListedGroup>, ErrorCode> {
         let passes = |filter: &[String], own: &str| {
             filter.is_empty() || filter.iter().any(|name| name.eq_ignore_ascii_case(own))

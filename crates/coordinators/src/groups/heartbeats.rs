@@ -1,4 +1,4 @@
-//! The requests of consumer groups and streams groups on their way to the entry of their group, which may have to change its kind for them.
+//! Routes consumer and streams heartbeats to their group, converting its type if necessary.
 use super::consumer::{self, ConsumerGroup, Heartbeat, HeartbeatResult, Matched};
 use super::coordinator::Groups;
 use super::entry::Entry;
@@ -74,7 +74,7 @@ impl Groups {
     /// One group of ConsumerGroupDescribe, without its id.
     ///
     /// # Errors
-    /// 69 unless it is a consumer group, and the coordinator's own.
+    /// `GROUP_ID_NOT_FOUND` unless it is a consumer group, and the coordinator's own.
     pub fn describe_consumer_group(
         &self,
         group_id: &str,
@@ -90,7 +90,7 @@ impl Groups {
     /// One group of StreamsGroupDescribe, without its id.
     ///
     /// # Errors
-    /// 69 unless it is a streams group, and the coordinator's own.
+    /// `GROUP_ID_NOT_FOUND` unless it is a streams group, and the coordinator's own.
     pub fn describe_streams_group(
         &self,
         group_id: &str,

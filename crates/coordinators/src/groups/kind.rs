@@ -1,4 +1,4 @@
-//! The kinds of groups, and what all of them answer in their own way.
+//! The group types and their common operations.
 use super::api::{CommitRequest, DescribedGroup, ListedGroup};
 use super::classic::{AfterCommit, CONSUMER_PROTOCOL_TYPE, Classic, Group, State};
 use super::consumer::{ConsumerGroup, ConsumerRecord};

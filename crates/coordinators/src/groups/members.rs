@@ -1,4 +1,4 @@
-//! The requests of the classic protocol at the entry of their group. A classic group and a consumer group serve them, each in its way.
+//! Dispatches requests of the classic protocol to a classic group or a consumer group.
 use super::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};
 use super::entry::Entry;
 use super::heartbeats::record_consumers;

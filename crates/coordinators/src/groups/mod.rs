@@ -1,8 +1,9 @@
-//! Groups of every kind with their committed offsets, and their records in `__consumer_offsets`.
+//! Groups of every type, their committed offsets, and their records in `__consumer_offsets`.
 //!
-//! `coordinator` takes the requests. `entry` is the machine of one group id: its `offsets`, and its members, whose `kind` has a folder each.
-//! `members` brings the requests of the classic protocol to them, `heartbeats` those of consumer and streams groups, which share `modern`.
-//! `share` has share groups. `consistency` checks offsets and share state against other logs.
+//! `coordinator` receives the requests. `entry` is the state machine of one group ID, with its `offsets` and
+//! its members; each `kind` of group has a directory. `members` dispatches the classic protocol, and
+//! `heartbeats` the consumer and streams protocols, which share `modern`. `consistency` checks offsets and
+//! share state against other logs.
 pub mod api;
 mod classic;
 mod consistency;

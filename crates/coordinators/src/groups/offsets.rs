@@ -1,7 +1,7 @@
-//! The committed offsets of one group, those that open transactions have staged, and when they expire.
+//! The committed and pending transactional offsets of one group, and their expiry.
 //!
-//! Invariant: of all records about a partition that count, the one that stands last in the log holds, whenever its transaction ended. That is
-//! the one which compaction keeps.
+//! Invariant: of a partition's committed records, the last one in the log takes precedence, regardless of
+//! when its transaction ended. Compaction keeps the same one.
 use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
 use crate::machine::RecordPosition;

@@ -1,4 +1,5 @@
-//! Offsets within a producer's transaction (KIP-447): they are staged in the group's partition, and count when its marker commits them.
+//! Transactional offset commits (KIP-447). They are written to the group's partition and take effect with the
+//! commit marker.
 use super::api::CommitRequest;
 use super::coordinator::Groups;
 use super::entry::Entry;
@@ -33,7 +34,8 @@ impl Groups {
     /// Ends a producer's transaction in a partition of `__consumer_offsets`, and with it in every group there.
     ///
     /// # Errors
-    /// Those of the partition; 6 as long as its groups aren't loaded, which the transaction's coordinator tries again.
+    /// Those of the partition; `NOT_LEADER_OR_FOLLOWER` as long as its groups aren't loaded, which the
+    /// transaction's coordinator tries again.
     pub(crate) fn append_marker(&self, index: i32, marker: Marker) -> Result<Appended, ErrorCode> {
         let appended = self.shards.shard(index).and_then(|shard| shard.append_marker(marker));
         appended.map_err(|error| match error {

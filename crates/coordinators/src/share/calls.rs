@@ -1,6 +1,6 @@
-//! The five requests about the state of share groups, from both ends: orders as requests and back, what they found as responses and back.
+//! Converts between state operations and the five share state APIs, for both client and server.
 //!
-//! All five have one shape: a group, topics by id, and partitions with what is asked or answered.
+//! All five have the same structure: a group, topic IDs, and partitions with an operation or a result.
 use super::PartitionId;
 use super::progress::Progress;
 use super::spans::Span;

@@ -1,7 +1,8 @@
-//! The way to the state of share partitions, whichever node coordinates it; and this node's part of that coordinator.
+//! Reads and writes share partition state at its coordinator on any node (Kafka's `Persister`), and runs this
+//! node's share coordinator.
 //!
-//! Invariants: every order may be carried out twice, so one whose outcome is unknown is sent again. The log of a shard begins no later than
-//! at a committed snapshot of each of its states.
+//! Invariants: every operation is idempotent, so one with an unknown outcome is retried. The log of a shard
+//! always retains a committed snapshot of each of its states.
 use super::PartitionId;
 use super::calls::{self, Outcome};
 use super::progress::NO_START;

@@ -1,7 +1,7 @@
-//! What lasts of a share group's way through one partition: where it starts, and what became of the records behind that.
+//! The persistent state of a share partition: its start offset and the delivery state of later records.
 //!
-//! Invariant: progress only grows. Taking in changes gives the same result in any order and however often, so a write that comes late or twice
-//! undoes nothing: the start never goes back, a record that is done with stays so, and no count of deliveries shrinks.
+//! Invariant: merging is monotonic, commutative and idempotent, so a late or repeated write undoes nothing.
+//! The start offset and delivery counts never decrease, and a finished record stays finished.
 use super::spans::{Span, Spans};
 
 /// The start of a group that has not read the partition yet.

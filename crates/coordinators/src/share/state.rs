@@ -1,7 +1,8 @@
-//! The machine that keeps the progress of one group in one partition (Kafka's share coordinator).
+//! The share coordinator's state machine for one group and partition.
 //!
-//! Invariants: only the newest leader of the partition that has read the progress writes it, and only under the state epoch that it has read.
-//! The last snapshot with the updates behind it is the whole state, so the log may begin at the oldest of the last snapshots.
+//! Invariants: only the newest partition leader that has read the state may write it, with the state epoch
+//! that it read. The last snapshot and the updates after it are the whole state, so the log may start at the
+//! oldest of the last snapshots.
 use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
 use crate::effects::Effects;
@@ -145,7 +146,8 @@ impl ShareState {
     /// Carries out an order.
     ///
     /// # Errors
-    /// 3 for a partition that there isn't, 42 before the state is initialized, 74 and 124 for old epochs.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` for a partition that there isn't, `INVALID_REQUEST` before the state is
+    /// initialized, `FENCED_LEADER_EPOCH` and `FENCED_STATE_EPOCH` for old epochs.
     pub(crate) fn obey(
         &self,
         key: &ShareKey,

@@ -1,4 +1,4 @@
-//! Tests of the machine that keeps a share partition's progress: its fences, and that its log says all of it.
+//! Tests of the share state machine: fencing, and recovery from its log.
 use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, StateRecord};
 use super::spans::Span;

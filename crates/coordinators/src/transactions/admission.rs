@@ -1,7 +1,8 @@
-//! The partitions' side of a transaction: before its first batch is appended, the coordinator has to know of the partition (KIP-890).
+//! Transaction verification (KIP-890): the coordinator must know a partition before the transaction's first
+//! batch is appended to it.
 //!
-//! Invariant: the guard is taken before the coordinator is asked, and a marker that arrives meanwhile spoils it. So no batch opens a transaction
-//! in a partition that the coordinator has ended, which nobody would ever end again.
+//! Invariant: the verification guard is taken before the coordinator is queried, and a marker invalidates it.
+//! A late batch therefore cannot open a hanging transaction.
 use super::api::{InTransaction, Joining, PartitionName, Producer};
 use super::coordinator::Transactions;
 use broker::ProducePartition;

@@ -1,4 +1,4 @@
-//! What the transaction coordinator is asked and answers, in its own words; the door translates from and to the wire.
+//! The requests and responses of the transaction coordinator, independent of API versions.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

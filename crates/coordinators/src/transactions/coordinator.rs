@@ -1,7 +1,7 @@
-//! The transaction coordinator: carries requests to the machine of their transactional id.
+//! The transaction coordinator: routes requests to the state machine of their transactional ID.
 //!
-//! Invariant: a request that meets a transaction whose markers are on their way waits for them here, for a short while. Only then is its client
-//! told to try again.
+//! Invariant: while markers are being written, a request waits briefly before it fails with a retriable
+//! error.
 use super::admission::Candidate;
 use super::api::{InTransaction, Joining, PartitionName, Producer, Status};
 use super::hanging::Hanging;
@@ -81,7 +81,7 @@ impl Transactions {
     /// The broker that coordinates a transactional id (FindCoordinator); the first call creates `__transaction_state`.
     ///
     /// # Errors
-    /// 15 while there is none.
+    /// `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub async fn find(&self, id: &str) -> Result<i32, ErrorCode> {
         self.shards.find(id).await
     }
@@ -139,7 +139,8 @@ impl Transactions {
     /// EndTxn: answered once the decision is committed; the markers follow. Says who the producer is from now on.
     ///
     /// # Errors
-    /// 49 and 90 for another producer than the present one, 48 for an end that doesn't fit what has happened, and the coordinator's own.
+    /// `INVALID_PRODUCER_ID_MAPPING` and `PRODUCER_FENCED` for another producer than the present one,
+    /// `INVALID_TXN_STATE` for an end that doesn't fit what has happened, and the coordinator's own.
     pub async fn end(
         &self,
         within: &InTransaction,
@@ -191,7 +192,7 @@ impl Transactions {
     /// DescribeTransactions.
     ///
     /// # Errors
-    /// 105 for an unknown id, and the coordinator's own.
+    /// `TRANSACTIONAL_ID_NOT_FOUND` for an unknown id, and the coordinator's own.
     pub async fn describe(&self, id: &Arc<str>) -> Result<Status, ErrorCode> {
         check_id(id)?;
         self.shards.ask(id, |it, _, _| it.status.clone().ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)).await
@@ -200,7 +201,7 @@ impl Transactions {
     /// ListTransactions: the ids that this node coordinates and whose status is wanted, in their order.
     ///
     /// # Errors
-    /// 14 while any is still being loaded.
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while any is still being loaded.
     pub fn list(&self, is_wanted: impl Fn(&Status) -> bool) -> Result<Vec<(Arc<str>, Status)>, ErrorCode> {
         let mut listed = Vec::new();
         self.shards.visit(|it| {

@@ -1,7 +1,8 @@
-//! Markers, which end a transaction in each of its partitions: how a coordinator gets them there, and how a leader writes them.
+//! Transaction markers: the coordinator sends them, and partition leaders append them.
 //!
-//! Invariant: a transaction is complete only when every partition that still exists has committed its marker. Until then the coordinator goes on
-//! trying, wherever the leaders move; if it loses its own lead, the next one begins again. A partition takes the same marker twice.
+//! Invariant: a transaction is complete only when every existing partition has committed its marker. The
+//! coordinator retries across leader changes, and a new coordinator starts again. A partition accepts
+//! duplicate markers.
 use super::api::PartitionName;
 use super::hanging::last_marker_before;
 use super::transaction::{COMMIT_TIMEOUT, Decision, Transaction};

@@ -1,4 +1,4 @@
-//! Stories of one transactional id: time is a number, the log is a list, and markers arrive when the story says so.
+//! Scripted scenarios of one transactional ID with a simulated clock, log and markers.
 use super::api::{Joining, Producer, Status, TransactionState};
 use super::record::TransactionRecord;
 use super::transaction::{Decision, EPOCH_MAX, RequestBlocked, Transaction};

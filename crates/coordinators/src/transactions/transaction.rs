@@ -1,4 +1,4 @@
-//! One transactional id: who may write under it, and where its transaction stands.
+//! The state machine of one transactional ID: its producer and its current transaction.
 //!
 //! ```text
 //!          init                partitions join            end, timeout, init               markers are written
@@ -7,8 +7,8 @@
 //!                  +------------ init -----------------+--------------- partitions join ---------------------------+
 //! ```
 //!
-//! Invariants: markers leave only when their decision is committed, and while they are on their way nothing else is decided. No client is
-//! given the highest epoch, so there is always one left to fence it with.
+//! Invariants: markers are sent only after their decision is committed, and nothing else is decided until
+//! they are written. No client gets the highest epoch, so it can always be fenced.
 use super::api::{Joining, PartitionName, Producer, Status, Topics, TransactionState};
 use super::coordinator::TRANSACTIONS_TOPIC;
 use super::record::TransactionRecord;

@@ -1,6 +1,8 @@
-//! Which records of `__znodes` need a look before a client may read them: what follows from the log alone, so that every replica knows it.
+//! The offsets below which records of `__znodes` need an ACL check. They are derived from the log, so every
+//! replica has the same.
 //!
-//! Invariant: a record at or behind both offsets was open to everybody when it was written, unless it says something else.
+//! Invariant: a record at or after both offsets was readable by all clients when it was written, unless it
+//! carries an ACL.
 use quorum::LogOffset;
 use std::fmt;
 

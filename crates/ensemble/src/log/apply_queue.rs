@@ -1,7 +1,8 @@
-//! What of the log the tree of this node follows next, decoded: from what was just fetched if it is still in memory, else from the log.
+//! The decoded entries that are applied to the tree next. They come from the last fetch if it is still in
+//! memory, otherwise from the log.
 //!
-//! Invariants: entries are committed, follow one another, and are given until they are applied; one that a snapshot passed over meanwhile is
-//! dropped; nothing with a wrong checksum or offset is ever given.
+//! Invariants: entries are committed, consecutive, and kept until they are applied or superseded by a
+//! snapshot. An entry with a wrong checksum or offset is never returned.
 use crate::log::ZnodeLog;
 use crate::log::control;
 use crate::log::records::{DecodeMemory, Entry, decode_txn};

@@ -1,7 +1,8 @@
-//! Whether a node may go on when its log of znodes lost what was flushed, and what the operator is told if not.
+//! Decides whether a node may start after its znode log has lost fsynced data, and builds the error message
+//! if not.
 //!
-//! Invariant: nothing is changed here. A node whose entries nobody else has refuses to start with every file as it was, so that the
-//! damage can still be mended; an operator who accepts the loss says so by a file that names the offset.
+//! Invariant: this changes no file. A node that holds the only replica refuses to start, so that the files
+//! can still be repaired. An operator accepts the loss by creating a file that contains the offset.
 use crate::log::control;
 use crate::log::snapshot::SnapshotFile;
 use base::Disk;

@@ -1,7 +1,8 @@
-//! ZooKeeper's operation reconfig, carried out by the leader.
+//! Executes ZooKeeper's reconfig operation on the leader.
 //!
-//! Invariants: everything is checked before anything changes, in the order of ZooKeeper's `PrepRequestProcessor`; the votes change first and the
-//! list last, so that it never names a voter who is none. What is cut off in the middle can be asked for again: the list says how far it came.
+//! Invariants: all checks precede the first change, in the order of ZooKeeper's `PrepRequestProcessor`. The
+//! voter set changes before the member list, so the list never contains a voter that has no vote. An
+//! interrupted request can be repeated, and the list shows its progress.
 use crate::core::Core;
 use crate::members::config_znode::{List, tell_alone};
 use crate::members::votes::{Step, Votes};

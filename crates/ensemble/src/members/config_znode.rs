@@ -1,4 +1,4 @@
-//! Keeps `/zookeeper/config` true: whoever leads writes it anew when it isn't.
+//! Keeps `/zookeeper/config` current: the leader rewrites it when it differs from the membership.
 use crate::core::Core;
 use crate::members::{Members, Membership};
 use quorum::VoterSet;

@@ -1,4 +1,4 @@
-//! Brings a reconfig to the leader, from whichever node a client has asked.
+//! Forwards a reconfig request from any node to the leader.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::level::ClusterLevel;

@@ -1,8 +1,9 @@
-//! Moves the tree along the committed log and answers those who wait, in their order.
+//! Applies the committed log to the tree and completes the waiting requests in order.
 //!
-//! Invariants: a transaction's answer comes right behind it, and behind the watch events that it caused; a refusal is answered once everything
-//! that it rests on is applied, and it is `leader_check`; the locks are let go of between two groups, so that readers get their turn, and whoever gets answers is told
-//! of them without the locks, because the next thing that his client does is to need them.
+//! Invariants: a response directly follows its transaction and the watch events that it caused. A rejection
+//! is returned once everything that it depends on is applied and `leader_check` has passed. Locks are
+//! released between groups so that readers can proceed, and connections are notified outside the locks,
+//! because their clients' next requests need them.
 use crate::log::{ApplyQueue, Content, Entry, Logged, ZnodeLog};
 use crate::order::Order;
 use crate::order::forwards::Matched;

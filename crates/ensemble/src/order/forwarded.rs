@@ -1,6 +1,7 @@
-//! Judges what other nodes forward, as the leader.
+//! Validates on the leader the requests that other nodes forward.
 //!
-//! Invariant: forwarded asks are judged in the order in which their node took them, without gaps; one that was seen before isn't judged again.
+//! Invariant: requests are validated in the order in which their node accepted them, without gaps and at most
+//! once.
 use crate::log::Origin;
 use crate::order::Order;
 use crate::order::requests::{LeaderDecision, LeaderRequest};

@@ -1,14 +1,15 @@
-//! Whether this node, as the leader, may say what the state is.
+//! Confirms that this node is still the leader before it responds from its own state.
 //!
-//! A write needs no such care: it is answered once a majority has it. A refusal, a check or a sync changes nothing, and rests on this node's own
-//! tree alone. If the node was cut off, others may have elected another leader, and its clients newer writes. So such an answer waits until it is
-//! sure that nobody else led when the request came. That is so
-//! - at once during a lease: for half a fetch timeout from the last moment at which a majority is known to have followed this leader. A follower
-//!   keeps its leader for a whole one; the rest is for an answer that got lost with its connection, and for clocks that drift. (A process whose
-//!   host refuses connections counts as dead, here as everywhere in the ensemble.)
-//! - else once that moment lies behind the request, however slow everybody is.
+//! A write needs no confirmation, because a majority acknowledges it. A rejection, a check or a sync depends
+//! only on the local tree, and a partitioned leader may have been replaced. Such a response waits until no
+//! other node can have been leader when the request arrived:
 //!
-//! The answer is never given if the leadership is lost.
+//! - at once during a lease, which lasts half a fetch timeout from the last contact with a majority. A
+//!   follower keeps its leader for a whole timeout; the margin covers a lost response and clock drift. A
+//!   process whose host refuses connections counts as dead.
+//! - otherwise when a majority has been in contact after the request.
+//!
+//! The response is never sent if leadership is lost.
 use crate::order::Order;
 use std::sync::atomic::Ordering;
 

@@ -1,7 +1,7 @@
-//! What sessions ask of the quorum's leader, as one node forwards it to another, and what the leader decides.
+//! The requests that a node forwards to the quorum leader, and the leader's decisions on them.
 //!
-//! Invariants: an ask and its verdict survive the way over the wire unchanged; what can't be read is refused as a whole, so that a
-//! verdict always belongs to its ask.
+//! Invariants: both are encoded losslessly. A message that cannot be decoded is rejected as a whole, so a
+//! decision always matches its request.
 use crate::state::{Identities, OpResult, Refusal};
 use bytes::{Bytes, BytesMut};
 use kafka_wire::Few;
@@ -118,7 +118,7 @@ const SEEN: i8 = 2;
 
 /// No session asks: session ids are never 0.
 const NO_SESSION: i64 = 0;
-/// Verdicts that are no error of the tree.
+/// Result codes that are not errors of the tree.
 const GRANTED: i32 = 0;
 const MOVED: i32 = -118;
 const NOT_SERVING: i32 = 1;

@@ -1,6 +1,7 @@
-//! Takes what this node's own clients and the server itself want: judged here by a leader, kept for the leader elsewhere.
+//! Accepts the writes of this node's clients and of the server itself. A leader validates them; another node
+//! queues them for the leader.
 //!
-//! Each method says whether a transaction was queued for the log; an error means that the node must stop.
+//! Each method returns whether a transaction was queued for the log. An error means that the node must stop.
 use crate::order::Order;
 use crate::order::requests::LeaderRequest;
 use crate::order::sequencer::{Requester, Sequencer, Submitted};

@@ -1,11 +1,11 @@
-//! How fast a node that is far behind catches up: it makes way for what the others write without it.
+//! Throttles a node that is far behind, so that its catch-up does not slow down client writes.
 //!
-//! Reading, writing and applying as fast as it goes takes a core and the disk, and where nodes share a machine, or a disk, the writes of all
-//! clients pay for it. So a node rests after each fetch for a quarter of the time that it worked on it, but only while the others
-//! write, and only as long as it catches up at least twice as fast as they do.
+//! An unthrottled catch-up saturates a core and the disk, which nodes may share. The node therefore pauses
+//! after each fetch for a quarter of the processing time, but only while the others write and while it
+//! catches up at least twice as fast as they do.
 //!
-//! Invariants: a node that the others need for their majority never rests, because they can't be ahead of it; no rest comes near the time
-//! after which a fetch counts as lost, or its leader.
+//! Invariants: a node that is needed for the majority never pauses, because the others cannot be ahead of it.
+//! A pause is much shorter than the request and fetch timeouts.
 use crate::replica::Replica;
 use std::time::Duration;
 use tokio::sync::watch;

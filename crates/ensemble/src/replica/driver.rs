@@ -1,7 +1,7 @@
-//! Drives the quorum: hands it events, and carries out its actions in their order.
+//! Drives the quorum state machine: passes events to it and executes its actions in order.
 //!
-//! Invariant: one lock spans a step and all its actions, so that the log view of the next step shows what the actions did. When an action or
-//! the caller fails, what is left of the step is never carried out.
+//! Invariant: one lock covers a step and all its actions, so the log view of the next step shows their
+//! effects. If an action or the caller fails, the rest of the step is not executed.
 use crate::log::{SnapshotReceiver, ZnodeLog};
 use crate::replica::catch_up_throttle::CatchUpThrottle;
 use crate::replica::confirmed::Confirmed;

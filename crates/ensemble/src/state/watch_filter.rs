@@ -1,4 +1,5 @@
-//! Tells of most paths that nobody watches them, without hashing them: every write asks for its znode and for each of its ancestors.
+//! A filter that rules out most unwatched paths without hashing them. Every write checks its znode and all
+//! ancestors.
 //!
 //! Invariant: a path that was added more often than removed is never ruled out.
 

@@ -1,6 +1,6 @@
-//! The connections that watch one path, each with its kinds of watches as bits.
+//! The connections that watch one path, each with a bit set of its watch types.
 //!
-//! Invariant: what is done for one watcher or one event doesn't take longer for those whom it doesn't concern, beyond a few.
+//! Invariant: the cost of an operation does not grow with the number of unaffected watchers.
 use super::watches::WatcherId;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;

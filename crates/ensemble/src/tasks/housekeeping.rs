@@ -1,4 +1,4 @@
-//! Clears up behind the others: notes what is flushed and committed, and lets go of what a busy time left in memory.
+//! Periodic housekeeping: records the flushed and committed offsets, and releases memory after a load peak.
 use crate::core::Core;
 use std::sync::Arc;
 use std::time::Duration;

@@ -22,7 +22,7 @@ const LEVELS: [(&str, Level); 6] = [
 /// The loggers named by `keys`, or all.
 ///
 /// # Errors
-/// 42 for another broker's.
+/// `INVALID_REQUEST` for another broker's.
 pub(super) fn describe(
     call: &Call<'_>,
     broker: &str,
@@ -48,7 +48,8 @@ pub(super) fn describe(
 /// Changes levels, all or none.
 ///
 /// # Errors
-/// 40 for a logger or a level that there isn't, 42 for what can't be done with one.
+/// `INVALID_CONFIG` for a logger or a level that there isn't, `INVALID_REQUEST` for what can't be done with
+/// one.
 pub(super) fn alter(
     call: &Call<'_>,
     broker: &str,

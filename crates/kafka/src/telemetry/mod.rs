@@ -1,7 +1,9 @@
-//! Clients' own metrics (KIP-714): tells each client what the subscriptions want of it, and keeps what it has pushed last for whoever shows that.
+//! Client metrics (KIP-714): sends each client its subscription and keeps its last push for `/metrics`.
 //!
-//! `otlp` reads a push, `series` names what is in it. Invariants: nothing is kept of a client that no subscription means; what is kept is bounded
-//! in clients and in series, and what is dropped for that is counted; a client that has fallen silent is forgotten.
+//! `otlp` decodes a push and `series` names its metrics.
+//!
+//! Invariants: nothing is kept for a client without a subscription. The numbers of clients and series are
+//! bounded, and dropped ones are counted. An inactive client expires.
 mod otlp;
 mod series;
 #[cfg(test)]
@@ -135,7 +137,7 @@ impl Telemetry {
     /// Tells a client what to push (GetTelemetrySubscriptions).
     ///
     /// # Errors
-    /// 89 if it asks again within the interval, though nothing has changed.
+    /// `THROTTLING_QUOTA_EXCEEDED` if it asks again within the interval, though nothing has changed.
     pub fn subscribe(&self, view: &ClusterView, mut who: TelemetryClient<'_>) -> Result<Wanted, ErrorCode> {
         if who.instance_id.is_nil() {
             who.instance_id = log::id::random_id(&*self.world.random);
@@ -154,8 +156,10 @@ impl Telemetry {
     /// Takes a client's metrics (PushTelemetry).
     ///
     /// # Errors
-    /// 42 without an id and after the last push, 89 within the interval, 117 if something else is wanted by now, 76 for an unknown codec, 118
-    /// for more than `telemetry.max.bytes` before or after decompression, 87 for bytes that are no metrics.
+    /// `INVALID_REQUEST` without an id and after the last push, `THROTTLING_QUOTA_EXCEEDED` within the
+    /// interval, `UNKNOWN_SUBSCRIPTION_ID` if something else is wanted by now, `UNSUPPORTED_COMPRESSION_TYPE`
+    /// for an unknown codec, `TELEMETRY_TOO_LARGE` for more than `telemetry.max.bytes` before or after
+    /// decompression, `INVALID_RECORD` for bytes that are no metrics.
     pub fn push(
         &self,
         view: &ClusterView,

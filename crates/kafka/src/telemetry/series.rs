@@ -1,7 +1,8 @@
-//! What a client has pushed last, under names and labels that Prometheus takes.
+//! The last metrics that a client pushed, with Prometheus names and labels.
 //!
-//! Invariants: every name begins with `kafka_client_`, so that no client speaks for the server; no label is there twice, and none of the client's
-//! replaces one by which the server says who it is; a series takes at most [`SERIES_BYTES_MAX`] bytes of text.
+//! Invariants: every name starts with `kafka_client_`, so a client cannot forge server metrics. Labels are
+//! unique, and a client cannot override those that identify it. A series has at most [`SERIES_BYTES_MAX`]
+//! bytes of text.
 use super::otlp::{self, Malformed, Point};
 use std::collections::BTreeMap;
 

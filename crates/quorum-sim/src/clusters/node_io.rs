@@ -1,4 +1,5 @@
-//! Where a node stands in a cluster: what leaves it is sent on its way, and checked against promises that hold in every single step.
+//! Connects a node to the simulated cluster: sends its output and checks the invariants that hold in every
+//! step.
 
 use quorum::message::{Request, Response};
 use quorum::{Action, Failure, LogOffset, LogView, Millis, Peer, ReplicaId, VoterSet};

@@ -1,5 +1,5 @@
-//! A storm over a cluster: one seed decides who takes part and everything that goes wrong. Then everything heals, progress
-//! is demanded, and one more node comes and goes without anybody else's taking harm.
+//! A randomized fault simulation: one seed determines the members and all faults. Afterwards the faults end,
+//! the cluster must make progress, and one more node joins and leaves without disrupting it.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,6 @@
-//! Stories: texts that drive a cluster and say what happens in it. A line that begins with `>` is a command, the lines behind it that begin
-//! with `|` are what it brings about, each with the milliseconds since the command; everything else is for people.
+//! Scripted scenarios. A line that starts with `>` is a command. The following lines that start with a
+//! vertical bar are its expected effects, each with the milliseconds since the command. Other lines are
+//! comments.
 //!
 //! | command | does |
 //! |---|---|
@@ -18,7 +19,7 @@
 //! | `200 ms pass`, `until 2 leads`, `until all agree` | time |
 //! | `logs` | shows the epochs of the entries of every node |
 //!
-//! Invariant: every hop and every flush takes a millisecond, so that a story always goes the same way.
+//! Invariant: every message and every fsync takes one millisecond, so a scenario is deterministic.
 
 use quorum::message::{AddVoterRequest, NameVoterRequest, RemoveVoterRequest, Request};
 use quorum::{Config, Event, ReplicaId, Voter, VoterSet};

@@ -1,5 +1,7 @@
-//! One node's turn in a world that stands still: what leaves the node goes into the network, and may stay there for ever. Invariants: a
-//! turn ends with a canonical core; every request is answered once or kept; a process that dies loses everything but its disk.
+//! One step of one node in the model. Its messages enter the network and may never be delivered.
+//!
+//! Invariants: a step ends with a canonical core. Every request gets one response or stays pending. A crashed
+//! process loses everything except its disk.
 
 use quorum::message::{CurrentLeader, ErrorCode, Request, Response, VoteRequest, VoteResponse};
 use quorum::{Action, Event, Failure, Millis, Peer, Quorum, ReplicaId, RoleName};

@@ -1,4 +1,4 @@
-//! Randomness from a seed: what the simulator decides by, and what nodes get as their random bytes.
+//! Seeded random numbers, for the simulator's decisions and for the nodes.
 use base::{Mutex, Random};
 
 /// A generator of numbers from a seed (SplitMix64). Not secret, but the same on every machine.

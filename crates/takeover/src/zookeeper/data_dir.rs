@@ -1,7 +1,7 @@
-//! The files of one server of Apache ZooKeeper: which of them count, and whether they tell its whole history.
+//! Selects the files of an Apache ZooKeeper data directory and checks that their history is complete.
 //!
-//! Invariants: nothing is written. A tree is returned only if no transaction is missing between its snapshot and the end of the logs, no file
-//! knows of a later one, and its digest is Apache's where the files have one.
+//! Invariants: nothing is written. A tree is returned only if no transaction is missing between its snapshot
+//! and the end of the logs, no file refers to a later one, and its digest matches where the files have one.
 use super::digest;
 use super::input::FormatError;
 use super::replay::Replay;

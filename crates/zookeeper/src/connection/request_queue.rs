@@ -1,6 +1,7 @@
-//! The requests of a connection that are started and not answered, in the order in which they were sent.
+//! The pending requests of a connection, in request order.
 //!
-//! The ensemble keeps what a write is about, so writes are only counted here: how many stand before each read, and how many behind the last.
+//! The ensemble holds the content of writes, so this queue only counts them: the number before each read, and
+//! after the last read.
 use crate::request::{Read, RequestInfo};
 use std::collections::VecDeque;
 

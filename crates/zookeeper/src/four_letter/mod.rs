@@ -1,7 +1,9 @@
-//! Four-letter words: which there are, which may be used, and what each answers.
+//! Four-letter commands: the list, the whitelist and the dispatch.
 //!
-//! A word is the first four bytes of a fresh connection (reference 3.23); its answer is plain text, then the connection ends.
-//! Invariant: a word that isn't on the whitelist reveals nothing but that.
+//! A command is the first four bytes of a new connection (reference 3.23). The response is plain text, after
+//! which the connection closes.
+//!
+//! Invariant: a command that is not whitelisted reveals only that fact.
 mod dump;
 mod environment;
 mod monitor;

@@ -1,6 +1,6 @@
-//! Which doors a configuration opens for clients, and whether it says where.
+//! Determines which client ports a configuration opens, and whether it sets their addresses.
 //!
-//! An empty value closes a door: `listeners=` makes a ZooKeeper of the node, `clientPort=` a Kafka.
+//! An empty value disables a protocol: `listeners=` leaves only ZooKeeper, and `clientPort=` only Kafka.
 use super::{Entry, LONE_PEER_PORT};
 use settings::SecurityProtocol;
 

@@ -1,4 +1,4 @@
-//! All that a node is told from outside, from what counts least to what counts most.
+//! The sources of a node's configuration, in ascending order of precedence.
 use net::Address;
 use security::Secret;
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
-//! A classic consumer group: its members, its state, and who may do what to it. `rebalance` holds the moves.
+//! The members and state of a classic group, and request validation. The transitions are in `rebalance`.
 //!
-//! The group is a pure state machine: time is passed in, replies and writes come out as [`Effects`].
+//! The group is a pure state machine: it takes the time as an argument and returns responses and writes as
+//! [`Effects`]. It follows Kafka's ClassicGroup and GroupMetadataManager.
 //!
 //! ```text
 //!            join                all joined, or time is up            leader's assignment stored
@@ -11,9 +12,8 @@
 //!                             a member joins, leaves, dies or changes its protocols
 //! ```
 //!
-//! Invariants: `awaiting_joins` counts the members with a parked JoinGroup; every member supports at least one strategy
-//! that all members support; the leader, if any, is a member.
-//! Behaviour follows Kafka's ClassicGroup and GroupMetadataManager.
+//! Invariants: `awaiting_joins` counts the members with a pending JoinGroup. At least one assignment strategy
+//! is supported by all members. The leader, if any, is a member.
 use super::member::{Member, Protocol, Ticket};
 use crate::groups::api::{DescribedGroup, DescribedMember, JoinReply, JoinedMember, ListedGroup, SyncReply};
 use crate::groups::records::{GroupValue, MemberValue};

@@ -1,7 +1,7 @@
-//! A member of a classic consumer group: who it is, what it supports, and what it waits for.
+//! A member of a classic group: its identity, protocols and pending requests.
 //!
-//! Invariant: a member waits for at most one JoinGroup reply and one SyncGroup reply; whoever replaces a ticket
-//! answers the old one first.
+//! Invariant: a member has at most one pending JoinGroup and one pending SyncGroup. A request gets its
+//! response before it is replaced.
 use bytes::Bytes;
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
-//! Groups of the classic protocol, in which a member assigns: `group` is their state, `rebalance` their moves, and [`Classic`] puts them on a shard.
+//! Groups of the classic protocol, in which a member computes the assignment. `group` has the state,
+//! `rebalance` the transitions, and [`Classic`] runs them on a shard.
 //!
-//! Invariant: every reply that is owed has exactly one sender in `parked`. A sender that is dropped tells its client to look for the coordinator.
+//! Invariant: every pending response has exactly one sender in `parked`. Dropping it makes the client look up
+//! the coordinator again.
 mod group;
 mod member;
 mod rebalance;

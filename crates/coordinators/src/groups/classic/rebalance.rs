@@ -1,7 +1,7 @@
-//! The moves of a classic group: join, sync, heartbeat, leave, and what time does to it.
+//! The transitions of a classic group: join, sync, heartbeat, leave and timeouts.
 //!
-//! Each move is a method that takes the time and the request and fills [`Effects`]; none of them waits or fails. A group
-//! record that a move asks for takes effect in [`Group::written`], once it is committed.
+//! Each takes the time and the request and fills [`Effects`]; none blocks or fails. A group record takes
+//! effect in [`Group::written`], once it is committed.
 use super::group::{
     AfterCommit, Effects, Group, InitialDelay, JoinTimer, Limits, NEW_MEMBER_TIMEOUT_MS, PENDING_MEMBERS_MAX,
     REJOIN_WAIT_MS_MIN, State, StaticRejoin, Write,

@@ -1,4 +1,4 @@
-//! Scripted stories of classic groups: time is a number, replies are collected.
+//! Scripted scenarios of classic groups with a simulated clock.
 use super::group::{AfterCommit, Effects, Group, Limits, State, Write};
 use super::member::{Protocol, Ticket};
 use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};

@@ -1,6 +1,8 @@
-//! A group changes between the classic and the consumer protocol while it runs, and the bytes that classic consumers exchange.
+//! Online conversion of a group between the classic and the consumer protocol, and the encoding of classic
+//! subscriptions and assignments.
 //!
-//! Invariant: a change is one batch with the tombstones of the old kind and the records of the new one; members keep their ids and partitions.
+//! Invariant: a conversion is one batch with the tombstones of the old type and the records of the new one.
+//! Members keep their IDs and partitions.
 use super::TopicId;
 use super::group::{ConsumerGroup, assignable, classic};
 use super::record::{ConsumerRecord, Epoch, Profile, sort};

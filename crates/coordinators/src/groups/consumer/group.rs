@@ -1,4 +1,4 @@
-//! The state of a consumer group, and who may do what with its offsets.
+//! The state of a consumer group, and the validation of its offset requests.
 use super::TopicId;
 use super::record::{ConsumerRecord, Epoch, Matches, Profile};
 use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, Tally, Timers, put, topics_hash};

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: a member joins, stays or leaves, says what has changed, and learns what it is to have.
+//! ConsumerGroupHeartbeat: joining, leaving, subscription changes and delivery of the assignment.
 use super::assignors::Assignor;
 use super::group::{ConsumerGroup, PatternRefresh, classic, pattern_of};
 use super::pattern::Matched;

@@ -1,8 +1,9 @@
-//! Consumer groups (KIP-848): members say what they subscribe to, and the coordinator assigns.
+//! Consumer groups (KIP-848), in which the coordinator computes the assignment.
 //!
-//! `group` is the state and `record` its form in the log. `heartbeat` moves a member, `steps` holds the moves that classic members share,
-//! `assignors` computes targets and `pattern` finds the topics of a regular expression. `classic_members` serves clients of the classic protocol
-//! in such a group, and `convert` changes a group from one kind to the other.
+//! `group` has the state and `record` its log format. `heartbeat` handles a member's request, and `steps` has
+//! the transitions that classic members share. `assignors` computes target assignments and `pattern` resolves
+//! regular expressions. `classic_members` serves classic clients in such a group, and `convert` changes a
+//! group's type.
 mod assignors;
 mod classic_members;
 mod convert;

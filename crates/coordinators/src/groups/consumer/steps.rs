@@ -1,5 +1,5 @@
-//! The moves of a consumer group, whichever protocol its members speak: a member comes or goes, the epoch rises, a target is computed, a member
-//! takes a step towards it.
+//! The transitions of a consumer group for members of both protocols: joining, leaving, epoch bumps, target
+//! assignment and reconciliation.
 use super::TopicId;
 use super::assignors::{Assignor, Subscriber};
 use super::group::{ConsumerGroup, assignable, classic, pattern_of};

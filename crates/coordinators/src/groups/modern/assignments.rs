@@ -1,4 +1,4 @@
-//! What the members of a group are to have, and what they have.
+//! The target and current assignments of a group's members.
 use super::{CurrentAssignment, FIRST_EPOCH, Progress, Tally, Unit, put};
 use crate::machine::Now;
 use kafka_wire::Str;

@@ -1,4 +1,4 @@
-//! What one member has, and its way to its target (Kafka's `CurrentAssignmentBuilder`).
+//! A member's current assignment and its reconciliation with the target (Kafka's `CurrentAssignmentBuilder`).
 //!
 //! ```text
 //!            has too much                     has let go                  all of its target is free
@@ -6,7 +6,7 @@
 //!                           (in its old epoch)              (in the target's epoch)
 //! ```
 //!
-//! Invariant: a member is given only what nobody else has or is still giving up.
+//! Invariant: a member is assigned only what no other member owns or is still revoking.
 use super::{JOINING, Refusal, STATIC_LEAVE_EPOCH};
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};

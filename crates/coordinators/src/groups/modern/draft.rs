@@ -1,7 +1,7 @@
-//! A decision of several steps, each of which has to see what the ones before will have written.
+//! A multi-step change of a group in which each step sees the records of the earlier steps.
 //!
-//! Invariant: a draft leaves the group as it found it, whether it is finished or given up. Its records count once the shard has appended and
-//! applied them. A draft costs as much as its records, not as much as the group.
+//! Invariants: a draft leaves the group unchanged, whether it is finished or dropped. Its records take effect
+//! when the shard has appended and applied them. Its cost depends on its records, not on the group's size.
 use std::ops::{Deref, DerefMut};
 
 /// A state that is made of records.

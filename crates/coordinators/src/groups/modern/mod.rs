@@ -1,12 +1,12 @@
-//! What consumer groups (KIP-848) and streams groups (KIP-1071) have in common: the coordinator computes a target, and each member moves towards
-//! its part of it, heartbeat by heartbeat.
+//! Code shared by consumer groups (KIP-848) and streams groups (KIP-1071): the coordinator computes a target
+//! assignment, and members converge on it through heartbeats.
 //!
 //! ```text
 //!   members or topics change         an assignor runs            each member revokes, then gets what is free
 //!   ------------------------> group epoch ------------> target epoch ------------------------------> member epochs
 //! ```
 //!
-//! Invariant: what lasts of such a group is one value for each key of its records and nothing else, so the order of loading doesn't matter.
+//! Invariant: the persistent state is one value per record key, so the replay order does not matter.
 mod assignments;
 mod current_assignment;
 mod draft;

@@ -1,4 +1,4 @@
-//! Counts of things that come and go.
+//! Reference counts by key.
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

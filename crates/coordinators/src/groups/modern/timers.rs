@@ -1,6 +1,7 @@
-//! What a group waits for from its members. A member that lets a timer run out is removed.
+//! The session and rebalance timers of a group. A member whose timer expires is removed.
 //!
-//! Records know no time, so they only note who came or went; the group looks at those in a tick that is due at once.
+//! Records are applied without a clock, so they only mark members as added or removed. An immediate tick then
+//! updates the timers.
 use kafka_wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,8 @@
-//! One share group, as its records make it, and what administrators do to it.
+//! The state of one share group, and administrative operations on it.
 //!
-//! Invariants: the group's epoch grows with every change of its members, their subscriptions or the partitions that can be assigned; states are
-//! set and deleted only while it has no members; it never expires, since its states say which records are still to be worked on.
+//! Invariants: the group epoch increases with every change of members, subscriptions or assignable
+//! partitions. Share state is altered or deleted only while the group is empty. The group never expires,
+//! because its state tracks unprocessed records.
 use super::assignor::Assignment;
 use super::records::{Current, Profile, ShareRecord};
 use super::topics::{self, StateTasks, Topics};
@@ -120,7 +121,7 @@ impl ShareGroup {
     /// The share group of an entry; a new one if there is no group and one `may_begin`.
     ///
     /// # Errors
-    /// 69 if there is no group, or one of another kind.
+    /// `GROUP_ID_NOT_FOUND` if there is no group, or one of another kind.
     pub(super) fn of(entry: &mut Entry, may_begin: bool) -> Result<&mut ShareGroup, ErrorCode> {
         if may_begin && entry.is_vacant() {
             entry.kind = Kind::Share(Box::new(ShareGroup::new(entry.id.clone())));
@@ -168,7 +169,7 @@ impl ShareGroup {
     /// AlterShareGroupOffsets, of those partitions that exist and whose former states are not being deleted.
     ///
     /// # Errors
-    /// 68 while it has members.
+    /// `NON_EMPTY_GROUP` while it has members.
     pub(super) fn begin_altering(
         &mut self,
         starts: &BTreeMap<PartitionId, i64>,
@@ -196,7 +197,7 @@ impl ShareGroup {
     /// Begins to delete the states in the topics that are meant, and goes on with what is left of earlier deletions.
     ///
     /// # Errors
-    /// 68 while it has members.
+    /// `NON_EMPTY_GROUP` while it has members.
     pub(super) fn begin_deleting(
         &mut self,
         is_meant: impl Fn(Uuid) -> bool,

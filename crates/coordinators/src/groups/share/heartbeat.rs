@@ -1,7 +1,8 @@
-//! How members of a share group come, stay and go.
+//! ShareGroupHeartbeat: joining, leaving and assignment.
 //!
-//! A heartbeat records what has changed of the member, raises the group's epoch if there is something else to be assigned, computes the targets
-//! if they are behind, and gives the member its target: nothing has to be revoked first, since partitions are shared. All of it is one batch.
+//! A heartbeat records the member's changes, bumps the group epoch and recomputes the target assignment if
+//! necessary, all in one batch. The member gets its target at once: partitions are shared, so nothing is
+//! revoked.
 use super::assignor::{self, Assignment, Subscriber};
 use super::group::ShareGroup;
 use super::records::{Current, Profile, ShareRecord};
@@ -59,7 +60,8 @@ pub struct ShareHeartbeatReply {
 /// Answers a heartbeat.
 ///
 /// # Errors
-/// 69 if there is no share group to be joined, 25 for an unknown member, 110 for one with a wrong epoch, 81 if the group is full.
+/// `GROUP_ID_NOT_FOUND` if there is no share group to be joined, `UNKNOWN_MEMBER_ID` for an unknown member,
+/// `FENCED_MEMBER_EPOCH` for one with a wrong epoch, `GROUP_MAX_SIZE_REACHED` if the group is full.
 pub(super) fn heartbeat(
     entry: &mut Entry,
     request: ShareHeartbeat,

@@ -1,7 +1,8 @@
-//! The members of share groups (KIP-932). What becomes of the records that they read is in `coordinators/share`.
+//! The membership of share groups (KIP-932). Record delivery is in `delivery`.
 //!
-//! `group` is what the `records` make of one group, `heartbeat` how members come, stay and go, `assignor` who reads what. A partition is assigned
-//! once the group has a state in it: `topics` keeps track of that, and `requests` has it made, set and deleted.
+//! `group` has the state, `records` its log format, `heartbeat` the member protocol and `assignor` the
+//! assignment. A partition is assigned once its share state is initialized: `topics` tracks that, and
+//! `requests` initializes, alters and deletes the state.
 mod assignor;
 mod group;
 mod heartbeat;

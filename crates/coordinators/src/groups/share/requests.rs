@@ -1,7 +1,8 @@
-//! The requests about share groups, carried to their entries; and the chores that follow, carried to the coordinators of their states.
+//! Routes share group requests to their group, and the resulting state operations to the share coordinator.
 //!
-//! Invariant: a chore is begun once the group's record of it is committed, and the group hears of it when it is done. What is begun and never
-//! reported is begun again by the next heartbeat after `group.share.initialize.retry.interval.ms`, or by the next request of an administrator.
+//! Invariant: an operation starts after the group's record of it is committed, and its completion is reported
+//! to the group. An unreported one is retried by the first heartbeat after
+//! `group.share.initialize.retry.interval.ms`, or by the next administrative request.
 use super::group::{DescribedShareGroup, ShareGroup};
 use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
 use super::topics::StateTasks;
@@ -69,7 +70,8 @@ impl Groups {
     /// ShareGroupHeartbeat.
     ///
     /// # Errors
-    /// 69, 25, 110 and 81 of the group, and the coordinator's own.
+    /// `GROUP_ID_NOT_FOUND`, `UNKNOWN_MEMBER_ID`, `FENCED_MEMBER_EPOCH` and `GROUP_MAX_SIZE_REACHED` of the
+    /// group, and the coordinator's own.
     pub async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareHeartbeatReply, ErrorCode> {
         let group_id = request.group_id.clone();
         self.shards
@@ -80,7 +82,7 @@ impl Groups {
     /// One group of ShareGroupDescribe.
     ///
     /// # Errors
-    /// 69 if there is no such share group, and the coordinator's own.
+    /// `GROUP_ID_NOT_FOUND` if there is no such share group, and the coordinator's own.
     pub fn describe_share_group(&self, group_id: &Arc<str>) -> Result<DescribedShareGroup, ErrorCode> {
         self.shards
             .step(group_id, |entry, _, _| ShareGroup::of(entry, false).map(|group| group.describe()))?
@@ -90,7 +92,7 @@ impl Groups {
     /// One group of DescribeShareGroupOffsets: where it stands in these partitions, or in all that it has a state in.
     ///
     /// # Errors
-    /// Without partitions 69 if there is no such share group; the coordinator's own.
+    /// Without partitions `GROUP_ID_NOT_FOUND` if there is no such share group; the coordinator's own.
     pub async fn share_offsets(
         &self,
         group_id: &Arc<str>,
@@ -106,7 +108,8 @@ impl Groups {
     /// AlterShareGroupOffsets: lets a group, which is made if there is none, start anew in partitions; an outcome for each.
     ///
     /// # Errors
-    /// 68 while it has members, 69 for a group of another kind, and the coordinator's own.
+    /// `NON_EMPTY_GROUP` while it has members, `GROUP_ID_NOT_FOUND` for a group of another kind, and the
+    /// coordinator's own.
     pub async fn alter_share_offsets(
         &self,
         group_id: &Arc<str>,
@@ -131,7 +134,8 @@ impl Groups {
     /// DeleteShareGroupOffsets: an outcome for each of the topics in which the group has states.
     ///
     /// # Errors
-    /// 68 while it has members, 69 if there is no such share group, and the coordinator's own.
+    /// `NON_EMPTY_GROUP` while it has members, `GROUP_ID_NOT_FOUND` if there is no such share group, and the
+    /// coordinator's own.
     pub async fn delete_share_offsets(
         &self,
         group_id: &Arc<str>,
@@ -151,7 +155,7 @@ impl Groups {
     /// Deletes all states of a group that is about to be deleted, if it is a share group.
     ///
     /// # Errors
-    /// 68 while it has members, and why a state is still there.
+    /// `NON_EMPTY_GROUP` while it has members, and why a state is still there.
     pub(crate) async fn delete_share_states(&self, group_id: &Arc<str>) -> Result<(), ErrorCode> {
         match self
             .with_chores(group_id, false, |group, context, effects| {

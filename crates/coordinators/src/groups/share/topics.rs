@@ -1,7 +1,7 @@
-//! The partitions in which a share group has a state, is getting one, or is losing it.
+//! The partitions whose share state is initializing, initialized or being deleted.
 //!
-//! Invariants: a partition is recorded here before its state is made, and stays until that is deleted, so no state is forgotten. Nothing of a
-//! topic is initialized while its former states are being deleted.
+//! Invariants: a partition is recorded before its state is created and until the state is deleted, so no
+//! state leaks. A topic is not initialized while its old state is being deleted.
 use super::assignor::Assignment;
 use crate::share::PartitionId;
 use controller::view::{ClusterView, TopicView};

@@ -1,7 +1,7 @@
-//! Which process of an application has the state of which partitions, for its interactive queries.
+//! Maps the endpoints of an application to the partitions whose state they hold, for interactive queries.
 //!
-//! Invariant: the epoch follows from the content alone. A counter would begin anew on the next coordinator, and a member with the same number
-//! would keep an old list.
+//! Invariant: the epoch is derived from the content. A counter would restart on the next coordinator, and a
+//! member with the same number would keep a stale list.
 use super::Role;
 use super::group::StreamsGroup;
 use super::plan::Plan;

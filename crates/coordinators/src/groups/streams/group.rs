@@ -1,4 +1,4 @@
-//! The state of a streams group, and who may do what with its offsets.
+//! The state of a streams group, and the validation of its offset requests.
 use super::endpoints::Directory;
 use super::plan::Plan;
 use super::record::{Epoch, Profile, StreamsRecord, Topology};

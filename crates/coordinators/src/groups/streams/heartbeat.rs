@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat: a member joins, stays or leaves, and learns its tasks and what keeps the application from running.
+//! StreamsGroupHeartbeat: joining, leaving, task assignment and status.
 use super::group::StreamsGroup;
 use super::plan::{Plan, status};
 use super::record::{Epoch, Profile, StreamsRecord, Topology, listed, tasks};

@@ -1,7 +1,9 @@
-//! Streams groups (KIP-1071): members bring the topology of their Kafka Streams application, and the coordinator assigns its tasks.
+//! Streams groups (KIP-1071): members send the topology of their application, and the coordinator assigns its
+//! tasks.
 //!
-//! `group` is the state and `record` its form in the log. `topology` judges what members bring, and `plan` what follows from it with the cluster's
-//! topics. `heartbeat` moves a member, `sticky` computes targets, and `endpoints` tells members where the others' state can be queried.
+//! `group` has the state and `record` its log format. `topology` validates a topology, and `plan` resolves it
+//! against the cluster's topics. `heartbeat` handles a member's request, `sticky` computes target
+//! assignments, and `endpoints` serves interactive queries.
 mod describe;
 mod endpoints;
 mod group;

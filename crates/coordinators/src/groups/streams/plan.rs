@@ -1,7 +1,7 @@
-//! What follows from a topology with the topics of the cluster: how many partitions its internal topics have, which of them are missing, and how
-//! many tasks there are (Kafka's `InternalTopicManager`).
+//! Resolves a topology against the cluster's topics: partition counts of internal topics, missing topics and
+//! the number of tasks (Kafka's `InternalTopicManager`).
 //!
-//! Invariant: a plan has tasks only if every topic is there with the partitions that it needs.
+//! Invariant: a plan has tasks only if every topic exists with the required partitions.
 use super::topology::{inputs, internals};
 use kafka_wire::Str;
 use kafka_wire::messages::streams_group_heartbeat::{CopartitionGroup, Status, Subtopology, TopicInfo};

@@ -1,4 +1,4 @@
-//! The topology of an application as members bring it: which topics it has, and whether it can work at all.
+//! The topics of a streams topology, and its validation.
 use super::plan::repartition_counts;
 use super::record::Topology;
 use crate::groups::modern::{Refusal, require};

@@ -1,4 +1,4 @@
-//! Consumer and streams groups on a bench: one entry with a log, a clock and a cluster of the test's making.
+//! A test fixture for consumer and streams groups: one group with a simulated log, clock and cluster.
 mod consumer;
 mod conversion;
 mod random;

@@ -1,7 +1,7 @@
-//! Clients at random, with lost answers, refused appends, timeouts, changing topics and new coordinators.
+//! Random clients with lost responses, failed appends, timeouts, topic changes and coordinator failover.
 //!
-//! After each step the group that is loaded from the compacted log equals the live one, and no two members have the same thing. In the end
-//! everything is handed out.
+//! After each step, the group loaded from the compacted log equals the live one, and nothing is assigned
+//! twice. In the end everything is assigned.
 use super::super::kind::Kind;
 use super::consumer::Consumer;
 use super::conversion::Classic;

@@ -1,4 +1,5 @@
-//! The laws of Kafka: what was acknowledged is there exactly once, at its offset and in its order; every record is there at most once.
+//! Checks Kafka's invariants: an acknowledged record exists exactly once, at its offset and in order, and no
+//! record exists twice.
 use super::Tally;
 use bytes::Bytes;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
-//! A member of a share group. It accepts most of its records, releases some, and lets the locks of a few run out.
+//! A share group member. It accepts most records, releases some, and lets a few locks expire.
 //!
-//! Invariant: it says something of a record once, with its next request to the node that it has the record from; if that is not answered, the
-//! record may or may not come again.
+//! Invariant: it acknowledges a record once, in its next request to the node that delivered it. Without a
+//! response, the record may or may not be delivered again.
 use super::agent::VersionedRequest;
 use super::shares::Place;
 use super::{PARTITIONS, TOPIC, Tally};

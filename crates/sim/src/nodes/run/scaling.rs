@@ -1,7 +1,7 @@
-//! A tour of what operators do to a cluster, and what each leg costs: so clusters of different sizes can be compared.
+//! Runs a sequence of maintenance operations and measures each, to compare clusters of different sizes.
 //!
-//! Invariants: each node has as many partitions in a large cluster as in a small one; the clients of every run work meanwhile, and the same
-//! laws judge them in the end.
+//! Invariants: the number of partitions per node is constant. The usual clients run meanwhile, and the usual
+//! invariants are checked.
 use super::super::network::{Network, Packet};
 use super::super::plan::Plan;
 use super::super::process::Process;

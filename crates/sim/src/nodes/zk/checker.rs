@@ -1,11 +1,13 @@
-//! The laws of ZooKeeper, applied to what every client saw and to the committed history.
+//! Checks ZooKeeper's invariants against the clients' observations and the committed history.
 //!
-//! - Writes are linearizable: each took effect once, at the zxid of its answer, after everything that any client had been told of when it
-//!   was sent; an error rests on a state between that and the answer's zxid.
-//! - A session is first in, first out: its writes have growing zxids, its reads show exactly the tree at their zxid and never an older
-//!   one than it was shown before, on whichever node (the client itself looks for that).
-//! - After a sync a session sees what anybody had been told of before; as in ZooKeeper not while a leader is deposed and doesn't know.
-//! - Ephemerals are there exactly as long as their sessions (the ledger looks for that), and no session ends early.
+//! - Writes are linearizable: each takes effect once, at the zxid of its response, after every write that any
+//!   client had seen when it was sent. An error reflects a state between those two points.
+//! - A session is FIFO: its writes have increasing zxids, and its reads show exactly the tree at their zxid,
+//!   never an older one than before on any node. The client checks this itself.
+//! - After a sync, a session sees everything that any client had seen. As in ZooKeeper, a leader that is
+//!   deposed without knowing it is an exception.
+//! - Ephemeral znodes exist exactly as long as their sessions, which `ledger` checks, and no session expires
+//!   early.
 use super::client::{Asked, Life, Seen, TOP};
 use super::ledger::{Ledger, Node};
 use super::watching;
