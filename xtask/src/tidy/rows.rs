@@ -11,6 +11,7 @@ const ROWS: &[(&str, u8)] = &[
     ("log", 1),
     ("net", 1),
     ("quorum", 1),
+    ("schemas", 0),
     ("security", 0),
     ("settings", 1),
     ("tree", 1),
@@ -36,7 +37,7 @@ const ROWS: &[(&str, u8)] = &[
 const WHOLE_NODE: &str = "node";
 
 /// Crates that are pure functions of their input: no disk, network, clock, threads or randomness.
-const PURE: [&str; 6] = ["jute", "kafka-wire", "quorum", "security", "settings", "tree"];
+const PURE: [&str; 7] = ["jute", "kafka-wire", "quorum", "schemas", "security", "settings", "tree"];
 
 /// Packages that act, which a pure crate must not use outside its tests.
 const ACTING: [&str; 6] = ["base", "getrandom", "libc", "rand", "tokio", "tracing-subscriber"];
