@@ -1,6 +1,7 @@
 """Measures how long writes pause when a partition's leader is cut off from the other nodes or frozen with SIGSTOP.
 
-Two times are printed for each case: until the other brokers name a new leader, and the longest gap between two acknowledgements of a producer.
+Two times are printed for each case: until the other brokers name a new leader,
+and the longest gap between two acknowledgements of a producer.
 """
 
 import argparse

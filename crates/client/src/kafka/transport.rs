@@ -2,7 +2,6 @@
 //!
 //! Invariant: such a request has the highest version that this client supports, so the brokers must support
 //! it too.
-//! Versions are not negotiated, so the brokers must support all that this client uses.
 use super::Call;
 use crate::Error;
 use futures_util::future::BoxFuture;
