@@ -123,6 +123,7 @@ async fn refusal(ends: &(TlsOptions, TlsOptions), host: &str) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn stores_of_every_kind_give_the_same_key() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
@@ -183,6 +184,7 @@ async fn stores_of_every_kind_give_the_same_key() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn trust_stores_of_every_kind_name_the_same_authority() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
@@ -220,6 +222,7 @@ async fn trust_stores_of_every_kind_name_the_same_authority() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
@@ -358,6 +361,7 @@ const VERSION_1: &str = "
 ";
 
 #[tokio::test]
+#[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn certificates_of_version_1_prove_who_somebody_is() {
     let folder = Directory::new();
     let strange = authority("authority");
@@ -394,6 +398,7 @@ async fn certificates_of_version_1_prove_who_somebody_is() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn clients_show_certificates_where_they_are_asked_to() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
