@@ -31,10 +31,11 @@ const ROWS: &[(&str, u8)] = &[
     ("guard", 10),
     ("quorum-sim", 10),
     ("sim", 10),
+    ("testkit", 10),
 ];
 
-/// The crate that tests of a lower row may use all the same: they run against a whole node.
-const WHOLE_NODE: &str = "node";
+/// Crates that the tests of any row may use, because they run against a whole node.
+const FOR_TESTS: [&str; 2] = ["node", "testkit"];
 
 /// Crates that are pure functions of their input: no disk, network, clock, threads or randomness.
 const PURE: [&str; 7] = ["jute", "kafka-wire", "quorum", "schemas", "security", "settings", "tree"];
@@ -97,7 +98,7 @@ fn manifest(name: &str, file: &File, violations: &mut Vec<Violation>) {
         }
         let dependency: String =
             text.chars().take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')).collect();
-        let is_for_tests = table.contains("dev-") && dependency == WHOLE_NODE;
+        let is_for_tests = table.contains("dev-") && FOR_TESTS.contains(&dependency.as_str());
         if let Some(other) = row(&dependency)
             && other >= own
             && !is_for_tests

@@ -1,6 +1,4 @@
 //! Topics created, grown and deleted; log folders.
-use crate::node::Node;
-use crate::wire::{Client, ask, batch};
 use ensemble::Coordinator;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::create_partitions::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -15,6 +13,7 @@ use kafka_wire::messages::{
     DescribeAclsRequest, DescribeLogDirsRequest, MetadataRequest,
 };
 use kafka_wire::{ErrorCode, Str, Uuid};
+use testkit::kafka::{Client, Node, ask, batch};
 
 fn topic(name: &str, num_partitions: i32, replication_factor: i16) -> CreatableTopic {
     CreatableTopic { name: Str::from(name), num_partitions, replication_factor, ..Default::default() }

@@ -1,10 +1,6 @@
 //! Three nodes' doors in one process: who is sent where, and what any of them answers for all.
-use crate::connections::wait_until;
-use crate::node::{Bound, Node};
 use crate::phases::describe;
 use crate::quotas;
-use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
-use ensemble::ConfiguredVoter;
 use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use kafka_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
 use kafka_wire::messages::elect_leaders::TopicPartitions;
@@ -16,7 +12,9 @@ use kafka_wire::messages::{
     ListPartitionReassignmentsRequest, MetadataRequest, RemoveRaftVoterRequest,
 };
 use kafka_wire::{ErrorCode, Uuid};
-use net::Address;
+use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::node::Bound;
+use testkit::{TIMEOUT, wait_until};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "3"),
@@ -40,11 +38,7 @@ impl Cluster {
         for id in ["1", "2", "3"] {
             bound.push(Bound::new(&[SETTINGS, settings, &[("node.id", id)]].concat()).await);
         }
-        let voters = bound.iter().map(|node| {
-            let address = Address { host: "127.0.0.1".to_owned(), port: node.address(0).port() };
-            ConfiguredVoter { id: node.settings.ensemble.node_id, address }
-        });
-        let voters: Vec<_> = voters.collect();
+        let voters: Vec<_> = bound.iter().map(Bound::voter).collect();
         let mut starting = Vec::new();
         for node in bound {
             let opened = node.among(voters.clone()).open().await;

@@ -1,6 +1,4 @@
 //! Settings described and changed.
-use crate::node::Node;
-use crate::wire::{Client, ask};
 use base::Mutex;
 use ensemble::Coordinator;
 use kafka::loggers::{self, Level, Levels};
@@ -12,6 +10,7 @@ use kafka_wire::messages::{alter_configs as whole, incremental_alter_configs as 
 use kafka_wire::{ErrorCode, Str};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use testkit::kafka::{Client, Node, ask};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;

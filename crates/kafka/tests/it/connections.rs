@@ -1,12 +1,14 @@
 //! The life of connections: order of responses, limits, idleness, the end of the door.
-use crate::node::{Bound, Node};
-use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{
     ApiVersionsRequest, FetchRequest, HeartbeatRequest, ListGroupsRequest, MetadataRequest, VoteRequest,
 };
 use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str};
 use std::time::Duration;
+use testkit::TIMEOUT;
+use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::node::Bound;
+use testkit::wait_until;
 use tokio::io::AsyncReadExt;
 
 fn ping() -> ApiVersionsRequest {
@@ -294,16 +296,6 @@ async fn a_heartbeat_of_nobody_is_answered_in_all_versions() {
         assert!(response.error_code.is_error());
     }
     node.stop().await;
-}
-
-/// Waits for what happens soon, without a fixed time.
-pub(crate) async fn wait_until(mut holds: impl FnMut() -> bool) {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, wait).await.expect("it happens in time");
 }
 
 #[tokio::test]

@@ -1,13 +1,12 @@
 //! AlterUserScramCredentials and DescribeUserScramCredentials: users get credentials and lose them, and nobody else sees them.
 use crate::logins::{log_in, start};
-use crate::node::Node;
-use crate::wire::{Client, ask};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use kafka_wire::messages::describe_user_scram_credentials::UserName;
 use kafka_wire::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_wire::{Bytes, ErrorCode};
 use security::sasl::{Mechanism, ScramMechanism};
+use testkit::kafka::{Client, Node, ask};
 use tree::CreateMode;
 
 const SHA_256: i8 = 1;

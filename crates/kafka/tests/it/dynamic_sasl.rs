@@ -1,13 +1,13 @@
 //! SASL settings changed with IncrementalAlterConfigs while the node runs.
 use crate::configs::alter;
 use crate::logins::{authenticate, handshake, log_in, start};
-use crate::node::{Bound, Node};
-use crate::wire::{Client, ask};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{MetadataRequest, SaslAuthenticateRequest};
 use security::sasl::Mechanism;
 use security::sasl::gssapi::{Context, Service};
 use std::sync::Arc;
+use testkit::kafka::{Client, Node, ask};
+use testkit::node::Bound;
 
 const BROKER: i8 = 4;
 const SET: i8 = 0;
@@ -102,7 +102,7 @@ async fn dynamic_passwords_hold_after_a_restart_also_for_clients_that_connect_ea
     // The node has not read its dynamic configuration yet.
     let opened = node.reopen(FILE).await;
     let (mut removed, mut added, mut peer) =
-        (opened.client().await, opened.client().await, opened.client().await);
+        (opened.kafka_client().await, opened.kafka_client().await, opened.kafka_client().await);
     log_in(&mut removed, Mechanism::Plain, ("ann", "ann-pw")).await;
     removed.send(12, &metadata().into()).await;
     handshake(&mut added, 1, "PLAIN").await;

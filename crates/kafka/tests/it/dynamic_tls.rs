@@ -1,11 +1,8 @@
 //! TLS settings changed with IncrementalAlterConfigs while the node runs, and the keys that decide who a client is.
 use crate::cluster::Cluster;
 use crate::configs::alter;
-use crate::connections::wait_until;
-use crate::node::Node;
 use crate::rights::AUTHORIZER;
 use crate::tls::{Office, call};
-use crate::wire::{Client, TIMEOUT};
 use controller::config::BrokerConfig;
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::{ControlledShutdownRequest, EnvelopeRequest, MetadataRequest};
@@ -13,6 +10,8 @@ use kafka_wire::{ErrorCode, Response};
 use net::{Store, StoreSource, Tcp, TcpOptions, TlsClient, TlsOptions};
 use std::sync::Arc;
 use std::time::Duration;
+use testkit::kafka::{Client, Node};
+use testkit::{TIMEOUT, wait_until};
 use tokio::runtime::Handle;
 
 const BROKER: i8 = 4;
@@ -175,7 +174,7 @@ async fn a_replaced_trust_store_holds_after_a_restart_also_for_clients_that_conn
         let node = Node::with(&old.settings(more)).await;
         set(&node, TRUST_STORE, &new.ca).await;
         let opened = node.reopen(&old.settings(more)).await;
-        let (address, removed, added) = (opened.address, client(&ann(&old, &old)), client(&ann(&new, &old)));
+        let (address, removed, added) = (opened.kafka(), client(&ann(&old, &old)), client(&ann(&new, &old)));
         if !more.is_empty() {
             call(&removed, address, 0, EnvelopeRequest::default())
                 .await

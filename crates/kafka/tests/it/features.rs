@@ -1,11 +1,10 @@
 //! The levels of features: in ApiVersions, and changed by UpdateFeatures.
 mod cluster_level;
 
-use crate::node::Node;
-use crate::wire::{Client, ask};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::update_features::FeatureUpdateKey;
 use kafka_wire::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+use testkit::kafka::{Client, Node, ask};
 
 const UP: i8 = 1;
 const DOWN: i8 = 2;

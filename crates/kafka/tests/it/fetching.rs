@@ -1,10 +1,10 @@
 //! Fetch, with and without sessions.
-use crate::node::Node;
-use crate::wire::{Client, TIMEOUT, ask, batch, keyed_batch};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData};
 use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ApiKey, ErrorCode, Records, Response, Str, Uuid};
 use std::time::Duration;
+use testkit::TIMEOUT;
+use testkit::kafka::{Client, Node, ask, batch, keyed_batch};
 
 pub(crate) fn fetch(topic: &str, offset: i64) -> FetchRequest {
     let partition =

@@ -1,11 +1,10 @@
 //! Large fetches, which are sent from the segments' files: what arrives is what lies there, however slowly it is read.
-use crate::node::Node;
-use crate::wire::{Client, ask, batch};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ApiKey, ErrorCode, Response, Str};
 use std::path::Path;
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask, batch};
 use tokio::io::AsyncReadExt;
 
 const PARTITIONS: i32 = 3;

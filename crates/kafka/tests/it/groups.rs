@@ -1,6 +1,4 @@
 //! Classic groups and their offsets over the wire.
-use crate::node::Node;
-use crate::wire::{Client, ask, batch};
 use kafka_wire::messages::join_group::JoinGroupRequestProtocol;
 use kafka_wire::messages::leave_group::MemberIdentity;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -15,6 +13,7 @@ use kafka_wire::messages::{
     OffsetFetchRequest, SyncGroupRequest,
 };
 use kafka_wire::{Bytes, ErrorCode, Str, Uuid};
+use testkit::kafka::{Client, Node, ask, batch};
 
 /// Asks for the group's coordinator until its groups are loaded.
 pub(crate) async fn coordinate(client: &mut Client, group: &str) {
@@ -183,7 +182,7 @@ async fn two_members_share_a_group_over_two_connections() {
     let rebalance = async {
         while ask!(one, Heartbeat 3, beat.clone()).error_code != ErrorCode::REBALANCE_IN_PROGRESS {}
     };
-    tokio::time::timeout(crate::wire::TIMEOUT, rebalance).await.expect("a rebalance");
+    tokio::time::timeout(testkit::TIMEOUT, rebalance).await.expect("a rebalance");
     let again = ask!(one, JoinGroup 5, join("g", &first.member_id));
     assert_eq!((again.generation_id, again.members.len()), (2, 2));
     let (_, kafka_wire::Response::JoinGroup(second)) = two.receive(kafka_wire::ApiKey::JoinGroup, 5).await
@@ -397,7 +396,7 @@ async fn a_member_that_waits_for_others_holds_up_neither_the_door_nor_a_connecti
     gone.send(3, &join("g", "").into()).await;
     stays.send(3, &join("h", "").into()).await;
     drop(gone);
-    crate::connections::wait_until(|| node.stats().connections == connections).await;
-    tokio::time::timeout(crate::wire::TIMEOUT, node.stop()).await.expect("the door closes");
+    testkit::wait_until(|| node.stats().connections == connections).await;
+    tokio::time::timeout(testkit::TIMEOUT, node.stop()).await.expect("the door closes");
     stays.expect_close().await;
 }

@@ -1,13 +1,12 @@
 //! Bad input: it ends its own connection, or is answered with an error of the protocol, and the node serves the others.
-use crate::connections::wait_until;
-use crate::node::Node;
-use crate::wire::{ask, batch, builder, produce_request};
 use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{
     ApiVersionsRequest, DescribeConfigsRequest, FetchRequest, FindCoordinatorRequest, MetadataRequest,
 };
 use kafka_wire::{ApiKey, ErrorCode, Request, Str};
+use testkit::kafka::{Node, ask, batch, builder, produce_request};
+use testkit::wait_until;
 
 async fn expect_alive(node: &Node) {
     let response = ask!(node.client().await, ApiVersions 0, ApiVersionsRequest::default());

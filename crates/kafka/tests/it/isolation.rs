@@ -2,11 +2,8 @@
 //!
 //! The tests of cold reads run a node on one thread, so a read on a serving thread would stop them.
 use crate::cluster::Cluster;
-use crate::connections::wait_until;
 use crate::fetching::fetch;
-use crate::node::{Bound, Node};
 use crate::stalling_disk::{Stall, Stalls};
-use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
 use base::{Disk, OpenMode, SystemDisk, page_cache};
 use bytes::Bytes;
 use ensemble::{ConfiguredVoter, Coordinator, EmbeddedClient};
@@ -18,6 +15,9 @@ use kafka_wire::messages::{FetchRequest, ListOffsetsRequest, OffsetCommitRequest
 use kafka_wire::{ErrorCode, Records};
 use net::Address;
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::node::Bound;
+use testkit::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

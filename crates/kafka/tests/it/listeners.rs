@@ -1,13 +1,14 @@
 //! Listeners for clients where nodes have one of their own.
-use crate::node::{Bound, Opened};
 use crate::phases::{describe, quorum_fetch};
-use crate::wire::{Client, TIMEOUT, ask};
 use kafka_wire::messages::{
     BeginQuorumEpochRequest, ControlledShutdownRequest, EndQuorumEpochRequest, EnvelopeRequest,
     FetchSnapshotRequest, UpdateRaftVoterRequest, VoteRequest,
 };
 use kafka_wire::{ErrorCode, Response};
 use net::Address;
+use testkit::TIMEOUT;
+use testkit::kafka::{Client, ask};
+use testkit::node::{Bound, Running};
 
 const APART: &[(&str, &str)] = &[
     ("listeners", "OUT://127.0.0.1:0,IN://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
@@ -70,7 +71,7 @@ async fn a_node_joins_through_a_listener_for_clients() {
     let first = first.open().await.serve().await;
     let mut second = apart("2").await;
     second.settings.ensemble.cluster.bootstrap = vec![address];
-    let joining: Opened = second.open().await;
+    let joining: Running = second.open().await;
     let second = tokio::time::timeout(TIMEOUT, joining.serve()).await.expect("it joins in time");
     assert_eq!(second.node.ensemble().leader(), Some(1));
     second.stop().await;

@@ -1,12 +1,9 @@
 //! Every broker key that the manual calls "dynamic" is changed on a running node, and its effect is checked.
 use crate::cluster::Cluster;
 use crate::configs::{alter, set_broker};
-use crate::connections::wait_until;
 use crate::groups::coordinate;
 use crate::modern_groups::{application, consumer};
-use crate::node::{Bound, Node};
 use crate::transactions::Writer;
-use crate::wire::{Client, TIMEOUT, ask, batch, keyed_batch};
 use controller::config::{broker_configs, is_live};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
@@ -14,6 +11,9 @@ use kafka_wire::messages::*;
 use log::{Codec, Compression, Log, LogConfig};
 use std::sync::Arc;
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask, batch, keyed_batch};
+use testkit::node::Bound;
+use testkit::{TIMEOUT, wait_until};
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;

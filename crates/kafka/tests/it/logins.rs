@@ -1,8 +1,5 @@
 //! Logins at a listener with SASL: who gets in, who doesn't, and what nobody gets before.
-use crate::connections::wait_until;
 use crate::fetching::fetch;
-use crate::node::Node;
-use crate::wire::{Client, TIMEOUT, ask, batch};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::create_topics::CreatableTopic;
 use kafka_wire::messages::{
@@ -13,6 +10,8 @@ use kafka_wire::{ApiKey, Bytes, ErrorCode, Records, Request, Response};
 use security::sasl::scram::ScramCredential;
 use security::sasl::{Mechanism, RANDOM_BYTES, SaslClient, ScramMechanism};
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask, batch};
+use testkit::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tree::{Acl, AclList, CreateMode, Perms, digest_id};
 

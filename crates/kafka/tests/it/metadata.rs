@@ -1,10 +1,10 @@
 //! Metadata, DescribeTopicPartitions, DescribeCluster: what clients learn of the cluster.
-use crate::node::Node;
-use crate::wire::{Client, TIMEOUT, ask, batch};
 use kafka_wire::messages::describe_topic_partitions::{DescribeTopicPartitionsRequestCursor, TopicRequest};
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use kafka_wire::messages::{DescribeClusterRequest, DescribeTopicPartitionsRequest, MetadataRequest};
 use kafka_wire::{ErrorCode, Str, Uuid};
+use testkit::TIMEOUT;
+use testkit::kafka::{Client, Node, ask, batch};
 
 fn by_name(name: &str) -> MetadataRequestTopic {
     MetadataRequestTopic { name: Some(Str::from(name)), ..Default::default() }

@@ -1,14 +1,14 @@
 //! Consumer groups and streams groups over the wire: what the door adds to the coordinator.
 use crate::groups::coordinate;
-use crate::node::Node;
 use crate::rights::{AUTHORIZER, Person, allow, create};
-use crate::wire::{TIMEOUT, ask};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use kafka_wire::messages::streams_group_heartbeat::{KeyValue, Subtopology, TopicInfo, Topology};
 use kafka_wire::messages::*;
 use kafka_wire::{ApiKey, ErrorCode, Response, Str};
 use security::authorizer::AclOperation::{Create, Describe, Read};
 use security::authorizer::ResourceType::{Group, Topic};
+use testkit::TIMEOUT;
+use testkit::kafka::{Node, ask};
 
 pub(crate) fn consumer(group: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {

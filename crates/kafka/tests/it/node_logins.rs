@@ -1,9 +1,7 @@
 //! Nodes that log in at each other, and clients at the same listener who are no nodes.
 use crate::cluster::Cluster;
 use crate::logins::log_in;
-use crate::node::Bound;
 use crate::phases::{describe, quorum_fetch};
-use crate::wire::{Client, ask, batch};
 use kafka_wire::messages::create_topics::CreatableTopic;
 use kafka_wire::messages::{
     BeginQuorumEpochRequest, ControlledShutdownRequest, CreateTopicsRequest, EnvelopeRequest,
@@ -11,6 +9,8 @@ use kafka_wire::messages::{
 };
 use kafka_wire::{ErrorCode, Response};
 use security::sasl::Mechanism;
+use testkit::kafka::{Client, ask, batch};
+use testkit::node::Bound;
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw \
     user_node=node-pw user_ann=ann-pw user_root=root-pw;";
@@ -35,9 +35,8 @@ async fn nodes_log_in_and_nobody_else_is_one() {
     let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
     assert_eq!(ask!(ann, CreateTopics 7, create).topics[0].error_code, ErrorCode::NONE);
     // All replicas have what is acknowledged, so nodes fetch from each other.
-    let leader = |node: &crate::node::Node| node.controller.view().partition("t", 0).map(|it| it.leader);
-    crate::connections::wait_until(|| cluster.nodes.iter().all(|node| leader(node).is_some_and(|it| it > 0)))
-        .await;
+    let leader = |node: &testkit::kafka::Node| node.controller.view().partition("t", 0).map(|it| it.leader);
+    testkit::wait_until(|| cluster.nodes.iter().all(|node| leader(node).is_some_and(|it| it > 0))).await;
     let leader = leader(&cluster.nodes[0]);
     let node = cluster.nodes.iter().find(|node| Some(node.id) == leader).expect("it leads");
     let mut producer = node.client().await;
@@ -91,7 +90,7 @@ async fn only_a_controller_listeners_own_users_are_nodes() {
         (&[own_entry, authorizer], ("voter", "pw"), true),
     ] {
         let node = Bound::new(&[LOGINS, &listeners, more].concat()).await.open().await;
-        let mut client = Client::connect(node.address).await;
+        let mut client = Client::connect(node.kafka()).await;
         assert_eq!(log_in(&mut client, Mechanism::Plain, account).await.error_code, ErrorCode::NONE);
         let error = ask!(client, Envelope 0, EnvelopeRequest::default()).error_code;
         assert_eq!(error != ErrorCode::CLUSTER_AUTHORIZATION_FAILED, is_node, "{account:?} with {more:?}");

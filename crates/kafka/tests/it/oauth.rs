@@ -1,9 +1,6 @@
 //! Logins with tokens of OAuth: whose signature they need, where its keys come from, and what happens at a token's end.
-use crate::connections::wait_until;
 use crate::logins::{authenticate, handshake, start};
-use crate::node::Node;
 use crate::tls::Office;
-use crate::wire::{Client, TIMEOUT, ask};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base::{Mutex, World};
 use base64::Engine;
@@ -14,6 +11,8 @@ use net::{Store, StoreSource, Stream, TlsOptions, TlsServer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask};
+use testkit::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

@@ -1,6 +1,4 @@
 //! ListOffsets, OffsetForLeaderEpoch, DeleteRecords.
-use crate::node::Node;
-use crate::wire::{Client, ask, batch};
 use kafka_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic,
@@ -8,6 +6,7 @@ use kafka_wire::messages::list_offsets::{
 use kafka_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::messages::{DeleteRecordsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use kafka_wire::{ErrorCode, Str};
+use testkit::kafka::{Client, Node, ask, batch};
 
 async fn list(
     client: &mut Client,

@@ -1,7 +1,4 @@
 //! The door opens for other nodes first and closes for them last; and the way through it without a socket.
-use crate::connections::wait_until;
-use crate::node::{Node, Opened};
-use crate::wire::{Client, TIMEOUT, ask, batch, produce_request};
 use kafka_wire::messages::describe_quorum::{
     DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
 };
@@ -13,6 +10,9 @@ use kafka_wire::messages::{
 use kafka_wire::{ApiKey, Bytes, ErrorCode, Request, RequestHeader, Response, Uuid};
 use std::net::SocketAddr;
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::node::Running;
+use testkit::{TIMEOUT, wait_until};
 use tokio::io::AsyncReadExt;
 
 fn ping() -> ApiVersionsRequest {
@@ -40,11 +40,11 @@ async fn expect_silence(client: &mut Client) {
 
 #[tokio::test]
 async fn other_nodes_are_answered_before_clients_are() {
-    let opened = Opened::alone(&[]).await;
-    let mut waiting = opened.client().await;
+    let opened = Running::alone(&[]).await;
+    let mut waiting = opened.kafka_client().await;
     waiting.send(4, &ping().into()).await;
     waiting.send(12, &MetadataRequest { topics: None, ..Default::default() }.into()).await;
-    let mut node = opened.client().await;
+    let mut node = opened.kafka_client().await;
     let vote = ask!(node, Vote 1, VoteRequest::default());
     assert!(vote.error_code.is_error(), "{vote:?}");
     let envelope = ask!(node, Envelope 0, EnvelopeRequest::default());
@@ -59,14 +59,14 @@ async fn other_nodes_are_answered_before_clients_are() {
 
 #[tokio::test]
 async fn who_waits_for_the_node_can_go_and_be_let_go() {
-    let opened = Opened::alone(&[]).await;
-    let mut gone = opened.client().await;
+    let opened = Running::alone(&[]).await;
+    let mut gone = opened.kafka_client().await;
     gone.send(4, &ping().into()).await;
     drop(gone);
-    let mut let_go = opened.client().await;
+    let mut let_go = opened.kafka_client().await;
     let_go.send(4, &ping().into()).await;
     // More than a client may send without a share of the memory: it is not even read.
-    let mut large = opened.client().await;
+    let mut large = opened.kafka_client().await;
     large.send(9, &produce_request("t", 0, 1, Bytes::from(vec![0; 1 << 20])).into()).await;
     opened.stop().await;
     let_go.expect_close().await;
@@ -191,7 +191,7 @@ fn response(api: ApiKey, version: i16, chunks: Option<Vec<Bytes>>) -> Response {
 
 #[tokio::test]
 async fn within_the_process_requests_are_answered_as_over_a_socket() {
-    let opened = Opened::alone(&[]).await;
+    let opened = Running::alone(&[]).await;
     let remote = SocketAddr::from(([10, 0, 0, 1], 1));
     let way = opened.node.kafka().in_process();
     let client = way.connect(remote, "PLAINTEXT");
@@ -228,8 +228,8 @@ async fn within_the_process_requests_are_answered_as_over_a_socket() {
 
 #[tokio::test]
 async fn an_abandoned_door_is_closed_at_once() {
-    let opened = Opened::alone(&[]).await;
-    let mut held = opened.client().await;
+    let opened = Running::alone(&[]).await;
+    let mut held = opened.kafka_client().await;
     held.send(4, &ping().into()).await;
     let rest = opened.node.vanish();
     held.expect_close().await;

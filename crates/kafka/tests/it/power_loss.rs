@@ -1,10 +1,7 @@
 //! Partitions and the coordinators' topics that have kept different parts of their logs, as after a power loss.
 use crate::cluster::Cluster;
-use crate::connections::wait_until;
-use crate::node::Node;
 use crate::share::GROUP;
 use crate::transactions::{Writer, aborted_below, committed, find, patiently, stable_offset};
-use crate::wire::{Client, ask, batch};
 use broker::TopicKey;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_acls::AclCreation;
@@ -12,6 +9,8 @@ use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCo
 use kafka_wire::messages::{CreateAclsRequest, ListTransactionsRequest, OffsetCommitRequest};
 use std::fs;
 use std::path::Path;
+use testkit::kafka::{Client, Node, ask, batch};
+use testkit::wait_until;
 
 const INTERVAL: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
 const SETTINGS: &[(&str, &str)] =

@@ -1,10 +1,9 @@
 //! Produce and InitProducerId.
-use crate::node::Node;
-use crate::wire::{ask, batch, builder, keyed_batch, produce_request};
 use kafka_wire::messages::produce::PartitionProduceData;
 use kafka_wire::messages::{InitProducerIdRequest, ProduceRequest};
 use kafka_wire::{Bytes, ErrorCode, Uuid};
 use log::{BatchBuilder, Codec, Compression};
+use testkit::kafka::{Node, ask, batch, builder, keyed_batch, produce_request};
 
 #[tokio::test]
 async fn every_version_produces() {

@@ -1,13 +1,12 @@
 //! Quotas of clients, as tools set and read them.
-use crate::connections::wait_until;
-use crate::node::Node;
-use crate::wire::{Client, ask};
 use bytes::Bytes;
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::alter_client_quotas::{AlterClientQuotasRequestEntryData, EntityData, OpData};
 use kafka_wire::messages::describe_client_quotas::ComponentData;
 use kafka_wire::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use kafka_wire::{ErrorCode, Str};
+use testkit::kafka::{Client, Node, ask};
+use testkit::wait_until;
 use tree::CreateMode;
 
 /// An entity as types and names; a name that is missing is the default.

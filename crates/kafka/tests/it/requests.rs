@@ -1,8 +1,6 @@
 //! A request of every API about one topic, group and transactional id, in every version; and the errors in the answer.
 use crate::modern_groups::{application, consumer};
-use crate::node::Node;
 use crate::phases::describe;
-use crate::wire::{batch, produce_request};
 use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use kafka_wire::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use kafka_wire::messages::create_acls::AclCreation;
@@ -26,6 +24,7 @@ use kafka_wire::messages::offset_fetch::{
 use kafka_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str, Uuid};
+use testkit::kafka::{Node, batch, produce_request};
 
 /// What the requests are about.
 pub(crate) const TOPIC: &str = "orders";

@@ -1,11 +1,8 @@
 //! Three nodes with an authorizer: what one of them is told about rights and passwords counts on all.
 use crate::cluster::Cluster;
-use crate::connections::wait_until;
 use crate::fetching::fetch;
 use crate::logins::log_in;
-use crate::node::Node;
 use crate::rights::allow;
-use crate::wire::{Client, ask, batch};
 use kafka_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_wire::messages::delete_acls::DeleteAclsFilter;
 use kafka_wire::messages::{
@@ -17,6 +14,8 @@ use security::authorizer::AclBindingFilter;
 use security::authorizer::AclOperation::{Read, Write};
 use security::authorizer::ResourceType::{Group, Topic};
 use security::sasl::Mechanism;
+use testkit::kafka::{Client, Node, ask, batch};
+use testkit::wait_until;
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node \
     user_node=node user_ann=ann user_root=root;";

@@ -1,7 +1,5 @@
 //! Kafka's ACLs at every API: each needs exactly the rights of docs/operating/authorization.md, says which error others get, and does nothing for them.
-use crate::node::Node;
 use crate::requests::{self, GROUP, TOPIC, TRANSACTION};
-use crate::wire::{TIMEOUT, batch, produce_request};
 use ensemble::Coordinator;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::delete_acls::DeleteAclsFilter;
@@ -16,6 +14,8 @@ use security::authorizer::AclOperation::{self, *};
 use security::authorizer::ResourceType::{self, *};
 use security::authorizer::{AclPermissionType, CLUSTER_NAME, PatternType};
 use security::{Proof, Subject, SubjectRules, parse_super_users};
+use testkit::TIMEOUT;
+use testkit::kafka::{Node, batch, produce_request};
 
 pub(crate) const AUTHORIZER: &[(&str, &str)] = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -595,7 +595,7 @@ async fn acls_protect_names_that_are_not_valid_znode_names() {
             kafka_wire::messages::DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
         Person::new(node, "ann").errors(5, request.into()).await != [NO_GROUP]
     };
-    let mut bound = crate::node::Bound::new(AUTHORIZER).await;
+    let mut bound = testkit::node::Bound::new(AUTHORIZER).await;
     bound.settings.supported_level = controller::ClusterLevel::TRANSACTIONS;
     let node = bound.open().await.serve().await;
     let names = ["shop/billing", ".", "..", "\u{1f600}", "a\nb", "x%2Fy"];
@@ -609,10 +609,7 @@ async fn acls_protect_names_that_are_not_valid_znode_names() {
     );
 
     let node = node.restart(AUTHORIZER).await;
-    crate::connections::wait_until(|| {
-        node.broker.applied().borrow().level == controller::ClusterLevel::LATEST
-    })
-    .await;
+    testkit::wait_until(|| node.broker.applied().borrow().level == controller::ClusterLevel::LATEST).await;
     creations.push(AclCreation {
         resource_pattern_type: PatternType::Prefixed.code(),
         ..allow("ann", (Describe, Group), "team/")

@@ -1,9 +1,7 @@
 //! Produce requests that arrive one behind the other.
 use crate::cluster::{Cluster, fetch};
-use crate::node::Node;
 use crate::quotas;
 use crate::rights::AUTHORIZER;
-use crate::wire::{Client, ask, batch, builder, keyed_batch, produce_request};
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::produce::PartitionProduceResponse;
 use kafka_wire::messages::{CreateAclsRequest, ProduceRequest};
@@ -11,6 +9,7 @@ use kafka_wire::{ApiKey, Bytes, ErrorCode, Response};
 use log::{BatchBuilder, Codec, Compression};
 use security::authorizer::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use std::io::ErrorKind;
+use testkit::kafka::{Client, Node, ask, batch, builder, keyed_batch, produce_request};
 
 const VERSION: i16 = 12;
 

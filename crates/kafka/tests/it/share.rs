@@ -1,15 +1,14 @@
 //! Share groups over sockets: who gets which record, sessions, waiting, restarts and leader changes, and what administrators do.
 use crate::cluster::Cluster;
-use crate::connections::wait_until;
-use crate::node::Node;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
-use crate::wire::{Client, TIMEOUT, ask, batch};
 use controller::admin::{ConfigChanges, ConfigResource};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{ErrorCode, Str, Uuid};
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask, batch};
+use testkit::{TIMEOUT, wait_until};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.num.partitions", "3"),

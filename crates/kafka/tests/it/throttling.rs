@@ -1,8 +1,5 @@
 //! What becomes of clients that exceed their quotas, on a clock that the test holds.
-use crate::connections::wait_until;
-use crate::node::{Bound, Node};
 use crate::quotas::{Entity, set};
-use crate::wire::{Client, ask, batch, produce_request};
 use base::{Clock, SystemClock, World};
 use kafka_wire::messages::create_partitions::CreatePartitionsTopic;
 use kafka_wire::messages::create_topics::CreatableTopic;
@@ -16,6 +13,9 @@ use kafka_wire::{ErrorCode, Records, Request, Str, Uuid};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::node::Bound;
+use testkit::wait_until;
 
 /// Counts begin anew after a second, so that waits are short.
 const SHORT_WINDOWS: &[(&str, &str)] = &[("quota.window.num", "2"), ("controller.quota.window.num", "1")];

@@ -1,6 +1,4 @@
 //! Listeners with TLS: clients and other nodes use them like plain ones, and are who their certificates say.
-use crate::node::{Bound, Node};
-use crate::wire::{TIMEOUT, batch, produce_request};
 use ensemble::ConfiguredVoter;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
@@ -13,6 +11,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
+use testkit::TIMEOUT;
+use testkit::kafka::{Node, batch, produce_request};
+use testkit::node::Bound;
 use tokio::runtime::Handle;
 
 /// The pause between two looks at something that is waited for.

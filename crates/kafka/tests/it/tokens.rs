@@ -1,8 +1,6 @@
 //! Delegation tokens: who gets one, what it is good for, and when that ends.
 use crate::logins::{authenticate, handshake, log_in, start};
-use crate::node::Node;
 use crate::rights::allow;
-use crate::wire::{Client, ask};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ensemble::Coordinator;
@@ -17,6 +15,7 @@ use kafka_wire::{Bytes, ErrorCode};
 use security::authorizer::{AclOperation, ResourceType};
 use security::sasl::Mechanism;
 use sha2::{Digest, Sha256};
+use testkit::kafka::{Client, Node, ask};
 
 const SECRET: (&str, &str) = ("delegation.token.secret.key", "the-clusters-secret");
 const ANN: (&str, &str) = ("ann", "ann-pw");
@@ -205,6 +204,6 @@ async fn expired_tokens_are_removed() {
     let mut ann = known(&node, ANN).await;
     let hmac = create(&mut ann, &[], "").await.hmac;
     assert_eq!(expire(&mut ann, &hmac, 0).await, ErrorCode::NONE);
-    crate::connections::wait_until(|| node.controller.view().access.tokens().next().is_none()).await;
+    testkit::wait_until(|| node.controller.view().access.tokens().next().is_none()).await;
     node.stop().await;
 }

@@ -1,10 +1,7 @@
 //! Producers' transactions over sockets, in both versions: on one node, through its restart, and with coordinator and partitions on different ones.
 use crate::cluster::Cluster;
-use crate::connections::wait_until;
-use crate::node::Node;
 use crate::runs::{log_end, pipeline, result};
 use crate::share::GROUP;
-use crate::wire::{Client, TIMEOUT, ask, builder, produce_request};
 use kafka_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestTopic;
@@ -12,6 +9,8 @@ use kafka_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, T
 use kafka_wire::messages::*;
 use kafka_wire::{Bytes, ErrorCode, Str};
 use std::time::Duration;
+use testkit::kafka::{Client, Node, ask, builder, produce_request};
+use testkit::{TIMEOUT, wait_until};
 
 const SMALL: &[(&str, &str)] =
     &[("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];

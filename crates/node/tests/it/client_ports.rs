@@ -1,8 +1,10 @@
 //! Each door can be closed, and a port that nobody asked for can be done without.
-use crate::some::{ask, open_ensemble, serve_all, settings, start, within};
 use base::World;
 use node::{Network, Node, StartError};
 use std::net::{SocketAddr, TcpListener};
+use testkit::node::{open_ensemble, serve_all, settings, start};
+use testkit::within;
+use testkit::zookeeper::ask;
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 

@@ -1,6 +1,5 @@
 //! The calls of the console: what they tell and change, and whom they refuse.
 use crate::http::{exchange, with_http};
-use crate::some::{Running, open_ensemble, serve_all, start, until, within};
 use controller::config::BrokerConfig;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::{CreateAclsRequest, EnvelopeRequest};
@@ -8,6 +7,8 @@ use kafka_wire::{ErrorCode, Response};
 use node::Settings;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
+use testkit::node::{Running, open_ensemble, serve_all, start};
+use testkit::{until, within};
 use zookeeper_client::{Acls, CreateMode};
 
 /// What makes a call one from another machine.

@@ -1,12 +1,12 @@
 //! Data folders that were another node's: backups that are put back, and a lone server that becomes one of three.
-use crate::some::{
-    Running, ask, new_folder, open_ensemble, open_ensemble_in, serve_all, start, start_in, until, within,
-};
 use broker::{Acks, ErrorCode, ProducePartition, ProduceRequest, TopicKey};
 use controller::admin::NewTopic;
 use log::BatchBuilder;
 use std::path::Path;
 use tempfile::TempDir;
+use testkit::node::{Running, new_folder, open_ensemble, open_ensemble_in, serve_all, start, start_in};
+use testkit::zookeeper::ask;
+use testkit::{until, within};
 use zookeeper_client::{Acls, CreateMode};
 
 /// The topic of these tests, which has one partition and one replica.

@@ -1,6 +1,7 @@
 //! A Kafka of another kind that keeps its metadata in this tree, at the same place as this cluster.
-use crate::some::{start, until, within};
 use controller::admin::NewTopic;
+use testkit::node::start;
+use testkit::{until, within};
 use zookeeper_client::{Acls, CreateMode};
 
 /// What a Kafka 3.9 writes of itself.

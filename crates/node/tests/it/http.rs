@@ -1,11 +1,12 @@
 //! What a node answers over HTTP: health checks, Prometheus, and scripts that know ZooKeeper's AdminServer.
-use crate::some::{open_ensemble, settings, start, until, within};
 use admin::AdminConfig;
 use base::World;
 use controller::admin::NewTopic;
 use node::{Network, Node, Settings, StartError};
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
+use testkit::node::{open_ensemble, settings, start};
+use testkit::{until, within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 

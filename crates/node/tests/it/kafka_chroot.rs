@@ -1,10 +1,11 @@
 //! Where in the tree Kafka's metadata lies, whatever nodes are told about it.
-use crate::some::{open_ensemble, serve_all, settings, until, within};
 use base::World;
 use controller::admin::NewTopic;
 use ensemble::Chroot;
 use node::{Network, Node};
 use tempfile::TempDir;
+use testkit::node::{open_ensemble, serve_all, settings};
+use testkit::{until, within};
 use zookeeper_client::Client;
 
 fn path(text: &str) -> Chroot {

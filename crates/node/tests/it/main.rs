@@ -7,5 +7,4 @@ mod foreign_brokers;
 mod http;
 mod kafka_chroot;
 mod read_only;
-mod some;
 mod unregister;

@@ -1,7 +1,9 @@
 //! A server without a quorum lets clients read that are content with that (`readonlymode.enabled`).
-use crate::some::{ask, bind_ensemble, open_ensemble, serve_all, until, within};
 use node::Settings;
 use std::net::SocketAddr;
+use testkit::node::{bind_ensemble, open_ensemble, serve_all};
+use testkit::zookeeper::ask;
+use testkit::{until, within};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionState};
 
 /// A server of ZooKeeper clients alone, which soon notices that it is cut off.

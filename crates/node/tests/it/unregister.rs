@@ -1,10 +1,11 @@
 //! A node that won't come back, as `kafka-cluster.sh unregister` takes it out.
-use crate::some::{Running, open_ensemble, serve_all, until, within};
 use ensemble::Mode;
 use kafka_wire::messages::UnregisterBrokerRequest;
 use kafka_wire::{ErrorCode, Request, RequestHeader, Response};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use testkit::node::{Running, open_ensemble, serve_all};
+use testkit::{until, within};
 
 /// Asks a node to forget a broker.
 async fn unregister(server: &Running, broker_id: i32) -> ErrorCode {

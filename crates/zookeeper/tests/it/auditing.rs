@@ -1,8 +1,8 @@
 //! What the audit log tells of requests. Its lines are events of tracing, which this program collects.
-use crate::harness::*;
 use jute::{MultiOp, MultiRequest, Request, SetAclRequest};
 use std::fmt;
 use std::sync::{Mutex, OnceLock};
+use testkit::zookeeper::*;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};

@@ -1,9 +1,9 @@
 //! Four-letter words over a socket.
-use crate::harness::{
-    Client, add, ask, connect_request, create, exists, get_children, listen, node, node_with,
-};
 use ensemble::{Coordinator, EmbeddedClient, EnsembleConfig, RunningEnsemble};
 use std::collections::BTreeMap;
+use testkit::zookeeper::{
+    Client, add, ask, connect_request, create, exists, get_children, listen, node, node_with,
+};
 use zookeeper::{Whitelist, ZooKeeperConfig};
 
 #[tokio::test]
@@ -307,7 +307,7 @@ async fn triggered_watches_and_plaintext_connections_are_counted() {
     let (mut one, mut two, mut writer) = (node.client().await, node.client().await, node.client().await);
     writer.create("/a", 0).await;
     for client in [&mut one, &mut two] {
-        client.call(crate::harness::get_data("/a", true)).await.expect_ok();
+        client.call(testkit::zookeeper::get_data("/a", true)).await.expect_ok();
     }
     writer.set("/a", b"new").await;
     let stats = node.frontend.commands().answer("srvr", "").await.expect("a response");

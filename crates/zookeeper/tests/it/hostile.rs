@@ -1,8 +1,9 @@
 //! Bad input, silence and greed: that connection suffers, nobody else does.
-use crate::harness::{Client, add, create, get_data, node, node_with, read_frame, set_data, within};
 use bytes::{BufMut, BytesMut};
 use jute::{Request, Response};
 use std::net::SocketAddr;
+use testkit::within;
+use testkit::zookeeper::{Client, add, create, get_data, node, node_with, read_frame, set_data};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -109,7 +110,8 @@ async fn connections_beyond_a_limit_are_closed_and_room_is_given_back() {
     one.close().await;
     // The place is free once the server has seen the end of the connection.
     let mut three = loop {
-        if let Some(client) = Client::connect_with(node.address, &crate::harness::connect_request()).await {
+        if let Some(client) = Client::connect_with(node.address, &testkit::zookeeper::connect_request()).await
+        {
             break client;
         }
     };
@@ -317,7 +319,7 @@ async fn noise_behind_any_opcode_is_answered_or_ends_that_connection_only() {
 async fn who_takes_large_answers_slowly_keeps_his_session() {
     const READS: i32 = 100;
     let node = node().await;
-    let short = jute::ConnectRequest { timeout_ms: 1_000, ..crate::harness::connect_request() };
+    let short = jute::ConnectRequest { timeout_ms: 1_000, ..testkit::zookeeper::connect_request() };
     let mut slow = Client::connect_with(node.address, &short).await.expect("a session");
     let data: &'static [u8] = vec![7; 500_000].leak();
     slow.call(create("/big", data, 0)).await.expect_ok();

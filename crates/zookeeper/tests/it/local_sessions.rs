@@ -1,9 +1,9 @@
 //! Sessions that only their server knows (reference 3.36). The answers are those of ZooKeeper 3.9.5.
-use crate::harness::{
-    Client, Node, ask, connect_request, create, create_request, exists, node_with, set_data,
-};
 use bytes::Bytes;
 use jute::{ConnectRequest, MultiOp, MultiRequest, MultiResult, Request, Response};
+use testkit::zookeeper::{
+    Client, Node, ask, connect_request, create, create_request, exists, node_with, set_data,
+};
 
 async fn node(upgrades: bool) -> Node {
     node_with(|_, ensemble| {

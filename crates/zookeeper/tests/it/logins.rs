@@ -1,9 +1,9 @@
 //! Logins by SASL, and what a client must have proven before it is served.
-use crate::harness::*;
 use bytes::Bytes;
 use jute::{Request, Response, SaslToken};
 use md5::{Digest, Md5};
 use security::Secret;
+use testkit::zookeeper::*;
 use zookeeper::ZooKeeperConfig;
 
 const AUTH_FAILED: i32 = -115;

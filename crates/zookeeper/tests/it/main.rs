@@ -1,7 +1,6 @@
 //! The door over real sockets: a node in a temporary folder, raw frames, and one outside client.
 mod auditing;
 mod four_letter;
-mod harness;
 mod hostile;
 mod local_sessions;
 mod logins;

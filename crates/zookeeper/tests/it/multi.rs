@@ -1,10 +1,10 @@
 //! Transactions of several operations, and several reads at once.
-use crate::harness::{Client, Packet, create_request, delete, exists, node, open_acl};
 use bytes::Bytes;
 use jute::{
     CreateTtlRequest, MultiOp, MultiRequest, MultiResult, PathVersionRequest, PathWatchRequest, Request,
     Response, SetDataRequest,
 };
+use testkit::zookeeper::{Client, Packet, create_request, delete, exists, node, open_acl};
 
 fn check(path: &str, version: i32) -> MultiOp {
     MultiOp::Check(PathVersionRequest { path: path.into(), version })

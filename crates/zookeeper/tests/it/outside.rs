@@ -1,5 +1,6 @@
 //! A client that isn't ours: the crate zookeeper-client.
-use crate::harness::{node, within};
+use testkit::within;
+use testkit::zookeeper::node;
 use zookeeper_client::{Acls, AddWatchMode, Client, CreateMode, EventType, OneshotWatcher};
 
 const OPEN: Acls<'static> = Acls::anyone_all();

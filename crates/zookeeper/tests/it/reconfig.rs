@@ -1,7 +1,7 @@
 //! The operation reconfig as a client sees it. An ensemble of one is enough for that.
-use crate::harness::{Node, create, get_data, node_with};
 use ensemble::{Member, Membership};
 use jute::{ReconfigRequest, Request, Response};
+use testkit::zookeeper::{Node, create, get_data, node_with};
 
 const LINE: &str = "server.1=node:2888:3888:participant;0.0.0.0:2181\n";
 const OBSERVER: &str = "server.100=0.0.0.0:1:2:observer;0.0.0.0:3";

@@ -1,11 +1,11 @@
 //! Every operation on its own, reply headers, errors and order.
-use crate::harness::{
-    acl, create, create_request, delete, exists, get_children, get_data, node, node_with, open_acl, set_data,
-};
 use bytes::Bytes;
 use jute::{
     Acl, CreateRequest, CreateTtlRequest, GetEphemeralsRequest, PathRequest, PathVersionRequest,
     PathWatchRequest, ReconfigRequest, Request, Response, SetAclRequest, SetDataRequest, Text,
+};
+use testkit::zookeeper::{
+    acl, create, create_request, delete, exists, get_children, get_data, node, node_with, open_acl, set_data,
 };
 
 /// What the password `user:secret` proves.
@@ -486,7 +486,7 @@ async fn zk_3_33_zk_3_44_quota_refusals_show_in_mntr() {
     client.call(create("/zookeeper/quota/app/zookeeper_stats", b"count=1,bytes=4", 0)).await.expect_ok();
     client.create("/app/1", 0).await;
     client.call(create("/app/2", b"", 0)).await.expect_error(-125);
-    let metrics = crate::harness::ask(node.address, b"mntr").await;
+    let metrics = testkit::zookeeper::ask(node.address, b"mntr").await;
     assert!(metrics.contains("zk_app_quota_exceeded_error_per_namespace\t1\n"), "{metrics}");
     node.stop().await;
 }

@@ -1,11 +1,12 @@
 //! Connecting, coming back, moving and ending.
-use crate::harness::{
-    Client, add, connect_request, create, delete, exists, get_children, node, node_with, read_frame, serve,
-    set_data, within,
-};
 use bytes::{Bytes, BytesMut};
 use jute::{ConnectRequest, MultiOp, MultiRequest, Request, Wire, put_frame};
 use std::time::Duration;
+use testkit::within;
+use testkit::zookeeper::{
+    Client, add, connect_request, create, delete, exists, get_children, node, node_with, read_frame, serve,
+    set_data,
+};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 

@@ -1,5 +1,5 @@
 //! Limits that spread a crowd over time.
-use crate::harness::{Client, connect_request, create, node_with};
+use testkit::zookeeper::{Client, connect_request, create, node_with};
 use zookeeper::ConnectionThrottle;
 
 /// What a write is answered that had to wait for too long.

@@ -1,11 +1,12 @@
 //! TLS at the door: the port that is for it alone, the port for both, and who a certificate makes of a client.
-use crate::harness::*;
 use bytes::{Buf as _, Bytes, BytesMut};
 use jute::{ConnectResponse, ReplyHeader, Request, RequestHeader, Response, Wire, put_frame};
 use net::{ClientAuth, Store, StoreSource, Stream, TlsClient, TlsOptions};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::io;
 use std::net::SocketAddr;
+use testkit::within;
+use testkit::zookeeper::*;
 use tokio::net::TcpStream;
 use zookeeper::{SecurePort, ZooKeeperConfig};
 

@@ -1,10 +1,10 @@
 //! Who is told what, in which order.
-use crate::harness::{
-    Client, acl, create, create_request, delete, exists, get_children, get_data, node, open_acl, set_data,
-};
 use jute::{
     AddWatchRequest, CreateRequest, PathWatcherTypeRequest, Request, Response, SetAclRequest,
     SetWatches2Request, SetWatchesRequest, Text,
+};
+use testkit::zookeeper::{
+    Client, acl, create, create_request, delete, exists, get_children, get_data, node, open_acl, set_data,
 };
 
 const CREATED: i32 = 1;

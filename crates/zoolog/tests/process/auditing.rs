@@ -1,6 +1,5 @@
 //! The audit log as operators read it.
-use crate::server::Home;
-use crate::wire::Session;
+use testkit::process::{Home, Session};
 
 /// The parts of the audit lines, without the moment and the session.
 fn audited(stderr: &[String]) -> Vec<String> {

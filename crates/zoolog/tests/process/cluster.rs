@@ -1,12 +1,11 @@
 //! Several nodes as processes: how they find each other, who is let in, what outlives the loss of one.
-use crate::server::{Home, Server, binary, exists, run};
-use crate::wire::{Session, four_letter_word};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 use std::time::Duration;
+use testkit::process::{Home, Server, Session, binary, exists, four_letter_word, run};
 
 /// How often a test looks for something before it gives up on it.
 const POLLS_MAX: u32 = 3_000;

@@ -1,6 +1,5 @@
 //! Configuration files as they reach the running node.
-use crate::server::{Home, Server};
-use crate::wire::{Session, four_letter_word};
+use testkit::process::{Home, Server, Session, four_letter_word};
 
 fn conf(server: &Server) -> Vec<(String, String)> {
     let answer = four_letter_word(server.zookeeper(), "conf");

@@ -7,7 +7,5 @@ mod cluster;
 mod configuration;
 mod recovery;
 mod refusals;
-mod server;
 mod starting;
 mod stopping;
-mod wire;

@@ -1,8 +1,7 @@
 //! `zoolog recover`: one server is left, and the others come back with old disks or new ones.
 use crate::cluster::{Three, leader, mode, stop_all, until};
-use crate::server::{Ended, Server, run};
-use crate::wire::{Session, four_letter_word};
 use std::process::Command;
+use testkit::process::{Ended, Server, Session, four_letter_word, run};
 
 impl Three {
     /// `recover` with the configuration of a server.

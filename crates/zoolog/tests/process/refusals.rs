@@ -1,6 +1,6 @@
 //! Everything that a node refuses to start with: one clear line and an exit code that is not 0.
-use crate::server::{Home, run};
 use std::net::TcpListener;
+use testkit::process::{Home, run};
 
 #[test]
 fn a_port_in_use() {

@@ -1,6 +1,5 @@
 //! What a node prints, where it listens, what it remembers.
-use crate::server::{Home, exists, run};
-use crate::wire::{Session, api_versions, four_letter_word};
+use testkit::process::{Home, Session, api_versions, exists, four_letter_word, run};
 
 #[test]
 fn the_version_and_the_help_say_what_there_is() {
@@ -60,7 +59,7 @@ fn without_a_folder_the_data_is_where_the_process_was_started() {
     for setting in ["clientPort=0", "listeners=PLAINTEXT://127.0.0.1:0"] {
         command.args(["--override", setting]);
     }
-    let server = crate::server::Server::start(command);
+    let server = testkit::process::Server::start(command);
     assert!(exists(&home.path("zoolog-data"), "__znodes-0"));
     server.stop();
 }

@@ -1,7 +1,6 @@
 //! How a node ends: by a signal, by two, by a disk that fails.
-use crate::server::{Home, Server, exists};
-use crate::wire::Session;
 use std::process::Command;
+use testkit::process::{Home, Server, Session, exists};
 
 #[test]
 fn each_signal_of_a_service_manager_is_a_clean_stop() {
@@ -98,6 +97,6 @@ fn a_disk_that_fails_under_the_znode_log_stops_the_node_loudly() {
 #[test]
 fn a_full_disk_at_the_start_is_one_clear_line() {
     let home = Home::new();
-    let ended = crate::server::run(with_file_limit(&home.serve(&[]), 0));
+    let ended = testkit::process::run(with_file_limit(&home.serve(&[]), 0));
     ended.assert_refused(1, &["meta.properties", "failed"]);
 }

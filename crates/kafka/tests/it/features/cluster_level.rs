@@ -1,15 +1,16 @@
 //! What clients can do at cluster level 1, and again once the level has risen.
 use crate::groups::coordinate;
 use crate::modern_groups::{application, consumer};
-use crate::node::{Bound, Node};
 use crate::requests::{about, errors};
 use crate::rights::{AUTHORIZER, Person};
 use crate::transactions::Writer;
-use crate::wire::{Client, TIMEOUT, ask, builder, produce_request};
 use controller::{ClusterLevel, layout};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::*;
 use kafka_wire::{ApiKey, ErrorCode};
+use testkit::TIMEOUT;
+use testkit::kafka::{Client, Node, ask, builder, produce_request};
+use testkit::node::Bound;
 use tree::CreateMode;
 
 const OLD_BROKER: i32 = 7;

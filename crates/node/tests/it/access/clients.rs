@@ -1,6 +1,5 @@
 //! One client identity on every protocol.
 use super::setups::tls_options;
-use crate::some::within;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::kafka::{Call, Kafka};
@@ -18,6 +17,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use testkit::within;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -4,13 +4,14 @@
 //! runs the same probes, so that no probe can pass by failing for an unrelated reason.
 use super::clients::{Client, create, delete, is_authorized, kafka_request, round_trip};
 use super::setups::Setup;
-use crate::some::{open_ensemble, serve_all, until};
 use ensemble::ZNODES_TOPIC;
 use kafka_wire::messages::VoteRequest;
 use kafka_wire::{ApiKey, ErrorCode, Request};
 use node::Node;
 use serde_json::json;
 use std::collections::BTreeSet;
+use testkit::node::{open_ensemble, serve_all};
+use testkit::until;
 use tokio::net::TcpStream;
 
 const MANUAL: &str = include_str!("../../../../../docs/operating/security.md");

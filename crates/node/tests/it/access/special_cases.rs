@@ -2,10 +2,10 @@
 use super::clients::{Client, create, delete, is_authorized};
 use super::setups::Setup;
 use crate::http::with_http;
-use crate::some::{open_ensemble, serve_all, start};
 use controller::layout::CLOSED_ROOTS;
 use ensemble::{Chroot, ZNODES_TOPIC};
 use kafka_wire::{ErrorCode, Request, Response};
+use testkit::node::{open_ensemble, serve_all, start};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_protects_kafkas_znodes_below_a_chroot_once_one_has_restricted_them() {

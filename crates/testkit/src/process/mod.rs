@@ -1,6 +1,10 @@
 //! A zoolog process that a test owns.
 #![allow(unsafe_code, reason = "resets and sends signals")]
-use std::ffi::OsStr;
+mod client;
+
+pub use client::*;
+
+use crate::TIMEOUT;
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
@@ -8,31 +12,29 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
-use std::time::Duration;
 use tempfile::TempDir;
 
-/// How long a process may take for anything before a test gives up on it.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The binary under test.
-pub(crate) fn binary() -> &'static OsStr {
-    OsStr::new(env!("CARGO_BIN_EXE_zoolog"))
+/// The binary under test. Cargo builds it for the integration tests of `zoolog`, which it puts into `deps/`.
+pub fn binary() -> PathBuf {
+    let test = std::env::current_exe().expect("the path of the test");
+    test.parent().expect("a directory").with_file_name("zoolog")
 }
 
-/// A folder with whatever a node needs.
-pub(crate) struct Home(TempDir);
+/// The working directory of a node.
+pub struct Home(TempDir);
 
 impl Home {
-    pub(crate) fn new() -> Home {
-        Home(tempfile::tempdir().expect("a temporary folder"))
+    #[expect(clippy::new_without_default, reason = "it creates a directory")]
+    pub fn new() -> Home {
+        Home(crate::node::new_folder())
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
     /// Writes a file and gives its path.
-    pub(crate) fn write(&self, name: &str, content: &str) -> PathBuf {
+    pub fn write(&self, name: &str, content: &str) -> PathBuf {
         let path = self.path(name);
         std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
         std::fs::write(&path, content).expect("a file");
@@ -40,7 +42,7 @@ impl Home {
     }
 
     /// `serve` with free ports on the loopback address and the data in `data`; `settings` are further overrides.
-    pub(crate) fn serve(&self, settings: &[&str]) -> Command {
+    pub fn serve(&self, settings: &[&str]) -> Command {
         let mut command = self.command();
         command.arg("serve");
         let data = format!("log.dirs={}", self.path("data").display());
@@ -53,34 +55,34 @@ impl Home {
     }
 
     /// The binary without arguments, in this folder.
-    pub(crate) fn command(&self) -> Command {
+    pub fn command(&self) -> Command {
         let mut command = Command::new(binary());
         command.current_dir(self.0.path()).env_remove("RUST_LOG");
         command
     }
 
     /// Starts a node with free ports.
-    pub(crate) fn start(&self, settings: &[&str]) -> Server {
+    pub fn start(&self, settings: &[&str]) -> Server {
         Server::start(self.serve(settings))
     }
 }
 
 /// What a process left behind.
 #[derive(Debug)]
-pub(crate) struct Ended {
-    pub(crate) status: ExitStatus,
-    pub(crate) stdout: Vec<String>,
-    pub(crate) stderr: Vec<String>,
+pub struct Ended {
+    pub status: ExitStatus,
+    pub stdout: Vec<String>,
+    pub stderr: Vec<String>,
 }
 
 impl Ended {
     /// The lines that say why the process ended.
-    pub(crate) fn reasons(&self) -> Vec<&str> {
+    pub fn reasons(&self) -> Vec<&str> {
         self.stderr.iter().filter_map(|line| line.strip_prefix("zoolog: ")).collect()
     }
 
     /// Asserts that the process gave up with one reason that contains all of `parts`.
-    pub(crate) fn assert_failed_with(&self, parts: &[&str]) {
+    pub fn assert_failed_with(&self, parts: &[&str]) {
         assert_eq!(self.status.code(), Some(1), "{self:#?}");
         let reasons = self.reasons();
         assert_eq!(reasons.len(), 1, "one line says why: {self:#?}");
@@ -90,7 +92,7 @@ impl Ended {
     }
 
     /// Asserts that the process never served and ended with this code and one reason that contains all of `parts`.
-    pub(crate) fn assert_refused(&self, code: i32, parts: &[&str]) {
+    pub fn assert_refused(&self, code: i32, parts: &[&str]) {
         assert_eq!(self.status.code(), Some(code), "{self:#?}");
         let reasons = self.reasons();
         assert_eq!(reasons.len(), 1, "one line says why: {self:#?}");
@@ -102,7 +104,7 @@ impl Ended {
 }
 
 /// A running process.
-pub(crate) struct Server {
+pub struct Server {
     pid: libc::pid_t,
     said: Vec<String>,
     stdout: Receiver<String>,
@@ -113,7 +115,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts a process without waiting for anything.
-    pub(crate) fn spawn(mut command: Command) -> Server {
+    pub fn spawn(mut command: Command) -> Server {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // Whoever runs the tests may have been started to ignore it, which processes inherit.
         // SAFETY: signal is safe to call between fork and exec, and touches nothing but the new process itself.
@@ -134,12 +136,12 @@ impl Server {
     }
 
     /// Starts a process and waits for its line `ready`.
-    pub(crate) fn start(command: Command) -> Server {
+    pub fn start(command: Command) -> Server {
         Server::spawn(command).ready()
     }
 
     /// Waits for the line `ready`.
-    pub(crate) fn ready(mut self) -> Server {
+    pub fn ready(mut self) -> Server {
         loop {
             match self.stdout.recv_timeout(TIMEOUT) {
                 Ok(line) => self.said.push(line),
@@ -155,27 +157,27 @@ impl Server {
     }
 
     /// What it printed up to `ready`.
-    pub(crate) fn said(&self) -> &[String] {
+    pub fn said(&self) -> &[String] {
         &self.said
     }
 
     /// What follows `prefix` in the lines up to `ready`, each time.
-    pub(crate) fn all_said_after(&self, prefix: &str) -> Vec<&str> {
+    pub fn all_said_after(&self, prefix: &str) -> Vec<&str> {
         self.said.iter().filter_map(|line| line.strip_prefix(prefix)).collect()
     }
 
     /// Where ZooKeeper clients connect.
-    pub(crate) fn zookeeper(&self) -> SocketAddr {
+    pub fn zookeeper(&self) -> SocketAddr {
         self.all_said_after("zookeeper listening on ")[0].parse().expect("an address")
     }
 
     /// Where Kafka clients connect.
-    pub(crate) fn kafka(&self) -> SocketAddr {
+    pub fn kafka(&self) -> SocketAddr {
         self.all_said_after("kafka listening on ")[0].parse().expect("an address")
     }
 
     /// Waits until the process says something on its standard error; false if it ends first.
-    pub(crate) fn wait_to_say(&self, text: &str) -> bool {
+    pub fn wait_to_say(&self, text: &str) -> bool {
         loop {
             match self.stderr.recv_timeout(TIMEOUT) {
                 Ok(line) if line.contains(text) => return true,
@@ -186,14 +188,14 @@ impl Server {
     }
 
     /// Sends a signal.
-    pub(crate) fn signal(&self, signal: libc::c_int) {
+    pub fn signal(&self, signal: libc::c_int) {
         // SAFETY: the process was started by this value and was not waited for yet, so the id is still its own.
         let sent = unsafe { libc::kill(self.pid, signal) };
         assert_eq!(sent, 0, "the process takes a signal");
     }
 
     /// Waits until the process has ended.
-    pub(crate) fn wait(mut self) -> Ended {
+    pub fn wait(mut self) -> Ended {
         let status = self.ended.recv_timeout(TIMEOUT);
         if status.is_err() {
             self.signal(libc::SIGKILL);
@@ -207,13 +209,13 @@ impl Server {
     }
 
     /// Sends a signal and waits for the end.
-    pub(crate) fn end(self, signal: libc::c_int) -> Ended {
+    pub fn end(self, signal: libc::c_int) -> Ended {
         self.signal(signal);
         self.wait()
     }
 
     /// A clean stop.
-    pub(crate) fn stop(self) {
+    pub fn stop(self) {
         let ended = self.end(libc::SIGTERM);
         assert_eq!(ended.status.code(), Some(0), "{ended:#?}");
     }
@@ -228,12 +230,12 @@ impl Drop for Server {
 }
 
 /// Runs a command to its end.
-pub(crate) fn run(command: Command) -> Ended {
+pub fn run(command: Command) -> Ended {
     Server::spawn(command).wait()
 }
 
 /// Whether a file exists.
-pub(crate) fn exists(folder: &Path, name: &str) -> bool {
+pub fn exists(folder: &Path, name: &str) -> bool {
     folder.join(name).exists()
 }
 

@@ -1,10 +1,7 @@
-//! The least of both protocols, on plain sockets: enough to see that a node serves and remembers.
+//! Minimal blocking clients of both protocols, independent of the server's codecs.
+use crate::TIMEOUT;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
-
-/// How long an answer may take before a test gives up on it.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn connect(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("the port is open");
@@ -13,7 +10,7 @@ fn connect(address: SocketAddr) -> TcpStream {
 }
 
 /// The answer to a four-letter word.
-pub(crate) fn four_letter_word(address: SocketAddr, word: &str) -> String {
+pub fn four_letter_word(address: SocketAddr, word: &str) -> String {
     let mut stream = connect(address);
     stream.write_all(word.as_bytes()).expect("the word is sent");
     let mut answer = String::new();
@@ -22,7 +19,7 @@ pub(crate) fn four_letter_word(address: SocketAddr, word: &str) -> String {
 }
 
 /// The error code of an ApiVersions request in version 0, and how many APIs the answer lists.
-pub(crate) fn api_versions(address: SocketAddr) -> (i16, i32) {
+pub fn api_versions(address: SocketAddr) -> (i16, i32) {
     const API_VERSIONS: i16 = 18;
     let mut body = Vec::new();
     body.extend(API_VERSIONS.to_be_bytes());
@@ -52,19 +49,19 @@ fn read_frame(stream: &mut TcpStream) -> Vec<u8> {
 }
 
 /// A ZooKeeper session.
-pub(crate) struct Session {
+pub struct Session {
     stream: TcpStream,
     next: i32,
 }
 
 impl Session {
     /// Opens a session.
-    pub(crate) fn open(address: SocketAddr) -> Session {
+    pub fn open(address: SocketAddr) -> Session {
         Session::try_open(address).expect("the node opens a session")
     }
 
     /// Opens a session; `None` if the node is gone or serves nobody.
-    pub(crate) fn try_open(address: SocketAddr) -> Option<Session> {
+    pub fn try_open(address: SocketAddr) -> Option<Session> {
         let mut stream = TcpStream::connect(address).ok()?;
         stream.set_read_timeout(Some(TIMEOUT)).expect("a limit for reading");
         let mut request = Vec::new();
@@ -85,7 +82,7 @@ impl Session {
     }
 
     /// Sends a request without waiting for its answer.
-    pub(crate) fn send(&mut self, operation: i32, body: &[u8]) {
+    pub fn send(&mut self, operation: i32, body: &[u8]) {
         self.next += 1;
         let mut request = self.next.to_be_bytes().to_vec();
         request.extend(operation.to_be_bytes());
@@ -101,13 +98,13 @@ impl Session {
     }
 
     /// Creates a persistent znode that anyone may use; its error code.
-    pub(crate) fn create(&mut self, path: &str, data: &[u8]) -> i32 {
+    pub fn create(&mut self, path: &str, data: &[u8]) -> i32 {
         self.send_create(path, data);
         self.receive().0
     }
 
     /// The error code of the next answer; `None` if the node is gone.
-    pub(crate) fn try_receive(&mut self) -> Option<i32> {
+    pub fn try_receive(&mut self) -> Option<i32> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
         let mut answer = vec![0; usize::try_from(i32::from_be_bytes(length)).ok()?];
@@ -116,7 +113,7 @@ impl Session {
     }
 
     /// Asks for a persistent znode that anyone may use, without reading the answer.
-    pub(crate) fn send_create(&mut self, path: &str, data: &[u8]) {
+    pub fn send_create(&mut self, path: &str, data: &[u8]) {
         const CREATE: i32 = 1;
         let mut body = buffer(path.as_bytes());
         body.extend(buffer(data));
@@ -129,7 +126,7 @@ impl Session {
     }
 
     /// The data of a znode, if there is one.
-    pub(crate) fn get(&mut self, path: &str) -> Option<Vec<u8>> {
+    pub fn get(&mut self, path: &str) -> Option<Vec<u8>> {
         self.send_get(path);
         let (error, body) = self.receive();
         let length =
@@ -138,14 +135,14 @@ impl Session {
     }
 
     /// Waits until everything that was written anywhere before is seen here.
-    pub(crate) fn sync(&mut self) {
+    pub fn sync(&mut self) {
         const SYNC: i32 = 9;
         self.send(SYNC, &buffer(b"/"));
         assert_eq!(self.receive().0, 0, "the node is up to date with the leader");
     }
 
     /// Asks for the data of a znode without reading the answer.
-    pub(crate) fn send_get(&mut self, path: &str) {
+    pub fn send_get(&mut self, path: &str) {
         const GET_DATA: i32 = 4;
         let mut body = buffer(path.as_bytes());
         body.push(0);

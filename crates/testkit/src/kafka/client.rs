@@ -1,4 +1,5 @@
-//! A client that speaks frames: what it sends and gets is visible byte by byte.
+//! A Kafka client that exposes every frame, and builders of record batches.
+use crate::TIMEOUT;
 use kafka_wire::messages::create_topics::CreatableTopic;
 use kafka_wire::messages::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
 use kafka_wire::messages::{CreateTopicsRequest, ProduceRequest, ProduceResponse};
@@ -9,10 +10,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Long enough for the slowest machine; only failures take it.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Sends a request and takes the response of its API apart: `ask!(client, Metadata 12, MetadataRequest { .. })`.
+#[macro_export]
 macro_rules! ask {
     ($client:expr, $api:ident $version:expr, $request:expr) => {
         match {
@@ -24,10 +23,10 @@ macro_rules! ask {
         }
     };
 }
-pub(crate) use ask;
+pub use ask;
 
-pub(crate) struct Client {
-    pub(crate) stream: TcpStream,
+pub struct Client {
+    pub stream: TcpStream,
     /// What it calls itself.
     id: &'static str,
     next: i32,
@@ -36,24 +35,24 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) async fn connect(address: SocketAddr) -> Client {
-        let stream = TcpStream::connect(address).await.expect("the door is open");
+    pub async fn connect(address: SocketAddr) -> Client {
+        let stream = TcpStream::connect(address).await.expect("the server is open");
         stream.set_nodelay(true).expect("a socket");
         Client { stream, id: "test", next: 0, time_limit: TIMEOUT }
     }
 
     /// The same for answers that take a debug build seconds of processor time, of which a busy machine makes a minute.
-    pub(crate) fn patient(self) -> Client {
+    pub fn patient(self) -> Client {
         Client { time_limit: 10 * TIMEOUT, ..self }
     }
 
     /// The same with another client id.
-    pub(crate) fn called(self, id: &'static str) -> Client {
+    pub fn called(self, id: &'static str) -> Client {
         Client { id, ..self }
     }
 
     /// Sends a request and waits for its response.
-    pub(crate) async fn call(&mut self, version: i16, request: Request) -> Response {
+    pub async fn call(&mut self, version: i16, request: Request) -> Response {
         let api = request.api();
         let id = self.send(version, &request).await;
         let (got, response) = self.receive(api, version).await;
@@ -62,14 +61,14 @@ impl Client {
     }
 
     /// Sends a request; its correlation id.
-    pub(crate) async fn send(&mut self, version: i16, request: &Request) -> i32 {
+    pub async fn send(&mut self, version: i16, request: &Request) -> i32 {
         let frame = self.frame(version, request);
         self.write(&frame).await;
         self.next
     }
 
     /// The bytes of a request, with the next correlation id.
-    pub(crate) fn frame(&mut self, version: i16, request: &Request) -> Vec<u8> {
+    pub fn frame(&mut self, version: i16, request: &Request) -> Vec<u8> {
         self.next += 1;
         let header = RequestHeader {
             api: request.api(),
@@ -80,16 +79,16 @@ impl Client {
         request.to_frame(&header).expect("a good request").concat()
     }
 
-    pub(crate) async fn write(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).await.expect("the door reads");
+    pub async fn write(&mut self, bytes: &[u8]) {
+        self.stream.write_all(bytes).await.expect("the server reads");
     }
 
-    pub(crate) async fn receive(&mut self, api: ApiKey, version: i16) -> (i32, Response) {
+    pub async fn receive(&mut self, api: ApiKey, version: i16) -> (i32, Response) {
         let frame = self.receive_frame().await;
         kafka_wire::decode_response(api, version, frame).expect("a good response")
     }
 
-    pub(crate) async fn receive_frame(&mut self) -> Bytes {
+    pub async fn receive_frame(&mut self) -> Bytes {
         let read = async {
             let size = self.stream.read_i32().await?;
             let mut frame = vec![0; usize::try_from(size).expect("not negative")];
@@ -99,29 +98,24 @@ impl Client {
         tokio::time::timeout(self.time_limit, read).await.expect("an answer in time").expect("an answer")
     }
 
-    /// Waits until the door closes the connection; whatever it says before is a failure.
-    pub(crate) async fn expect_close(&mut self) {
+    /// Waits until the server closes the connection; whatever it says before is a failure.
+    pub async fn expect_close(&mut self) {
         let mut byte = [0];
         let read = tokio::time::timeout(TIMEOUT, self.stream.read(&mut byte)).await;
-        match read.expect("the door closes the connection in time") {
+        match read.expect("the server closes the connection in time") {
             Ok(0) => {}
-            Ok(_) => panic!("the door answered instead of closing"),
+            Ok(_) => panic!("the server answered instead of closing"),
             Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset),
         }
     }
 
     /// Creates a topic; its id.
-    pub(crate) async fn create_topic(&mut self, name: &str, partitions: i32) -> Uuid {
+    pub async fn create_topic(&mut self, name: &str, partitions: i32) -> Uuid {
         self.create_topic_with(name, partitions, &[]).await
     }
 
     /// Creates a topic with settings; its id.
-    pub(crate) async fn create_topic_with(
-        &mut self,
-        name: &str,
-        partitions: i32,
-        configs: &[(&str, &str)],
-    ) -> Uuid {
+    pub async fn create_topic_with(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Uuid {
         let configs =
             configs.iter().map(|(key, value)| kafka_wire::messages::create_topics::CreatableTopicConfig {
                 name: Str::from(*key),
@@ -141,19 +135,14 @@ impl Client {
     }
 
     /// Produces one batch to a partition with acks=all; the result.
-    pub(crate) async fn produce(
-        &mut self,
-        topic: &str,
-        partition: i32,
-        records: Bytes,
-    ) -> PartitionProduceResponse {
+    pub async fn produce(&mut self, topic: &str, partition: i32, records: Bytes) -> PartitionProduceResponse {
         let response: ProduceResponse = ask!(self, Produce 9, produce_request(topic, partition, -1, records));
         response.responses[0].partition_responses[0].clone()
     }
 }
 
 /// A request with one batch.
-pub(crate) fn produce_request(topic: &str, partition: i32, acks: i16, records: Bytes) -> ProduceRequest {
+pub fn produce_request(topic: &str, partition: i32, acks: i16, records: Bytes) -> ProduceRequest {
     let partition_data = vec![PartitionProduceData { index: partition, records: Some(records) }];
     ProduceRequest {
         acks,
@@ -164,18 +153,18 @@ pub(crate) fn produce_request(topic: &str, partition: i32, acks: i16, records: B
 }
 
 /// A batch with these values and no keys.
-pub(crate) fn batch(values: &[&str]) -> Bytes {
+pub fn batch(values: &[&str]) -> Bytes {
     let records: Vec<_> = values.iter().map(|value| (None, Some(*value))).collect();
     keyed_batch(&records)
 }
 
 /// A batch with these keys and values.
-pub(crate) fn keyed_batch(records: &[(Option<&str>, Option<&str>)]) -> Bytes {
+pub fn keyed_batch(records: &[(Option<&str>, Option<&str>)]) -> Bytes {
     builder(records).build().expect("small").to_bytes()
 }
 
 /// The builder of such a batch.
-pub(crate) fn builder(records: &[(Option<&str>, Option<&str>)]) -> BatchBuilder {
+pub fn builder(records: &[(Option<&str>, Option<&str>)]) -> BatchBuilder {
     let mut builder = BatchBuilder::new(0);
     for (key, value) in records {
         let now = base::World::system().clock.wall_ms();

@@ -1,0 +1,14 @@
+//! Nodes and protocol clients for the integration tests of other crates.
+//!
+//! [`node`] starts nodes and ensembles in the test's process, and [`process`] runs the binary. [`kafka`] and
+//! [`zookeeper`] have clients that expose every frame. Ports and directories are chosen at run time.
+//! Every function panics on failure, and every wait ends after [`TIMEOUT`].
+#![allow(missing_docs, reason = "request builders and fields are named after what they hold")]
+
+pub mod kafka;
+pub mod node;
+pub mod process;
+mod wait;
+pub mod zookeeper;
+
+pub use wait::{TIMEOUT, until, wait_until, within};
