@@ -120,15 +120,21 @@ impl Log {
     /// Reads batches from the one that holds `offset` on. Never crosses the end of a segment, so less than `max_bytes`
     /// doesn't mean the end. At the log end, or between `until` and it, the result is empty.
     pub fn read(&self, offset: i64, limits: ReadLimits) -> Result<FetchData, LogError> {
-        match self.find(offset, limits, usize::MAX)? {
+        match self.find::<true>(offset, limits, usize::MAX)? {
             Some((run, _)) => run.read(),
             None => Ok(FetchData::default()),
         }
     }
 
-    /// The same for an answer that can be sent from files: what is not small is only found.
+    /// The same without verification, for a caller that checks the CRC and base offset of each batch itself.
+    pub fn read_unverified(&self, offset: i64, limits: ReadLimits) -> Result<FetchData, LogError> {
+        self.find::<false>(offset, limits, usize::MAX)?
+            .map_or(Ok(FetchData::default()), |(run, _)| run.read())
+    }
+
+    /// [`Log::read`] for a response that can be sent from files: what is not small is only found.
     pub fn lend(&self, offset: i64, limits: ReadLimits) -> Result<ZeroCopyRead, LogError> {
-        match self.find(offset, limits, ZERO_COPY_BYTES_MIN - 1)? {
+        match self.find::<true>(offset, limits, ZERO_COPY_BYTES_MIN - 1)? {
             Some((run, Some(file))) if run.size >= ZERO_COPY_BYTES_MIN => {
                 Ok(ZeroCopyRead::Lent(ZeroCopyData {
                     file,
@@ -143,7 +149,7 @@ impl Log {
     }
 
     /// Finds what a read takes, with its file if that can be lent. Up to `copies_max` bytes come from memory if they are there.
-    fn find(
+    fn find<const VERIFY: bool>(
         &self,
         offset: i64,
         limits: ReadLimits,
@@ -167,7 +173,7 @@ impl Log {
                 return Ok(Some((run, file)));
             }
         }
-        self.confirming(|reached| self.find_in_files(offset, limits, copies_max, reached))
+        self.confirming(|reached| self.find_in_files(offset, limits, copies_max, VERIFY, reached))
     }
 
     /// The same for batches that are not in the tail cache. `reached` is for [`Log::confirming`].
@@ -176,6 +182,7 @@ impl Log {
         offset: i64,
         limits: ReadLimits,
         copies_max: usize,
+        verify: bool,
         reached: &mut i64,
     ) -> Result<Option<(Run, Option<ZeroCopyFile>)>, LogError> {
         let end = self.log_end_offset();
@@ -196,7 +203,7 @@ impl Log {
                     // A corrupt header can claim an offset beyond `until`, for which a reader would wait forever.
                     self.verify_through(&segment, offset, run.position)?;
                 }
-            } else if !is_lent || !segment.is_recent(self.world.clock.wall_ms()) {
+            } else if verify && (!is_lent || !segment.is_recent(self.world.clock.wall_ms())) {
                 self.verify_run(&mut run, offset, is_lent)?;
             }
             // Retention may have taken the segment between the first look and this one.

@@ -148,6 +148,7 @@ impl Partition {
     /// `OFFSET_OUT_OF_RANGE` for an offset outside the log, `OFFSET_NOT_AVAILABLE` for one that this follower
     /// may lack, `FENCED_LEADER_EPOCH` and `UNKNOWN_LEADER_EPOCH` for a wrong leader epoch,
     /// `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR`.
+    #[inline]
     pub fn read(
         &self,
         request: &FetchPartition,

@@ -370,9 +370,10 @@ impl ZnodeLog {
     }
 
     /// The same in one piece: a chunk of the memory's may be no more than a batch's header.
+    /// Batches are not verified: opening the log has checked all of them, and a later caller must check them again.
     pub(crate) fn read_whole(&self, from: i64, to: i64, max_bytes: usize) -> Result<Bytes, LogError> {
         let limits = ReadLimits { max_bytes, at_least_one: true, until: to };
-        Ok(self.log.read(from, limits)?.into_bytes())
+        Ok(self.log.read_unverified(from, limits)?.into_bytes())
     }
 
     /// Reads head, then tail: batches from the one that holds `offset` on, none at or behind `until`.
