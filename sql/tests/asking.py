@@ -36,7 +36,7 @@ def installed(with_sql: bool = True) -> Iterator[Path]:
     """A `zoolog` in a folder of its own, with or without `zoolog-sql` beside it."""
     programs = {"zoolog": server_binary()}
     if with_sql:
-        programs["zoolog-sql"] = Path(os.environ.get("ZOOLOG_SQL_BIN", TARGET / "debug" / "zoolog-sql"))
+        programs["zoolog-sql"] = Path(os.environ.get("ZOOLOG_SQL_BIN", TARGET / "release" / "zoolog-sql"))
     with TemporaryDirectory(dir=TARGET, prefix="installed-") as folder:
         for name, program in programs.items():
             try:

@@ -205,8 +205,16 @@ def test_without_the_program_a_node_is_as_before_and_says_what_to_install():
     with installed(with_sql=False) as program, Node(HTTP, binary=program) as node:
         user, refused = User(program, node.kafka, node.zk), post(node, "SELECT 1")
         assert refused.code == 501 and "zoolog-sql" in refused.error
-        assert "copy sql/target/release/zoolog-sql" in user.refused("SELECT 1")
+        assert "cargo xtask build" in user.refused("SELECT 1")
         assert user.run("get", "/streams").returncode == 3 and not children(node.process.pid) and "SQL" not in node.said()
+
+
+def test_a_running_node_notices_the_program(program):
+    with installed(with_sql=False) as alone, Node(SMALL | HTTP, binary=alone) as node:
+        assert post(node, "SELECT 1").code == 501
+        os.link(program.with_name("zoolog-sql"), alone.with_name("zoolog-sql"))
+        wait_until(lambda: child(node.process.pid, "--attached"))
+        assert post(node, "SELECT 1").code == 200
 
 
 def test_a_worker_ends_with_its_node(program):

@@ -53,6 +53,8 @@ enum Command {
     Soak(soak::Arguments),
     /// Run every check of SQL, whose workspace `test` leaves out
     Sql(sql::Arguments),
+    /// Build zoolog and zoolog-sql into target/release
+    Build,
     /// Build a static binary and package it as a deb, an rpm, a container image and a Helm chart
     Package(package::Arguments),
     /// Check the project's rules for source files and documentation
@@ -115,6 +117,7 @@ fn main() -> ExitCode {
         Command::Test { list: true, .. } => plan::list(&root),
         Command::Test { only, .. } => plan::run(&root, &only),
         Command::Soak(arguments) => soak::run(&root, &arguments),
+        Command::Build => sql::build_both(&root),
         Command::Sql(arguments) => sql::run(&root, &arguments),
         Command::Package(arguments) => package::run(&root, &arguments),
         Command::Tidy => tidy::run(&root),

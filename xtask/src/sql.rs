@@ -1,16 +1,17 @@
 //! `cargo xtask sql`: every check of the workspace in sql/, which `cargo xtask test` never builds.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::{compat, process, toolbox};
 
 /// The arguments of `cargo xtask sql`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Measure the release build instead of checking, and write bench/results/sql.md
+    /// Measure instead of checking, and write bench/results/sql.md
     #[arg(long)]
     measure: bool,
     /// Chooses the random data and the moments of the kills
@@ -24,18 +25,20 @@ pub(crate) struct Arguments {
 /// Formatting, lints, licences and unit tests; then the suite, against the server and the program.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     let folder = root.join("sql");
-    let cargo = |words: &[&str]| {
-        process::run(Command::new("cargo").current_dir(&folder).env_remove("CARGO_TARGET_DIR").args(words))
+    // Clippy compiles our crates, so that DataFusion is not checked in a pass of its own.
+    let compile = |arguments: &[&str]| {
+        let mut command = cargo(&folder);
+        command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-Dwarnings");
+        process::run(command.args(arguments).args(["--release", "--locked"]))
     };
     if !arguments.measure && arguments.pytest.is_empty() {
-        cargo(&["fmt", "--check"])?;
-        cargo(&["clippy", "--locked", "--all-targets", "--", "-D", "warnings"])?;
+        process::run(cargo(&folder).args(["fmt", "--check"]))?;
         let deny =
             ["--workspace", "--locked", "check", "--hide-inclusion-graph", "licenses", "bans", "sources"];
         process::run(Command::new(toolbox::cargo_deny(root)?).current_dir(&folder).args(deny))?;
-        cargo(&["test", "--locked", "--lib"])?;
+        compile(&["test", "--lib"])?;
     }
-    cargo(&["build", "--locked", "--profile", if arguments.measure { "release" } else { "dev" }])?;
+    compile(&["build"])?;
     compat::build_faced(root)?;
     toolbox::jars(root)?;
     let venv = environment(&folder)?;
@@ -45,9 +48,31 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         .env("PYTHONPATH", root.join("compat"))
         .env("ZOOLOG_SEED", arguments.seed.to_string());
     match arguments.measure {
-        true => process::run(python.arg("measure.py").env("ZOOLOG_SQL_BIN", release_program(root))),
+        true => process::run(python.arg("measure.py")),
         false => process::run(python.args(["-m", "pytest"]).args(&arguments.pytest)),
     }
+}
+
+/// `cargo xtask build`: builds `zoolog` and `zoolog-sql`, and puts them into one directory.
+pub(crate) fn build_both(root: &Path) -> Result<()> {
+    let build = ["build", "--release", "--locked"];
+    process::run(Command::new("cargo").current_dir(root).args(build).args(["--package", "zoolog"]))?;
+    process::run(cargo(&root.join("sql")).args(build))?;
+    let server = compat::server(root);
+    let program = server.with_file_name("zoolog-sql");
+    // A running node must never start a partial copy.
+    let partial = program.with_extension("partial");
+    fs::copy(release_program(root), &partial)
+        .and_then(|_| fs::rename(&partial, &program))
+        .with_context(|| format!("cannot install {}", program.display()))?;
+    println!("{}\n{}", server.display(), program.display());
+    Ok(())
+}
+
+fn cargo(workspace: &Path) -> Command {
+    let mut command = Command::new("cargo");
+    command.current_dir(workspace).env_remove("CARGO_TARGET_DIR");
+    command
 }
 
 /// Where a release build puts the program.

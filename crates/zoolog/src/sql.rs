@@ -9,6 +9,7 @@ use node::{NodeEndpoints, Settings};
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 use tokio::process::Command;
@@ -19,6 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 /// The first and the longest pause before a worker that has ended is started again.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// How often a node without the program checks for it.
+const INSTALL_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a worker may take to hand its jobs over.
 const WORKER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -44,7 +47,7 @@ pub(crate) fn run(Sql { arguments }: &Sql) -> ExitCode {
     crate::fail(&format!("{} cannot be started: {error}", program.display()))
 }
 
-/// Whether all Kafka clients of a node are alike: nobody proves who he is, and no ACL tells them apart.
+/// Whether all Kafka clients of a node are alike: none authenticates, and no ACL tells them apart.
 pub(crate) fn is_open(settings: &Settings) -> bool {
     let broker = &settings.broker;
     let is_plain = |name: &str| broker.listener_protocol(name) == Some(SecurityProtocol::Plaintext);
@@ -58,27 +61,24 @@ pub(crate) struct Supervisor {
 }
 
 impl Supervisor {
-    /// Starts the worker, if the program is there and the node [`is_open`] at both doors.
+    /// Starts the worker once the program is installed, if neither protocol requires authentication.
     pub(crate) fn start(node_id: i32, is_open: bool, places: &NodeEndpoints) -> Option<Supervisor> {
-        let (mut command, kafka) = (Command::new(sql_program()?), places.kafka.first()?);
-        let Some(zookeeper) = places.zookeeper.filter(|_| is_open && places.with_logins.is_empty()) else {
-            tracing::info!(
-                "not starting an SQL worker, which needs unauthenticated ZooKeeper and Kafka listeners; to run jobs, start `zoolog sql --worker {node_id}` with credentials"
-            );
-            return None;
-        };
-        command.args([
-            format!("--worker={node_id}"),
-            format!("--kafka={}", near(*kafka)),
-            format!("--zk={}", near(zookeeper)),
-        ]);
-        for variable in ["ZOOLOG_USER", "ZOOLOG_PASSWORD", "ZOOLOG_COMMAND_CONFIG", "NOTIFY_SOCKET"] {
-            command.env_remove(variable);
-        }
-        // In a group of its own it gets no Ctrl-C of the terminal, and stops when the node says so.
-        command.arg("--attached").stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);
-        let (stop, stopped) = oneshot::channel();
-        Some(Supervisor { stop, supervising: tokio::spawn(supervise(command, stopped)) })
+        let kafka = *places.kafka.first()?;
+        let zookeeper = places.zookeeper.filter(|_| is_open && places.with_logins.is_empty());
+        let (stop, mut stopped) = oneshot::channel();
+        let supervising = tokio::spawn(async move {
+            let program = tokio::select! {
+                program = installed() => program,
+                _ = &mut stopped => return,
+            };
+            match zookeeper {
+                Some(zookeeper) => supervise(worker(program, node_id, kafka, zookeeper), stopped).await,
+                None => tracing::info!(
+                    "not starting an SQL worker, which needs unauthenticated ZooKeeper and Kafka listeners; to run jobs, start `zoolog sql --worker {node_id}` with credentials"
+                ),
+            }
+        });
+        Some(Supervisor { stop, supervising })
     }
 
     /// Lets the worker hand its jobs over while the node still serves it.
@@ -86,6 +86,31 @@ impl Supervisor {
         drop(self.stop);
         let _ends_by_itself = timeout(WORKER_STOP_TIMEOUT, self.supervising).await;
     }
+}
+
+/// Waits until the program is installed.
+async fn installed() -> PathBuf {
+    loop {
+        match sql_program() {
+            Some(program) => return program,
+            None => sleep(INSTALL_POLL_INTERVAL).await,
+        }
+    }
+}
+
+fn worker(program: PathBuf, node_id: i32, kafka: SocketAddr, zookeeper: SocketAddr) -> Command {
+    let mut command = Command::new(program);
+    command.args([
+        format!("--worker={node_id}"),
+        format!("--kafka={}", near(kafka)),
+        format!("--zk={}", near(zookeeper)),
+    ]);
+    for variable in ["ZOOLOG_USER", "ZOOLOG_PASSWORD", "ZOOLOG_COMMAND_CONFIG", "NOTIFY_SOCKET"] {
+        command.env_remove(variable);
+    }
+    // In its own process group the worker gets no Ctrl-C from the terminal; the node stops it.
+    command.arg("--attached").stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);
+    command
 }
 
 /// Where a port is reached from this machine.
