@@ -44,11 +44,9 @@ def test_a_server_waits_for_its_own_host_name(servers: list[Server], tmp_path: P
 
 
 def test_an_observer_needs_an_ensemble(servers: list[Server]) -> None:
-    observer, participant = servers[:2]
-    for others, reason in (([], "server.1"), ([entry(participant)], "standaloneEnabled=false")):
-        configure(observer, [entry(observer, "observer"), *others], "")
-        refused = run(observer, "serve")
-        assert refused.returncode == 1 and reason in refused.stderr
+    configure(servers[0], [entry(servers[0], "observer")], "")
+    refused = run(servers[0], "serve")
+    assert refused.returncode == 1 and "server.1" in refused.stderr
 
 
 def test_the_only_voter_does_not_bootstrap_beside_its_observers(servers: list[Server], tmp_path: Path) -> None:

@@ -141,13 +141,6 @@ impl NodeConfig {
                 self.znodes_dir.display()
             ));
         }
-        if voter.id != self.node_id && self.zoo.may_be_standalone && !is_maintained {
-            return Err(format!(
-                "this server is an observer, but server.{} is the only participant and therefore standalone; add participants, or set \
-                 standaloneEnabled=false",
-                voter.id
-            ));
-        }
         Ok(())
     }
 }
