@@ -556,7 +556,11 @@ fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, S
             Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => {
                 // No CRC covers the epoch. The batches before it are appended, so that the next fetch shows the leader where it is.
                 if batches.is_empty() {
-                    return Err(format!("a batch has a leader epoch above {leader_epoch}"));
+                    return Err(format!(
+                        "a batch has leader epoch {}, but the partition is in epoch {leader_epoch}; if the znodes were restored \
+                         from an older state, raise leader_epoch in the partition's state znode above that of the batch",
+                        batch.header().partition_leader_epoch
+                    ));
                 }
                 break;
             }
