@@ -10,6 +10,7 @@ use crate::id::random_id;
 use crate::meta::MetaProperties;
 use base::Random;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -43,8 +44,9 @@ impl Identity {
             let written = dir.meta()?;
             found.push((dir, written));
         }
-        let owner = common_node(&found)?;
-        let cluster_id = common_cluster(&found)?;
+        let written: Vec<Found<'_>> = found.iter().map(|(dir, meta)| (dir.path(), meta.clone())).collect();
+        let owner = common_node(&written)?;
+        let cluster_id = common_cluster(&written)?;
         let is_taken_over = owner.is_some_and(|owner| owner != node_id);
         let known = found.iter().flat_map(|(_, written)| written).flat_map(|meta| &meta.former_node_ids);
         let former: BTreeSet<i32> = known.copied().chain(owner).filter(|id| *id != node_id).collect();
@@ -66,6 +68,16 @@ impl Identity {
             identity.write()?;
         }
         Ok(identity)
+    }
+
+    /// The validation of [`Identity::establish`], without locking or writing.
+    ///
+    /// # Errors
+    /// The directories belong to different nodes or clusters, or cannot be read.
+    pub fn check(disk: &dyn base::Disk, dirs: &[&Path]) -> Result<(), LogDirError> {
+        let found = dirs.iter().map(|dir| Ok((*dir, MetaProperties::read(disk, dir)?)));
+        let found = found.collect::<Result<Vec<_>, LogDirError>>()?;
+        common_node(&found).and(common_cluster(&found)).map(drop)
     }
 
     /// The cluster that the folders belong to; `None` until a new node has learnt it.
@@ -121,15 +133,12 @@ impl Identity {
     }
 }
 
-type Found = (Arc<LogDir>, Option<MetaProperties>);
+type Found<'a> = (&'a Path, Option<MetaProperties>);
 
 /// The node whose folders these are; `None` if all are new.
 fn common_node(found: &[Found]) -> Result<Option<i32>, LogDirError> {
-    let named = |(dir, written): &Found| {
-        let meta = written.as_ref()?;
-        Some((dir.clone(), meta.clone(), meta.node_id?))
-    };
-    let named: Vec<(Arc<LogDir>, MetaProperties, i32)> = found.iter().filter_map(named).collect();
+    let named: Vec<_> =
+        found.iter().filter_map(|(dir, meta)| Some((dir, meta.as_ref()?, meta.as_ref()?.node_id?))).collect();
     let Some((decisive, last, owner)) = named.last() else { return Ok(None) };
     for (dir, meta, id) in &named {
         // One of two folders of the same node may have another number: a move was interrupted, or the node did without the folder meanwhile.
@@ -138,7 +147,7 @@ fn common_node(found: &[Found]) -> Result<Option<i32>, LogDirError> {
         if !is_same {
             let reason = format!(
                 "it belongs to node {id}, but {} belongs to node {owner}; remove one of the two directories from the configuration",
-                decisive.path().display()
+                decisive.display()
             );
             return Err(mismatch(dir, reason));
         }
@@ -162,6 +171,6 @@ fn common_cluster(found: &[Found]) -> Result<Option<String>, LogDirError> {
     Ok(common.cloned())
 }
 
-fn mismatch(dir: &LogDir, reason: String) -> LogDirError {
-    LogDirError::Identity { path: MetaProperties::path(dir.path()), reason }
+fn mismatch(dir: &Path, reason: String) -> LogDirError {
+    LogDirError::Identity { path: MetaProperties::path(dir), reason }
 }

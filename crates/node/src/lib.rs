@@ -27,7 +27,7 @@ mod scheduling;
 mod settings;
 mod startup_warnings;
 
-pub use check::check_authentication;
+pub use check::{check_authentication, check_directories};
 pub use controller::ClusterLevel;
 pub use data_dirs::{DirectoryError, number_in};
 pub use ensemble::DataSummary;

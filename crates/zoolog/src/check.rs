@@ -4,6 +4,7 @@
 use crate::{config, wiring};
 use base::{Mutex, SystemDisk};
 use commands::ConfigReport;
+use rustix::fs::Access;
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,13 +22,15 @@ pub(crate) fn run(
         Ok(config) => config,
         Err(errors) => return (ConfigReport { errors: texts(&errors), warnings: Vec::new() }, None),
     };
-    let warnings = Arc::new(Mutex::new(texts(&config.warnings)));
+    let warnings =
+        Arc::new(Mutex::new([texts(&config.warnings), texts(&config.directory_warnings)].concat()));
     let collector = tracing_subscriber::registry().with(WarningCollector(warnings.clone()));
     let (errors, settings) = tracing::subscriber::with_default(collector, || {
         let tls = config.check_tls();
         let mut errors = texts(&tls);
         errors.extend(config.check_empty_start(&SystemDisk).err());
         let settings = wiring::settings(config);
+        errors.extend(port_conflicts(&settings));
         let more = texts(&node::check_authentication(&SystemDisk, &settings));
         // Connections between nodes load the same stores again.
         errors
@@ -36,6 +39,61 @@ pub(crate) fn run(
     });
     let warnings = std::mem::take(&mut *warnings.lock());
     (ConfigReport { errors, warnings }, Some(settings))
+}
+
+/// `config check`, which also validates the data directories. `import --check` does that in its dry run.
+pub(crate) fn config(given: &commands::Check) -> ConfigReport {
+    let (mut report, settings) = run(&given.files, &given.overrides);
+    let Some(settings) = settings else { return report };
+    let mut dirs: Vec<_> = [&settings.ensemble.dir]
+        .into_iter()
+        .chain(&settings.log_dirs)
+        .map(|it| config::absolute(it))
+        .collect();
+    dirs.dedup();
+    let mut are_accessible = true;
+    for dir in &dirs {
+        let Some(existing) = dir.ancestors().find(|it| it.symlink_metadata().is_ok()) else { continue };
+        let (dir, name) = (dir.display(), existing.display());
+        if !existing.is_dir() {
+            report.errors.push(format!("cannot use the data directory {dir}: {name} is not a directory"));
+        } else if let Err(error) = rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK) {
+            // The node may run as another user.
+            report.warnings.push(format!("the data directory {dir} is not checked, and this user cannot start a node on it: {name}: {error}"));
+        } else {
+            continue;
+        }
+        are_accessible = false;
+    }
+    if are_accessible {
+        report.errors.extend(node::check_directories(&SystemDisk, &settings).err().map(|it| it.to_string()));
+    }
+    report
+}
+
+/// The configured ports that two listeners would bind. A default port that is in use does not stop a start.
+fn port_conflicts(settings: &node::Settings) -> Vec<String> {
+    let listeners = settings.broker.listeners.iter().skip(settings.kafka_port_is_default.into());
+    let mut ports: Vec<_> =
+        listeners.map(|it| (format!("the listener {}", it.name), &it.host, it.port)).collect();
+    if let Some(config) = &settings.zookeeper {
+        if config.has_client_port && !settings.zookeeper_port_is_default {
+            ports.push(("clientPort".to_owned(), &config.client_port_address, config.client_port));
+        }
+        ports.extend(
+            config.secure_port.iter().map(|it| ("secureClientPort".to_owned(), &it.address, it.port)),
+        );
+    }
+    for config in settings.admin.iter().filter(|it| !it.is_default) {
+        let key = if config.is_for_metrics { "metricsProvider.httpPort" } else { "admin.serverPort" };
+        ports.push((key.to_owned(), &config.host, config.port));
+    }
+    let conflicts = ports.iter().enumerate().filter_map(|(index, (name, host, port))| {
+        let overlaps = |other: &Option<String>| host.is_none() || other.is_none() || *host == other;
+        let (first, ..) = ports[..index].iter().find(|it| *port != 0 && it.2 == *port && overlaps(it.1))?;
+        Some(format!("{first} and {name} both use port {port}; change one of them"))
+    });
+    conflicts.collect()
 }
 
 pub(crate) fn texts(all: &[impl ToString]) -> Vec<String> {

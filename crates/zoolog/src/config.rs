@@ -6,6 +6,7 @@ mod certificates;
 mod client_ports;
 mod cluster;
 mod default_ports;
+mod directories;
 mod dynamic;
 mod http;
 mod jaas;
@@ -85,6 +86,8 @@ pub(crate) struct NodeConfig {
     pub(crate) permissions: Vec<PathBuf>,
     /// What the user should know, and where it stands.
     pub(crate) warnings: Vec<Diagnostic>,
+    /// Why a data directory may not be the intended one.
+    pub(crate) directory_warnings: Vec<Diagnostic>,
     zoo: ZooSettings,
 }
 
@@ -393,6 +396,7 @@ impl Loading {
             return Err(self.errors);
         }
         zookeeper.quorum = quorum_view(&zoo, &cluster, id);
+        let directory_warnings = self.directory_warnings(used.iter().chain([&znodes_dir]));
         let warnings = self.warnings;
         let node_id = broker.node_id;
         let folders = zoo.data_dir.iter().chain([&znodes_dir]).map(|dir| dir.join(INITIALIZE_FILE));
@@ -414,6 +418,7 @@ impl Loading {
             has_files: self.has_files,
             permissions,
             warnings,
+            directory_warnings,
             zoo,
         }
         .restrict_default_ports(&self.entries))

@@ -50,7 +50,9 @@ fn main() -> ExitCode {
     }
     let log_level = cli.log_level.clone();
     match cli.task() {
-        Task::Ask(verb) => commands::run(*verb, commands::Program { definition: cli::definition, check }),
+        Task::Ask(verb) => {
+            commands::run(*verb, commands::Program { definition: cli::definition, check: check::config })
+        }
         Task::Sql(sql) => sql::run(&sql),
         task => with_diagnostics(task, log_level.as_deref()),
     }
@@ -120,15 +122,10 @@ fn told(loaded: Result<NodeConfig, Vec<config::Diagnostic>>) -> Result<NodeConfi
     if config.zookeeper.audits {
         diagnostics::audit();
     }
-    for warning in &config.warnings {
+    for warning in config.warnings.iter().chain(&config.directory_warnings) {
         tracing::warn!("{warning}");
     }
     Ok(config)
-}
-
-/// `config check`.
-fn check(given: &commands::Check) -> commands::ConfigReport {
-    check::run(&given.files, &given.overrides).0
 }
 
 /// What the node is to be, once the process is the user that it is to run as.
