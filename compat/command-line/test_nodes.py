@@ -1,6 +1,7 @@
 """The command line while nodes come and go, and where they have TLS and logins."""
 
 import json
+import socket
 import subprocess
 
 from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
@@ -121,3 +122,22 @@ def test_both_doors_are_entered_with_tls_and_logins(new_node, tmp_path):
         f"java.security.auth.login.config={jaas}\n")
     by_file = Zoolog(ZOOLOG_COMMAND_CONFIG=str(properties))
     assert by_file("read", "t") == by_file("get", "/a") == "hers\n"
+
+    properties.write_text(
+        f"metadata.broker.list={kafka}\r\nsecurity.protocol=sasl_ssl\r\nssl.ca.location={certificate}\r\n"
+        "sasl.mechanisms=SCRAM-SHA-256\r\nsasl.username=ann\r\nsasl.password=secret\r\nssl.crl.location=x\r\nlinger.ms=5\r\n",
+        encoding="utf-16")
+    done = by_file.run("read", "t")
+    assert done.stdout == b"hers\n" and b"ssl.crl.location" in done.stderr and b"linger" not in done.stderr
+    anonymous = Zoolog(ZOOLOG_ZK=zk)
+    assert "a" in anonymous("ls", "--cacert", certificate, "--cert", certificate, "--key", key).split()
+    assert "--cert-key" in anonymous.fails(2, "ls", "--ca", certificate, "--cert", certificate)
+    assert "--ca" in anonymous.fails(1, "ls", "--tls")
+
+
+def test_a_frozen_first_address_is_skipped(server):
+    # The kernel accepts connections that are never served. The harness gives up long before this --timeout.
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        first = f"127.0.0.1:{frozen.getsockname()[1]}"
+        Zoolog()("topic", "list", "--kafka", f"{first},{server.kafka}", "--timeout", 3600)
+        assert "brokers" in Zoolog()("ls", "--zk", f"{first},{server.zk}", "--timeout", 3600)

@@ -21,7 +21,9 @@ SECONDS = 90.0
 def environment(more: Mapping[str, str]) -> dict[str, str]:
     """That of a user who has set nothing but `more`; cargo and the suites leave variables that the program reads."""
     own = ("ZOOLOG_", "CARGO_", "KAFKA_", "ZOO", "RUST_LOG", "NO_COLOR", "COLUMNS")
-    return {name: value for name, value in os.environ.items() if not name.startswith(own)} | {"TERM": "xterm", **more}
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(own)}
+    # The developer's default profile must not apply.
+    return inherited | {"TERM": "xterm", "XDG_CONFIG_HOME": os.devnull, **more}
 
 
 class Zoolog:

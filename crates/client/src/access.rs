@@ -1,5 +1,6 @@
 //! How a server is entered: with or without TLS, as whom, and with how much patience. The keys are those of Apache's clients.
 use crate::Error;
+use crate::properties::value;
 use base::properties::{FILE_BYTES_MAX, Properties, text_of};
 use base::{Disk as _, SystemDisk};
 use net::{Address, Password, Store, StoreSource, TlsClient, TlsOptions, parse_address, parse_host};
@@ -114,22 +115,27 @@ pub fn parse_servers(text: &str, port: u16) -> Result<Vec<Address>, Error> {
     text.split(',').map(server).collect()
 }
 
-/// The value of a key, whatever its case: ZooKeeper writes `trustStore`, and Kafka `truststore` for the same.
-fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
-    let entry = properties.entries().iter().rev().find(|entry| entry.key.eq_ignore_ascii_case(key));
-    entry.map(|entry| entry.value.trim())
-}
-
 fn kafka_login(properties: &Properties) -> Result<KafkaLogin, Error> {
-    let mechanism = value(properties, "sasl.mechanism").unwrap_or("GSSAPI");
-    let mechanism = mechanism.parse().map_err(|error| Error::Settings(format!("sasl.mechanism: {error}")))?;
+    let mechanism = value(properties, "sasl.mechanism").ok_or_else(|| {
+        Error::Settings("sasl.mechanism is not set; choose PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512".to_owned())
+    })?;
+    let mechanism = mechanism
+        .to_ascii_uppercase()
+        .parse()
+        .map_err(|error| Error::Settings(format!("sasl.mechanism: {error}")))?;
     let login = match value(properties, "sasl.jaas.config").map(LoginModule::parse) {
         Some(Ok(module)) => login_of(&module),
         Some(Err(error)) => return Err(Error::Settings(format!("sasl.jaas.config: {error}"))),
-        None => jaas_login(properties, "KafkaClient")?,
+        None => match value(properties, "sasl.username").zip(value(properties, "sasl.password")) {
+            Some((name, password)) => Some((name.to_owned(), password.into())),
+            None => jaas_login(properties, "KafkaClient")?,
+        },
     };
     let (name, password) = login.ok_or_else(|| {
-        Error::Settings("SASL requires a username and password; set them in sasl.jaas.config".to_owned())
+        Error::Settings(
+            "SASL requires a username and password; set sasl.jaas.config, or sasl.username and sasl.password"
+                .to_owned(),
+        )
     })?;
     Ok(KafkaLogin { mechanism, name, password })
 }
@@ -170,16 +176,30 @@ fn tls(properties: &Properties, prefix: &str) -> Result<Arc<TlsClient>, Error> {
     let pem = |text: &str| StoreSource::Pem(text.into());
     let own = get("keystore.key").zip(get("keystore.certificate.chain"));
     let trusted = get("truststore.certificates").map(pem);
+    let mut key_store = store("keystore", own.map(|(key, chain)| pem(&format!("{key}\n{chain}"))));
+    if let Some(key) = get("key.location").filter(|path| !path.is_empty()) {
+        let (Some(store), Some(chain)) = (&mut key_store, get("keystore.location")) else {
+            return Err(Error::Settings(format!(
+                "the key {key} has no certificate; set --cert or ssl.certificate.location"
+            )));
+        };
+        store.source = pem(&format!("{}\n{}", read_text(key)?, read_text(chain)?));
+    }
     let options = TlsOptions {
-        key_store: store("keystore", own.map(|(key, chain)| pem(&format!("{key}\n{chain}")))),
+        key_store,
         trust_store: store("truststore", trusted.or_else(|| system_authorities().map(StoreSource::File))),
         protocols: list("enabled.protocols"),
         cipher_suites: list("cipher.suites"),
-        checks_names: get("endpoint.identification.algorithm") != Some("")
+        checks_names: !matches!(get("endpoint.identification.algorithm"), Some("" | "none"))
             && !get("hostnameVerification").is_some_and(|it| it.eq_ignore_ascii_case("false")),
         ..TlsOptions::default()
     };
     TlsClient::open(&options).map(Arc::new).map_err(|error| Error::Settings(error.to_string()))
+}
+
+fn read_text(path: &str) -> Result<String, Error> {
+    let content = SystemDisk.read_file(Path::new(path), FILE_BYTES_MAX);
+    content.map(|it| text_of(&it)).map_err(|error| Error::Settings(format!("{path} cannot be read: {error}")))
 }
 
 fn system_authorities() -> Option<PathBuf> {

@@ -60,6 +60,11 @@ impl Error {
         matches!(self, Error::Kafka { code: kafka_wire::ErrorCode::CLUSTER_AUTHORIZATION_FAILED, .. })
     }
 
+    /// Whether the cluster has no authorizer.
+    pub fn is_security_disabled(&self) -> bool {
+        matches!(self, Error::Kafka { code: kafka_wire::ErrorCode::SECURITY_DISABLED, .. })
+    }
+
     /// Whether what was asked for is not there.
     pub fn is_missing(&self) -> bool {
         matches!(self, Error::Missing(_) | Error::ZooKeeper { code: jute::ErrorCode::NoNode, .. })

@@ -6,9 +6,12 @@
 //! Invariants: nothing runs in the background, every wait has a timeout, every call can be cancelled, and an
 //! [`Error`] is a readable sentence.
 mod access;
+pub mod admin_server;
 mod error;
+mod failover;
 pub mod kafka;
 mod link;
+pub mod properties;
 pub mod zookeeper;
 
 pub use access::{Access, KafkaLogin, TIMEOUT_DEFAULT, ZooKeeperLogin, parse_servers};

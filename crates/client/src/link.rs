@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// How long a host may take to accept a connection, so that there is time left for the next one.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A frame of up to this size gets its memory at once.
 const UPFRONT_BYTES: usize = 1 << 20;
 
@@ -28,24 +28,7 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) async fn open<L>(to: &Address, access: &Access<L>) -> Result<Link, Error> {
-        let dialled = timeout(access.timeout.min(CONNECT_TIMEOUT), dial(to)).await;
-        let socket = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| {
-            let reason = match error.kind() {
-                io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-                _ => error.to_string(),
-            };
-            Error::Unreachable { to: to.clone(), reason }
-        })?;
-        let stream = match &access.tls {
-            None => Stream::from(socket),
-            Some(tls) => Stream::from(tls.connect(socket, &to.host).await.map_err(|error| {
-                let reason = format!("the TLS handshake failed: {error}");
-                match error.kind() {
-                    io::ErrorKind::InvalidData => Error::unfit(to, reason),
-                    _ => Error::Unreachable { to: to.clone(), reason },
-                }
-            })?),
-        };
+        let stream = connect(to, access).await?;
         let frames = Frames::new(RESPONSE_BYTES_MAX, UPFRONT_BYTES);
         Ok(Link { to: to.clone(), stream, frames, unsent: BytesMut::new() })
     }
@@ -120,6 +103,29 @@ impl Link {
     pub(crate) fn lost(&self, reason: impl ToString) -> Error {
         Error::Lost { to: self.to.clone(), reason: reason.to_string() }
     }
+}
+
+/// Opens a TCP connection and completes the TLS handshake.
+pub(crate) async fn connect<L>(to: &Address, access: &Access<L>) -> Result<Stream, Error> {
+    let dialled = timeout(access.timeout.min(CONNECT_TIMEOUT), dial(to)).await;
+    let socket = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| {
+        let reason = match error.kind() {
+            io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+            _ => error.to_string(),
+        };
+        Error::Unreachable { to: to.clone(), reason }
+    })?;
+    let stream = match &access.tls {
+        None => Stream::from(socket),
+        Some(tls) => Stream::from(tls.connect(socket, &to.host).await.map_err(|error| {
+            let reason = format!("the TLS handshake failed: {error}");
+            match error.kind() {
+                io::ErrorKind::InvalidData => Error::unfit(to, reason),
+                _ => Error::Unreachable { to: to.clone(), reason },
+            }
+        })?),
+    };
+    Ok(stream)
 }
 
 /// Knocks at all addresses of the host at once, so that a silent one hides none that answers.

@@ -2,7 +2,8 @@
 use crate::failure::Failure;
 use crate::output::{Output, note};
 use crate::target::Context;
-use client::kafka::{Kafka, Resource, Setting, Source};
+use crate::{setting_effects, zookeeper_settings};
+use client::kafka::{Resource, Setting, Source};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -16,12 +17,12 @@ pub(crate) struct Configs {
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Deed {
     /// Shows a node's settings and their sources
+    #[command(aliases = ["get", "list", "describe"])]
     Show {
         /// Only keys that contain this text, including those at their defaults
         part: Option<String>,
-        /// The node ID [default: the lowest]
-        #[arg(long, value_name = "NUMBER")]
-        node: Option<i32>,
+        #[command(flatten)]
+        scope: Scope,
         /// Includes keys that have their default value
         #[arg(short, long)]
         all: bool,
@@ -30,12 +31,34 @@ enum Deed {
     Set {
         #[command(flatten)]
         changes: Changes,
-        /// Applies only to this node [default: cluster-wide]
-        #[arg(long, value_name = "NUMBER")]
-        node: Option<i32>,
+        #[command(flatten)]
+        scope: Scope,
     },
     /// Validates configuration files without starting a node
     Check(Check),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct Scope {
+    /// The node ID [default: the lowest for show, all nodes for set]
+    #[arg(long, value_name = "NUMBER")]
+    node: Option<i32>,
+    /// The log levels of that node instead of its settings
+    #[arg(long, requires = "node")]
+    loggers: bool,
+    /// The settings of a group instead of a node
+    #[arg(long, conflicts_with = "node")]
+    group: Option<String>,
+}
+
+impl Scope {
+    fn resource(&self) -> Resource<'_> {
+        match (&self.group, self.node) {
+            (Some(group), _) => Resource::Group(group),
+            (_, Some(id)) if self.loggers => Resource::Loggers(id),
+            (_, node) => node.map_or(Resource::Cluster, Resource::Broker),
+        }
+    }
 }
 
 /// Keys to be set, and keys to be taken back.
@@ -44,9 +67,15 @@ pub(crate) struct Changes {
     /// The settings to change
     #[arg(value_name = "KEY=VALUE", value_parser = parse_setting)]
     settings: Vec<(String, String)>,
+    /// The same as a KEY=VALUE argument
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse_setting)]
+    config: Vec<(String, String)>,
     /// Resets a key to its default
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, alias = "delete-config", value_name = "KEY", value_delimiter = ',')]
     unset: Vec<String>,
+    /// Stores settings even if they are unknown or have no effect
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// A node's configuration, as `serve` is given it.
@@ -82,7 +111,7 @@ pub fn parse_setting(text: &str) -> Result<(String, String), String> {
 
 impl Changes {
     pub(crate) fn list(self) -> Vec<(String, Option<String>)> {
-        let set = self.settings.into_iter().map(|(key, value)| (key, Some(value)));
+        let set = self.settings.into_iter().chain(self.config).map(|(key, value)| (key, Some(value)));
         set.chain(self.unset.into_iter().map(|key| (key, None))).collect()
     }
 }
@@ -90,14 +119,19 @@ impl Changes {
 impl Configs {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         match self.deed {
-            Deed::Show { part, node, all } => out.show(&shown(&context.kafka()?, part, node, all).await?),
-            Deed::Set { changes, node } => {
-                let (changes, of) = (changes.list(), node.map_or(Resource::Cluster, Resource::Broker));
+            Deed::Show { part, scope, all } => out.show(&shown(context, part, &scope, all).await?),
+            Deed::Set { changes, scope } => {
+                let (is_forced, changes, of) = (changes.force, changes.list(), scope.resource());
                 if changes.is_empty() {
                     return Err(Failure::Usage("specify a change: KEY=VALUE or --unset".to_owned()));
                 }
-                context.kafka()?.change_settings(of, &changes).await?;
-                out.done(&format!("Changed the settings of {of}."), &json!({"node": node, "changed": true}))
+                let is_changed = setting_effects::apply(&context.kafka()?, of, &changes, is_forced).await?;
+                let sentence = if is_changed {
+                    format!("Changed the settings of {of}.")
+                } else {
+                    "Nothing was changed.".to_owned()
+                };
+                out.done(&sentence, &json!({"node": scope.node, "changed": is_changed}))
             }
             Deed::Check(check) => {
                 let ConfigReport { errors, warnings } = (context.program.check)(&check);
@@ -116,21 +150,39 @@ impl Configs {
     }
 }
 
-async fn shown(kafka: &Kafka, part: Option<String>, node: Option<i32>, all: bool) -> Result<Value, Failure> {
-    let lowest = kafka.cluster_with(&[]).await?.brokers.first().map(|broker| broker.id);
-    let node =
-        node.or(lowest).ok_or_else(|| Failure::Failed("the cluster reports no running node".to_owned()))?;
-    let mut settings = kafka.settings(Resource::Broker(node)).await?;
-    match part {
-        None => settings.retain(|setting| all || setting.source != Source::Default),
-        Some(part) => {
-            settings.retain(|setting| setting.key.contains(&part));
-            if settings.is_empty() {
-                return Err(Failure::Missing(format!("node {node} has no key that contains {part}")));
-            }
+async fn shown(
+    context: &mut Context,
+    part: Option<String>,
+    scope: &Scope,
+    all: bool,
+) -> Result<Value, Failure> {
+    let (text, all) = (part.as_deref().unwrap_or_default().to_lowercase(), all || part.is_some());
+    let has_zookeeper = all && scope.group.is_none() && !scope.loggers && zookeeper_settings::has_key(&text);
+    let (mut of, mut rows) = (scope.resource(), Vec::new());
+    // A ZooKeeper key needs no broker.
+    if !has_zookeeper || settings::broker_configs().iter().any(|def| def.name.contains(&text)) {
+        let kafka = context.kafka()?;
+        if of == Resource::Cluster {
+            let lowest =
+                kafka.cluster_with(&[]).await?.brokers.first().map(|broker| Resource::Broker(broker.id));
+            of = lowest.ok_or_else(|| Failure::Failed("the cluster reports no running node".to_owned()))?;
         }
+        let mut settings = kafka.settings(of).await?;
+        settings.retain(|it| (all || it.source != Source::Default) && it.key.to_lowercase().contains(&text));
+        rows.extend(settings.iter().map(row));
+        rows.iter_mut().filter(|row| row["source"] == "topic").for_each(|row| row["source"] = "group".into());
     }
-    Ok(settings.iter().map(row).collect())
+    if has_zookeeper {
+        let node = if let Resource::Broker(id) = of { Some(id) } else { None };
+        rows.extend(zookeeper_settings::rows(context, node, &text).await);
+    }
+    match part.filter(|_| rows.is_empty()) {
+        None => Ok(rows.into()),
+        Some(part) if has_zookeeper => Err(Failure::Missing(format!(
+            "no node reports {part}; ZooKeeper settings are those of the command conf, which needs --admin, or --zk and an entry in 4lw.commands.whitelist"
+        ))),
+        Some(part) => Err(Failure::Missing(format!("{of} has no key that contains {part}"))),
+    }
 }
 
 pub(crate) fn row(setting: &Setting) -> Value {

@@ -43,6 +43,9 @@ impl Failure {
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Failure {
         match error {
+            client::Error::Settings(reason) if reason.contains("has no private key") => {
+                Failure::Usage(format!("{reason}, or pass it with --cert-key"))
+            }
             client::Error::Settings(reason) => Failure::Usage(reason),
             error if error.is_missing() => Failure::Missing(error.to_string()),
             error => Failure::Failed(explained(&error)),
@@ -63,14 +66,19 @@ impl From<io::Error> for Failure {
 /// An error with what can be done about it.
 pub fn explained(error: &client::Error) -> String {
     match error {
+        client::Error::Unfit { reason, .. } if reason.contains("trusted CA") => {
+            format!("{error}; pass the CA certificate with --ca")
+        }
+        client::Error::Unreachable { reason, .. } if reason.starts_with("no response") => error.to_string(),
         client::Error::Unreachable { .. } => {
             format!("{error}; start a node with `zoolog serve`, or specify a cluster with --kafka and --zk")
         }
         client::Error::Lost { .. } => {
             format!(
-                "{error}; check that the port serves this protocol, and whether it requires --tls or --user"
+                "{error}; the node may be unresponsive or have no quorum (see `zoolog status`), or the port may serve another protocol or require --tls or --user"
             )
         }
+        _ if error.is_security_disabled() => format!("{error}; set authorizer.class.name on every node"),
         _ => error.to_string(),
     }
 }

@@ -1,10 +1,12 @@
 //! `group`: lists consumer groups, shows their lag, moves their offsets, deletes them.
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, counted, listed, warn};
 use crate::position::{self, Position};
 use crate::target::Context;
 use crate::terminal::Confirmation;
+use client::kafka::list_offsets::{LATEST, Offsets};
 use client::kafka::{Committed, Isolation, Kafka, Member, OffsetSpec};
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +19,8 @@ pub(crate) struct Groups {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Deed {
-    /// Lists the groups
+    /// Lists the groups with their consumer lag
+    #[command(alias = "ls")]
     List,
     /// Shows a group's members and consumer lag
     #[command(alias = "describe")]
@@ -28,6 +31,7 @@ enum Deed {
     /// Resets the offsets of a group whose consumers are stopped
     Seek(Seek),
     /// Deletes groups with their offsets
+    #[command(alias = "rm")]
     Delete {
         /// The groups
         #[arg(required = true, value_name = "GROUP")]
@@ -59,16 +63,32 @@ impl Groups {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = context.kafka()?;
         match self.deed {
-            Deed::List => {
-                let rows = kafka.groups().await?.into_iter().map(
-                    |it| json!({"group": it.name, "type": it.kind, "state": it.state, "coordinator": it.coordinator}),
-                );
-                out.show(&rows.collect())
-            }
+            Deed::List => out.show(&list(&kafka).await?),
             Deed::Show { group } => out.show(&details(&kafka, &group).await?),
             Deed::Seek(seek) => out.show(&seek.run(&kafka).await?),
             Deed::Delete { groups, consent } => {
-                consent.to(&format!("delete {} with all offsets", groups.join(", ")))?;
+                if !consent.yes {
+                    let mut topics = Vec::new();
+                    for group in &groups {
+                        topics.extend(
+                            kafka
+                                .committed(group)
+                                .await
+                                .unwrap_or_default()
+                                .into_keys()
+                                .map(|(topic, _)| topic),
+                        );
+                    }
+                    let loss = match topics.len() {
+                        0 => "all offsets".to_owned(),
+                        count => format!(
+                            "{} in {}",
+                            counted(count, "committed offset"),
+                            listed(BTreeSet::from_iter(topics))
+                        ),
+                    };
+                    consent.to(&format!("delete {} with {loss}", groups.join(", ")))?;
+                }
                 for group in groups {
                     kafka.delete_group(&group).await?;
                     out.done(&format!("Deleted group {group}."), &json!({"group": group, "deleted": true}))?;
@@ -77,6 +97,42 @@ impl Groups {
             }
         }
     }
+}
+
+/// The groups with their lag, in two requests per broker. A lag is null unless the ends of all its partitions are known.
+pub(crate) async fn list(kafka: &Kafka) -> Result<Value, Failure> {
+    let (groups, cluster) = (kafka.groups().await?, kafka.cluster().await?);
+    let requests = cluster.brokers.iter().map(async |broker| {
+        let names: Vec<_> =
+            groups.iter().filter(|it| it.coordinator == broker.id).map(|it| it.name.clone()).collect();
+        if names.is_empty() {
+            Ok(Default::default())
+        } else {
+            kafka.at(broker.address.clone()).group_offsets(&names).await
+        }
+    });
+    let incomplete = |error: client::Error| warn(format!("some lag is unknown: {error}"));
+    let committed: BTreeMap<_, _> =
+        join_all(requests).await.into_iter().flat_map(|it| it.map_err(incomplete)).flatten().collect();
+    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (topic, index) in committed.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>() {
+        if let Ok(leader) = cluster.leader(topic, *index) {
+            by_leader.entry(leader.clone()).or_default().push((topic.as_str(), *index));
+        }
+    }
+    let requests = by_leader
+        .into_iter()
+        .map(async |(leader, partitions)| kafka.at(leader).offsets(&partitions, LATEST).await);
+    let mut ends = Offsets::default();
+    join_all(requests).await.into_iter().flat_map(|it| it.map_err(incomplete)).for_each(|it| ends.merge(it));
+    let rows = groups.iter().map(|group| {
+        let lag = committed.get(&group.name).filter(|it| !it.is_empty()).and_then(|offsets| {
+            let existing = offsets.iter().filter(|((topic, _), _)| cluster.topic(topic).is_ok());
+            existing.map(|((topic, index), offset)| Some(ends.get(topic, *index)?.saturating_sub(*offset).max(0))).sum::<Option<i64>>()
+        });
+        json!({"group": group.name, "type": group.kind, "state": group.state, "coordinator": group.coordinator, "lag": lag})
+    });
+    Ok(rows.collect())
 }
 
 async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {

@@ -6,27 +6,47 @@
 //! Invariants: only results go to stdout. Colour, progress and prompts appear only at a terminal. Stored data
 //! cannot inject terminal escapes. Nothing is deleted without confirmation.
 mod acl;
+mod arguments;
 mod completions;
 mod config;
+mod consume;
+mod debug;
 mod failure;
+mod files;
 mod group;
+mod kafka_acl;
+mod kafka_znodes;
+mod lines;
+mod lock;
 mod members;
 mod node;
 mod output;
+mod partition;
 mod position;
+mod profile;
 mod progress;
+mod quota;
 mod read;
+mod record_json;
+mod replication;
+mod setting_effects;
 mod shell;
+mod snapshot;
 mod status;
 mod subcommand;
 mod target;
+mod template;
 mod terminal;
 mod time;
 mod topic;
+mod user;
+mod voters;
 mod watch;
 mod write;
 mod znodes;
+mod zookeeper_settings;
 
+pub use arguments::normalize;
 pub use config::{Check, ConfigReport, parse_setting};
 pub use failure::explained;
 pub use output::printable;
@@ -52,7 +72,8 @@ pub fn run(verb: ClientCommand, program: Program) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(format!("the command cannot be started: {error}")));
     let done = runtime.and_then(|runtime| {
-        let mut context = Context::new(verb.target().cloned().unwrap_or_default(), program);
+        let target = verb.target().cloned().map(Target::resolve).transpose()?;
+        let mut context = Context::new(target.unwrap_or_default(), program);
         let done = runtime.block_on(verb.carry_out(&mut context));
         runtime.block_on(context.close());
         // A thread may still wait for a key, or for the name of a host.

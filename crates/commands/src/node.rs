@@ -3,6 +3,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::target::Context;
 use crate::terminal::Confirmation;
+use crate::voters;
 use client::kafka::{Kafka, Quorum};
 use net::Address;
 use serde_json::{Value, json};
@@ -106,6 +107,7 @@ async fn add(kafka: &Kafka, id: i32, address: Option<Address>) -> Result<(), Fai
     let address = address.or(kafka.cluster_with(&[]).await?.address_of(id).cloned());
     let address =
         address.ok_or_else(|| Failure::Usage(format!("node {id} is not a broker; specify its address")))?;
+    voters::check_promotion(kafka, quorum.leader, id).await?;
     Ok(kafka.add_voter(node, quorum.listener.as_deref().unwrap_or("CONTROLLER"), &address).await?)
 }
 
@@ -114,8 +116,11 @@ async fn remove(kafka: &Kafka, id: i32, consent: Confirmation) -> Result<bool, F
     let (quorum, cluster) = (quorum(kafka).await?, kafka.cluster_with(&[]).await?);
     let voter = quorum.replicas.iter().find(|replica| replica.id == id && replica.is_voter);
     let is_stopped = cluster.address_of(id).is_none();
+    if let Some(voter) = voter {
+        voters::check_removal(kafka, &cluster, voter).await?;
+    }
     if is_stopped {
-        consent.to(&format!("permanently remove node {id}"))?;
+        consent.to(&voters::removal(kafka, id).await?)?;
     } else if voter.is_some() {
         consent.to(&format!("demote node {id} to an observer"))?;
     }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: on a terminal and in tables, bytes that are no printable text are written as escapes.
 use crate::failure::Failure;
+use crate::template::Template;
 use crate::terminal::wants_colour;
 use base64::Engine as _;
 use serde_json::{Map, Value};
@@ -21,12 +22,24 @@ pub(crate) struct Output {
     out: BufWriter<Stdout>,
     pub(crate) is_json: bool,
     pub(crate) is_terminal: bool,
+    template: Option<Template>,
+    /// Ends each line.
+    pub(crate) delimiter: String,
+    /// Separates the fields of a line.
+    pub(crate) separator: String,
 }
 
 impl Output {
-    pub(crate) fn new(format: Format) -> Output {
+    pub(crate) fn new(format: Format, template: Option<Template>) -> Output {
         let out = io::stdout();
-        Output { is_terminal: out.is_terminal(), out: BufWriter::new(out), is_json: format == Format::Json }
+        Output {
+            is_terminal: out.is_terminal(),
+            out: BufWriter::new(out),
+            is_json: format == Format::Json || template.is_some(),
+            template,
+            delimiter: "\n".to_owned(),
+            separator: "\t".to_owned(),
+        }
     }
 
     /// Prints a list of objects as a table, or an object as its fields with a table for each list of objects in it.
@@ -46,21 +59,26 @@ impl Output {
         }
     }
 
-    /// One line of JSON.
+    /// One line of JSON, or the template for each row.
     pub(crate) fn json(&mut self, value: &Value) -> Result<(), Failure> {
+        if let Some(template) = &self.template {
+            let rows = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+            let lines: Result<Vec<_>, _> = rows.iter().map(|row| template.render(row)).collect();
+            return lines.map_err(Failure::Usage)?.iter().try_for_each(|line| self.line(&[line]));
+        }
         serde_json::to_writer(&mut self.out, value).map_err(io::Error::from)?;
-        Ok(self.out.write_all(b"\n")?)
+        Ok(self.out.write_all(self.delimiter.as_bytes())?)
     }
 
-    /// One line of fields with tabs between them. A program gets their bytes as they are.
+    /// One line of fields. A program gets their bytes as they are.
     pub(crate) fn line(&mut self, fields: &[&[u8]]) -> Result<(), Failure> {
         for (place, field) in fields.iter().enumerate() {
             if place > 0 {
-                self.out.write_all(b"\t")?;
+                self.out.write_all(self.separator.as_bytes())?;
             }
             self.data(field)?;
         }
-        Ok(self.out.write_all(b"\n")?)
+        Ok(self.out.write_all(self.delimiter.as_bytes())?)
     }
 
     /// What a user has stored.
@@ -79,6 +97,27 @@ impl Output {
 /// Says something on the standard error, which nobody has to read.
 pub(crate) fn note(text: &str) {
     let _unread = writeln!(io::stderr(), "zoolog: {}", printable(text.as_bytes(), &[]));
+}
+
+/// Prints a warning to stderr.
+pub(crate) fn warn(text: impl std::fmt::Display) {
+    note(&format!("warning: {text}"));
+}
+
+/// A count with its noun, such as `1 record` or `2 records`.
+pub(crate) fn counted(count: impl ToString, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}
+
+/// The first names of a list for a message, and the number of the others.
+pub(crate) fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut names = names.into_iter();
+    let first = names.by_ref().take(10).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
 }
 
 /// Puts bytes into an object: as text under `name`, or else under `name_base64`.

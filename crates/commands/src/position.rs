@@ -1,5 +1,6 @@
 //! A place in each partition of a topic, as `read` and `group seek` are told it.
 use crate::failure::Failure;
+use crate::output::warn;
 use crate::time;
 use base::{Clock as _, SystemClock};
 use client::kafka::{Isolation, Kafka, OffsetSpec};
@@ -29,7 +30,7 @@ impl Position {
                 .map(Position::Time),
         };
         parsed.ok_or_else(|| {
-            "expected start, end, an offset, -10 for the last ten, or a time: @2026-03-01T08:30, @-15m"
+            "expected start, end, an offset, -10 for the last ten, or a time: @2026-03-01T08:30, @-15m, Unix seconds (@ and 10 digits) or milliseconds (13 digits, or the suffix ms)"
                 .to_owned()
         })
     }
@@ -45,6 +46,13 @@ impl Position {
         let moment = if let Position::Time(ms) = self { OffsetSpec::Time(ms) } else { OffsetSpec::Start };
         let firsts = kafka.offsets(topic, partitions, moment, isolation).await?;
         let ends = kafka.offsets(topic, partitions, OffsetSpec::End, isolation).await?;
+        if let Position::Offset(offset) = self
+            && let Some(highest) = ends.values().max().filter(|end| **end < offset)
+        {
+            warn(format!(
+                "offset {offset} is beyond the end of {topic}, which is {highest}; a time starts with @"
+            ));
+        }
         let range = |(partition, end): (i32, i64)| {
             let wanted = match self {
                 Position::Offset(offset) => offset,

@@ -1,20 +1,24 @@
-//! `read`: prints the records of a topic. It joins no group and leaves no trace.
+//! `read`: prints the records of a topic. `consume` has the variant that joins a group.
 use crate::failure::Failure;
-use crate::output::{Format, Output, put_bytes};
+use crate::output::{Format, Output, warn};
 use crate::position::{self, Position};
 use crate::progress::Progress;
 use crate::target::{Context, Target};
-use crate::time;
+use crate::template::{Template, unescape};
+use crate::{consume, record_json, time};
 use clap::ValueEnum as _;
-use client::kafka::{Fetched, Isolation, Reader, Span};
+use client::kafka::{Fetched, Isolation, Kafka, Reader, Span};
 use log::{RecordView, Scratch};
 use regex::bytes::Regex;
-use serde_json::{Value, json};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   zoolog read orders -o -10          the last ten records of each partition
   zoolog read orders -o @-1h -o json records from the last hour, as JSON
+  zoolog read orders -f -g billing   as a member of a consumer group
   zoolog read __znodes -f            every change to the tree";
 
 /// What stands for a key or a value that is null.
@@ -24,7 +28,7 @@ const NULL: &[u8] = b"null";
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Read {
     /// The topic
-    topic: String,
+    pub(crate) topic: String,
 
     /// Waits for more records, until Ctrl-C
     #[arg(short, long)]
@@ -34,9 +38,17 @@ pub(crate) struct Read {
     #[arg(short, long, value_name = "POSITION", allow_negative_numbers = true, value_parser = parse_either)]
     offset: Vec<Either>,
 
+    /// The same as --offset start
+    #[arg(long)]
+    from_beginning: bool,
+
+    /// Joins this consumer group, starts at its offsets and commits them
+    #[arg(short, short_alias = 'G', long, value_name = "GROUP", conflicts_with = "partition")]
+    pub(crate) group: Option<String>,
+
     /// Exits after this many records
-    #[arg(short = 'n', long, value_name = "COUNT")]
-    count: Option<u64>,
+    #[arg(short = 'n', short_alias = 'c', long, aliases = ["max-messages", "num"], value_name = "COUNT")]
+    pub(crate) count: Option<u64>,
 
     /// Only records whose key, value or headers match this regular expression
     #[arg(long, value_name = "PATTERN", value_parser = Regex::new)]
@@ -62,6 +74,22 @@ pub(crate) struct Read {
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: Format,
 
+    /// Prints fields of the JSON output, such as '{offset} {key} {value.price}'
+    #[arg(long, alias = "format", value_name = "TEXT", value_parser = Template::parse, conflicts_with_all = ["long", "values"])]
+    pub(crate) template: Option<Template>,
+
+    /// The text after each record
+    #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n", value_parser = unescape)]
+    delimiter: String,
+
+    /// The text between key and value
+    #[arg(short = 'K', long, value_name = "TEXT", default_value = "\\t", value_parser = unescape)]
+    key_separator: String,
+
+    /// Whether the warning about a record with several lines was printed.
+    #[arg(skip)]
+    has_warned: Cell<bool>,
+
     #[command(flatten)]
     pub(crate) target: Target,
 }
@@ -83,38 +111,62 @@ impl Read {
         self.offset.iter().rev().find_map(given).unwrap_or(self.output)
     }
 
-    fn position(&self) -> Position {
+    pub(crate) fn has_position(&self) -> bool {
+        self.from_beginning || self.offset.iter().any(|it| matches!(it, Either::Position(_)))
+    }
+
+    pub(crate) fn isolation(&self) -> Isolation {
+        if self.uncommitted { Isolation::Uncommitted } else { Isolation::Committed }
+    }
+
+    pub(crate) fn reader(&self, kafka: &Kafka, ranges: BTreeMap<i32, Range<i64>>) -> Reader {
+        let spans = ranges.into_iter().map(|(partition, range)| {
+            (partition, Span { from: range.start, until: (!self.follow).then_some(range.end) })
+        });
+        Reader::new(kafka, &self.topic, spans.collect(), self.isolation())
+    }
+
+    pub(crate) fn position(&self) -> Position {
         let given = |either: &Either| if let Either::Position(it) = either { Some(*it) } else { None };
         self.offset.iter().rev().find_map(given).unwrap_or(Position::START)
     }
 
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        if self.from_beginning && self.position() != Position::START {
+            return Err(Failure::Usage("--from-beginning conflicts with --offset".to_owned()));
+        }
+        (out.delimiter, out.separator) = (self.delimiter.clone(), self.key_separator.clone());
         let kafka = context.kafka()?;
-        let isolation = if self.uncommitted { Isolation::Uncommitted } else { Isolation::Committed };
         let partitions = position::partitions(&kafka, &self.topic, &self.partition).await?;
-        let ranges = self.position().find(&kafka, &self.topic, &partitions, isolation).await?;
+        if let Some(group) = &self.group {
+            return consume::run(&self, group, &kafka, out).await;
+        }
+        let ranges = self.position().find(&kafka, &self.topic, &partitions, self.isolation()).await?;
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
-        let spans = ranges.into_iter().map(|(partition, range)| {
-            (partition, Span { from: range.start, until: (!self.follow).then_some(range.end) })
-        });
-        let mut reader = Reader::new(&kafka, &self.topic, spans.collect(), isolation);
+        let mut reader = self.reader(&kafka, ranges);
         let mut progress = Progress::new(!out.is_terminal && !self.follow);
         let (mut left, mut passed) = (self.count.unwrap_or(u64::MAX), 0);
         while left > 0
             && let Some(fetched) = reader.next().await?
         {
             self.print_all(&fetched, &mut left, out)?;
-            out.flush()?;
             passed += fetched.offsets.end - fetched.offsets.start;
             progress.show(|| format!("read {passed} of {total}"));
         }
         Ok(())
     }
 
-    fn print_all(&self, fetched: &Fetched, left: &mut u64, out: &mut Output) -> Result<(), Failure> {
+    /// Prints and flushes at most `left` records, which is not 0. Returns the offset at which to continue.
+    pub(crate) fn print_all(
+        &self,
+        fetched: &Fetched,
+        left: &mut u64,
+        out: &mut Output,
+    ) -> Result<i64, Failure> {
         let (mut scratch, Fetched { partition, offsets, batches }) = (Scratch::new(), fetched);
         // An offset that was not there yet when the reading began.
-        let first = if let Position::Offset(offset) = self.position() { offset } else { 0 };
+        let first =
+            if let (Position::Offset(offset), None) = (self.position(), &self.group) { offset } else { 0 };
         for batch in batches.iter().filter(|batch| !batch.header().is_control()) {
             let offset = batch.header().base_offset;
             let damaged = |fault| {
@@ -122,17 +174,16 @@ impl Read {
             };
             for record in batch.records(&mut scratch).map_err(damaged)? {
                 let record = record.map_err(damaged)?;
-                if *left > 0
-                    && offsets.contains(&record.offset)
-                    && record.offset >= first
-                    && self.fits(&record)
-                {
+                if offsets.contains(&record.offset) && record.offset >= first && self.fits(&record) {
                     *left -= 1;
                     self.print(*partition, &record, out)?;
+                    if *left == 0 {
+                        return out.flush().map(|()| record.offset + 1);
+                    }
                 }
             }
         }
-        Ok(())
+        out.flush().map(|()| offsets.end)
     }
 
     fn fits(&self, record: &RecordView<'_>) -> bool {
@@ -144,10 +195,18 @@ impl Read {
     fn print(&self, partition: i32, record: &RecordView<'_>, out: &mut Output) -> Result<(), Failure> {
         let value = record.value.unwrap_or(NULL);
         if out.is_json {
-            return out.json(&self.object(partition, record));
+            return out.json(&record_json::format(&self.topic, partition, record));
+        }
+        if !out.is_terminal
+            && self.delimiter == "\n"
+            && value.contains(&b'\n')
+            && !self.has_warned.replace(true)
+        {
+            warn("a value contains a newline and spans several lines; `-o json` keeps records intact");
         }
         if self.long {
-            let place = format!("{partition}\t{}\t{}", record.offset, time::format(record.timestamp));
+            let place = [partition.to_string(), record.offset.to_string(), time::format(record.timestamp)]
+                .join(&self.key_separator);
             let headers =
                 record.headers().map(|header| [header.key, header.value.unwrap_or(NULL)].join(&b'='));
             let headers = headers.collect::<Vec<_>>().join(&b',');
@@ -157,19 +216,5 @@ impl Read {
             Some(key) => out.line(&[key, value]),
             None => out.line(&[value]),
         }
-    }
-
-    fn object(&self, partition: i32, record: &RecordView<'_>) -> Value {
-        let mut object = json!({"topic": self.topic, "partition": partition, "offset": record.offset, "timestamp": record.timestamp});
-        put_bytes(&mut object, "key", record.key);
-        put_bytes(&mut object, "value", record.value);
-        let headers = record.headers().map(|header| {
-            let mut object = json!({});
-            put_bytes(&mut object, "key", Some(header.key));
-            put_bytes(&mut object, "value", header.value);
-            object
-        });
-        object["headers"] = headers.collect();
-        object
     }
 }

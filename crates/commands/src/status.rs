@@ -1,19 +1,24 @@
 //! `status`: whether both protocols are served, every voter is present, and every partition has a leader and a full ISR.
 use crate::failure::{Failure, explained};
 use crate::members::look_at_members;
-use crate::output::{Output, note};
+use crate::output::{Output, counted, listed, note};
+use crate::partition::{self, Health};
 use crate::progress::Progress;
 use crate::target::{Context, SECONDS_MAX};
 use client::kafka::{Cluster, Kafka, Partition};
 use client::zookeeper::four_letters;
 use client::{Access, ZooKeeperLogin};
+use futures_util::future::join_all;
 use net::Address;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a server that is well takes at most.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
+/// The most unhealthy partitions in the table. JSON has all of them.
+const PARTITION_ROWS_MAX: usize = 50;
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -28,9 +33,9 @@ pub(crate) struct Status {
 }
 
 /// What one look has found.
-struct Findings {
-    facts: Value,
-    problems: Vec<String>,
+pub(crate) struct Findings {
+    pub(crate) facts: Value,
+    pub(crate) problems: Vec<String>,
 }
 
 impl Status {
@@ -52,6 +57,12 @@ impl Status {
             facts["status"] = if problems.is_empty() { "well" } else { "unwell" }.into();
             facts["healthy"] = problems.is_empty().into();
             facts["problems"] = json!(problems);
+        } else if let Some(ids) = facts["brokers"].as_array() {
+            facts["brokers"] =
+                format!("{} (ID{} {})", ids.len(), if ids.len() == 1 { "" } else { "s" }, listed(ids)).into();
+            if let Some(rows) = facts["unhealthy_partitions"].as_array_mut() {
+                rows.truncate(PARTITION_ROWS_MAX);
+            }
         }
         let shown = out.show(&facts).and_then(|()| out.flush());
         problems.iter().for_each(|problem| note(problem));
@@ -59,9 +70,12 @@ impl Status {
     }
 }
 
-async fn look(context: &mut Context) -> Result<Findings, Failure> {
+pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
     let mut findings = Findings { facts: json!({"status": null}), problems: Vec::new() };
     let (names_kafka, names_zookeeper) = (context.target.kafka.is_some(), context.target.zk.is_some());
+    if !names_kafka && !names_zookeeper && context.target.has_address() {
+        return Err(Failure::Usage("specify the cluster with --kafka or --zk".to_owned()));
+    }
     if (names_kafka || !names_zookeeper)
         && let Err(error) = look_at_kafka(&context.new_kafka(TIMEOUT)?, &mut findings).await
     {
@@ -70,8 +84,9 @@ async fn look(context: &mut Context) -> Result<Findings, Failure> {
     if names_zookeeper || !names_kafka {
         let (ensemble, access) = context.ensemble(TIMEOUT)?;
         let mut servers = Vec::new();
-        for server in &ensemble.servers {
-            match look_at_server(server, &access).await {
+        let responses = join_all(ensemble.servers.iter().map(|server| look_at_server(server, &access))).await;
+        for (server, response) in ensemble.servers.iter().zip(responses) {
+            match response {
                 Ok(facts) => {
                     if facts["mode"] == "leader" && findings.facts["nodes"].is_null() {
                         findings.problems.extend(missing_followers(server, &access).await);
@@ -102,26 +117,59 @@ async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), cli
     if cluster.address_of(cluster.controller).is_none() {
         problems.push("the cluster has no controller; `zoolog node list` shows the running nodes".to_owned());
     }
-    for (count, state) in [(offline, "offline"), (short, "under-replicated")] {
-        if count > 0 {
-            problems
-                .push(format!("{state} partitions: {count}; `zoolog topic list` shows the affected topics"));
-        }
-    }
-    problems.extend(look_at_members(kafka, &cluster, facts).await);
-    look_at_disks(kafka, &cluster, findings).await;
+    let all =
+        cluster.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)));
+    let mut unhealthy: Vec<_> = all.filter(|(_, it)| Health::UNHEALTHY.matches(it)).collect();
+    unhealthy.sort_by_key(|(topic, it)| (it.leader >= 0, topic.starts_with("__")));
+    problems.extend(replica_problems(&cluster, &unhealthy));
+    let (members, (disks, of_disks)) =
+        tokio::join!(look_at_members(kafka, &cluster, facts), look_at_disks(kafka, &cluster));
+    problems.extend(members.into_iter().chain(of_disks));
+    facts["disks"] = disks.into();
+    facts["unhealthy_partitions"] = unhealthy.iter().map(|(topic, it)| partition::row(topic, it)).collect();
     Ok(())
 }
 
-/// Adds the field `disks`, and a problem for each full one.
-async fn look_at_disks(kafka: &Kafka, cluster: &Cluster, findings: &mut Findings) {
-    let mut rows = Vec::new();
-    for broker in &cluster.brokers {
-        // A broker that is down shows as a missing voter or replica.
-        for dir in kafka.data_directories(&broker.address).await.unwrap_or_default() {
+/// Names the nodes whose replicas are out of sync, and the affected partitions.
+fn replica_problems(cluster: &Cluster, unhealthy: &[(&str, &Partition)]) -> Vec<String> {
+    let (mut nodes, mut offline, mut short) = (BTreeMap::<i32, usize>::new(), Vec::new(), Vec::new());
+    for (topic, Partition { index, leader, replicas, in_sync }) in unhealthy {
+        for id in replicas.iter().filter(|id| !in_sync.contains(id) || cluster.address_of(**id).is_none()) {
+            *nodes.entry(*id).or_default() += 1;
+        }
+        offline.extend((*leader < 0).then(|| format!("{topic}-{index}")));
+        short.extend((in_sync.len() < replicas.len()).then(|| format!("{topic}-{index}")));
+    }
+    let nodes = nodes.into_iter().map(|(id, count)| match cluster.address_of(id) {
+        None => format!("node {id} is down, with {}", counted(count, "replica")),
+        Some(address) => format!("node {id} ({address}) has {} outside the ISR", counted(count, "replica")),
+    });
+    let states = [("offline", offline), ("under-replicated", short)]
+        .into_iter()
+        .filter(|(_, names)| !names.is_empty());
+    let states = states.map(|(state, names)| {
+        format!(
+            "{state} partitions: {} ({}); see `zoolog partition list --{state}`",
+            names.len(),
+            listed(&names)
+        )
+    });
+    nodes.chain(states).collect()
+}
+
+/// Returns a row for each disk, and a problem for each full disk and each broker that does not respond.
+async fn look_at_disks(kafka: &Kafka, cluster: &Cluster) -> (Vec<Value>, Vec<String>) {
+    let (mut rows, mut problems) = (Vec::new(), Vec::new());
+    let responses =
+        join_all(cluster.brokers.iter().map(|broker| kafka.data_directories(&broker.address))).await;
+    for (broker, response) in cluster.brokers.iter().zip(responses) {
+        if let Some(error) = response.as_ref().err().filter(|error| error.may_pass()) {
+            problems.push(format!("node {} does not respond: {error}", broker.id));
+        }
+        for dir in response.unwrap_or_default() {
             let (node, path) = (broker.id, &*dir.path);
             if dir.is_full {
-                findings.problems.push(format!(
+                problems.push(format!(
                     "the disk of node {node} is full ({path}); delete topics or records, lower retention, or enlarge the disk"
 ));
             }
@@ -134,7 +182,7 @@ async fn look_at_disks(kafka: &Kafka, cluster: &Cluster, findings: &mut Findings
             }));
         }
     }
-    findings.facts["disks"] = rows.into();
+    (rows, problems)
 }
 
 /// The problem that a leader's `mntr` shows if voters are missing. Without `mntr` in `4lw.commands.whitelist` it shows nothing.

@@ -2,7 +2,9 @@
 use crate::failure::Failure;
 use crate::output::{Format, Output};
 use crate::target::{Context, Target};
+use crate::template::Template;
 use crate::{completions, config, group, node, read, shell, status, topic, watch, write, znodes};
+use crate::{debug, kafka_acl, lock, partition, profile, quota, snapshot, user};
 use clap::{Args, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -20,14 +22,19 @@ pub(crate) enum Known {
     /// Checks the health of a cluster
     Status(WithTarget<status::Status>),
     /// Lists, shows, creates, changes and deletes topics
+    #[command(alias = "topics")]
     Topic(WithTarget<topic::Topics>),
+    /// Lists and moves partitions, and elects their leaders
+    #[command(alias = "partitions")]
+    Partition(WithTarget<partition::Partitions>),
     /// Prints the records of a topic
-    #[command(after_help = read::EXAMPLES)]
+    #[command(visible_alias = "consume", after_help = read::EXAMPLES)]
     Read(read::Read),
     /// Writes records to a topic, from arguments or stdin
-    #[command(after_help = write::EXAMPLES)]
+    #[command(visible_alias = "produce", after_help = write::EXAMPLES)]
     Write(WithTarget<write::Write>),
     /// Lists and deletes consumer groups, shows lag and resets offsets
+    #[command(alias = "groups")]
     Group(WithTarget<group::Groups>),
     /// Lists the children of a znode
     Ls(WithTarget<znodes::Ls>),
@@ -38,6 +45,7 @@ pub(crate) enum Known {
     /// Creates a znode
     Create(WithTarget<znodes::Create>),
     /// Deletes znodes
+    #[command(visible_alias = "delete")]
     Rm(WithTarget<znodes::Rm>),
     /// Prints changes to a znode and its descendants, until Ctrl-C
     Watch(WithTarget<watch::Watch>),
@@ -45,6 +53,23 @@ pub(crate) enum Known {
     Node(WithTarget<node::Nodes>),
     /// Shows and changes the settings of nodes, and checks files
     Config(WithTarget<config::Configs>),
+    /// Lists, creates and deletes Kafka ACLs
+    #[command(alias = "acls", after_help = kafka_acl::EXAMPLES)]
+    Acl(WithTarget<kafka_acl::Acls>),
+    /// Lists, creates, changes and deletes SCRAM users
+    #[command(alias = "users")]
+    User(WithTarget<user::Users>),
+    /// Lists, sets and deletes client quotas
+    #[command(alias = "quotas")]
+    Quota(WithTarget<quota::Quotas>),
+    /// Runs a command while holding a distributed lock
+    Lock(WithTarget<lock::Lock>),
+    /// Saves and restores all znodes of a running cluster
+    Snapshot(WithTarget<snapshot::Snapshots>),
+    /// Collects the state of a cluster for a bug report
+    Debug(WithTarget<debug::Diagnostics>),
+    /// Saves connection flags under a name
+    Profile(WithTarget<profile::Profiles>),
     /// Runs commands interactively in one session
     Shell(Target),
     /// Prints a shell completion script or the man page
@@ -62,23 +87,27 @@ pub(crate) struct WithTarget<A: Args> {
     #[arg(short, long, global = true, value_name = "FORMAT", default_value = "table")]
     output: Format,
 
+    /// Prints one line per row, with {field} replaced by that field of the JSON output
+    #[arg(long, global = true, value_name = "TEXT", value_parser = Template::parse)]
+    template: Option<Template>,
+
     #[command(flatten)]
     target: Target,
 }
 
 impl<A: Args> WithTarget<A> {
-    fn common(&self) -> (Option<&Target>, Format) {
-        (Some(&self.target), self.output)
+    fn common(&self) -> (Option<&Target>, Format, Option<&Template>) {
+        (Some(&self.target), self.output, self.template.as_ref())
     }
 }
 
 impl ClientCommand {
-    fn common(&self) -> (Option<&Target>, Format) {
+    fn common(&self) -> (Option<&Target>, Format, Option<&Template>) {
         let ClientCommand::Any(known) = self;
         match known {
             Known::Status(it) => it.common(),
             Known::Topic(it) => it.common(),
-            Known::Read(it) => (Some(&it.target), it.format()),
+            Known::Read(it) => (Some(&it.target), it.format(), it.template.as_ref()),
             Known::Write(it) => it.common(),
             Known::Group(it) => it.common(),
             Known::Ls(it) => it.common(),
@@ -89,8 +118,16 @@ impl ClientCommand {
             Known::Watch(it) => it.common(),
             Known::Node(it) => it.common(),
             Known::Config(it) => it.common(),
-            Known::Shell(target) => (Some(target), Format::Table),
-            Known::Completions(_) => (None, Format::Table),
+            Known::Partition(it) => it.common(),
+            Known::Acl(it) => it.common(),
+            Known::User(it) => it.common(),
+            Known::Quota(it) => it.common(),
+            Known::Lock(it) => it.common(),
+            Known::Snapshot(it) => it.common(),
+            Known::Debug(it) => it.common(),
+            Known::Profile(it) => (None, it.output, it.template.as_ref()),
+            Known::Shell(target) => (Some(target), Format::Table, None),
+            Known::Completions(_) => (None, Format::Table, None),
         }
     }
 
@@ -109,12 +146,15 @@ impl ClientCommand {
     }
 
     pub(crate) async fn carry_out(self, context: &mut Context) -> Result<(), Failure> {
-        let mut output = Output::new(self.common().1);
+        let (_, format, template) = self.common();
+        let mut output = Output::new(format, template.cloned());
         let (ClientCommand::Any(known), out) = (self, &mut output);
         let done = match known {
             Known::Status(it) => it.what.run(context, out).await,
             Known::Topic(it) => it.what.run(context, out).await,
-            Known::Read(it) if it.follow => until_interrupted(it.run(context, out)).await.unwrap_or(Ok(())),
+            Known::Read(it) if it.follow && it.group.is_none() => {
+                until_interrupted(it.run(context, out)).await.unwrap_or(Ok(()))
+            }
             Known::Read(it) => it.run(context, out).await,
             Known::Write(it) => it.what.run(context, out).await,
             Known::Group(it) => it.what.run(context, out).await,
@@ -126,6 +166,14 @@ impl ClientCommand {
             Known::Watch(it) => it.what.run(context, out).await,
             Known::Node(it) => it.what.run(context, out).await,
             Known::Config(it) => it.what.run(context, out).await,
+            Known::Partition(it) => it.what.run(context, out).await,
+            Known::Acl(it) => it.what.run(context, out).await,
+            Known::User(it) => it.what.run(context, out).await,
+            Known::Quota(it) => it.what.run(context, out).await,
+            Known::Snapshot(it) => it.what.run(context, out).await,
+            Known::Debug(it) => it.what.run(context, out).await,
+            Known::Lock(it) => it.what.run(context).await,
+            Known::Profile(it) => it.what.run(it.target, out),
             Known::Shell(_) => Box::pin(shell::run(context)).await,
             Known::Completions(it) => it.run(context, out),
         };
@@ -141,5 +189,14 @@ pub(crate) async fn until_interrupted<T>(work: impl Future<Output = T>) -> Optio
         biased;
         done = work => Some(done),
         _ = interrupts.recv() => None,
+    }
+}
+
+/// Like [`until_interrupted`], and also for SIGTERM.
+pub(crate) async fn until_terminated<T>(work: impl Future<Output = T>) -> Option<T> {
+    let Ok(mut requests) = signal(SignalKind::terminate()) else { return until_interrupted(work).await };
+    tokio::select! {
+        done = until_interrupted(work) => done,
+        _ = requests.recv() => None,
     }
 }

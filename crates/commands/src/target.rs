@@ -1,12 +1,16 @@
 //! Which cluster is asked and as whom, and the clients that come of it.
 //!
-//! Invariants: a flag counts before its variable, and both before the file; a password is never an argument, which others could read.
+//! Invariants: flags take precedence over variables, variables over a profile, and all over the property file. A profile is
+//! never combined with a variable that specifies another cluster. A password is never an argument, which other users could read.
 use crate::Program;
 use crate::failure::Failure;
-use crate::terminal;
-use base::properties::{FILE_BYTES_MAX, Properties};
-use base::{Disk as _, SystemDisk};
+use crate::output::warn;
+use crate::{profile, terminal};
+use base::properties::Properties;
+use base64::Engine as _;
+use client::admin_server::AdminServer;
 use client::kafka::{self, Kafka};
+use client::properties::value;
 use client::zookeeper::{Ensemble, ZooKeeper};
 use client::{Access, KafkaLogin, ZooKeeperLogin, parse_servers};
 use std::path::{Path, PathBuf};
@@ -20,40 +24,56 @@ pub(crate) const SECONDS_MAX: u64 = 86_400;
 #[command(next_help_heading = "Cluster")]
 pub struct Target {
     /// Kafka bootstrap servers [env: ZOOLOG_KAFKA] [default: localhost:9092]
-    #[arg(long, global = true, alias = "bootstrap-server", value_name = "HOST:PORT")]
+    #[arg(short = 'b', long, global = true, aliases = ["bootstrap-server", "bootstrap-servers", "brokers", "broker-list"], value_name = "HOST:PORT")]
     pub(crate) kafka: Option<String>,
 
     /// ZooKeeper servers, with or without /chroot [env: ZOOLOG_ZK] [default: localhost:2181]
     #[arg(long, global = true, alias = "zookeeper", value_name = "HOST:PORT")]
     pub(crate) zk: Option<String>,
 
+    /// The HTTP ports of the nodes [env: ZOOLOG_ADMIN] [default: http://localhost:8080]
+    #[arg(long, global = true, value_name = "URL")]
+    pub(crate) admin: Option<String>,
+
+    /// Uses the flags saved with `zoolog profile set` [env: ZOOLOG_PROFILE]
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) profile: Option<String>,
+
     /// Connects with TLS
     #[arg(long, global = true)]
-    tls: bool,
+    pub(crate) tls: bool,
 
     /// Trusts the CA certificates in this file; implies --tls
-    #[arg(long, global = true, value_name = "FILE")]
-    ca: Option<PathBuf>,
+    #[arg(long, global = true, alias = "cacert", value_name = "FILE")]
+    pub(crate) ca: Option<PathBuf>,
 
     /// Uses the client key and certificate in this file (mTLS); implies --tls
     #[arg(long, global = true, value_name = "FILE")]
-    cert: Option<PathBuf>,
+    pub(crate) cert: Option<PathBuf>,
+
+    /// The client key in PEM format, if it is not in the --cert file
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) cert_key: Option<PathBuf>,
 
     /// Authenticates as this user, with ZOOLOG_PASSWORD or a password prompt [env: ZOOLOG_USER]
     #[arg(long, global = true, value_name = "NAME")]
-    user: Option<String>,
+    pub(crate) user: Option<String>,
 
     /// For Kafka: PLAIN, SCRAM-SHA-256 (default), SCRAM-SHA-512. For ZooKeeper: digest (default), DIGEST-MD5
     #[arg(long, global = true, value_name = "NAME", value_delimiter = ',')]
-    mechanism: Vec<String>,
+    pub(crate) mechanism: Vec<String>,
 
-    /// A client.properties file, as used by Apache's tools [env: ZOOLOG_COMMAND_CONFIG]
+    /// A property file of a Java or librdkafka client [env: ZOOLOG_COMMAND_CONFIG]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) command_config: Option<PathBuf>,
 
     /// The request timeout [default: 30]
     #[arg(long, global = true, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) timeout: Option<u64>,
+
+    /// The content of `command_config`. It is read once, because it may be a pipe.
+    #[arg(skip)]
+    pub(crate) file: Properties,
 }
 
 /// The ways into a cluster, for a program beside this one that takes the same flags.
@@ -71,18 +91,80 @@ pub struct ClusterConnections {
 }
 
 impl Target {
+    /// Completes the flags from the variables, the profile and the addresses in the property file.
+    pub(crate) fn resolve(self) -> Result<Target, Failure> {
+        let variables = Target {
+            kafka: variable("ZOOLOG_KAFKA"),
+            zk: variable("ZOOLOG_ZK"),
+            admin: variable("ZOOLOG_ADMIN"),
+            user: variable("ZOOLOG_USER"),
+            command_config: variable("ZOOLOG_COMMAND_CONFIG").map(PathBuf::from),
+            ..Target::default()
+        };
+        let mut target = if self.profile.is_some() { self } else { self.or(variables) };
+        if target.profile.is_none() && !target.has_address() && target.command_config.is_none() {
+            target.profile = variable("ZOOLOG_PROFILE").or(profile::default_name()?);
+        }
+        if let Some(name) = target.profile.clone() {
+            target = target.or(profile::load(&name)?);
+        }
+        if let Some(path) = &target.command_config {
+            let file = read(path)?;
+            client::properties::warnings(&file)
+                .iter()
+                .for_each(|it| warn(format!("{}: {it}", path.display())));
+            target.kafka = target.kafka.or(value(&file, "bootstrap.servers").map(str::to_owned));
+            target.zk = target.zk.or(value(&file, "zookeeper.connect").map(str::to_owned));
+            target.file = file;
+        }
+        Ok(target)
+    }
+
+    /// Takes the flags that are not set from `other`.
+    pub(crate) fn or(self, other: Target) -> Target {
+        Target {
+            kafka: self.kafka.or(other.kafka),
+            zk: self.zk.or(other.zk),
+            admin: self.admin.or(other.admin),
+            profile: self.profile.or(other.profile),
+            tls: self.tls || other.tls,
+            ca: self.ca.or(other.ca),
+            cert_key: self.cert_key.or(other.cert_key.filter(|_| self.cert.is_none())),
+            cert: self.cert.or(other.cert),
+            user: self.user.or(other.user),
+            mechanism: if self.mechanism.is_empty() { other.mechanism } else { self.mechanism },
+            command_config: self.command_config.or(other.command_config),
+            timeout: self.timeout.or(other.timeout),
+            file: self.file,
+        }
+    }
+
+    /// Whether a cluster is specified. If so, a default address may belong to another cluster.
+    pub(crate) fn has_address(&self) -> bool {
+        self.kafka.is_some() || self.zk.is_some() || self.admin.is_some()
+    }
+
+    /// The value of an address flag, or its default.
+    fn address<'a>(&self, given: Option<&'a str>, flag: &str) -> Result<&'a str, Failure> {
+        match (given, &self.profile) {
+            (None, Some(name)) if self.has_address() => Err(Failure::Usage(format!(
+                "the profile {name} has no {flag} address; add one with `zoolog profile set {name} {flag} HOST:PORT`"
+            ))),
+            _ => Ok(given.unwrap_or(net::LOCAL_HOST).trim()),
+        }
+    }
+
     /// Reads the flags, the variables and the file, and asks for the password if it has to. Nothing is connected.
     ///
     /// # Errors
     /// They make no sense.
     pub fn entrances(self) -> Result<ClusterConnections, String> {
-        let mut context = Context::new(self, ());
-        let file = context.properties("ssl").map_err(Failure::reason)?;
+        let mut context = Context::new(self.resolve().map_err(Failure::reason)?, ());
         Ok(ClusterConnections {
             kafka: context.kafka().map_err(Failure::reason)?,
-            names_kafka: context.target.kafka.is_some() || file.get("bootstrap.servers").is_some(),
+            names_kafka: context.target.kafka.is_some(),
             zookeeper: context.entry().map_err(Failure::reason),
-            names_zookeeper: context.target.zk.is_some() || file.get("zookeeper.connect").is_some(),
+            names_zookeeper: context.target.zk.is_some(),
             password: context.password,
         })
     }
@@ -100,12 +182,7 @@ pub(crate) struct Context<P = Program> {
 }
 
 impl<P> Context<P> {
-    pub(crate) fn new(mut target: Target, program: P) -> Context<P> {
-        target.kafka = target.kafka.or_else(|| variable("ZOOLOG_KAFKA"));
-        target.zk = target.zk.or_else(|| variable("ZOOLOG_ZK"));
-        target.user = target.user.or_else(|| variable("ZOOLOG_USER"));
-        target.command_config =
-            target.command_config.or_else(|| variable("ZOOLOG_COMMAND_CONFIG").map(PathBuf::from));
+    pub(crate) fn new(target: Target, program: P) -> Context<P> {
         let password = variable("ZOOLOG_PASSWORD");
         Context { target, program, is_shell: false, session: None, kafka: None, password }
     }
@@ -121,8 +198,9 @@ impl<P> Context<P> {
 
     /// A client of its own, with this patience unless the user has said otherwise.
     pub(crate) fn new_kafka(&mut self, time_limit: Duration) -> Result<Kafka, Failure> {
-        let mut properties = self.properties("ssl")?;
-        let protocol = properties.get("security.protocol").unwrap_or("PLAINTEXT").trim().to_ascii_uppercase();
+        let mut properties = self.properties("ssl");
+        let protocol =
+            value(&properties, "security.protocol").unwrap_or("PLAINTEXT").trim().to_ascii_uppercase();
         let login = self.login()?;
         // With a user of the command line the file needs none.
         let logs_in = protocol.starts_with("SASL_") && login.is_none();
@@ -135,14 +213,14 @@ impl<P> Context<P> {
         let mut access = Access::for_kafka(&properties)?;
         if let Some((name, password)) = login {
             let chosen = self.target.mechanism.iter().map(String::as_str).rfind(|name| !is_zookeepers(name));
-            let mechanism = chosen.or(properties.get("sasl.mechanism")).unwrap_or("SCRAM-SHA-256");
+            let mechanism = chosen.or(value(&properties, "sasl.mechanism")).unwrap_or("SCRAM-SHA-256");
             let mechanism = mechanism.trim().to_ascii_uppercase().parse();
             let mechanism = mechanism.map_err(|error| Failure::Usage(format!("--mechanism: {error}")))?;
             access.login = Some(KafkaLogin { mechanism, name, password: password.as_str().into() });
         }
         access.timeout = self.target.timeout.map_or(time_limit, Duration::from_secs);
-        let servers = self.target.kafka.as_deref().or(properties.get("bootstrap.servers"));
-        Ok(Kafka::new(parse_servers(servers.unwrap_or(net::LOCAL_HOST), kafka::PORT_DEFAULT)?, access))
+        let servers = self.target.address(self.target.kafka.as_deref(), "--kafka")?;
+        Ok(Kafka::new(parse_servers(servers, kafka::PORT_DEFAULT)?, access))
     }
 
     /// Where the ZooKeeper side is and how it is entered, but for a login of the command line.
@@ -150,14 +228,14 @@ impl<P> Context<P> {
         &self,
         time_limit: Duration,
     ) -> Result<(Ensemble, Access<ZooKeeperLogin>), Failure> {
-        let mut properties = self.properties("zookeeper.ssl")?;
+        let mut properties = self.properties("zookeeper.ssl");
         if self.has_tls() {
             properties.push("zookeeper.client.secure", "true");
         }
         let mut access = Access::for_zookeeper(&properties)?;
         access.timeout = self.target.timeout.map_or(time_limit, Duration::from_secs);
-        let servers = self.target.zk.as_deref().or(properties.get("zookeeper.connect"));
-        Ok((Ensemble::parse(servers.unwrap_or(net::LOCAL_HOST).trim())?, access))
+        let servers = self.target.address(self.target.zk.as_deref(), "--zk")?;
+        Ok((Ensemble::parse(servers)?, access))
     }
 
     /// The same with the login.
@@ -190,6 +268,45 @@ impl<P> Context<P> {
         Ok(self.session.insert(session))
     }
 
+    /// The HTTP ports, at least one. They use Basic authentication if there are credentials.
+    pub(crate) fn admin_servers(&mut self, timeout: Duration) -> Result<Vec<AdminServer>, Failure> {
+        if self.target.admin.is_none() && self.target.has_address() {
+            return Err(Failure::Usage(
+                "specify the HTTP port of a node, as in --admin http://HOST:8080".to_owned(),
+            ));
+        }
+        let encode =
+            |(name, password)| base64::engine::general_purpose::STANDARD.encode(format!("{name}:{password}"));
+        let login = self.credentials()?.map(|it| format!("Basic {}", encode(it)).as_str().into());
+        let timeout = self.target.timeout.map_or(timeout, Duration::from_secs);
+        let mut properties = self.properties("ssl");
+        let prefers_tls = self.has_tls()
+            || value(&properties, "security.protocol")
+                .is_some_and(|it| it.to_ascii_uppercase().ends_with("SSL"));
+        properties.push("security.protocol", "SSL");
+        let servers = self.target.admin.as_deref().unwrap_or(net::LOCAL_HOST).split(',').map(|url| {
+            let has_tls = url
+                .trim()
+                .split_once("://")
+                .map_or(prefers_tls, |(scheme, _)| !scheme.eq_ignore_ascii_case("http"));
+            let tls = if has_tls { Access::for_kafka(&properties)?.tls } else { None };
+            Ok(AdminServer::new(url, Access { tls, login: login.clone(), timeout })?)
+        });
+        servers.collect()
+    }
+
+    /// The user name and password of the flags, or else of the property file.
+    pub(crate) fn credentials(&mut self) -> Result<Option<(String, String)>, Failure> {
+        if self.target.user.is_some() {
+            return self.login();
+        }
+        let login = match Access::for_zookeeper(&self.properties("zookeeper.ssl"))?.login {
+            Some(login) => Some((login.name, login.password)),
+            None => Access::for_kafka(&self.properties("ssl"))?.login.map(|it| (it.name, it.password)),
+        };
+        Ok(login.map(|(name, password)| (name, password.expose().to_owned())))
+    }
+
     pub(crate) async fn close(&mut self) {
         if let Some(session) = self.session.take() {
             session.close().await;
@@ -197,24 +314,31 @@ impl<P> Context<P> {
     }
 
     fn has_tls(&self) -> bool {
-        self.target.tls || self.target.ca.is_some() || self.target.cert.is_some()
+        self.target.tls
+            || self.target.ca.is_some()
+            || self.target.cert.is_some()
+            || self.target.cert_key.is_some()
     }
 
     /// The file's keys, and the stores of the flags as keys that begin with `prefix`.
-    fn properties(&self, prefix: &str) -> Result<Properties, Failure> {
-        let mut properties = self.target.command_config.as_deref().map(read).transpose()?.unwrap_or_default();
-        for (store, path) in [("truststore", &self.target.ca), ("keystore", &self.target.cert)] {
+    fn properties(&self, prefix: &str) -> Properties {
+        let Target { ca, cert, cert_key, file, .. } = &self.target;
+        let mut properties = file.clone();
+        if cert.is_some() {
+            properties.push(format!("{prefix}.key.location"), "");
+        }
+        for (store, path) in [("truststore", ca), ("keystore", cert), ("key", cert_key)] {
             if let Some(path) = path {
                 properties.push(format!("{prefix}.{store}.location"), path.display().to_string());
             }
         }
-        Ok(properties)
+        properties
     }
 
     fn login(&mut self) -> Result<Option<(String, String)>, Failure> {
         let Some(user) = self.target.user.clone() else { return Ok(None) };
         if self.password.is_none() && terminal::is_there() {
-            self.password = terminal::ask_password(&user);
+            self.password = terminal::ask_password(&format!("Password for {user}"));
         }
         let missing = || Failure::Usage(format!("no password for {user}; set ZOOLOG_PASSWORD"));
         let password = self.password.clone().ok_or_else(missing)?;
@@ -226,13 +350,12 @@ fn is_zookeepers(mechanism: &str) -> bool {
     ["digest", "DIGEST-MD5"].iter().any(|name| name.eq_ignore_ascii_case(mechanism))
 }
 
-fn variable(name: &str) -> Option<String> {
+pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-fn read(path: &Path) -> Result<Properties, Failure> {
+pub(crate) fn read(path: &Path) -> Result<Properties, Failure> {
     let refuse = |reason: String| Failure::Usage(format!("the file {} {reason}", path.display()));
-    let content = SystemDisk.read_file(path, FILE_BYTES_MAX);
-    let content = content.map_err(|error| refuse(format!("cannot be read: {error}")))?;
-    Properties::parse(&content).map_err(|error| refuse(error.to_string()))
+    let mut file = std::fs::File::open(path).map_err(|error| refuse(format!("cannot be read: {error}")))?;
+    Properties::read(&mut file).map_err(|error| refuse(error.to_string()))
 }

@@ -1,6 +1,6 @@
 //! The terminal, if there is one: colour, questions, and keys one by one.
 use crate::failure::Failure;
-use crate::output::printable;
+use crate::output::{printable, warn};
 use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 
@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal as _, Read as _, Write as _};
 pub(crate) struct Confirmation {
     /// Skips the confirmation prompt
     #[arg(short, long)]
-    yes: bool,
+    pub(crate) yes: bool,
 }
 
 impl Confirmation {
@@ -22,6 +22,15 @@ impl Confirmation {
             return Err(Failure::Usage(format!("to {deed} non-interactively, add --yes")));
         }
         if agrees(deed) { Ok(()) } else { Err(Failure::Failed("nothing was changed".to_owned())) }
+    }
+
+    /// For commands that scripts can run without `--yes`: prompts at a terminal, and otherwise prints a warning.
+    pub(crate) fn or_warn(self, action: &str) -> Result<(), Failure> {
+        if self.yes || !is_there() {
+            warn(format!("this will {action}"));
+            return Ok(());
+        }
+        self.to(action)
     }
 }
 
@@ -50,9 +59,9 @@ pub(crate) fn prompt(text: &str) {
 }
 
 /// Asks for a password, which is not shown. `None` if the user gives up.
-pub(crate) fn ask_password(user: &str) -> Option<String> {
+pub(crate) fn ask_password(label: &str) -> Option<String> {
     let _keys = RawMode::one_by_one().ok()?;
-    prompt(&format!("Password for {user}: "));
+    prompt(&format!("{label}: "));
     let mut typed = Vec::new();
     let is_whole = loop {
         match next_byte() {

@@ -17,13 +17,13 @@ pub(crate) fn format(ms: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
 }
 
-/// Reads a date with or without a time, milliseconds since 1970, or a span before now such as `-15m`.
+/// Reads a date with or without a time, a Unix time, or a span before now such as `-15m`.
 pub(crate) fn parse(text: &str, now_ms: i64) -> Option<i64> {
     if let Some(span) = text.strip_prefix('-') {
         return now_ms.checked_sub(parse_span(span)?);
     }
-    if let Ok(ms) = text.parse() {
-        return Some(ms);
+    if !text.contains('-') {
+        return parse_unix(text);
     }
     let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "00:00"));
     let [year, month, day] = numbers(date, '-')?[..] else { return None };
@@ -38,6 +38,21 @@ pub(crate) fn parse(text: &str, now_ms: i64) -> Option<i64> {
         Some(_) => return None,
     };
     Some(midnight_ms + time_of_day(time)? - ahead)
+}
+
+/// Reads seconds or milliseconds since 1970. Their lengths distinguish them from 2001 to 2286. Any other number, such as
+/// `20260301`, needs the suffix `ms`.
+fn parse_unix(text: &str) -> Option<i64> {
+    if let Some(ms) = text.strip_suffix("ms") {
+        return ms.parse().ok();
+    }
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let ms: u16 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
+    match whole.parse().ok()? {
+        seconds @ (0 | 1_000_000_000..10_000_000_000) => Some(seconds * 1000 + i64::from(ms)),
+        ms @ 1_000_000_000_000..10_000_000_000_000 => Some(ms),
+        _ => None,
+    }
 }
 
 /// Reads `500ms`, `30s`, `15m`, `2h` or `7d` as milliseconds.
@@ -79,15 +94,32 @@ mod tests {
 
     #[test]
     fn people_may_leave_out_what_they_like() {
-        for text in
-            ["2024-03-01", "2024-03-01 00:00", "2024-03-01T02:00+02:00", "2024-02-29T19:00:00.0-05:00"]
-        {
+        for text in [
+            "1709251200",
+            "1709251200.000123",
+            "1709251200000",
+            "2024-03-01",
+            "2024-03-01 00:00",
+            "2024-03-01T02:00+02:00",
+            "2024-02-29T19:00:00.0-05:00",
+        ] {
             assert_eq!(parse(text, 0), Some(1_709_251_200_000), "{text}");
         }
-        assert_eq!((parse("-2m", 200_000), parse("17", 0)), (Some(80_000), Some(17)));
-        for wrong in
-            ["", "-5", "-m", "2023-02-29", "2024-13-01", "2024-03-01T24:00", "2024-03-01T1:1Zx", "noon"]
-        {
+        assert_eq!((parse("-2m", 200_000), parse("17ms", 0)), (Some(80_000), Some(17)));
+        for wrong in [
+            "",
+            "-5",
+            "-m",
+            "2023-02-29",
+            "2024-13-01",
+            "2024-03-01T24:00",
+            "2024-03-01T1:1Zx",
+            "noon",
+            "2024",
+            "20240301",
+            "202403010000",
+            "1709251200000000",
+        ] {
             assert_eq!(parse(wrong, 0), None, "{wrong}");
         }
     }

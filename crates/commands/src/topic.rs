@@ -1,11 +1,21 @@
 //! `topic`: lists, shows, creates, changes and deletes topics.
 use crate::config::{self, Changes, parse_setting};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::output::{Output, counted, warn};
+use crate::partition::Health;
+use crate::replication;
+use crate::setting_effects::{self, Change};
 use crate::target::Context;
 use crate::terminal::Confirmation;
-use client::kafka::{Isolation, Kafka, NewTopic, OffsetSpec, Resource, Source, Topic};
+use base::{Clock as _, SystemClock};
+use client::kafka::{Cluster, Isolation, Kafka, NewTopic, OffsetSpec, Resource, Source, Topic};
+use futures_util::future::join_all;
+use regex::Regex;
 use serde_json::{Value, json};
+use std::collections::HashMap;
+
+/// Health checks list topics, so an unresponsive broker must not delay the list for long.
+const SIZE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// The arguments of `topic`.
 #[derive(Clone, Debug, clap::Args)]
@@ -16,8 +26,14 @@ pub(crate) struct Topics {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Deed {
-    /// Lists the topics
+    /// Lists the topics with their health and size
+    #[command(alias = "ls")]
     List {
+        /// Only topics whose name matches this regular expression
+        #[arg(value_parser = Regex::new)]
+        pattern: Option<Regex>,
+        #[command(flatten)]
+        health: Health,
         /// Includes internal topics
         #[arg(short, long)]
         all: bool,
@@ -33,17 +49,11 @@ enum Deed {
     },
     /// Creates a topic
     Create(Create),
-    /// Changes a topic's settings or adds partitions
-    Set {
-        /// The topic
-        topic: String,
-        #[command(flatten)]
-        changes: Changes,
-        /// The new partition count; this changes the mapping of keys to partitions
-        #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
-        partitions: Option<i32>,
-    },
+    /// Changes a topic's settings, partition count or replication factor
+    #[command(alias = "alter")]
+    Set(Set),
     /// Deletes topics with their records
+    #[command(alias = "rm")]
     Delete {
         /// The topics
         #[arg(required = true, value_name = "TOPIC")]
@@ -60,6 +70,9 @@ struct Create {
     /// Topic settings, such as retention.ms=60000
     #[arg(value_name = "KEY=VALUE", value_parser = parse_setting)]
     settings: Vec<(String, String)>,
+    /// The same as a KEY=VALUE argument
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse_setting)]
+    config: Vec<(String, String)>,
     /// The number of partitions [default: num.partitions]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
@@ -71,34 +84,63 @@ struct Create {
     if_not_exists: bool,
 }
 
+#[derive(Clone, Debug, clap::Args)]
+struct Set {
+    /// The topic
+    topic: String,
+    #[command(flatten)]
+    changes: Changes,
+    /// The new partition count; this changes the mapping of keys to partitions
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// The new replication factor
+    #[arg(short, long, alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(conflicts_with_all = ["partitions", "settings", "config", "unset"])]
+    replicas: Option<u16>,
+    /// Waits until the new replicas are in the ISR
+    #[arg(long, requires = "replicas")]
+    wait: bool,
+    #[command(flatten)]
+    consent: Confirmation,
+}
+
 impl Topics {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = context.kafka()?;
         match self.deed {
-            Deed::List { all } => {
-                let topics = kafka.cluster().await?.topics;
-                out.show(&topics.iter().filter(|topic| all || !topic.is_internal).map(summary).collect())
+            Deed::List { pattern, health, all } => {
+                let mut cluster = kafka.cluster().await?;
+                cluster.topics.retain(|topic| {
+                    let is_selected = if health.is_set() {
+                        topic.partitions.iter().any(|it| health.matches(it))
+                    } else {
+                        all || !topic.is_internal
+                    };
+                    is_selected && pattern.as_ref().is_none_or(|it| it.is_match(&topic.name))
+                });
+                out.show(&summaries(&kafka, &cluster).await)
             }
             Deed::Show { topic, all } => out.show(&details(&kafka, &topic, all).await?),
             Deed::Create(create) => create.run(&kafka, out).await,
-            Deed::Set { topic, changes, partitions } => {
-                let changes = changes.list();
-                if changes.is_empty() && partitions.is_none() {
-                    return Err(Failure::Usage(
-                        "specify a change: KEY=VALUE, --unset or --partitions".to_owned(),
-                    ));
-                }
-                if !changes.is_empty() {
-                    kafka.change_settings(Resource::Topic(&topic), &changes).await?;
-                }
-                if let Some(count) = partitions {
-                    kafka.grow_topic(&topic, count).await?;
-                }
-                out.done(&format!("Changed topic {topic}."), &json!({"topic": topic, "changed": true}))
-            }
+            Deed::Set(set) => set.run(&kafka, out).await,
             Deed::Delete { topics, consent } => {
-                kafka.cluster_with(&topics.iter().map(String::as_str).collect::<Vec<_>>()).await?;
-                consent.to(&format!("delete {} with all records", topics.join(", ")))?;
+                let cluster =
+                    kafka.cluster_with(&topics.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+                if !consent.yes {
+                    let mut losses = Vec::new();
+                    for topic in &cluster.topics {
+                        let count = count_records(&kafka, topic, OffsetSpec::End).await;
+                        losses.push(format!(
+                            "{} with {}",
+                            topic.name,
+                            count.map_or("all records".to_owned(), |it| format!(
+                                "up to {}",
+                                counted(it, "record")
+                            ))
+                        ));
+                    }
+                    consent.to(&format!("delete {}", losses.join(", ")))?;
+                }
                 for topic in topics {
                     kafka.delete_topic(&topic).await?;
                     out.done(&format!("Deleted topic {topic}."), &json!({"topic": topic, "deleted": true}))?;
@@ -111,7 +153,10 @@ impl Topics {
 
 impl Create {
     async fn run(self, kafka: &Kafka, out: &mut Output) -> Result<(), Failure> {
-        let Create { topic: name, settings, partitions, replicas, if_not_exists } = self;
+        let Create { topic: name, mut settings, config, partitions, replicas, if_not_exists } = self;
+        settings.extend(config);
+        let changes: Vec<Change> = settings.iter().cloned().map(|(key, value)| (key, Some(value))).collect();
+        setting_effects::problems(kafka, Resource::Topic(&name), &changes).await?.0.iter().for_each(warn);
         let new = NewTopic { name, partitions, replicas, settings };
         let (sentence, is_new) = match kafka.create_topic(&new).await {
             Ok(()) => (format!("Created topic {}.", new.name), true),
@@ -124,7 +169,110 @@ impl Create {
     }
 }
 
-fn summary(topic: &Topic) -> Value {
+impl Set {
+    async fn run(self, kafka: &Kafka, out: &mut Output) -> Result<(), Failure> {
+        let Set { topic, changes, partitions, replicas, wait, consent } = self;
+        let (is_forced, changes, mut is_changed) = (changes.force, changes.list(), partitions.is_some());
+        if changes.is_empty() && partitions.is_none() && replicas.is_none() {
+            return Err(Failure::Usage(
+                "specify a change: KEY=VALUE, --unset, --partitions or --replicas".to_owned(),
+            ));
+        }
+        if !changes.is_empty() {
+            if let Some(loss) = retention_loss(kafka, &topic, &changes).await {
+                consent.or_warn(&format!("let {topic} delete {loss}"))?;
+            }
+            is_changed |= setting_effects::apply(kafka, Resource::Topic(&topic), &changes, is_forced).await?;
+        }
+        if let Some(count) = partitions {
+            kafka.grow_topic(&topic, count).await?;
+        }
+        if let Some(factor) = replicas {
+            let targets = replication::plan(kafka, &topic, factor.into()).await?;
+            is_changed = !targets.is_empty();
+            if is_changed {
+                replication::confirm(kafka, &topic, &targets, consent).await?;
+                replication::apply(kafka, &topic, &targets, wait).await?;
+            }
+        }
+        let sentence =
+            if is_changed { format!("Changed topic {topic}.") } else { "Nothing was changed.".to_owned() };
+        out.done(&sentence, &json!({"topic": topic, "changed": is_changed}))
+    }
+}
+
+/// The existing records that new settings make deletable, if there are any and this client can tell.
+async fn retention_loss(kafka: &Kafka, name: &str, changes: &[Change]) -> Option<String> {
+    let is_relevant = |key: &str| ["cleanup.policy", "retention.ms", "retention.bytes"].contains(&key);
+    changes.iter().find(|(key, _)| is_relevant(key))?;
+    let (cluster, settings) =
+        (kafka.cluster_with(&[name]).await.ok()?, kafka.settings(Resource::Topic(name)).await.ok()?);
+    let topic = cluster.topic(name).ok()?;
+    if count_records(kafka, topic, OffsetSpec::End).await == Some(0) {
+        return None;
+    }
+    let old = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
+    let new = |key: &str| changes.iter().rfind(|it| it.0 == key).map_or(old(key), |it| it.1.as_deref());
+    let has = |policy: Option<&str>, name: &str| policy.is_some_and(|it| it.contains(name));
+    let (before, after) = (old("cleanup.policy"), new("cleanup.policy"));
+    let lowered = |key: &str| {
+        let limit = |value: Option<&str>, policy| {
+            value?.parse::<i64>().ok().filter(|it| *it >= 0 && has(policy, "delete"))
+        };
+        limit(new(key), after).filter(|new| limit(old(key), before).is_none_or(|old| *new < old))
+    };
+    let reset = settings
+        .iter()
+        .filter(|it| is_relevant(&it.key) && it.source == Source::Topic && new(&it.key).is_none());
+    let mut losses: Vec<_> = reset.map(|it| format!("records according to the default {}", it.key)).collect();
+    if let Some(ms) = lowered("retention.ms") {
+        match count_records(kafka, topic, OffsetSpec::Time(SystemClock::new().wall_ms() - ms)).await {
+            Some(0) => {}
+            Some(count) => losses.push(format!("up to {} older than {ms} ms", counted(count, "record"))),
+            None => losses.push(format!("records older than {ms} ms")),
+        }
+    }
+    losses.extend(
+        lowered("retention.bytes").map(|bytes| format!("records beyond {bytes} bytes per partition")),
+    );
+    losses.extend(
+        (has(after, "compact") && !has(before, "compact"))
+            .then(|| "all but the last record of each key".to_owned()),
+    );
+    (!losses.is_empty()).then(|| losses.join(" and "))
+}
+
+/// The number of offsets before `end`, if all leaders report it.
+async fn count_records(kafka: &Kafka, topic: &Topic, end: OffsetSpec) -> Option<i64> {
+    let partitions: Vec<i32> =
+        topic.partitions.iter().map(|it| (it.leader >= 0).then_some(it.index)).collect::<Option<_>>()?;
+    let starts =
+        kafka.offsets(&topic.name, &partitions, OffsetSpec::Start, Isolation::Uncommitted).await.ok()?;
+    let ends = kafka.offsets(&topic.name, &partitions, end, Isolation::Uncommitted).await.ok()?;
+    Some(starts.values().zip(ends.values()).map(|(start, end)| end - start).sum())
+}
+
+/// One row per topic. Its size is that of the leader replicas, and null unless all of them report it.
+pub(crate) async fn summaries(kafka: &Kafka, cluster: &Cluster) -> Value {
+    let requests = cluster.brokers.iter().map(async |broker| {
+        let all = cluster.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+        let led: Vec<_> = all
+            .filter(|(_, it)| it.leader == broker.id)
+            .map(|(topic, it)| (&*topic.name, it.index))
+            .collect();
+        if led.is_empty() {
+            return None;
+        }
+        tokio::time::timeout(SIZE_TIMEOUT, kafka.at(broker.address.clone()).replica_sizes(&led))
+            .await
+            .ok()?
+            .ok()
+    });
+    let sizes = join_all(requests).await.into_iter().flatten().flatten().collect();
+    cluster.topics.iter().map(|topic| summary(topic, &sizes)).collect()
+}
+
+fn summary(topic: &Topic, sizes: &HashMap<(String, i32), i64>) -> Value {
     let partitions = || topic.partitions.iter();
     json!({
         "topic": topic.name,
@@ -132,6 +280,7 @@ fn summary(topic: &Topic) -> Value {
         "replicas": partitions().map(|partition| partition.replicas.len()).max(),
         "offline": partitions().filter(|partition| partition.leader < 0).count(),
         "under_replicated": partitions().filter(|it| it.in_sync.len() < it.replicas.len()).count(),
+        "size_bytes": partitions().map(|it| sizes.get(&(topic.name.clone(), it.index))).sum::<Option<i64>>(),
     })
 }
 

@@ -1,29 +1,38 @@
 //! `write`: arguments or lines become records.
 //!
-//! Invariants: exit code 0 means that every record is acknowledged by all copies in sync; a line is sent without waiting for the next one.
+//! Invariants: exit code 0 means that every record is acknowledged by the ISR; a line is sent without waiting for the next one.
 use crate::config::parse_setting;
 use crate::failure::{Failure, explained};
-use crate::output::{Output, note};
+use crate::lines::Lines;
+use crate::output::{Output, counted, note, warn};
 use crate::progress::Progress;
+use crate::record_json;
 use crate::target::Context;
+use crate::template::unescape;
 use bytes::Bytes;
 use client::kafka::{Record, Writer};
 use log::{Codec, Compression};
 use serde_json::json;
 use std::ffi::OsString;
-use std::io::{self, BufRead as _, BufReader, IsTerminal as _, Read};
+use std::io::{self, IsTerminal as _};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   zoolog write orders apples pears   two records
   zoolog write orders < orders.txt   one record per line
-  zoolog write __znodes -k /a hello  creates or changes the znode /a";
+  zoolog write __znodes -k /a hello  creates or changes the znode /a
+  zoolog read a -o json | zoolog write b   copies a topic";
 
-/// How much of the input is sent at once.
-const CHUNK_BYTES: usize = 512 << 10;
+/// The most records that are sent at once.
 const CHUNK_RECORDS: usize = 20_000;
-/// The longest line.
-const LINE_BYTES_MAX: u64 = 100 << 20;
+
+/// The format of stdin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Input {
+    Text,
+    Json,
+    Raw,
+}
 
 /// The arguments of `write`.
 #[derive(Clone, Debug, clap::Args)]
@@ -42,6 +51,26 @@ pub(crate) struct Write {
     /// Each line is a key, a tab and a value, as `read` prints them
     #[arg(long, conflicts_with = "key")]
     keyed: bool,
+
+    /// The text between key and value; implies --keyed
+    #[arg(short = 'K', long, value_name = "TEXT", conflicts_with = "key", value_parser = unescape)]
+    key_separator: Option<String>,
+
+    /// The text between records on stdin
+    #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n", value_parser = unescape)]
+    delimiter: String,
+
+    /// The input format; raw keeps all bytes and blank lines [default: json for the output of `read -o json`, otherwise text]
+    #[arg(short, long, value_name = "FORMAT")]
+    input: Option<Input>,
+
+    /// Writes each JSON record to the partition in its partition field
+    #[arg(long, conflicts_with = "partition")]
+    keep_partitions: bool,
+
+    /// Whether a warning about the input was printed.
+    #[arg(skip)]
+    has_warned: bool,
 
     /// Writes a null value, which deletes the key from a compacted topic
     #[arg(long, requires = "key", conflicts_with = "values")]
@@ -65,61 +94,138 @@ fn parse_codec(name: &str) -> Result<Codec, &'static str> {
 }
 
 impl Write {
-    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let reads_input = self.values.is_empty() && !self.tombstone;
         if reads_input && context.is_shell {
             return Err(Failure::Usage("in the shell, give the values as arguments".to_owned()));
         }
-        let mut writer =
-            Writer::open(&context.kafka()?, &self.topic, Compression::new(self.compression)).await?;
+        self.key_separator = self.key_separator.take().or(self.keyed.then(|| "\t".to_owned()));
+        if self.keep_partitions && *self.input.get_or_insert(Input::Json) != Input::Json {
+            return Err(Failure::Usage("--keep-partitions requires JSON input".to_owned()));
+        }
+        if self.input == Some(Input::Json) && self.key_separator.is_some() {
+            return Err(Failure::Usage(
+                "JSON records contain their keys; omit --keyed and --key-separator".to_owned(),
+            ));
+        }
+        let kafka = context.kafka()?;
+        let is_new = match kafka.cluster_with(&[&self.topic]).await {
+            Err(error) if error.is_missing() => true,
+            found => found.map(|_| false)?,
+        };
+        let mut writer = Writer::open(&kafka, &self.topic, Compression::new(self.compression)).await?;
+        if is_new {
+            note(&format!(
+                "the topic {} did not exist and was created with {}",
+                self.topic,
+                counted(writer.partition_count(), "partition")
+            ));
+        }
         if reads_input {
             self.write_input(&mut writer).await?;
         } else if self.tombstone {
             send(&mut writer, &[self.blank()]).await?;
         } else {
-            let values = self.values.iter().map(|value| value.clone().into_encoded_bytes().into());
-            self.write(&mut writer, values.collect()).await?;
+            let values = std::mem::take(&mut self.values).into_iter().zip(1..);
+            let records =
+                values.map(|(value, number)| self.record(value.into_encoded_bytes().into(), number, &writer));
+            let records = records.collect::<Result<Vec<_>, _>>()?;
+            send(&mut writer, &records).await?;
         }
         let count = writer.written();
-        let sentence =
-            format!("Wrote {count} record{} to {}.", if count == 1 { "" } else { "s" }, self.topic);
+        let sentence = format!("Wrote {} to {}.", counted(count, "record"), self.topic);
         out.done(&sentence, &json!({"topic": self.topic, "records": count}))
     }
 
-    async fn write_input(&self, writer: &mut Writer) -> Result<(), Failure> {
+    async fn write_input(&mut self, writer: &mut Writer) -> Result<(), Failure> {
         let is_typed = io::stdin().is_terminal();
         if is_typed {
             note("each line is a record; press Ctrl-D to finish");
         }
-        let mut input = BufReader::with_capacity(CHUNK_BYTES, io::stdin());
-        let mut progress = Progress::new(!is_typed);
-        loop {
-            let lines = next_lines(&mut input)
-                .map_err(|error| stopped(writer, &format!("the input cannot be read: {error}")))?;
-            if lines.is_empty() {
-                return Ok(());
+        let is_raw = self.input == Some(Input::Raw);
+        let mut lines = Lines::delimited(io::stdin(), &self.delimiter, is_raw);
+        let (mut progress, mut records) = (Progress::new(!is_typed), Vec::new());
+        // Empty lines become records only if another line follows.
+        let mut empty_lines = 0_u64;
+        while let Some(line) = lines.read().map_err(|error| unreadable(writer, &error))? {
+            if !is_raw && (line.is_empty() || (self.is_structured() && line.iter().all(|it| *it == b' '))) {
+                empty_lines += 1;
+            } else {
+                self.detect_format(&line);
+                let record = self.record(line, lines.number, writer)?;
+                let empty = (0..if self.is_structured() { 0 } else { empty_lines })
+                    .map(|_| Record { value: Some(Bytes::new()), ..self.blank() });
+                for record in empty.chain([record]) {
+                    records.push(record);
+                    if records.len() == CHUNK_RECORDS {
+                        send(writer, &std::mem::take(&mut records)).await?;
+                    }
+                }
+                empty_lines = 0;
             }
-            self.write(writer, lines).await?;
-            progress.show(|| format!("wrote {}", writer.written()));
+            if !lines.is_ready() {
+                send(writer, &std::mem::take(&mut records)).await?;
+                progress.show(|| format!("wrote {}", writer.written()));
+            }
         }
+        send(writer, &records).await
     }
 
-    /// Writes the lines up to one that is wrong.
-    async fn write(&self, writer: &mut Writer, lines: Vec<Bytes>) -> Result<(), Failure> {
-        let (count, blank) = (lines.len(), self.blank());
-        let record = |line: Bytes| {
-            if !self.keyed {
-                return Some(Record { value: Some(line), ..blank.clone() });
-            }
-            let tab = line.iter().position(|byte| *byte == b'\t')?;
-            Some(Record { key: Some(line.slice(..tab)), value: Some(line.slice(tab + 1..)), ..blank.clone() })
-        };
-        let records: Vec<Record> = lines.into_iter().map_while(record).collect();
-        send(writer, &records).await?;
-        if records.len() < count {
-            return Err(stopped(writer, &format!("line {} has no tab after its key", writer.written() + 1)));
+    /// Whether a line has fields, so that a blank line cannot be a record.
+    fn is_structured(&self) -> bool {
+        self.key_separator.is_some() || self.input == Some(Input::Json)
+    }
+
+    fn detect_format(&mut self, first_line: &[u8]) {
+        if self.input.is_none() && self.key_separator.is_none() && record_json::is_record(first_line) {
+            note(
+                "the input is from `read -o json`, so its records are copied; --input text stores the lines instead",
+            );
+            self.input = Some(Input::Json);
         }
-        Ok(())
+        self.input.get_or_insert(Input::Text);
+    }
+
+    fn record(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {
+        let blank = self.blank();
+        if self.input == Some(Input::Json) {
+            let mut record = record_json::parse(&line)
+                .map_err(|reason| stopped(writer, &format!("line {number}: {reason}")))?;
+            record.key = blank.key.or(record.key);
+            record.headers.extend(blank.headers);
+            if !self.keep_partitions {
+                // Keys are hashed again, because the partition counts may differ. Records without one keep their order.
+                let source = record.partition.filter(|_| record.key.is_none());
+                record.partition =
+                    self.partition.or(source.map(|it| it % writer.partition_count().cast_signed()));
+            }
+            return Ok(record);
+        }
+        if self.input == Some(Input::Text) && std::str::from_utf8(&line).is_err() {
+            self.warn_once(number, "is not valid UTF-8 and is written unchanged");
+        }
+        let Some(separator) = &self.key_separator else { return Ok(Record { value: Some(line), ..blank }) };
+        let Some(at) = line.windows(separator.len()).position(|it| it == separator.as_bytes()) else {
+            let name = if separator == "\t" { "tab".to_owned() } else { format!("{separator:?}") };
+            return Err(stopped(
+                writer,
+                &format!("line {number} has no {name} after its key (see --key-separator)"),
+            ));
+        };
+        let (key, value) = (line.slice(..at), line.slice(at + separator.len()..));
+        if self.input == Some(Input::Text) && value == "null" {
+            self.warn_once(
+                number,
+                "is written with the text null, not as a tombstone; copy topics with `read -o json`",
+            );
+        }
+        Ok(Record { key: Some(key), value: Some(value), ..blank })
+    }
+
+    fn warn_once(&mut self, number: u64, text: &str) {
+        if !std::mem::replace(&mut self.has_warned, true) {
+            warn(format!("line {number} {text}"));
+        }
     }
 
     /// What all records have.
@@ -128,7 +234,12 @@ impl Write {
             partition: self.partition,
             key: self.key.clone().map(|key| key.into_encoded_bytes().into()),
             value: None,
-            headers: self.headers.iter().map(|(key, value)| (key.clone(), value.clone().into())).collect(),
+            timestamp: None,
+            headers: self
+                .headers
+                .iter()
+                .map(|(key, value)| (key.clone().into(), Some(value.clone().into())))
+                .collect(),
         }
     }
 }
@@ -144,30 +255,8 @@ fn stopped(writer: &Writer, reason: &str) -> Failure {
     Failure::Failed(format!("{reason}; acknowledged records: {}", writer.written()))
 }
 
-/// The next line and those that have come with it, without their ends; none at the end of the input.
-fn next_lines(input: &mut BufReader<impl Read>) -> io::Result<Vec<Bytes>> {
-    let mut lines = Vec::new();
-    while lines.is_empty() || (lines.len() < CHUNK_RECORDS && input.buffer().contains(&b'\n')) {
-        let mut line = Vec::new();
-        if input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)? == 0 {
-            break;
-        }
-        if line.pop_if(|last| *last == b'\n').is_none() && line.len() as u64 == LINE_BYTES_MAX {
-            return Err(io::Error::other(format!("a line has more than {LINE_BYTES_MAX} bytes")));
-        }
-        lines.push(line.into());
-    }
-    Ok(lines)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn whole_lines_do_not_wait_for_one_that_is_begun() {
-        let mut input = BufReader::new((&b"a\n\nb"[..]).chain(&b"c\nd"[..]));
-        let lots: Vec<Vec<Bytes>> = (0..4).map(|_| next_lines(&mut input).expect("lines")).collect();
-        assert_eq!(lots, [vec!["a", ""], vec!["bc"], vec!["d"], vec![]]);
-    }
+fn unreadable(writer: &Writer, error: &io::Error) -> Failure {
+    let advice =
+        if error.kind() == io::ErrorKind::InvalidData { ", or use --input raw for binary data" } else { "" };
+    stopped(writer, &format!("the input cannot be read: {error}{advice}"))
 }

@@ -1,10 +1,10 @@
 //! `ls`, `get`, `set`, `create` and `rm`.
 use crate::failure::Failure;
-use crate::output::{Output, note, put_bytes};
+use crate::output::{Output, counted, note, put_bytes, warn};
 use crate::progress::Progress;
 use crate::target::Context;
 use crate::terminal::Confirmation;
-use crate::{acl, time};
+use crate::{acl, kafka_znodes, time};
 use bytes::Bytes;
 use client::zookeeper::{Kind, NewZnode, ZooKeeper, child_of};
 use jute::{Acl, Stat};
@@ -24,7 +24,9 @@ pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
 }
 
 fn parse_new_path(text: &str) -> Result<String, &'static str> {
-    let names = text.strip_prefix('/').ok_or("a znode path must start with /")?;
+    let names = text
+        .strip_prefix('/')
+        .ok_or("a znode path must start with /; for topics, see `zoolog topic --help`")?;
     match names.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
         true => Err("a path component cannot be empty, . or .."),
         false => Ok(text.to_owned()),
@@ -264,7 +266,7 @@ impl Create {
             _ => Kind::Persistent,
         };
         if self.parents {
-            self.create_parents(session, &at).await?;
+            create_parents(session, &at, &self.acl).await?;
         }
         let bytes = data.as_ref().map_or(0, Bytes::len);
         let new = NewZnode { data, acl: self.acl, kind, is_sequential: self.sequential };
@@ -284,28 +286,29 @@ impl Create {
         };
         crate::subcommand::until_interrupted(holding).await.unwrap_or(Ok(()))
     }
+}
 
-    async fn create_parents(&self, session: &mut ZooKeeper, path: &str) -> Result<(), client::Error> {
-        let parents: Vec<String> =
-            path.match_indices('/').skip(1).map(|(end, _)| path[..end].to_owned()).collect();
-        // Looked at first: who may not create a znode is refused even if it exists.
-        for (parent, found) in parents.iter().zip(session.stats(&parents).await?) {
-            if found.is_err_and(|error| error.is_missing()) {
-                let new = NewZnode {
-                    data: None,
-                    acl: self.acl.clone(),
-                    kind: Kind::Persistent,
-                    is_sequential: false,
-                };
-                session
-                    .create(parent, new)
-                    .await
-                    .map(drop)
-                    .or_else(|it| if it.is_present() { Ok(()) } else { Err(it) })?;
-            }
+/// Creates the missing ancestors of `path`.
+pub(crate) async fn create_parents(
+    session: &mut ZooKeeper,
+    path: &str,
+    acl: &[Acl],
+) -> Result<(), client::Error> {
+    let parents: Vec<String> =
+        path.match_indices('/').skip(1).map(|(end, _)| path[..end].to_owned()).collect();
+    // Looked at first: who may not create a znode is refused even if it exists.
+    for (parent, found) in parents.iter().zip(session.stats(&parents).await?) {
+        if found.is_err_and(|error| error.is_missing()) {
+            let new =
+                NewZnode { data: None, acl: acl.to_vec(), kind: Kind::Persistent, is_sequential: false };
+            session
+                .create(parent, new)
+                .await
+                .map(drop)
+                .or_else(|it| if it.is_present() { Ok(()) } else { Err(it) })?;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// Keeps a session alive until it is lost.
@@ -338,11 +341,37 @@ impl Rm {
         if self.paths.iter().any(|path| path == "/") {
             return Err(Failure::Usage("the root cannot be deleted; specify its children".to_owned()));
         }
-        let more = if self.recursive { " and everything below" } else { "" };
-        self.consent.to(&format!("delete {}{more}", self.paths.join(", ")))?;
-        let session = context.zookeeper().await?;
-        for path in self.paths {
-            let count = if self.recursive { delete_below(session, &path).await? } else { 0 };
+        let (session, mut descendants) = (context.zookeeper().await?, Vec::new());
+        for path in self.paths.iter().filter(|_| self.recursive) {
+            // A missing path is reported when its turn comes.
+            let (paths, denied) = match below(session, path, true).await {
+                Err(Failure::Missing(_)) => Default::default(),
+                found => found?,
+            };
+            if let Some(error) = denied.into_iter().next() {
+                return Err(error.into());
+            }
+            descendants.push(paths);
+        }
+        let all: Vec<&str> =
+            self.paths.iter().chain(descendants.iter().flatten()).map(String::as_str).collect();
+        if let Some(losses) = kafka_znodes::losses(session, &all).await? {
+            warn(format!("these znodes are Kafka's metadata; deleting them deletes {losses}"));
+        }
+        let more = if self.recursive {
+            format!(" and {} below", counted(all.len() - self.paths.len(), "znode"))
+        } else {
+            String::new()
+        };
+        let (consent, action) = (self.consent, format!("delete {}{more}", self.paths.join(", ")));
+        // The session must stay alive while the user decides.
+        tokio::select! {
+            error = keep_alive(session) => return Err(error.into()),
+            confirmed = tokio::task::spawn_blocking(move || consent.to(&action)) => confirmed.map_err(|error| Failure::Failed(error.to_string()))??,
+        }
+        descendants.resize(self.paths.len(), Vec::new());
+        for (path, descendants) in self.paths.into_iter().zip(descendants) {
+            let count = delete_all(session, descendants).await?;
             for deleted in session.delete(std::slice::from_ref(&path), self.if_version).await? {
                 deleted?;
             }
@@ -353,12 +382,8 @@ impl Rm {
     }
 }
 
-/// Deletes children before their parents, and gives how many. What can't be looked into stops it before anything is deleted.
-async fn delete_below(session: &mut ZooKeeper, root: &str) -> Result<usize, Failure> {
-    let (mut paths, closed) = below(session, root, true).await?;
-    if let Some(error) = closed.into_iter().next() {
-        return Err(error.into());
-    }
+/// Deletes children before their parents, and gives how many.
+async fn delete_all(session: &mut ZooKeeper, mut paths: Vec<String>) -> Result<usize, Failure> {
     paths.reverse();
     let (mut progress, mut count) = (Progress::new(true), 0);
     for lot in paths.chunks(CHUNK_ZNODES) {

@@ -215,7 +215,9 @@ pub(crate) fn definition() -> clap::Command {
 impl Cli {
     /// What the arguments of this process say; it ends here if they are wrong, or ask for help.
     pub(crate) fn read() -> Cli {
-        Cli::from_arg_matches(&definition().get_matches()).unwrap_or_else(|error| error.exit())
+        let (mut words, definition) = (std::env::args_os(), definition());
+        let words = words.next().into_iter().chain(commands::normalize(words.collect(), &definition));
+        Cli::from_arg_matches(&definition.get_matches_from(words)).unwrap_or_else(|error| error.exit())
     }
 
     /// What to do; without a command be a node with defaults.

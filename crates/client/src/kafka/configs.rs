@@ -18,6 +18,10 @@ pub enum Resource<'a> {
     Broker(i32),
     /// All brokers that have no value of their own.
     Cluster,
+    /// A group.
+    Group(&'a str),
+    /// The log levels of one broker.
+    Loggers(i32),
 }
 
 /// A key with its value.
@@ -40,7 +44,7 @@ pub struct Setting {
 /// Where a value is from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// It was set for the topic.
+    /// It was set for the topic or group.
     Topic,
     /// It was set for the broker while it ran.
     Broker,
@@ -58,6 +62,8 @@ impl fmt::Display for Resource<'_> {
             Resource::Topic(name) => write!(f, "topic {name}"),
             Resource::Broker(id) => write!(f, "node {id}"),
             Resource::Cluster => f.write_str("the cluster"),
+            Resource::Group(name) => write!(f, "group {name}"),
+            Resource::Loggers(id) => write!(f, "the loggers of node {id}"),
         }
     }
 }
@@ -68,6 +74,8 @@ impl Resource<'_> {
             Resource::Topic(name) => (2, name.into()),
             Resource::Broker(id) => (4, id.to_string().into()),
             Resource::Cluster => (4, Str::default()),
+            Resource::Group(name) => (32, name.into()),
+            Resource::Loggers(id) => (8, id.to_string().into()),
         }
     }
 
@@ -102,7 +110,7 @@ impl Kafka {
 
     /// The broker that is asked: each one knows its own settings alone.
     async fn keeper(&self, of: Resource<'_>) -> Result<Address, Error> {
-        let Resource::Broker(id) = of else { return self.controller().await };
+        let (Resource::Broker(id) | Resource::Loggers(id)) = of else { return self.controller().await };
         let cluster = self.look(Some(&[]), false).await?;
         cluster.address_of(id).cloned().ok_or_else(|| Error::Missing(format!("running node {id}")))
     }
@@ -128,8 +136,8 @@ impl BrokerClient<'_> {
             is_read_only: found.read_only,
             documentation: found.documentation.map(String::from),
             source: match found.config_source {
-                1 => Source::Topic,
-                2 => Source::Broker,
+                1 | 8 => Source::Topic,
+                2 | 6 => Source::Broker,
                 3 => Source::Cluster,
                 4 => Source::File,
                 _ => Source::Default,

@@ -41,10 +41,15 @@ calls! {
     AddOffsetsToTxn 3 AddOffsetsToTxnRequest AddOffsetsToTxnResponse;
     AddPartitionsToTxn 3 AddPartitionsToTxnRequest AddPartitionsToTxnResponse;
     AddRaftVoter 0 AddRaftVoterRequest AddRaftVoterResponse;
+    AlterClientQuotas 1 AlterClientQuotasRequest AlterClientQuotasResponse;
+    AlterPartitionReassignments 0 AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse;
+    AlterUserScramCredentials 0 AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse;
     ApiVersions 0 ApiVersionsRequest ApiVersionsResponse;
     ConsumerGroupDescribe 1 ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
+    CreateAcls 3 CreateAclsRequest CreateAclsResponse;
     CreatePartitions 3 CreatePartitionsRequest CreatePartitionsResponse;
     CreateTopics 7 CreateTopicsRequest CreateTopicsResponse;
+    DeleteAcls 3 DeleteAclsRequest DeleteAclsResponse;
     DeleteGroups 2 DeleteGroupsRequest DeleteGroupsResponse;
     DeleteTopics 5 DeleteTopicsRequest DeleteTopicsResponse;
     DescribeAcls 3 DescribeAclsRequest DescribeAclsResponse;
@@ -56,6 +61,7 @@ calls! {
     DescribeLogDirs 4 DescribeLogDirsRequest DescribeLogDirsResponse;
     DescribeQuorum 2 DescribeQuorumRequest DescribeQuorumResponse;
     DescribeUserScramCredentials 0 DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse;
+    ElectLeaders 2 ElectLeadersRequest ElectLeadersResponse;
     EndTxn 3 EndTxnRequest EndTxnResponse;
     Fetch 12 FetchRequest FetchResponse;
     FindCoordinator 3 FindCoordinatorRequest FindCoordinatorResponse;
@@ -67,6 +73,7 @@ calls! {
     ListConfigResources 1 ListConfigResourcesRequest ListConfigResourcesResponse;
     ListGroups 5 ListGroupsRequest ListGroupsResponse;
     ListOffsets 7 ListOffsetsRequest ListOffsetsResponse;
+    ListPartitionReassignments 0 ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse;
     Metadata 12 MetadataRequest MetadataResponse;
     OffsetCommit 8 OffsetCommitRequest OffsetCommitResponse;
     OffsetFetch 7 OffsetFetchRequest OffsetFetchResponse;

@@ -263,6 +263,16 @@ impl BrokerClient<'_> {
         group: &str,
         offsets: &BTreeMap<(String, i32), Committed>,
     ) -> Result<(), Error> {
+        self.commit_as(group, "", -1, offsets).await
+    }
+
+    pub(super) async fn commit_as(
+        &self,
+        group: &str,
+        member: &str,
+        generation: i32,
+        offsets: &BTreeMap<(String, i32), Committed>,
+    ) -> Result<(), Error> {
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for ((topic, partition), committed) in offsets {
             topics.entry(topic).or_default().push(OffsetCommitRequestPartition {
@@ -277,8 +287,13 @@ impl BrokerClient<'_> {
             partitions,
             ..Default::default()
         });
-        let request =
-            OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() };
+        let request = OffsetCommitRequest {
+            group_id: group.into(),
+            member_id: member.into(),
+            generation_id_or_member_epoch: generation,
+            topics: topics.collect(),
+            ..Default::default()
+        };
         let answer = self.call(&request).await?;
         let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.try_for_each(|partition| check_group(partition.error_code, group))
@@ -330,7 +345,7 @@ fn check_group(code: ErrorCode, group: &str) -> Result<(), Error> {
 }
 
 /// The partitions of a classic consumer. Every version of an assignment begins as the first one does; during a rebalance there is none.
-fn assigned(assignment: &Bytes) -> Vec<(String, i32)> {
+pub(super) fn assigned(assignment: &Bytes) -> Vec<(String, i32)> {
     let mut body = Decoder::new(assignment.slice(assignment.len().min(2)..));
     let topics = ConsumerProtocolAssignment::decode(&mut body, 0).unwrap_or_default().assigned_partitions;
     topics.iter().flat_map(|it| each_of(&it.topic, &it.partitions)).collect()

@@ -3,35 +3,44 @@
 //! `cluster` asks who leads what, `offsets` where partitions begin and end; [`Reader`] and [`Writer`] move records; `groups`, `topics`,
 //! `configs` and `quorum` are what administrators do. Invariants: a connection carries one call at a time, and is kept only after a whole
 //! answer; a cluster that has never answered is not waited for.
+mod acls;
 mod broker_client;
 mod cluster;
 mod configs;
 mod connection;
+mod consumer;
 mod disks;
 mod groups;
 mod levels;
 pub mod list_offsets;
 mod offsets;
+mod partitions;
 mod quorum;
+mod quotas;
 mod reader;
 mod topics;
 mod transport;
+mod users;
 mod writer;
 
 pub use broker_client::BrokerClient;
 pub use cluster::{Broker, Cluster, Partition, Topic};
 pub use configs::{Resource, Setting, Source};
 pub use connection::Call;
+pub use consumer::GroupMember;
 pub use groups::{Committed, Group, GroupOffsets, ListedGroup, Member};
 pub use levels::{Levels, NodeLevel};
 pub use offsets::{Isolation, OffsetSpec};
 pub use quorum::{Quorum, Replica};
+pub use quotas::QuotaEntity;
 pub use reader::{Fetched, Reader, Span};
 pub use topics::NewTopic;
 pub use transport::Transport;
+pub use users::ScramUser;
 pub use writer::{Record, Writer, partition_of};
 
-use crate::{Access, Error, KafkaLogin};
+use crate::link::CONNECT_TIMEOUT;
+use crate::{Access, Error, KafkaLogin, failover};
 use base::Mutex;
 use connection::Connection;
 use kafka_wire::{ErrorCode, Str};
@@ -139,19 +148,39 @@ impl Kafka {
     /// # Errors
     /// None does: why the first one didn't.
     pub async fn call_any<C: Call>(&self, request: &C) -> Result<C::Answer, Error> {
-        let servers = self.known.lock().servers.clone();
-        let mut first = None;
-        for (place, server) in servers.iter().enumerate() {
-            match self.call(server, request).await {
-                Ok(answer) => {
-                    self.known.lock().servers.swap(0, place);
-                    return Ok(answer);
+        let mut servers = self.known.lock().servers.clone();
+        loop {
+            // Only connection attempts overlap, so a request is never in progress on two brokers.
+            let server = servers.remove(failover::connect(&servers, |server| self.prepare(server)).await?.0);
+            match self.call(&server, request).await {
+                Ok(response) => {
+                    self.known.lock().servers.sort_by_key(|other| *other != server);
+                    return Ok(response);
                 }
-                Err(error) if error.may_pass() => first = first.or(Some(error)),
+                Err(error) if error.may_pass() && !servers.is_empty() => {}
                 Err(error) => return Err(error),
             }
         }
-        Err(first.unwrap_or_else(|| Error::Settings("no broker address was specified".to_owned())))
+    }
+
+    /// Makes sure that there is an idle connection to a broker.
+    async fn prepare(&self, to: &Address) -> Result<(), Error> {
+        if self.carrier.is_none() && !self.known.lock().idle.contains_key(to) {
+            let connection = Connection::open(to, &self.access, self.client_id).await?;
+            self.known.lock().idle.insert(to.clone(), connection);
+        }
+        Ok(())
+    }
+
+    /// Sends a request to the controller, with retries.
+    ///
+    /// # Errors
+    /// That of the last attempt.
+    pub async fn on_controller<T>(
+        &self,
+        request: impl AsyncFn(BrokerClient<'_>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.persist(|| async { request(self.at(self.controller().await?)).await }).await
     }
 
     /// Whether a broker knows a request.
@@ -201,10 +230,16 @@ impl Kafka {
 
     async fn connection(&self, to: &Address) -> Result<Connection, Error> {
         let idle = self.known.lock().idle.remove(to);
-        match idle {
-            Some(connection) => Ok(connection),
-            None => Connection::open(to, &self.access, self.client_id).await,
+        if let Some(connection) = idle {
+            return Ok(connection);
         }
+        // The kernel accepts connections for a frozen broker. Giving up early lets the caller retry with new metadata.
+        let opened =
+            tokio::time::timeout(CONNECT_TIMEOUT, Connection::open(to, &self.access, self.client_id));
+        opened.await.map_err(|_| Error::Unreachable {
+            to: to.clone(),
+            reason: format!("no response within {CONNECT_TIMEOUT:?}"),
+        })?
     }
 
     /// How long a broker may work on a request: less than it may be silent.

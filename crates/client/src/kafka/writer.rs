@@ -26,8 +26,10 @@ pub struct Record {
     pub key: Option<Bytes>,
     /// The value; none is a tombstone.
     pub value: Option<Bytes>,
-    /// The headers.
-    pub headers: Vec<(String, Bytes)>,
+    /// The keys and values of the headers.
+    pub headers: Vec<(Bytes, Option<Bytes>)>,
+    /// The Unix time in milliseconds; by default, the time of sending.
+    pub timestamp: Option<i64>,
 }
 
 /// Writes to one topic.
@@ -84,6 +86,12 @@ impl Writer {
         })
     }
 
+    /// The number of partitions of the topic, at least 1.
+    pub fn partition_count(&self) -> u32 {
+        let count = self.cluster.topic(&self.topic).map_or(1, |topic| topic.partitions.len());
+        u32::try_from(count).unwrap_or(u32::MAX).max(1)
+    }
+
     /// How many records are acknowledged.
     pub fn written(&self) -> u64 {
         self.written
@@ -94,8 +102,7 @@ impl Writer {
     /// # Errors
     /// Some are refused, or were not acknowledged in time. The writer is of no use then, but for [`Writer::written`].
     pub async fn write(&mut self, records: &[Record]) -> Result<(), Error> {
-        let count =
-            u32::try_from(self.cluster.topic(&self.topic)?.partitions.len()).unwrap_or(u32::MAX).max(1);
+        let count = self.partition_count();
         self.turn = self.turn.wrapping_add(1);
         let mut by_partition: BTreeMap<i32, Vec<&Record>> = BTreeMap::new();
         for record in records {
@@ -187,10 +194,16 @@ impl Writer {
         let now = SystemClock::new().wall_ms();
         for record in &share.records[share.written..][..count] {
             let headers = record.headers.iter();
-            let headers: Vec<_> = headers
-                .map(|(key, value)| RecordHeader { key: key.as_bytes(), value: Some(value) })
-                .collect();
-            batch.append(now, record.key.as_deref(), record.value.as_deref(), &headers).map_err(unfit)?;
+            let headers: Vec<_> =
+                headers.map(|(key, value)| RecordHeader { key, value: value.as_deref() }).collect();
+            batch
+                .append(
+                    record.timestamp.unwrap_or(now),
+                    record.key.as_deref(),
+                    record.value.as_deref(),
+                    &headers,
+                )
+                .map_err(unfit)?;
         }
         let records = Some(batch.build().map_err(unfit)?.to_bytes());
         Ok(ProduceRequest {

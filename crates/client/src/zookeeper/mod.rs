@@ -1,14 +1,14 @@
 //! The ZooKeeper client: one session at one server.
 //!
-//! Invariants: the session lives while a call or [`ZooKeeper::event`] is waited for, and only then; it is never taken to another server, so after
-//! [`Error::Lost`] the caller opens a new one; events come in the server's order, and none is dropped.
+//! Invariants: the session lives while a call or [`ZooKeeper::event`] is waited for, and only then; it never reconnects by itself, so after
+//! [`Error::Lost`] the caller resumes it or opens a new one; events come in the server's order, and none is dropped.
 mod digest_md5;
 mod znodes;
 
 pub use znodes::{Kind, NewZnode, child_of};
 
 use crate::link::Link;
-use crate::{Access, Error, ZooKeeperLogin, parse_servers};
+use crate::{Access, Error, ZooKeeperLogin, failover, parse_servers};
 use bytes::Bytes;
 use jute::{
     AuthPacket, ConnectRequest, ConnectResponse, ErrorCode, EventType, PASSWORD_LENGTH, ReplyHeader, Request,
@@ -65,6 +65,8 @@ pub struct Event {
 pub struct ZooKeeper {
     link: Link,
     id: i64,
+    password: Option<Bytes>,
+    last_zxid: i64,
     chroot: String,
     time_limit: Duration,
     ping_interval: Duration,
@@ -80,36 +82,64 @@ impl ZooKeeper {
     /// # Errors
     /// None does, or the login is refused.
     pub async fn connect(ensemble: &Ensemble, access: &Access<ZooKeeperLogin>) -> Result<ZooKeeper, Error> {
-        let mut first = None;
-        for server in &ensemble.servers {
-            match ZooKeeper::connect_to(server, &ensemble.chroot, access).await {
-                Err(error) if error.may_pass() => first = first.or(Some(error)),
-                ended => return ended,
-            }
-        }
-        Err(first.unwrap_or_else(|| Error::Settings("no server address was specified".to_owned())))
-    }
-
-    async fn connect_to(
-        to: &Address,
-        chroot: &str,
-        access: &Access<ZooKeeperLogin>,
-    ) -> Result<ZooKeeper, Error> {
-        let mut link = Link::open(to, access).await?;
         let request = ConnectRequest {
             timeout_ms: SESSION_TIMEOUT_MS,
             password: Some(Bytes::from_static(&[0; PASSWORD_LENGTH])),
             read_only: Some(false),
             ..ConnectRequest::default()
         };
+        let open = |server| ZooKeeper::connect_to(server, &ensemble.chroot, access, &request);
+        Ok(failover::connect(&ensemble.servers, open).await?.1)
+    }
+
+    /// Continues the session on a new connection. It keeps its ephemeral znodes and loses its watches.
+    ///
+    /// # Errors
+    /// No server responds, which [may pass](Error::may_pass), or the session has expired.
+    pub async fn resume(
+        &mut self,
+        ensemble: &Ensemble,
+        access: &Access<ZooKeeperLogin>,
+    ) -> Result<(), Error> {
+        let request = ConnectRequest {
+            timeout_ms: SESSION_TIMEOUT_MS,
+            session_id: self.id,
+            password: self.password.clone(),
+            last_zxid_seen: self.last_zxid,
+            read_only: Some(false),
+            ..ConnectRequest::default()
+        };
+        let mut servers = ensemble.servers.clone();
+        servers.sort_by_key(|server| *server == self.link.to);
+        let open = |server| ZooKeeper::connect_to(server, &ensemble.chroot, access, &request);
+        *self = failover::connect(&servers, open).await?.1;
+        Ok(())
+    }
+
+    /// The negotiated session timeout.
+    pub fn session_timeout(&self) -> Duration {
+        self.ping_interval * 3
+    }
+
+    async fn connect_to(
+        to: &Address,
+        chroot: &str,
+        access: &Access<ZooKeeperLogin>,
+        request: &ConnectRequest,
+    ) -> Result<ZooKeeper, Error> {
+        let mut link = Link::open(to, access).await?;
         put_frame(link.outbox(), |out| request.encode(out));
         let granted = ConnectResponse::decode(&mut link.receive(access.timeout).await?).ok();
-        let granted = granted.filter(|granted| granted.timeout_ms > 0);
         let granted =
-            granted.ok_or_else(|| Error::unfit(to, "the server did not create a session; check the port"))?;
+            granted.filter(|granted| granted.timeout_ms > 0).ok_or_else(|| match request.session_id {
+                0 => Error::unfit(to, "the server did not create a session; check the port"),
+                _ => Error::unfit(to, "the session has expired"),
+            })?;
         let mut session = ZooKeeper {
             link,
             id: granted.session_id,
+            password: granted.password,
+            last_zxid: request.last_zxid_seen,
             chroot: chroot.to_owned(),
             time_limit: access.timeout,
             ping_interval: Duration::from_millis(granted.timeout_ms.unsigned_abs().div_ceil(3).into()),
@@ -223,7 +253,7 @@ impl ZooKeeper {
                 ErrorCode::Ok => {
                     Response::decode(request.op_code().code(), &mut body).map_err(|_| self.strange())
                 }
-                ErrorCode::ConnectionLoss | ErrorCode::SessionExpired => {
+                ErrorCode::ConnectionLoss | ErrorCode::SessionExpired | ErrorCode::SessionMoved => {
                     Err(self.link.lost("the session is closed"))
                 }
                 code => Err(Error::ZooKeeper { path: path.to_owned(), code }),
@@ -236,6 +266,7 @@ impl ZooKeeper {
         let mut frame = self.link.receive(time_limit).await?;
         self.last_heard = Instant::now();
         let header = ReplyHeader::decode(&mut frame).map_err(|_| self.strange())?;
+        self.last_zxid = self.last_zxid.max(header.zxid);
         if header.xid == xid::WATCH_EVENT {
             let event = WatcherEvent::decode(&mut frame).map_err(|_| self.strange())?;
             let kind = EventType::from_code(event.event_type).ok_or_else(|| self.strange())?;

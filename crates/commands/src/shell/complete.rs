@@ -35,7 +35,7 @@ async fn candidates(before: &[String], word: &str, context: &mut Context) -> Res
     } else {
         match before.first().map(String::as_str) {
             Some("group") => context.kafka()?.groups().await?.into_iter().map(|group| group.name).collect(),
-            Some("topic" | "read" | "write") => {
+            Some("topic" | "partition" | "read" | "write" | "consume" | "produce") => {
                 context.kafka()?.cluster().await?.topics.into_iter().map(|topic| topic.name).collect()
             }
             _ => Vec::new(),

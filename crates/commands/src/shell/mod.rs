@@ -6,14 +6,18 @@ mod editor;
 mod words;
 
 use crate::failure::Failure;
+use crate::lines::Lines;
 use crate::output::{note, printable};
 use crate::subcommand::{ClientCommand, Known, until_interrupted};
 use crate::target::{Context, Target};
 use crate::terminal::{self, RawMode, prompt};
 use crate::znodes::keep_alive;
-use clap::Parser;
+use base::Mutex;
+use clap::{CommandFactory as _, Parser};
 use client::zookeeper::ZooKeeper;
 use editor::{Editor, Outcome};
+use std::io::Stdin;
+use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 /// The exit code of what Ctrl-C has ended.
@@ -50,7 +54,8 @@ async fn converse(context: &mut Context) {
 }
 
 async fn follow_script(context: &mut Context) -> Result<(), Failure> {
-    while let Some(line) = scripted_line(context).await?.filter(|line| !is_end(line)) {
+    let lines = Arc::new(Mutex::new(Lines::new(std::io::stdin())));
+    while let Some(line) = scripted_line(lines.clone(), context).await?.filter(|line| !is_end(line)) {
         obey(&line, context).await?;
     }
     Ok(())
@@ -65,6 +70,7 @@ async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
     if words.is_empty() {
         return Ok(());
     }
+    let words = crate::normalize(words.into_iter().map(Into::into).collect(), &Line::command());
     let verb = match Line::try_parse_from(words) {
         Ok(line) => line.verb,
         Err(error) => {
@@ -113,9 +119,12 @@ async fn beside<T>(session: &mut Option<ZooKeeper>, work: impl Future<Output = T
     work.await
 }
 
-async fn scripted_line(context: &mut Context) -> Result<Option<String>, Failure> {
-    let read = beside(&mut context.session, spawn_blocking(|| std::io::stdin().lines().next())).await;
-    let read = read.map_err(std::io::Error::other).and_then(Option::transpose);
+async fn scripted_line(
+    lines: Arc<Mutex<Lines<Stdin>>>,
+    context: &mut Context,
+) -> Result<Option<String>, Failure> {
+    let read = beside(&mut context.session, spawn_blocking(move || lines.lock().read_text())).await;
+    let read = read.map_err(std::io::Error::other).flatten();
     read.map_err(|error| Failure::Failed(format!("the input cannot be read: {error}")))
 }
 

@@ -83,7 +83,7 @@ impl ScramMechanism {
     }
 
     /// What the password becomes before keys are made of it. It takes milliseconds, on purpose.
-    fn salted_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
+    pub fn salted_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let mut salted = vec![0; self.key_bytes()];
         let password = password.as_bytes();
         match self {

@@ -1,0 +1,85 @@
+//! Lists, sets and deletes SCRAM credentials (KIP-554).
+//!
+//! Invariant: only the salted password is sent.
+use super::{BrokerClient, check, only};
+use crate::Error;
+use base::{Random as _, SystemRandom};
+use kafka_wire::messages::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use kafka_wire::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use kafka_wire::{Bytes, ErrorCode};
+use security::sasl::ScramMechanism;
+use security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential};
+
+/// The credential of one user for one mechanism.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ScramUser {
+    /// The user name.
+    pub name: String,
+    /// The mechanism.
+    pub mechanism: ScramMechanism,
+    /// The PBKDF2 iteration count.
+    pub iterations: u32,
+}
+
+impl BrokerClient<'_> {
+    /// All credentials, sorted by user.
+    pub async fn scram_users(&self) -> Result<Vec<ScramUser>, Error> {
+        let response = self.call(&DescribeUserScramCredentialsRequest { users: None }).await?;
+        check(response.error_code, response.error_message.as_ref(), "SCRAM users")?;
+        let mut users = Vec::new();
+        for result in response.results {
+            check(result.error_code, result.error_message.as_ref(), format_args!("user {}", result.user))?;
+            for info in result.credential_infos {
+                let mechanism = ScramMechanism::from_code(info.mechanism).ok_or_else(|| {
+                    Error::unfit(&self.address, "the response has an unknown SCRAM mechanism")
+                })?;
+                users.push(ScramUser {
+                    name: result.user.to_string(),
+                    mechanism,
+                    iterations: info.iterations.unsigned_abs(),
+                });
+            }
+        }
+        users.sort_unstable();
+        Ok(users)
+    }
+
+    /// Creates or replaces a credential. Hashing the password takes milliseconds of CPU time.
+    pub async fn set_scram_user(&self, user: &ScramUser, password: &str) -> Result<(), Error> {
+        let ScramUser { name, mechanism, iterations } = user;
+        if password.is_empty() {
+            return Err(Error::Settings("the password is empty".to_owned()));
+        }
+        if !(ITERATIONS_MIN..=ITERATIONS_MAX).contains(iterations) {
+            return Err(Error::Settings(format!(
+                "the iteration count must be {ITERATIONS_MIN} to {ITERATIONS_MAX}"
+            )));
+        }
+        let mut random = [0; 32];
+        SystemRandom.fill(&mut random);
+        // A salt in any other format than that of unknown users would reveal that this user exists.
+        let salt = ScramCredential::made_up_salt(*mechanism, name, &random);
+        let upsertions = vec![ScramCredentialUpsertion {
+            name: name.into(),
+            mechanism: mechanism.code(),
+            iterations: iterations.cast_signed(),
+            salted_password: mechanism.salted_password(password, &salt, *iterations).into(),
+            salt: Bytes::from(salt),
+        }];
+        self.alter_user(name, AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() }).await
+    }
+
+    /// Deletes a credential.
+    pub async fn delete_scram_user(&self, name: &str, mechanism: ScramMechanism) -> Result<(), Error> {
+        let deletions = vec![ScramCredentialDeletion { name: name.into(), mechanism: mechanism.code() }];
+        self.alter_user(name, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await
+    }
+
+    async fn alter_user(&self, name: &str, request: AlterUserScramCredentialsRequest) -> Result<(), Error> {
+        let result = only(self.call(&request).await?.results, name)?;
+        match result.error_code {
+            ErrorCode::RESOURCE_NOT_FOUND => Err(Error::Missing(format!("user {name}"))),
+            code => check(code, result.error_message.as_ref(), format_args!("user {name}")),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Changes the replicas of partitions with ordinary reassignments.
+//!
+//! Invariants: a change of the replication factor only adds or only removes replicas of a partition, and keeps its leader.
+//! Lowering it needs confirmation.
+use crate::failure::Failure;
+use crate::output::{counted, listed, note};
+use crate::progress::Progress;
+use crate::terminal::Confirmation;
+use client::kafka::{Cluster, Kafka, Partition, Resource, Topic};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How often the metadata may still show the old replicas after a reassignment has ended.
+const STALE_POLLS_MAX: u32 = 25;
+
+/// The new replicas, by partition.
+pub(crate) type Targets = BTreeMap<i32, Vec<i32>>;
+
+/// The partitions that must change for a topic to have this replication factor.
+pub(crate) async fn plan(kafka: &Kafka, name: &str, factor: usize) -> Result<Targets, Failure> {
+    kafka.cluster_with(&[name]).await?;
+    if kafka
+        .on_controller(async |broker| broker.reassignments().await)
+        .await?
+        .keys()
+        .any(|(topic, _)| topic == name)
+    {
+        return Err(Failure::Failed(format!(
+            "{name} is being reassigned; wait, or run `zoolog partition cancel {name}`"
+        )));
+    }
+    let cluster = kafka.cluster().await?;
+    resize(&cluster, cluster.topic(name)?, factor).ok_or_else(|| {
+        Failure::Failed(format!(
+            "the replication factor {factor} is more than the {}",
+            counted(cluster.brokers.len(), "available broker")
+        ))
+    })
+}
+
+/// Spreads over racks first, then evens out the replicas of the topic, then those of the cluster.
+fn resize(cluster: &Cluster, topic: &Topic, factor: usize) -> Option<Targets> {
+    let mut load: BTreeMap<i32, (usize, usize)> = cluster.brokers.iter().map(|it| (it.id, (0, 0))).collect();
+    for other in &cluster.topics {
+        for id in other.partitions.iter().flat_map(|it| &it.replicas) {
+            let counts = load.entry(*id).or_default();
+            *counts = (counts.0 + usize::from(other.name == topic.name), counts.1 + 1);
+        }
+    }
+    let rack = |id: i32| cluster.brokers.iter().find(|it| it.id == id).and_then(|it| it.rack.as_ref());
+    let in_rack = |replicas: &[i32], id: i32| replicas.iter().filter(|it| rack(**it) == rack(id)).count();
+    let mut targets = Targets::new();
+    for Partition { index, leader, replicas, in_sync } in
+        topic.partitions.iter().filter(|it| it.replicas.len() != factor)
+    {
+        let mut new = replicas.clone();
+        while new.len() < factor {
+            let candidates = cluster.brokers.iter().map(|it| it.id).filter(|id| !new.contains(id));
+            let id = candidates.min_by_key(|id| (in_rack(&new, *id), load[id], *id < *leader))?;
+            load.entry(id).or_default().0 += 1;
+            new.push(id);
+        }
+        while new.len() > factor {
+            let value = |id: &i32| {
+                (id == leader, in_sync.contains(id), *id == new[0], Reverse((in_rack(&new, *id), load[id])))
+            };
+            let id = new.iter().copied().rev().min_by_key(value)?;
+            load.entry(id).or_default().0 -= 1;
+            new.retain(|other| *other != id);
+        }
+        targets.insert(*index, new);
+    }
+    Some(targets)
+}
+
+/// Asks before a change that leaves a partition with fewer replicas.
+pub(crate) async fn confirm(
+    kafka: &Kafka,
+    name: &str,
+    targets: &Targets,
+    consent: Confirmation,
+) -> Result<(), Failure> {
+    let cluster = kafka.cluster_with(&[name]).await?;
+    let ongoing = kafka.on_controller(async |broker| broker.reassignments().await).await?;
+    let mut lowered = Vec::new();
+    for partition in &cluster.topic(name)?.partitions {
+        let adding =
+            ongoing.get(&(name.to_owned(), partition.index)).map_or(0, |it| it.adding_replicas.len());
+        let Some(new) =
+            targets.get(&partition.index).filter(|new| new.len() + adding < partition.replicas.len())
+        else {
+            continue;
+        };
+        if partition.leader < 0 {
+            return Err(Failure::Failed(format!(
+                "{name}-{} is offline, and removing a replica could lose its records",
+                partition.index
+            )));
+        }
+        lowered.push(new.len());
+    }
+    let Some(factor) = lowered.iter().min() else { return Ok(()) };
+    let settings = kafka.settings(Resource::Topic(name)).await.unwrap_or_default();
+    let minimum = settings
+        .into_iter()
+        .find(|it| it.key == "min.insync.replicas")
+        .and_then(|it| it.value?.parse::<usize>().ok());
+    let below = minimum.filter(|it| it > factor).map(|it| format!(", below min.insync.replicas={it}"));
+    consent.to(&format!(
+        "delete replicas of {} of {name} and lower the replication factor to {factor}{}",
+        counted(lowered.len(), "partition"),
+        below.unwrap_or_default()
+    ))
+}
+
+/// Starts the reassignments, and optionally waits until they have succeeded.
+pub(crate) async fn apply(kafka: &Kafka, name: &str, targets: &Targets, waits: bool) -> Result<(), Failure> {
+    let request = targets.iter().map(|(index, replicas)| (*index, Some(replicas.clone()))).collect();
+    kafka.on_controller(async |broker| broker.reassign(name, &request).await).await?;
+    if !waits {
+        note("the reassignment runs in the background; see `zoolog partition list --reassigning`");
+        return Ok(());
+    }
+    let (mut progress, mut stale_polls) = (Progress::new(true), 0);
+    loop {
+        let ongoing = kafka.on_controller(async |broker| broker.reassignments().await).await?;
+        let left =
+            ongoing.keys().filter(|(topic, index)| topic == name && targets.contains_key(index)).count();
+        if left == 0 {
+            let cluster = kafka.cluster_with(&[name]).await?;
+            let partitions = cluster.topic(name)?.partitions.iter();
+            let other: Vec<_> = partitions
+                .filter(|it| targets.get(&it.index).is_some_and(|new| *new != it.replicas))
+                .collect();
+            if other.is_empty() {
+                return Ok(());
+            }
+            stale_polls += 1;
+            if stale_polls > STALE_POLLS_MAX {
+                let names = listed(other.iter().map(|it| format!("{name}-{}", it.index)));
+                return Err(Failure::Failed(format!(
+                    "the reassignment of {names} was cancelled or replaced"
+                )));
+            }
+        }
+        progress.show(|| format!("waiting for {left} of {}", counted(targets.len(), "partition")));
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::kafka::Broker;
+
+    /// Brokers 0 and 1 share a rack, and so do 2 and 3. The first member of the ISR leads.
+    fn resized(partitions: &[(&[i32], &[i32])], factor: usize) -> Option<Vec<Vec<i32>>> {
+        let broker = |id: i32| Broker {
+            id,
+            address: net::Address { host: String::new(), port: 1 },
+            rack: Some((id / 2).to_string()),
+        };
+        let partitions = partitions.iter().zip(0..).map(|((replicas, isr), index)| Partition {
+            index,
+            leader: isr[0],
+            replicas: replicas.to_vec(),
+            in_sync: isr.to_vec(),
+        });
+        let topic = Topic {
+            name: "t".to_owned(),
+            id: Default::default(),
+            is_internal: false,
+            partitions: partitions.collect(),
+        };
+        let cluster =
+            Cluster { id: None, controller: 0, brokers: (0..4).map(broker).collect(), topics: vec![topic] };
+        Some(resize(&cluster, &cluster.topics[0], factor)?.into_values().collect())
+    }
+
+    #[test]
+    fn new_replicas_spread_over_racks_and_brokers() {
+        assert_eq!(
+            resized(&[(&[0], &[0]), (&[0], &[0]), (&[2], &[2])], 2),
+            Some(vec![vec![0, 3], vec![0, 2], vec![2, 1]])
+        );
+        assert_eq!(resized(&[(&[0], &[0])], 5), None);
+    }
+
+    #[test]
+    fn the_leader_the_isr_and_the_racks_are_kept() {
+        assert_eq!(resized(&[(&[0, 1, 2], &[2, 0, 1])], 1), Some(vec![vec![2]]));
+        assert_eq!(
+            resized(&[(&[0, 1, 2], &[0, 1]), (&[0, 1, 2], &[0, 1, 2])], 2),
+            Some(vec![vec![0, 1], vec![0, 2]])
+        );
+    }
+}
