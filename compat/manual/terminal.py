@@ -98,7 +98,7 @@ class Terminal:
             script.write_text(f"#!/bin/sh\nexec {shlex.join(java.command(jars, main))} \"$@\"\n", encoding="utf-8")
             script.chmod(0o755)
         path = [release, tools, Path(sys.executable).parent, os.environ["PATH"]]
-        self.environment = {**os.environ, "PATH": os.pathsep.join(map(str, path))}
+        self.environment = {**os.environ, "PATH": os.pathsep.join(map(str, path)), "XDG_CONFIG_HOME": str(self.folder)}
 
     def run(self, line: str) -> str:
         """A command to its end, once every server serves; returns what it printed."""
