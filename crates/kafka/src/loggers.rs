@@ -30,12 +30,49 @@ pub struct Levels {
     pub parts: BTreeMap<String, Option<Level>>,
 }
 
+/// Logger names that also apply to a module with another name: those of released versions whose code has moved, and Kafka's.
+pub const ALIASES: [(&str, &str); 9] = [
+    ("broker", "coordinators"),
+    ("broker::coordinators", "coordinators"),
+    ("broker::telemetry", "kafka::telemetry"),
+    ("peers", "net::calls"),
+    ("kafka.controller", "controller"),
+    ("kafka.coordinator.group", "coordinators::groups"),
+    ("kafka.coordinator.transaction", "coordinators::transactions"),
+    ("kafka.log", "log"),
+    ("org.apache.kafka.coordinator.group", "coordinators::groups"),
+];
+
+/// The other module that a logger name applies to.
+fn aliased_module(name: &str) -> Option<String> {
+    ALIASES.iter().rev().find_map(|(alias, module)| {
+        let rest = name.strip_prefix(alias).filter(|rest| rest.is_empty() || rest.starts_with("::"))?;
+        Some(format!("{module}{rest}"))
+    })
+}
+
+/// Adds the modules that the names are aliases of. A module's own level takes precedence.
+pub fn with_aliases<'a, L: Copy>(levels: impl Iterator<Item = (&'a str, L)>) -> BTreeMap<String, L> {
+    let own: BTreeMap<String, L> = levels.map(|(name, level)| (name.to_owned(), level)).collect();
+    let mut all = BTreeMap::new();
+    all.extend(own.iter().filter_map(|(name, level)| Some((aliased_module(name)?, *level))));
+    all.extend(own);
+    all
+}
+
 impl Levels {
-    /// The level that holds for a part: its own, or that of the part whose name it begins with.
+    /// The levels that are set, by target prefix.
+    pub fn by_target(&self) -> BTreeMap<String, Level> {
+        with_aliases(self.parts.iter().filter_map(|(name, level)| Some((name.as_str(), (*level)?))))
+    }
+
+    /// The effective level of a logger: that of the longest prefix of its target.
     pub fn of(&self, part: &str) -> Option<Level> {
-        let given = self.parts.iter().filter_map(|(name, level)| Some((name, (*level)?)));
-        let around = given.filter(|(name, _)| part.starts_with(name.as_str()));
-        around.max_by_key(|(name, _)| name.len()).map(|(_, level)| level).or(self.root)
+        // Kafka's names are not targets themselves.
+        let module = aliased_module(part).filter(|_| part.contains('.'));
+        let target = module.as_deref().unwrap_or(part);
+        let prefixes = self.by_target().into_iter().filter(|(name, _)| target.starts_with(name));
+        prefixes.max_by_key(|(name, _)| name.len()).map(|(_, level)| level).or(self.root)
     }
 }
 

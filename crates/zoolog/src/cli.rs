@@ -163,6 +163,10 @@ pub(crate) struct Serve {
     /// If started as root, makes this user the owner of the data directories and switches to it
     #[arg(long, value_name = "UID")]
     pub(crate) run_as: Option<u32>,
+
+    /// The format of the log on stderr
+    #[arg(long, value_name = "FORMAT", env = "ZOOLOG_LOG_FORMAT", value_enum, default_value_t)]
+    pub(crate) log_format: crate::diagnostics::LogFormat,
 }
 
 /// The arguments of `recover`.

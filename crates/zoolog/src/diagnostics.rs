@@ -4,6 +4,7 @@
 mod audit;
 mod escape;
 mod filter;
+mod json;
 
 pub(crate) use audit::finish;
 pub(crate) use filter::Filter;
@@ -11,6 +12,7 @@ pub(crate) use filter::Filter;
 use kafka::loggers::{self, Level, Levels};
 use std::fmt;
 use std::io::{self, IsTerminal};
+use std::sync::OnceLock;
 use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{Format, Writer};
@@ -22,13 +24,14 @@ use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// The parts of the program that have a level: its crates, and what tells of each use of a right, under Kafka's name for it.
-const PARTS: [&str; 16] = [
+const PARTS: [&str; 18] = [
     "admin",
     "base",
     "broker",
     "controller",
     "coordinators",
     "ensemble",
+    "history",
     "kafka",
     "kafka.authorizer.logger",
     "log",
@@ -36,15 +39,53 @@ const PARTS: [&str; 16] = [
     "node",
     "peers",
     "quorum",
+    "takeover",
     "tree",
     "zookeeper",
     "zoolog",
 ];
 
-/// Begins to tell.
-pub(crate) fn start(Filter { targets: filter, warning }: Filter) {
+/// The format of the log lines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum LogFormat {
+    #[default]
+    Text,
+    Json,
+}
+
+static FORMAT: OnceLock<LogFormat> = OnceLock::new();
+
+fn is_json() -> bool {
+    FORMAT.get() == Some(&LogFormat::Json)
+}
+
+/// Prints why the process exits, at any log level. Further reasons follow the first on lines that begin with `zoolog: `.
+pub(crate) fn fatal(reasons: &str) {
+    match is_json() {
+        true => reasons.split("\nzoolog: ").for_each(|reason| eprintln!("{}", json::error("zoolog", reason))),
+        false => eprintln!("zoolog: {reasons}"),
+    }
+}
+
+/// The names that `--log-level` and the `BROKER_LOGGER` resource accept.
+fn logger_names() -> impl Iterator<Item = &'static str> {
+    let aliases = loggers::ALIASES.into_iter().map(|(name, _)| name);
+    PARTS.into_iter().chain(aliases.filter(|name| name.contains('.')))
+}
+
+fn with_aliases(filter: &Targets) -> Targets {
+    filter.clone().with_targets(loggers::with_aliases(filter.iter()))
+}
+
+/// Starts logging.
+pub(crate) fn start(Filter { targets: filter, warning }: Filter, format: LogFormat) {
+    if *FORMAT.get_or_init(|| format) == LogFormat::Json {
+        std::panic::set_hook(Box::new(|panic| {
+            fatal(&format!("{panic}\n{}", std::backtrace::Backtrace::capture()))
+        }));
+    }
     let levels = levels_of(&filter);
-    let (filter, handle) = reload::Layer::new(filter);
+    let (filter, handle) = reload::Layer::new(with_aliases(&filter));
     let lines = tracing_subscriber::fmt::layer()
         .fmt_fields(escape::EscapedFields)
         .event_format(Lines { of_parts: Format::default().with_target(false), of_audit: Format::default() })
@@ -90,9 +131,12 @@ where
     fn format_event(
         &self,
         context: &FmtContext<'_, S, N>,
-        writer: Writer<'_>,
+        mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
+        if is_json() {
+            return writeln!(writer, "{}", json::event(event));
+        }
         let format = if is_audit(event.metadata()) { &self.of_audit } else { &self.of_parts };
         format.format_event(context, writer, event)
     }
@@ -100,12 +144,12 @@ where
 
 fn levels_of(filter: &Targets) -> Levels {
     let given = filter.iter().map(|(part, level)| (part.to_owned(), level_of(level)));
-    let parts = PARTS.iter().map(|part| ((*part).to_owned(), None)).chain(given).collect();
+    let parts = logger_names().map(|part| (part.to_owned(), None)).chain(given).collect();
     Levels { root: filter.default_level().and_then(level_of), parts }
 }
 
 fn filter_of(levels: &Levels) -> Targets {
-    let own = levels.parts.iter().filter_map(|(part, level)| Some((part.clone(), filter_level((*level)?))));
+    let own = levels.by_target().into_iter().map(|(target, level)| (target, filter_level(level)));
     Targets::new().with_default(levels.root.map_or(LevelFilter::OFF, filter_level)).with_targets(own)
 }
 
@@ -133,6 +177,33 @@ fn filter_level(level: Level) -> LevelFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn released_and_kafka_logger_names_cover_the_coordinators() {
+        for (text, is_enabled) in [
+            ("warn,broker=debug", true),
+            ("debug,broker=warn", false),
+            ("warn,broker::groups=debug", true),
+            ("broker=warn,broker::coordinators=debug", true),
+            ("warn,broker::coordinators::groups=debug", true),
+            ("warn,broker::fetch=debug", false),
+            ("broker=debug,coordinators=warn", false),
+            ("warn,kafka.coordinator.group=debug", true),
+            ("warn,kafka.coordinator.transaction=debug", false),
+        ] {
+            let Filter { targets, warning } = Filter::choose(Some(text), None).expect("a valid filter");
+            assert_eq!(warning, None);
+            let levels = levels_of(&targets);
+            for filter in [with_aliases(&targets), filter_of(&levels)] {
+                assert_eq!(
+                    filter.would_enable("coordinators::groups", &tracing::Level::DEBUG),
+                    is_enabled,
+                    "{text}"
+                );
+            }
+            assert_eq!(levels.of("kafka.coordinator.group") == Some(Level::Debug), is_enabled, "{text}");
+        }
+    }
 
     #[test]
     fn the_audit_log_is_told_whatever_the_level_of_the_rest() {
@@ -164,7 +235,7 @@ mod tests {
                     };
                     let is_told = levels.of(part).is_some_and(|most| level <= most);
                     assert_eq!(
-                        (tells(&filter), tells(&filter_of(&levels))),
+                        (tells(&with_aliases(&filter)), tells(&filter_of(&levels))),
                         (is_told, is_told),
                         "{part} {text}"
                     );

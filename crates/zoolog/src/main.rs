@@ -67,7 +67,8 @@ fn with_diagnostics(task: Task, log_level: Option<&str>) -> ExitCode {
             return ExitCode::from(USAGE);
         }
     };
-    diagnostics::start(filter);
+    let format = if let Task::Serve(serve) = &task { serve.log_format } else { diagnostics::LogFormat::Text };
+    diagnostics::start(filter, format);
     node::use_coordination_time_slice();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -82,7 +83,7 @@ fn with_diagnostics(task: Task, log_level: Option<&str>) -> ExitCode {
 
 /// Prints the one line that says why the process ends.
 fn fail(reason: &str) -> ExitCode {
-    eprintln!("zoolog: {reason}");
+    diagnostics::fatal(reason);
     ExitCode::from(FAILED)
 }
 

@@ -82,10 +82,11 @@ fn write_out(pieces: &Receiver<Piece>, queue: &Queue, mut out: impl Write) {
         }
         let left_out = queue.left_out.swap(0, Relaxed);
         if left_out > 0 {
-            let _written = writeln!(
-                out,
-                "ERROR zookeeper.audit: dropped {left_out} lines because the output could not keep up"
-            );
+            let message = format!("dropped {left_out} lines because the output could not keep up");
+            let _written = match super::is_json() {
+                true => out.write_all((super::json::error("zookeeper.audit", &message) + "\n").as_bytes()),
+                false => writeln!(out, "ERROR zookeeper.audit: {message}"),
+            };
         }
     }
 }

@@ -31,6 +31,6 @@ impl Write for Escaper<'_> {
 
 /// Control characters, Unicode line separators and bidirectional overrides. The tab is exempt: it separates the
 /// fields of the audit log, which removes it from their values.
-fn needs_escape(c: char) -> bool {
+pub(super) fn needs_escape(c: char) -> bool {
     (c.is_control() && c != '\t') || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -1,7 +1,7 @@
 //! What `--log-level` and `RUST_LOG` ask for.
 //!
 //! Invariant: no mistake silences the node. The flag's is refused; the variable may be meant for other programs, so it is warned about.
-use super::{PARTS, audit};
+use super::{audit, logger_names};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
 const ADVICE: &str = "use error, warn, info, debug, trace, or a list such as info,broker=debug";
@@ -38,7 +38,7 @@ impl Filter {
 
 fn is_part(target: &str) -> bool {
     let part = target.split("::").next().unwrap_or(target);
-    PARTS.contains(&part) || audit::TARGETS.contains(&target)
+    logger_names().any(|name| name == part) || audit::TARGETS.contains(&target)
 }
 
 #[cfg(test)]
