@@ -43,6 +43,8 @@ def test_the_deb_is_installed_upgraded_and_purged(root, tmp_path):
     data = (root / "var/lib/zoolog").stat()
     assert (data.st_uid, data.st_mode & 0o777) == (user, 0o750) and user != 0
     if shutil.which("systemd-analyze"):
+        (root / "bin").mkdir(exist_ok=True)
+        shutil.copy("/bin/sh", root / "bin")
         verified = subprocess.run(
             ["systemd-analyze", "verify", f"--root={root}", "--man=no", "--recursive-errors=no",
              root / "usr/lib/systemd/system/zoolog.service"], capture_output=True, text=True, check=False)

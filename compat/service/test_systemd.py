@@ -1,8 +1,13 @@
 """What a node tells systemd."""
 
+import re
+import shlex
 import socket
+import subprocess
 
 import pytest
+
+from harness.paths import ROOT, server_binary
 
 
 @pytest.mark.parametrize("is_abstract", [False, True])
@@ -21,3 +26,13 @@ def test_a_node_says_that_it_is_ready_works_and_stops(new_node, monkeypatch, tmp
             pass
         assert said == b"STOPPING=1\nSTATUS=stopping"
         assert node.process.wait(60) == 0
+
+
+def test_the_unit_restarts_after_a_port_conflict_but_not_after_an_invalid_configuration(tmp_path):
+    unit = dict(re.findall(r"^(\w+)=(.*)$", (ROOT / "packaging/system/zoolog.service").read_text(), re.MULTILINE))
+    command = shlex.split(unit["ExecStart"].replace("/usr/bin/zoolog", str(server_binary())).replace("/etc/zoolog", "."))
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        common = "log.dirs=data\nclientPortAddress=127.0.0.1\nlisteners=PLAINTEXT://127.0.0.1:0\nadmin.enableServer=false\n"
+        for port, code in [("none", int(unit["RestartPreventExitStatus"])), (taken.getsockname()[1], 1)]:
+            (tmp_path / "zoolog.properties").write_text(f"{common}clientPort={port}\n")
+            assert subprocess.run(command, cwd=tmp_path, timeout=120, check=False).returncode == code
