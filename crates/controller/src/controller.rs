@@ -68,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) offline: watch::Sender<OfflineReplicas>,
     /// The levels that this node found for brokers that report none.
     pub(crate) probed: watch::Sender<BTreeMap<i32, MemberLevel>>,
+    pub(crate) unclean_elections: base::Counter,
     /// A random id, by which this process recognizes its own earlier registrations.
     pub(crate) process_id: String,
     /// This process's last registration.
@@ -96,6 +97,7 @@ impl Controller {
         let shared = Arc::new(Shared {
             process_id: format_id(random_id(&*options.world.random)),
             incarnation: Mutex::default(),
+            unclean_elections: base::Counter::default(),
             lease: watch::Sender::new(Lease::None),
             options,
             view: watch::Sender::new(Arc::new(empty)),

@@ -11,7 +11,7 @@ use crate::election::ElectionContext;
 use crate::executor::Executor;
 use crate::fenced_writes::{Done, FencedSession};
 use crate::layout::{self, OfflineReplicas};
-use crate::reconcile::{Scope, duties};
+use crate::reconcile::{Action, Scope, duties};
 use crate::registration::{create_persistent_paths, create_quietly, register_znodes_topic};
 use crate::view::ClusterView;
 use crate::view_builder::ViewBuilder;
@@ -255,6 +255,11 @@ impl<'a> EventLoop<'a> {
             let Some(executor) = self.executor().filter(|_| !is_done) else { return Ok(Done::Settled) };
             let done = executor.execute(&view, &judged.0).await?;
             self.follower.catch_up().await?;
+            let unclean = judged.0.iter().filter_map(|action| match action {
+                Action::Write(next) if next.is_unclean_election(&view) => Some(next),
+                _ => None,
+            });
+            self.shared.record_unclean_elections(unclean, self.follower.picture());
             if done == Done::Deposed {
                 self.be_elected(None);
                 return Ok(Done::Deposed);

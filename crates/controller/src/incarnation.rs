@@ -9,6 +9,7 @@ use crate::reconcile::create;
 use crate::registration::create_quietly;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// `/cluster/incarnations/N`, version 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +20,17 @@ struct IncarnationRecord {
     /// The first broker epoch since which no write was lost. Absent if it is the epoch of this registration.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     intact_since: Option<i64>,
+    #[serde(default)]
+    registration: LastRegistration,
+}
+
+/// The part of a broker's registration that is kept while the broker is down.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastRegistration {
+    /// The advertised host and port, by listener name.
+    pub listeners: BTreeMap<String, (String, u16)>,
+    /// `broker.rack`.
+    pub rack: Option<String>,
 }
 
 /// A registration of this broker.
@@ -30,6 +42,13 @@ pub(crate) struct Incarnation {
 }
 
 impl Controller {
+    /// How a broker last registered. The 0.1.0 releases do not record this.
+    pub async fn last_registration(&self, id: i32) -> Option<LastRegistration> {
+        let path = layout::incarnation_path(id);
+        let (data, _) = self.coordinator().ok()?.get(&path).await.ok()??;
+        Some(layout::decode::<IncarnationRecord>("broker incarnation", &path, &data?).ok()?.registration)
+    }
+
     /// The epoch of this process's last registration, which a clean shutdown writes into the log directories.
     pub fn last_broker_epoch(&self) -> Option<i64> {
         self.shared.incarnation().map(|incarnation| incarnation.broker_epoch)
@@ -99,6 +118,16 @@ impl Shared {
     }
 
     fn incarnation_data(&self, intact_since: Option<i64>) -> bytes::Bytes {
-        layout::encode(&IncarnationRecord { version: 1, process_id: self.process_id.clone(), intact_since })
+        let advertised = self.options.advertised.iter();
+        let listeners =
+            advertised.map(|it| (it.name.clone(), (it.host.clone().unwrap_or_default(), it.port)));
+        let registration =
+            LastRegistration { listeners: listeners.collect(), rack: self.options.config.rack.clone() };
+        layout::encode(&IncarnationRecord {
+            version: 1,
+            process_id: self.process_id.clone(),
+            intact_since,
+            registration,
+        })
     }
 }

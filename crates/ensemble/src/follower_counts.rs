@@ -1,8 +1,5 @@
 //! Counts the leader's followers and observers, for `srvr`, `mntr` and metrics.
 use crate::ensemble::Ensemble;
-use kafka_wire::messages::DescribeQuorumRequest;
-use kafka_wire::messages::describe_quorum::ReplicaState;
-use kafka_wire::{ErrorCode, Request, Response};
 
 /// The members of the ensemble as its leader sees them. The leader itself is a voter and no follower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,26 +19,15 @@ pub struct FollowerCounts {
 impl Ensemble {
     /// Counts who follows; `None` if this node doesn't lead.
     pub async fn census(&self) -> Option<FollowerCounts> {
-        let request = Request::DescribeQuorum(DescribeQuorumRequest::default());
-        let Response::DescribeQuorum(response) = self.serve_peer(request, 0).await else { return None };
-        let partition = response.topics.into_iter().next()?.partitions.into_iter().next()?;
-        let own = self.config().node_id;
-        if partition.error_code != ErrorCode::NONE || partition.leader_id != own {
-            return None;
-        }
-        let now = self.world().clock.wall_ms();
-        let time_limit = i64::try_from(self.config().cluster.fetch_timeout_ms).unwrap_or(i64::MAX);
-        let lately = |at: i64| at >= 0 && now.saturating_sub(at) <= time_limit;
-        let fetches =
-            |replica: &&ReplicaState| replica.replica_id != own && lately(replica.last_fetch_timestamp);
-        let is_synced =
-            |replica: &&ReplicaState| fetches(replica) && lately(replica.last_caught_up_timestamp);
+        let (replicas, own) = (self.replica_progress().await?, self.config().node_id);
+        let others =
+            |is_voter: bool| replicas.iter().filter(move |it| it.id != own && it.is_voter == is_voter);
         Some(FollowerCounts {
-            voters: partition.current_voters.len(),
-            followers: partition.current_voters.iter().filter(fetches).count(),
-            synced_followers: partition.current_voters.iter().filter(is_synced).count(),
-            observers: partition.observers.iter().filter(fetches).count(),
-            synced_observers: partition.observers.iter().filter(is_synced).count(),
+            voters: replicas.iter().filter(|it| it.is_voter).count(),
+            followers: others(true).filter(|it| it.is_fetching).count(),
+            synced_followers: others(true).filter(|it| it.is_in_sync).count(),
+            observers: others(false).filter(|it| it.is_fetching).count(),
+            synced_observers: others(false).filter(|it| it.is_in_sync).count(),
         })
     }
 

@@ -43,6 +43,7 @@ mod start;
 mod state;
 mod tasks;
 mod topic;
+mod voters;
 mod wakeups;
 
 pub use crate::log::ZNODES_TOPIC;
@@ -67,3 +68,4 @@ pub use state::{
     is_of_a_node, proven_identities,
 };
 pub use topic::{ZnodeProduceError, ZnodeProduced, ZnodeRead, ZnodeReadError, ZnodeTopic};
+pub use voters::ReplicaProgress;

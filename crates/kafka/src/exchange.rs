@@ -121,12 +121,20 @@ pub(crate) async fn with_client(
 ) -> Result<(Outcome, Duration), EncodeError> {
     let (meter, begun_ms) = (Meter::of(&request), frontend.node.world.clock.monotonic_ms());
     let is_timed = frontend.quotas.times(&request, || frontend.rights(peer, header.api));
-    let answering = api::serve(Call::new(frontend, peer, &header), request);
+    let mut handler = api::serve(Call::new(frontend, peer, &header), request);
+    let (clock, mut suspended_ms) = (&*frontend.node.world.clock, None);
+    let answering = std::future::poll_fn(|context| {
+        let polled = handler.as_mut().poll(context);
+        if polled.is_pending() {
+            suspended_ms.get_or_insert_with(|| clock.monotonic_ms());
+        }
+        polled
+    });
     let (mut answer, spent_us) = match is_timed {
-        true => frontend.quotas.timed(answering).await,
+        true => frontend.quotas.timed(Box::pin(answering)).await,
         false => (answering.await, 0),
     };
-    frontend.meters.answered(meter, begun_ms, &*frontend.node.world.clock);
+    frontend.meters.answered(meter, begun_ms, suspended_ms, clock);
     let pause = match frontend.quotas.are_set() {
         true => frontend.quotas.settle(Client::of(peer, &header), &mut answer, is_timed.then_some(spent_us)),
         false => Duration::ZERO,
@@ -154,13 +162,13 @@ pub(crate) fn with_producer<'a>(
         Some((header, (call, request)))
     };
     let (headers, requests): (Vec<_>, Vec<_>) = run.into_iter().filter_map(produce).unzip();
-    api::produce::handle_together(frontend, requests.into_iter()).zip(headers).map(
-        move |(answering, header)| async move {
-            let answer = answering.await;
-            frontend.meters.answered(Meter::Api(header.api), begun_ms, clock);
-            Outcome::of(answer, peer, &header)
-        },
-    )
+    let appended = api::produce::handle_together(frontend, requests.into_iter());
+    let appended_ms = clock.monotonic_ms();
+    appended.zip(headers).map(move |(answering, header)| async move {
+        let answer = answering.await;
+        frontend.meters.answered(Meter::Api(header.api), begun_ms, Some(appended_ms), clock);
+        Outcome::of(answer, peer, &header)
+    })
 }
 
 /// Answers a request to the ensemble, or refuses it. The share of the memory

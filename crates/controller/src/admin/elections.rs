@@ -49,6 +49,7 @@ impl Controller {
         };
         let mut results: BTreeMap<(Arc<str>, i32), Result<(), AdminError>> = BTreeMap::new();
         let mut written: BTreeMap<(Arc<str>, i32), i32> = BTreeMap::new();
+        let mut unclean = BTreeMap::new();
         let clock = &self.shared.options.world.clock;
         let deadline = clock.monotonic_ms().saturating_add(timeout_ms);
         loop {
@@ -71,8 +72,11 @@ impl Controller {
             }
             self.write_elections(&view, &states).await?;
             for next in states {
-                let key = (next.topic, next.partition);
+                let key = (next.topic.clone(), next.partition);
                 written.insert(key.clone(), next.state.leader_epoch);
+                if next.is_unclean_election(&view) {
+                    unclean.insert(key.clone(), next);
+                }
                 open.insert(key);
             }
             // Whether it was this election or another write: the picture shows it.
@@ -92,6 +96,7 @@ impl Controller {
                 break;
             }
         }
+        self.shared.record_unclean_elections(unclean.values(), &self.view());
         let unneeded = |result: &Result<(), AdminError>| *result == Err(AdminError::ElectionNotNeeded);
         Ok(results
             .into_iter()

@@ -177,6 +177,10 @@ impl Replica {
         }
     }
 
+    pub(crate) fn voter_ids(&self) -> Vec<i32> {
+        self.consensus.lock().quorum.voters().iter().map(|voter| voter.replica.id).collect()
+    }
+
     /// Whether all voters must agree on a leader.
     pub(crate) fn needs_everybody(&self) -> bool {
         self.consensus.lock().quorum.needs_everybody()

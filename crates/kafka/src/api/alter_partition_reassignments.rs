@@ -50,7 +50,10 @@ pub(super) async fn handle(
             .iter()
             .zip(&mut results)
             .map(|(partition, result)| {
-                let failure = result.result.err().map(Failure::from);
+                // A plan for all topics may repeat the replicas of the znode log, which cannot be changed.
+                let is_unchanged = (&*result.topic, result.partition) == (ensemble::ZNODES_TOPIC, 0)
+                    && call.znodes_partition(&view).is_some_and(|it| Some(it.replicas) == partition.replicas);
+                let failure = result.result.err().filter(|_| !is_unchanged).map(Failure::from);
                 ReassignablePartitionResponse {
                     partition_index: partition.partition_index,
                     error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code),

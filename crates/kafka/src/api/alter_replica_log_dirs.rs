@@ -14,6 +14,10 @@ pub(super) async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     answer(request, |topic, partition, folder| {
+        // Tools retry REPLICA_NOT_AVAILABLE, but only the configuration can move the znode log.
+        if &**topic == ensemble::ZNODES_TOPIC {
+            return ErrorCode::INVALID_REPLICA_ASSIGNMENT;
+        }
         call.frontend.node.broker.move_replica(topic, partition, folder).err().unwrap_or(ErrorCode::NONE)
     })
 }

@@ -1,17 +1,28 @@
-//! DescribeCluster: the brokers (KIP-700), and for `zoolog status` the cluster level and the version of each member.
+//! DescribeCluster: the brokers (KIP-700, KIP-1073) or voters (KIP-919), and for `zoolog status` the cluster level and the version of each member.
 use super::{Call, nodes, operations};
+use crate::quorum::bootstrap::{CONTROLLERS, describe_controllers};
+use controller::ClusterView;
 use kafka_wire::messages::describe_cluster::{DescribeClusterBroker, DescribeClusterNodeLevel};
 use kafka_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
 
-/// Kinds of endpoints (KIP-919).
+/// The endpoint type of brokers.
 const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
 
 pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> DescribeClusterResponse {
     match request.endpoint_type {
         BROKERS => {}
+        CONTROLLERS if is_controller_endpoint(call) => {
+            let rights = call.rights();
+            return DescribeClusterResponse {
+                cluster_authorized_operations: operations::on_cluster(
+                    &rights,
+                    request.include_cluster_authorized_operations,
+                ),
+                ..describe_controllers(&call.frontend.ensemble, rights.on_cluster(AclOperation::Describe))
+            };
+        }
         CONTROLLERS => {
             let reason = "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
             return refused(ErrorCode::MISMATCHED_ENDPOINT_TYPE, reason.to_owned());
@@ -25,6 +36,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
     }
     let view = call.view();
     let brokers = nodes::all(&view, &call.peer.listener);
+    let fenced = if request.include_fenced_brokers { fenced_brokers(call, &view).await } else { Vec::new() };
     let controller = view.controller.filter(|id| brokers.iter().any(|broker| broker.id == *id));
     DescribeClusterResponse {
         cluster_id: Str::from(&*view.cluster_id),
@@ -38,6 +50,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
                 rack: node.rack,
                 is_fenced: false,
             })
+            .chain(fenced)
             .collect(),
         cluster_authorized_operations: operations::on_cluster(
             &call.rights(),
@@ -45,6 +58,30 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
         ),
         ..if request.include_levels { levels(call) } else { DescribeClusterResponse::default() }
     }
+}
+
+/// Whether the listener is a controller listener, or a client listener that the voters of a cluster share.
+fn is_controller_endpoint(call: &Call<'_>) -> bool {
+    call.view().broker_config.controller_listener_names.iter().any(|name| **name == *call.peer.listener)
+        || (call.peer.is_on_quorum_listener && call.frontend.ensemble.standing().1 > 1)
+}
+
+/// A broker whose last address is unknown is listed without one, because tools need its ID to unregister it.
+async fn fenced_brokers(call: &Call<'_>, view: &ClusterView) -> Vec<DescribeClusterBroker> {
+    let mut fenced = Vec::new();
+    for broker_id in view.fenced_brokers().collect::<Vec<_>>() {
+        let mut last = call.frontend.node.controller.last_registration(broker_id).await.unwrap_or_default();
+        let address = last.listeners.remove(&*call.peer.listener);
+        let (host, port) = address.map_or((Str::default(), -1), |(host, port)| (host.into(), port.into()));
+        fenced.push(DescribeClusterBroker {
+            broker_id,
+            host,
+            port,
+            rack: last.rack.map(Str::from),
+            is_fenced: true,
+        });
+    }
+    fenced
 }
 
 /// A response with only the fields that `include_levels` asks for. They need DESCRIBE on the cluster.

@@ -13,7 +13,10 @@ use std::collections::{HashMap, HashSet};
 
 pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let wanted = request.topics.map(by_topic);
+    let own = call.frontend.node.controller.node_id();
+    let lists_znodes = call.znodes_partition(&call.view()).is_some_and(|it| it.replicas.contains(&own));
     let is_wanted = |topic: &str, partition: i32| match &wanted {
+        _ if !lists_znodes && topic == ensemble::ZNODES_TOPIC => false,
         None => true,
         Some(wanted) => wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)),
     };

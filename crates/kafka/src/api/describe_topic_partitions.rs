@@ -88,7 +88,7 @@ impl Page<'_> {
             self.next = Some(cursor(first));
             return;
         }
-        let all = leaders(self.call, topic).filter(|(index, ..)| *index >= first);
+        let all = leaders(self.call, self.view, topic).filter(|(index, ..)| *index >= first);
         let partitions: Vec<_> = all
             .take(self.left)
             .map(|(partition_index, partition, (leader_id, leader_epoch))| {
@@ -106,7 +106,7 @@ impl Page<'_> {
                     isr_nodes: partition.isr.clone(),
                     eligible_leader_replicas: Some(elr),
                     last_known_elr: Some(last_known_elr),
-                    offline_replicas: offline(self.call, self.view, partition),
+                    offline_replicas: offline(self.call, self.view, &partition),
                 }
             })
             .collect();

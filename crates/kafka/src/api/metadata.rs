@@ -16,6 +16,7 @@ use kafka_wire::messages::metadata::{
 use kafka_wire::messages::{MetadataRequest, MetadataResponse};
 use kafka_wire::{ErrorCode, Str, Uuid};
 use security::authorizer::AclOperation;
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -231,7 +232,7 @@ fn describe(
         name: Some(Str::from(&*topic.name)),
         topic_id: topic.id,
         is_internal: topic.is_internal(among_all),
-        partitions: leaders(call, topic)
+        partitions: leaders(call, view, topic)
             .map(|(partition_index, partition, leader)| {
                 let error_code = leader_error(call, view, leader.0);
                 MetadataResponsePartition {
@@ -241,7 +242,7 @@ fn describe(
                     leader_epoch: leader.1,
                     replica_nodes: partition.replicas.clone(),
                     isr_nodes: partition.isr.clone(),
-                    offline_replicas: offline(call, view, partition),
+                    offline_replicas: offline(call, view, &partition),
                 }
             })
             .collect(),
@@ -249,14 +250,17 @@ fn describe(
     }
 }
 
-/// A topic's partitions with number, leader and leader epoch. Of the znode log, which every broker has, the cluster says who leads it as of
-/// any topic; its epoch is the quorum's, which its records carry.
+/// A topic's partitions with number, leader and leader epoch. The znode log is listed without its observers, and
+/// its epoch is the quorum's, which its records carry.
 pub(super) fn leaders<'a>(
     call: &'a Call<'_>,
+    view: &'a ClusterView,
     topic: &'a TopicView,
-) -> impl Iterator<Item = (i32, &'a PartitionView, (i32, i32))> {
+) -> impl Iterator<Item = (i32, Cow<'a, PartitionView>, (i32, i32))> {
     let is_znode_log = &*topic.name == broker::znodes::ZNODES_TOPIC;
     (0..).zip(&topic.partitions).map(move |(index, partition)| {
+        let listed = is_znode_log.then(|| call.znodes_partition(view)).flatten();
+        let partition = listed.map_or(Cow::Borrowed(partition), Cow::Owned);
         let key = || TopicKey::Name(topic.name.clone());
         let owned = is_znode_log.then(|| call.frontend.node.broker.current_leader(&key(), index)).flatten();
         let epoch = owned.map_or(partition.leader_epoch, |(_, epoch)| epoch);

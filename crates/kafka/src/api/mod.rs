@@ -139,6 +139,11 @@ impl<'a> Call<'a> {
         self.frontend.view()
     }
 
+    /// The partition of `__znodes` as clients see it.
+    fn znodes_partition(&self, view: &ClusterView) -> Option<controller::view::PartitionView> {
+        view.listed_znodes_partition(&self.frontend.ensemble.voter_ids())
+    }
+
     /// What the client may do at the moment.
     fn rights(&self) -> Permissions<'a> {
         self.frontend.rights(self.peer, self.api).with_client_id(&self.client_id)

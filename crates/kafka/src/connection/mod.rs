@@ -19,6 +19,7 @@ use crate::dynamic_tls::ListenerTls;
 use crate::exchange::{self, Outcome, Peer};
 use crate::limits::Entry;
 use crate::login::{Admission, Login, LoginFault};
+use crate::meters::{Meter, Phase};
 use crate::outgoing::{Outgoing, SENDS_FILES, SendError, WRITE_SLICES};
 use crate::quorum;
 use bytes::Bytes;
@@ -298,12 +299,23 @@ impl Connection {
             Admission::Renewal => return self.log_in(Some(arrived.inbound)).await,
             Admission::Expired => return Err(LoginFault::Expired.into()),
         }
-        self.is_client = true;
         let Arrived { inbound, share } = arrived;
+        let meter = Meter::of(&inbound.request);
         let can_be_abandoned = api::can_be_abandoned(inbound.header.api);
         let acceptor = self.acceptor.clone();
         let frontend = match acceptor.frontend() {
             Some(frontend) => frontend,
+            // A node without a broker is in this stage while it runs.
+            None if *self.stages.borrow() == Stage::PeersOnly => {
+                let header = &inbound.header;
+                let Some(pieces) = quorum::bootstrap::respond_without_broker(&acceptor, &self.peer, &inbound)
+                    .map(|it| it.to_pieces(header.version, header.correlation_id))
+                else {
+                    return Ok(false);
+                };
+                self.held.push(pieces?);
+                return self.flush().await.map(|()| true);
+            }
             None => {
                 self.flush().await?;
                 match self.unless_left(acceptor.served()).await {
@@ -312,6 +324,7 @@ impl Connection {
                 }
             }
         };
+        self.is_client = true;
         let (outcome, pause) = {
             let mut answering = pin!(exchange::with_client(&frontend, &self.peer, inbound));
             match answering.as_mut().now_or_never() {
@@ -342,7 +355,9 @@ impl Connection {
         match outcome {
             Outcome::Respond(pieces) => {
                 if self.held.push(pieces) {
+                    let begun_ms = acceptor.world.clock.monotonic_ms();
                     self.flush().await?;
+                    acceptor.meters.spent(meter, Phase::Send, begun_ms, acceptor.world.clock.monotonic_ms());
                 }
             }
             Outcome::Silence => {}
@@ -525,12 +540,23 @@ impl Connection {
     async fn share(&mut self) -> Option<RequestShare> {
         let (acceptor, purse) = (self.acceptor.clone(), self.purse());
         let size = self.frames.partial_size().unwrap_or(0);
+        let api = self.arriving_api();
         let grant = async {
             if purse == MemoryPool::Clients {
                 // What nobody can answer yet is not read either.
                 acceptor.served().await;
             }
-            acceptor.budget.request(purse, size).await
+            let begun_ms = acceptor.world.clock.monotonic_ms();
+            let share = acceptor.budget.request(purse, size).await;
+            if let Some(api) = api.filter(|_| purse == MemoryPool::Clients) {
+                acceptor.meters.spent(
+                    Meter::Api(api),
+                    Phase::Queue,
+                    begun_ms,
+                    acceptor.world.clock.monotonic_ms(),
+                );
+            }
+            share
         };
         let last = last_stage(self.is_client);
         tokio::select! {
@@ -540,10 +566,13 @@ impl Connection {
         }
     }
 
+    fn arriving_api(&self) -> Option<ApiKey> {
+        ApiKey::from_key(i16::from_be_bytes(*self.frames.partial_start().first_chunk()?))
+    }
+
     /// Whose memory the request that is arriving takes.
     fn purse(&self) -> MemoryPool {
-        let key = self.frames.partial_start().first_chunk().map(|key| i16::from_be_bytes(*key));
-        match key.and_then(ApiKey::from_key) {
+        match self.arriving_api() {
             Some(api) if quorum::is_between_nodes(api) && self.acceptor.takes_for_node(&self.peer) => {
                 MemoryPool::Nodes
             }

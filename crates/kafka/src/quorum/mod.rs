@@ -2,6 +2,7 @@
 //!
 //! They are served before the node is, and several of one connection at a time, answered in order: a write that is forwarded takes a
 //! flush of the log, and the next one is not to wait for that before it is even looked at.
+pub(crate) mod bootstrap;
 mod tools;
 
 pub(crate) use tools::dismiss;

@@ -1,0 +1,53 @@
+//! How tools find the voters through a controller listener (`--bootstrap-controller`, KIP-919).
+use crate::acceptor::Acceptor;
+use crate::api::{self, Inbound};
+use crate::exchange::Peer;
+use controller::layout::{self, CLUSTER_ID, ClusterId};
+use ensemble::Ensemble;
+use kafka_wire::messages::DescribeClusterResponse;
+use kafka_wire::messages::describe_cluster::DescribeClusterBroker;
+use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str};
+
+/// The endpoint type of controllers in DescribeCluster.
+pub(crate) const CONTROLLERS: i8 = 2;
+
+/// Lists the voters as controllers. It reveals what DescribeQuorum does, so it requires the same permission.
+pub(crate) fn describe_controllers(ensemble: &Ensemble, is_authorized: bool) -> DescribeClusterResponse {
+    let response = DescribeClusterResponse { endpoint_type: CONTROLLERS, ..Default::default() };
+    if !is_authorized {
+        return DescribeClusterResponse { error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED, ..response };
+    }
+    let voters = ensemble.voter_ids().into_iter().filter_map(|broker_id| {
+        let address = ensemble.address_of(broker_id)?;
+        let (host, port) = (Str::from(address.host), address.port.into());
+        Some(DescribeClusterBroker { broker_id, host, port, ..Default::default() })
+    });
+    let brokers: Vec<_> = voters.collect();
+    let leader = ensemble.leader().filter(|id| brokers.iter().any(|voter| voter.broker_id == *id));
+    let cluster_id = Str::from(cluster_id(ensemble).unwrap_or_default());
+    DescribeClusterResponse { cluster_id, controller_id: leader.unwrap_or(-1), brokers, ..response }
+}
+
+/// A node that started before the first broker has not recorded the ID.
+fn cluster_id(ensemble: &Ensemble) -> Option<String> {
+    ensemble.recorded_cluster_id().or_else(|| {
+        let data = ensemble.read(|view| view.tree().get(CLUSTER_ID)?.data().map(<[u8]>::to_vec))?;
+        layout::decode::<ClusterId>("cluster id", CLUSTER_ID, &data).ok().map(|cluster| cluster.id)
+    })
+}
+
+/// The response of a node without a broker, if the request is one that a tool sends before those about the quorum.
+pub(crate) fn respond_without_broker(
+    acceptor: &Acceptor,
+    peer: &Peer,
+    inbound: &Inbound,
+) -> Option<Response> {
+    match &inbound.request {
+        Request::ApiVersions(request) => Some(api::versions(inbound.header.version, request, None).into()),
+        Request::DescribeCluster(request) if request.endpoint_type == CONTROLLERS => {
+            let is_authorized = acceptor.refusal(peer, ApiKey::DescribeQuorum).is_none();
+            Some(describe_controllers(&acceptor.ensemble, is_authorized).into())
+        }
+        _ => None,
+    }
+}
