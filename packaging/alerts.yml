@@ -7,6 +7,16 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "Prometheus cannot scrape {{ $labels.instance }}."}
+      - alert: ZoologBrokerDown
+        expr: kafka_controller_kafkacontroller_fencedbrokercount{job="kafka-broker"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} brokers are down. Start them, or remove them with zoolog node remove."}
+      - alert: ZoologNoQuorum
+        expr: zoolog_quorum_has_leader{job="kafka-broker"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} cannot reach a majority of the voters."}
       - alert: ZoologNoActiveController
         expr: (sum(kafka_controller_kafkacontroller_activecontrollercount{job="kafka-broker"}) or vector(0)) != 1
         for: 1m
@@ -22,6 +32,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} reject writes with acks=all."}
+      # The first operand covers a new series that starts above 0.
+      - alert: ZoologUncleanLeaderElection
+        expr: ((kafka_controller_controllerstats_uncleanleaderelections_total{job="kafka-broker"} unless kafka_controller_controllerstats_uncleanleaderelections_total{job="kafka-broker"} offset 15m) or increase(kafka_controller_controllerstats_uncleanleaderelections_total{job="kafka-broker"}[15m])) > 0
+        labels: {severity: critical}
+        annotations: {summary: "Acknowledged records may be lost. The log of {{ $labels.instance }} names the partitions."}
       - alert: ZoologOfflineLogDirectory
         expr: kafka_log_logmanager_offlinelogdirectorycount{job="kafka-broker"} > 0
         for: 1m
@@ -32,6 +47,21 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "A disk of {{ $labels.instance }} is full, and producers are rejected."}
+      - alert: ZoologDiskSpaceLow
+        expr: (zoolog_disk_free_bytes{job="kafka-broker"} - zoolog_disk_reserved_bytes{job="kafka-broker"}) / zoolog_disk_size_bytes{job="kafka-broker"} < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Less than 10% of {{ $labels.directory }} on {{ $labels.instance }} is left for producers."}
+      - alert: ZoologDiskUnresponsive
+        expr: zoolog_metrics_incomplete{job="kafka-broker"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Metrics that need disk access time out on {{ $labels.instance }}."}
+      - alert: ZoologCertificateExpiring
+        expr: zoolog_certificate_expiry_timestamp_seconds{job="kafka-broker"} - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The certificate {{ $labels.subject }} in {{ $labels.setting }} of {{ $labels.instance }} expires within 14 days, or has expired."}
       - alert: ZoologCorruptReplicas
         expr: zoolog_corrupt_replicas{job="kafka-broker"} > 0
         for: 1m
@@ -43,10 +73,10 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} have a replica outside the ISR."}
       - alert: ZoologVoterOutOfSync
-        expr: synced_followers{job="zookeeper"} < zookeeper_quorumsize{job="zookeeper"} - 1
+        expr: zoolog_quorum_replica_in_sync{job="zookeeper",role="voter"} == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A voter is not in sync with the quorum leader."}
+        annotations: {summary: "Voter {{ $labels.node_id }} is not in sync with the quorum leader."}
       - alert: ZoologFrequentElections
         expr: increase(looking_count{job="zookeeper"}[15m]) > 3
         labels: {severity: warning}

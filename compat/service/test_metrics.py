@@ -54,7 +54,8 @@ def test_numbers_of_all_nodes_add_up(cluster):
     nodes = list(cluster.nodes.values())
     producer = Producer({"bootstrap.servers": cluster.kafka})
     for number in range(300):
-        producer.produce(topic, str(number).encode())
+        # The sticky partitioner can leave a single record in a partition, and committing it leaves no lag.
+        producer.produce(topic, str(number).encode(), partition=number % 3)
     assert producer.flush(30) == 0
     group = f"{topic}-readers"
     reading = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
@@ -73,7 +74,7 @@ def test_numbers_of_all_nodes_add_up(cluster):
     assert total(nodes, "kafka_topic_partition_current_offset", topic=topic) == 300
     assert total(nodes, "kafka_topic_partitions", topic=topic) == 3
     assert total(nodes, "kafka_consumergroup_current_offset", consumergroup=group) == read.offset() + 1
-    assert total(nodes, "kafka_consumergroup_lag", consumergroup=group) > 0
+    assert total(nodes, "kafka_consumergroup_lag", consumergroup=group) == 99
 
     told = set().union(*(samples(node) for node in nodes))
     panels = json.loads(BOARD.read_text())["panels"]

@@ -10,6 +10,7 @@ import urllib.request
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 from kazoo.client import KazooClient
+from service.monitoring import HTTP, key_store
 
 from harness import ports, topics
 from harness.cluster import Cluster
@@ -18,15 +19,16 @@ from harness.paths import ROOT, TOOLS
 from harness.waiting import wait_until
 
 PACKAGING = ROOT / "packaging"
-HTTP = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}
 
 
 @pytest.fixture(scope="module")
-def cluster():
+def cluster(tmp_path_factory):
     """Three nodes with a topic of one copy, and a group that is 4 records behind in each partition."""
     if from_environment():
         pytest.skip("needs nodes of its own")
-    with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "1"}) as nodes:
+    store = key_store(tmp_path_factory.mktemp("keys") / "node.pem", days=90)
+    https = {"admin.portUnification": "true", "ssl.quorum.keyStore.location": store}
+    with Cluster(settings={**HTTP, **https, "offsets.topic.num.partitions": "1"}) as nodes:
         topics.create(nodes.kafka, "scraped", partitions=3, copies=1)
         for partition in range(3):
             topics.produce(nodes.kafka, "scraped", [(None, b"x")] * 5, partition)
@@ -106,6 +108,6 @@ def test_every_alert_rule_has_data_and_none_holds_for_a_healthy_cluster(query):
         comparison, count = re.subn(r" (==|!=|<|>) ", r" \1 bool ", expression)
         assert count == 1, expression
         wait_until(lambda comparison=comparison: query(comparison), 60, comparison, every=0.5)
-        # The duration of an fsync depends on the host that runs the test.
-        if "fsynctime" not in expression:
+        # Fsync latency and free space depend on the host that runs the test.
+        if "fsynctime" not in expression and "disk_free" not in expression:
             wait_until(lambda comparison=comparison: set(query(comparison) or ()) == {0}, 60, comparison, every=0.5)

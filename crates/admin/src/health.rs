@@ -1,6 +1,11 @@
 //! Whether the node is of use to clients.
 use crate::state::AdminState;
 
+/// A node that has lost its quorum still knows the leader of its last epoch, but stops serving.
+pub(crate) fn has_leader(ensemble: &ensemble::Ensemble) -> bool {
+    ensemble.leader().is_some() && ensemble.is_serving()
+}
+
 /// What keeps the node from serving, a line each; nothing if it serves.
 pub(crate) fn missing(shown: &AdminState) -> Vec<String> {
     let mut reasons = Vec::new();

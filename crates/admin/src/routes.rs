@@ -3,6 +3,7 @@ use crate::backup::{self, LastStarted};
 use crate::caller::Caller;
 use crate::console::{self, Console};
 use crate::http::{ConnectionInfo, HTML, JSON, Page, Response, TEXT, page, pretty, with};
+use crate::rejoin::Rejoin;
 use crate::state::AdminState;
 use crate::{health, metrics};
 use http_body_util::Either;
@@ -24,6 +25,7 @@ const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 enum Route<'a> {
     Liveness,
     Readiness,
+    IsrReadiness,
     Metrics,
     Sql,
     ConsoleRedirect,
@@ -35,9 +37,10 @@ enum Route<'a> {
 }
 
 /// The routes with a fixed path.
-const FIXED: [(&str, Route<'static>); 6] = [
+const FIXED: &[(&str, Route<'static>)] = &[
     ("/livez", Route::Liveness),
     ("/readyz", Route::Readiness),
+    ("/readyz/isr", Route::IsrReadiness),
     ("/metrics", Route::Metrics),
     ("/sql", Route::Sql),
     ("/", Route::ConsoleRedirect),
@@ -65,6 +68,7 @@ pub(crate) struct Router {
     /// The same for scrapes, which must not keep `/commands/ruok` waiting.
     scrapes: Semaphore,
     collectors: metrics::Collectors,
+    rejoin: base::Mutex<Rejoin>,
 }
 
 impl Router {
@@ -76,6 +80,7 @@ impl Router {
             workers: Semaphore::new(WORKERS),
             scrapes: Semaphore::new(WORKERS),
             collectors: metrics::Collectors::default(),
+            rejoin: base::Mutex::default(),
         }
     }
 
@@ -135,10 +140,8 @@ impl Router {
                 with(refused, ALLOW, "GET, HEAD")
             }
             Some(Route::Liveness) => page(StatusCode::OK, TEXT, "ok\n"),
-            Some(Route::Readiness) => match health::missing(shown).as_slice() {
-                [] => page(StatusCode::OK, TEXT, "ok\n"),
-                reasons => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons.join("\n") + "\n"),
-            },
+            Some(Route::Readiness) => readiness(&health::missing(shown)),
+            Some(Route::IsrReadiness) => readiness(&self.rejoin.lock().missing(shown)),
             Some(Route::Metrics) => {
                 let with_names = visitor.may_see_metric_names(shown, &head.headers).await;
                 let _turn = self.scrapes.acquire().await;
@@ -168,11 +171,26 @@ impl Router {
                 "Basic realm=\"zoolog\"",
             );
         }
-        let _turn = self.workers.acquire().await;
-        match commands.answer(name, head.uri.query().unwrap_or_default()).await {
-            Some(answer) => page(StatusCode::OK, JSON, pretty(&answer)),
-            None => nothing(),
+        let turn = self.workers.acquire().await;
+        let Some(mut answer) = commands.answer(name, head.uri.query().unwrap_or_default()).await else {
+            return nothing();
+        };
+        drop(turn);
+        // These keys of `monitor` contain znode names.
+        let has_name = |key: &String| key.ends_with("_per_namespace");
+        if let Some(fields) = answer.as_object_mut().filter(|fields| fields.keys().any(has_name))
+            && !visitor.may_see_metric_names(shown, &head.headers).await
+        {
+            fields.retain(|key, _| !has_name(key));
         }
+        page(StatusCode::OK, JSON, pretty(&answer))
+    }
+}
+
+fn readiness(reasons: &[String]) -> Page {
+    match reasons {
+        [] => page(StatusCode::OK, TEXT, "ok\n"),
+        _ => page(StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons.join("\n") + "\n"),
     }
 }
 

@@ -20,8 +20,8 @@ pub use listening::Sockets;
 pub use memory::MemoryStream;
 pub use stream::{Reader, Stream, Writer, move_socket};
 pub use tls::{
-    ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
-    trial_handshake,
+    CertificateExpiries, ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions,
+    TlsServer, TlsStream, certificate_expiries, trial_handshake,
 };
 pub use tls_mode::TlsMode;
 pub use web::{WebAddress, WebError};

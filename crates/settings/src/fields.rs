@@ -305,6 +305,7 @@ settings! {
         kerberos_removes_host: bool = "kerberos.removeHostFromPrincipal",
         kerberos_removes_realm: bool = "kerberos.removeRealmFromPrincipal",
         audits: bool = "audit.enable",
+        namespace_metrics: bool = "metrics.perNamespace.enabled",
         jaas_file: Option<String> = "java.security.auth.login.config",
         ensemble_names: Option<Vec<String>> = "ensembleAuthName",
         sasl_super_password: Option<Secret> = "SASLAuthenticationProvider.superPassword",

@@ -72,6 +72,8 @@ pub struct ZooKeeperConfig {
     pub subjects: SubjectRules,
     /// `audit.enable`: whether changes are told to the target `zookeeper.audit` of tracing.
     pub audits: bool,
+    /// `metrics.perNamespace.enabled`.
+    pub namespace_metrics: bool,
     /// What `conf` shows of the ensemble; `None` on a server that is alone.
     pub quorum: Option<QuorumView>,
 }
@@ -131,6 +133,7 @@ impl Default for ZooKeeperConfig {
             required_schemes: Vec::new(),
             subjects: SubjectRules::default(),
             audits: false,
+            namespace_metrics: false,
             quorum: None,
         }
     }

@@ -22,6 +22,7 @@ mod frontend;
 mod handshake;
 mod idle;
 mod internal_client;
+mod namespaces;
 mod opcode;
 mod ports;
 mod readonly;

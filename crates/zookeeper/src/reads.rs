@@ -4,6 +4,7 @@
 //! moment; a watch is registered before its answer is in the outbox, and nothing can fire in between.
 use crate::auth::user_of;
 use crate::connection::Connection;
+use crate::namespaces::STAT_BYTES;
 use crate::reply::{put_multi_end, put_multi_error, put_multi_header, put_stat};
 use crate::request::{Read, Refused, RequestInfo};
 use bytes::{BufMut, BytesMut};
@@ -134,6 +135,14 @@ impl<'a> Reader<'a> {
         permitted(self.view.tree(), path, &self.identities, perms, self.options)
     }
 
+    /// Counts a successful read for `read_per_namespace`.
+    fn count_read(&self, path: &str, bytes: impl FnOnce() -> usize) {
+        let frontend = self.connection.frontend();
+        if frontend.config.namespace_metrics {
+            frontend.stats.namespace_reads.add(path, bytes() + STAT_BYTES);
+        }
+    }
+
     fn watch_if(&self, watch: bool, path: &str, kind: WatchKind) {
         if watch {
             self.view.watch(self.watcher, path, kind);
@@ -148,6 +157,7 @@ impl<'a> Reader<'a> {
         match self.node(path, Perms::READ) {
             Ok(node) => {
                 self.watch_if(watch, path, WatchKind::Data);
+                self.count_read(path, || 0);
                 self.put(asked, |out| put_stat(out, &node.stat()))
             }
             Err(ErrorCode::NoNode) => {
@@ -161,6 +171,7 @@ impl<'a> Reader<'a> {
     fn get_data(&self, asked: &RequestInfo, path: &str, watch: bool) -> Result<(), ErrorCode> {
         let node = self.node(path, Perms::READ)?;
         self.watch_if(watch, path, WatchKind::Data);
+        self.count_read(path, || node.data().map_or(0, <[u8]>::len));
         self.put(asked, |out| {
             put_buffer(node.data(), out);
             put_stat(out, &node.stat());
@@ -190,6 +201,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(), ErrorCode> {
         let node = self.node(path, Perms::READ)?;
         self.watch_if(watch, path, WatchKind::Children);
+        self.count_read(path, || node.children().map(str::len).sum());
         self.put(asked, |out| {
             put_children(out, node);
             if with_stat {
@@ -243,8 +255,10 @@ impl<'a> Reader<'a> {
                 Ok(node) => {
                     put_multi_header(&mut results, op.op_code().code(), 0);
                     if is_children {
+                        self.count_read(path, || node.children().map(str::len).sum());
                         put_children(&mut results, node);
                     } else {
+                        self.count_read(path, || node.data().map_or(0, <[u8]>::len));
                         put_buffer(node.data(), &mut results);
                         put_stat(&mut results, &node.stat());
                     }

@@ -2,6 +2,7 @@
 //!
 //! Invariants: counting never blocks a request; latencies are milliseconds from the arrival of a request's frame to the encoding
 //! of its reply, as Apache measures them.
+use crate::namespaces::NamespaceSizes;
 use crate::opcode::{is_write, short_name};
 use base::{Histogram, Mutex, Sizes, Tally};
 use jute::OpCode;
@@ -120,6 +121,8 @@ pub(crate) struct ServerStats {
     pub(crate) plaintext_local: AtomicU64,
     pub(crate) plaintext_remote: AtomicU64,
     pub(crate) response_size: Sizes,
+    pub(crate) namespace_reads: NamespaceSizes,
+    pub(crate) namespace_writes: NamespaceSizes,
     operations: OperationCounts,
     quota_refusals: Mutex<BTreeMap<String, u64>>,
 }
@@ -177,6 +180,8 @@ impl ServerStats {
         self.read_latency.reset();
         self.update_latency.reset();
         self.response_size.reset();
+        self.namespace_reads.reset();
+        self.namespace_writes.reset();
         for counter in self.operations.0.iter().chain([
             &self.received,
             &self.sent,

@@ -4,6 +4,7 @@
 //! of the reads behind it.
 use crate::audit::{AuditedWrite, Requester};
 use crate::connection::Connection;
+use crate::namespaces;
 use crate::reads;
 use crate::reply::{Shape, put_multi_end, put_multi_error};
 use crate::request::RequestInfo;
@@ -23,7 +24,10 @@ pub(crate) fn completion_of(
 ) -> Completion {
     let frontend = connection.frontend();
     let paths = if frontend.ensemble.config().tree.enforce_quota { quota_paths(request) } else { Vec::new() };
-    let done = completion(connection.clone(), asked, shape, paths, false);
+    let mut done = completion(connection.clone(), asked, shape, paths, false);
+    if frontend.config.namespace_metrics {
+        done = namespaces::count_write(connection.clone(), request, done);
+    }
     match frontend.config.audits {
         true => AuditedWrite::new(Requester::new(connection, identities), request).follow(done),
         false => done,

@@ -26,8 +26,7 @@ pub(super) fn put(out: &mut Exposition, view: &ClusterView, own: i32) {
         ("globaltopiccount", view.topics.len()),
         ("globalpartitioncount", partitions().count()),
         ("activebrokercount", view.brokers.len()),
-        // A broker without a session is none here; nobody fences one that lives.
-        ("fencedbrokercount", 0),
+        ("fencedbrokercount", view.fenced_brokers().count()),
     ] {
         let name = format!("kafka_controller_kafkacontroller_{name}");
         out.one(Kind::Gauge, &name, if controls { value } else { 0 });
@@ -49,6 +48,16 @@ pub(super) fn put(out: &mut Exposition, view: &ClusterView, own: i32) {
     out.family(Kind::Gauge, "kafka_broker_info", samples);
     let topics = view.topics.iter().map(|(name, topic)| ([("topic", &**name)], topic.partitions.len()));
     out.family(Kind::Gauge, "kafka_topic_partitions", topics);
+}
+
+pub(super) fn put_unclean_elections(out: &mut Exposition, count: u64) {
+    for suffix in ["persec", "_total"] {
+        out.one(
+            Kind::Counter,
+            &format!("kafka_controller_controllerstats_uncleanleaderelections{suffix}"),
+            count,
+        );
+    }
 }
 
 /// Every node reports these, because the controller may run a version that has no levels.

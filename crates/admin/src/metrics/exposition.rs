@@ -142,7 +142,22 @@ impl Exposition {
         self.sample(&format!("{name}_count"), &[], count);
     }
 
+    /// A summary without quantiles: the sum and count for each value of the label `key`.
+    pub(crate) fn summary_set(&mut self, name: &str, samples: &[(&str, &str, &str)]) {
+        if self.hides_names || samples.is_empty() {
+            return;
+        }
+        self.begin(Kind::Summary, name);
+        for (key, sum, count) in samples {
+            self.sample(&format!("{name}_sum"), &[("key", key)], sum);
+            self.sample(&format!("{name}_count"), &[("key", key)], count);
+        }
+    }
+
     fn begin(&mut self, kind: Kind, name: &str) {
+        if let Some(help) = super::help::text(name) {
+            self.text.extend(["# HELP ", name, " ", help, "\n"]);
+        }
         // Writing to a string can't fail.
         let _ = writeln!(self.text, "# TYPE {name} {}", kind.name());
     }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a scrape waits for the leaders of partitions that this node has no copy of.
+/// How long a scrape waits for the leaders of partitions.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The states of groups, as the names of the metrics have them.
@@ -28,7 +28,7 @@ struct Committed {
     group: Arc<str>,
     partition: String,
     offset: FetchedOffset,
-    /// How many records are committed behind it, if this node has the partition or its leader tells.
+    /// The distance to the high watermark, if that is known.
     lag: Option<i64>,
 }
 
@@ -44,6 +44,7 @@ pub(super) async fn put(
     groups: Vec<(ListedGroup, Vec<FetchedOffset>)>,
     numbers: &[PartitionMetrics],
     view: &ClusterView,
+    own: i32,
     peers: Option<&Peers>,
 ) {
     let prefix = "kafka_coordinator_group_groupmetadatamanager_numgroups";
@@ -54,7 +55,7 @@ pub(super) async fn put(
     }
     let end_of = |wanted: (&str, i32)| {
         let at = numbers.binary_search_by(|one| (&*one.topic, one.partition).cmp(&wanted)).ok()?;
-        Some(numbers[at].high_watermark)
+        view.partition(wanted.0, wanted.1)?.isr.contains(&own).then_some(numbers[at].high_watermark)
     };
     let mut committed = Vec::new();
     for (group, offsets) in groups {
@@ -71,7 +72,7 @@ pub(super) async fn put(
         ));
     }
     if let Some(peers) = peers.filter(|_| !out.hides_names()) {
-        ask_leaders(&mut committed, broker, view, peers).await;
+        ask_leaders(&mut committed, broker, view, own, peers).await;
     }
     let offsets = committed.iter().map(|one| (one.labels(), one.offset.offset));
     out.family(Kind::Gauge, "kafka_consumergroup_current_offset", offsets);
@@ -79,13 +80,18 @@ pub(super) async fn put(
     out.family(Kind::Gauge, "kafka_consumergroup_lag", lags);
 }
 
-/// Fills in the lags that are missing, with one request to each leader.
-async fn ask_leaders(committed: &mut [Committed], broker: &Broker, view: &ClusterView, peers: &Peers) {
+/// Requests the high watermarks from the leaders. A follower's own is at least one fetch behind, so it is only the fallback.
+async fn ask_leaders(
+    committed: &mut [Committed],
+    broker: &Broker,
+    view: &ClusterView,
+    own: i32,
+    peers: &Peers,
+) {
     let mut by_leader: BTreeMap<i32, BTreeSet<(&str, i32)>> = BTreeMap::new();
-    for FetchedOffset { topic, partition, .. } in
-        committed.iter().filter(|one| one.lag.is_none()).map(|one| &one.offset)
-    {
-        if let Some(state) = view.partition(topic, *partition) {
+    for Committed { offset: FetchedOffset { topic, partition, .. }, lag, .. } in &*committed {
+        if let Some(state) = view.partition(topic, *partition).filter(|it| it.leader != own || lag.is_none())
+        {
             by_leader.entry(state.leader).or_default().insert((topic, *partition));
         }
     }
@@ -104,8 +110,9 @@ async fn ask_leaders(committed: &mut [Committed], broker: &Broker, view: &Cluste
             Err(error) => tracing::debug!(%error, "consumer lag is unavailable for some groups"),
         }
     }
-    for one in committed.iter_mut().filter(|one| one.lag.is_none()) {
-        one.lag =
-            ends.get(&one.offset.topic, one.offset.partition).map(|end| (end - one.offset.offset).max(0));
+    for one in committed {
+        if let Some(end) = ends.get(&one.offset.topic, one.offset.partition) {
+            one.lag = Some((end - one.offset.offset).max(0));
+        }
     }
 }

@@ -9,6 +9,8 @@ mod consistency;
 mod disks;
 mod exposition;
 mod groups;
+mod help;
+mod node;
 mod partitions;
 mod process;
 mod requests;
@@ -34,10 +36,12 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
         zookeeper::put(&mut out, &frontend.monitor().await);
     }
     zookeeper::put_measures(&mut out, &shown.sources.ensemble);
+    node::put(&mut out, &shown.sources.ensemble).await;
     let (workers, disk) = (shown.sources.world.workers, shown.sources.world.disk.clone());
     let space = collectors.space.clone().run(workers, move || {
         let mut out = empty();
         disks::put_space(&mut out, &*disk);
+        node::put_certificates(&mut out);
         out
     });
     // In a task, so that its timeout does not add to the others.
@@ -50,11 +54,13 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
         let own = shown.sources.ensemble.config().node_id;
         let view = controller.view();
         cluster::put(&mut out, &view, own);
+        cluster::put_unclean_elections(&mut out, controller.unclean_elections());
+        let znodes = view.listed_znodes_partition(&shown.sources.ensemble.voter_ids());
         let of_partitions = collectors.partitions.clone().run(workers, {
             let (broker, view) = (broker.clone(), view.clone());
             move || {
                 let (mut out, numbers) = (empty(), broker.numbers());
-                partitions::put(&mut out, &view, &numbers, &broker, own);
+                partitions::put(&mut out, &view, znodes.as_ref(), &numbers, &broker, own);
                 disks::put_integrity(&mut out, &numbers);
                 (out, numbers)
             }
@@ -71,7 +77,7 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
         }
         // While groups are being loaded, their number is unknown.
         if let Some(Ok(groups)) = groups {
-            groups::put(&mut out, &broker, groups, &numbers, &view, shown.sources.peers.as_ref()).await;
+            groups::put(&mut out, &broker, groups, &numbers, &view, own, shown.sources.peers.as_ref()).await;
         }
     }
     requests::put(&mut out, &shown.sources.kafka);

@@ -24,12 +24,13 @@ impl Led<'_> {
 pub(super) fn put(
     out: &mut Exposition,
     view: &ClusterView,
+    znodes: Option<&PartitionView>,
     numbers: &[PartitionMetrics],
     broker: &Broker,
     own: i32,
 ) {
     let names: Vec<Named> = numbers.iter().map(|one| Named::partition(&one.topic, one.partition)).collect();
-    let led = led(view, numbers, &names, own);
+    let led = led(view, znodes, numbers, &names, own);
     put_replicas(out, &led);
     let (online, offline) = broker.partition_counts();
     let under_replicated = led.iter().filter(|led| led.is_under_replicated()).count();
@@ -52,6 +53,7 @@ pub(super) fn put(
 /// The view and the numbers are both in the order of the names, and `names` are those of the numbers.
 fn led<'a>(
     view: &'a ClusterView,
+    znodes: Option<&'a PartitionView>,
     numbers: &[PartitionMetrics],
     names: &'a [Named],
     own: i32,
@@ -59,7 +61,9 @@ fn led<'a>(
     let mut open = numbers.iter().zip(names).peekable();
     let mut led = Vec::new();
     for topic in view.topics.values() {
-        for (number, state) in (0..).zip(&topic.partitions).filter(|(_, state)| state.leader == own) {
+        let listed = znodes.filter(|_| &*topic.name == ensemble::ZNODES_TOPIC);
+        let partitions = listed.map_or(&topic.partitions[..], std::slice::from_ref);
+        for (number, state) in (0..).zip(partitions).filter(|(_, state)| state.leader == own) {
             while open.next_if(|(one, _)| (&one.topic, one.partition) < (&topic.name, number)).is_some() {}
             let found = open.next_if(|(one, _)| one.partition == number && one.topic == topic.name);
             led.push(Led {

@@ -31,6 +31,8 @@ const SUMMARIES: [&str; 6] = [
     "node_changed_watch_count",
     "node_children_watch_count",
 ];
+/// Summaries that `mntr` shows for each top-level znode.
+const SUMMARY_SETS: [&str; 2] = ["read_per_namespace", "write_per_namespace"];
 /// How `mntr` calls quantiles.
 const QUANTILES: [(&str, &str); 4] = [("p50", "0.5"), ("p95", "0.95"), ("p99", "0.99"), ("p999", "0.999")];
 /// Names by which boards know some of them from JMX.
@@ -48,7 +50,17 @@ const BEANS: [(&str, &str); 8] = [
 /// Puts the numbers that `mntr` shows in `text`.
 pub(super) fn put(out: &mut Exposition, text: &str) {
     let lines = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
-    let numbers: BTreeMap<&str, &str> = lines.filter(|(_, value)| value.parse::<f64>().is_ok()).collect();
+    let mut numbers: BTreeMap<&str, &str> = lines.filter(|(_, value)| value.parse::<f64>().is_ok()).collect();
+    // `put_measures` reports it, also where `mntr` does not.
+    numbers.remove("quorum_size");
+    for set in SUMMARY_SETS {
+        let samples = numbers.iter().filter_map(|(key, count)| {
+            let namespace = key.strip_prefix("cnt_")?.strip_suffix(set)?.strip_suffix('_')?;
+            Some((namespace, *numbers.get(format!("sum_{namespace}_{set}").as_str())?, *count))
+        });
+        out.summary_set(set, &samples.collect::<Vec<_>>());
+        numbers.retain(|key, _| !key.ends_with(set));
+    }
     let is_of_summary = |key: &str| key.split_once('_').is_some_and(|(_, rest)| is_summary(rest));
     let hides_names = out.hides_names();
     let is_hidden = |key: &str| hides_names && key.ends_with("_per_namespace");
@@ -103,9 +115,9 @@ pub(super) fn put_measures(out: &mut Exposition, ensemble: &Ensemble) {
         put_histogram(out, name, histogram);
     }
     let (mode, voters) = ensemble.standing();
-    // Whoever is alone has a quorum of himself.
+    // A standalone node is its own quorum.
     let voters = if mode == Mode::Standalone { 1 } else { voters };
-    for name in ["zookeeper_quorumsize", "zookeeper_status_quorumsize"] {
+    for name in ["quorum_size", "zookeeper_quorumsize", "zookeeper_status_quorumsize"] {
         out.one(Kind::Gauge, name, voters);
     }
     out.one(Kind::Gauge, "zookeeper_ticktime", ensemble.config().tick_ms);

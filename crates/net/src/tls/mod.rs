@@ -4,6 +4,7 @@
 //! the other side, and `renewal` notices when files have changed.
 mod check;
 mod config;
+mod expiry;
 mod name;
 mod options;
 mod renewal;
@@ -13,6 +14,7 @@ mod stream;
 mod trial;
 mod verify;
 
+pub use expiry::{CertificateExpiries, certificate_expiries};
 pub use options::{ClientAuth, Password, Store, StoreSource, TlsError, TlsOptions};
 pub use stream::TlsStream;
 pub use trial::trial_handshake;

@@ -1,7 +1,8 @@
 //! What connections are made with, kept as new as its files.
 //!
-//! Invariants: files are looked at when a connection needs them, at most once in [`POLL_INTERVAL`]; what can't be used changes nothing and is told
+//! Invariants: files are looked at when a connection or a scrape needs them, at most once in [`POLL_INTERVAL`]; what can't be used changes nothing and is told
 //! once; connections that there are keep what they began with.
+use super::expiry::{self, CertificateExpiries, Loaded};
 use super::options::{TlsError, TlsOptions};
 use super::store::read_file;
 use arc_swap::ArcSwap;
@@ -34,6 +35,7 @@ struct Origin<C> {
 struct Looked {
     at: Instant,
     files: Files,
+    expiries: CertificateExpiries,
 }
 
 /// The content of each file, as far as it can be read.
@@ -68,8 +70,11 @@ impl<C: Send + Sync + 'static> Current<C> {
         // Before they are used: a change in between is found at the next look.
         let files = Files::read(options);
         let config = ArcSwap::from_pointee(make(options)?);
-        let looked = Mutex::new(Looked { at: Instant::now(), files });
-        Ok(Arc::new(Current { config, origin: Some(Origin { options: options.clone(), make, looked }) }))
+        let looked = Mutex::new(Looked { at: Instant::now(), files, expiries: expiry::read(options) });
+        let current =
+            Arc::new(Current { config, origin: Some(Origin { options: options.clone(), make, looked }) });
+        expiry::register(&(current.clone() as Arc<dyn Loaded>));
+        Ok(current)
     }
 
     /// What the next connection is made with.
@@ -110,11 +115,21 @@ impl<C: Send + Sync + 'static> Current<C> {
         match make(options) {
             Ok(config) => {
                 self.config.store(Arc::new(config));
+                looked.expiries = expiry::read(options);
                 tracing::info!("reloaded TLS keys and certificates for new connections");
             }
             Err(error) => {
                 tracing::error!(%error, "cannot reload TLS keys and certificates; keeping the previous ones");
             }
         }
+    }
+}
+
+impl<C: Send + Sync + 'static> Loaded for Current<C> {
+    fn expiries(&self) -> CertificateExpiries {
+        if self.is_due() {
+            self.look_now();
+        }
+        self.origin.as_ref().map(|origin| origin.looked.lock().expiries.clone()).unwrap_or_default()
     }
 }

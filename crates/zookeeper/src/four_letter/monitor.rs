@@ -32,6 +32,11 @@ pub(crate) async fn metrics(frontend: &Arc<Frontend>) -> String {
         watches.triggered().for_each(|(name, tally)| put_tally(&mut text, name, tally))
     });
     put_quotas(&mut text, frontend);
+    for (kind, sizes) in
+        [("read", &frontend.stats.namespace_reads), ("write", &frontend.stats.namespace_writes)]
+    {
+        sizes.for_each(|name, tally| put_tally(&mut text, &format!("{name}_{kind}_per_namespace"), tally));
+    }
     text
 }
 

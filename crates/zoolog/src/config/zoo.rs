@@ -271,6 +271,7 @@ fn frontend(said: &ServerSettings) -> ZooKeeperConfig {
         digest_enabled: said.digest_enabled,
         keeps_failed_logins: said.keeps_failed_logins,
         audits: said.audits,
+        namespace_metrics: said.namespace_metrics,
         ..ZooKeeperConfig::default()
     }
 }

@@ -77,7 +77,7 @@ const ROWS: &[(&str, &[Probe])] = &[
     (
         PUBLIC_ROW,
         &[
-            Http("", "/ /console /console/ /commands /livez /readyz", ""),
+            Http("", "/ /console /console/ /commands /livez /readyz /readyz/isr", ""),
             Http(COMMANDS, PUBLIC_COMMANDS, ""),
             Http(CONSOLE, "me login logout", ""),
         ],

@@ -65,6 +65,9 @@ zookeeper_rows! { METRICS, Nothing(NO_METRICS);
     "messageTracker.Enabled", ZooKeeperProperty, Boolean, Some("false"), Any,
         "Whether messages between leader and follower are kept for the log.",
         Only(&["false"], NO_METRICS);
+    "metrics.perNamespace.enabled", ZooCfg, Boolean, Some("false"), Any,
+        "Whether read_per_namespace and write_per_namespace are measured.",
+        Differs("Apache ZooKeeper has no such key and always measures them.");
     "metricsProvider.N", ZooCfg, String, None, Any,
         "A setting passed to the class in metricsProvider.className.";
     "metricsProvider.className", ZooCfg, String, Some("org.apache.zookeeper.metrics.impl.DefaultMetricsProvider"), Any,
