@@ -4,8 +4,9 @@ import re
 import textwrap
 
 import pytest
+from packages import helm
 from packages.compose import Compose
-from packages.tools import needs, package, run
+from packages.tools import package, run
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -16,11 +17,10 @@ def block(text, head):
 
 
 def test_the_pods_of_the_chart_become_a_cluster(bundle, tmp_path):
-    needs("helm")
     chart, values = package("chart", tmp_path), tmp_path / "values.yaml"
     values.write_text("settings:\n  log.retention.ms: 86400000\n  min.insync.replicas: 1\nsecretName: keys\n")
-    run("helm", "lint", "--strict", chart, "--values", values)
-    rendered = run("helm", "template", "shop", chart, "--namespace", "data", "--values", values)
+    run(helm.program(), "lint", "--strict", chart, "--values", values)
+    rendered = run(helm.program(), "template", "shop", chart, "--namespace", "data", "--values", values)
     properties, script = block(rendered, "zoolog.properties: |"), block(rendered, "- |")
     assert "log.retention.ms=86400000\n" in properties and "min.insync.replicas=1\n" in properties
     domain = re.search(r"value: \$\(POD_NAME\)\.(\S+)", rendered)[1]

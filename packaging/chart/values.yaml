@@ -1,3 +1,4 @@
+# values.schema.json rejects values that are not listed here.
 image:
   # The repository to which you pushed the image from `cargo xtask package image`.
   repository: zoolog
@@ -10,7 +11,8 @@ image:
 replicas: 3
 voters: 3
 
-# Keys of zoo.cfg and server.properties, such as `num.partitions: "3"`. They override the chart's defaults.
+# Keys of zoo.cfg and server.properties, such as `num.partitions: 3`. They override the chart's defaults.
+# Nested keys are joined with dots, and lists with commas.
 settings: {}
 
 # The addresses advertised to Kafka clients. $HOST is the address of the pod, $POD_NAME its name.
@@ -23,8 +25,84 @@ storage:
   size: 10Gi
   className: ""
 
-clusterDomain: cluster.local
+# Whether placing the pods on different hosts and evenly over zones is `preferred` or `required`.
+spread:
+  hosts: preferred
+  zones: preferred
+
+# The source of broker.rack.
+rack:
+  # The pod's topology.kubernetes.io/zone label, which Kubernetes 1.35 and later copy from its host.
+  fromZone: false
+  # One rack for each pod, by ordinal. Takes precedence over fromZone.
+  names: []
+
+# The Kafka listener EXTERNAL, with one Service for each broker.
+external:
+  enabled: false
+  # Required: SASL_SSL, SSL, SASL_PLAINTEXT or PLAINTEXT.
+  protocol: ""
+  # LoadBalancer, NodePort, or ClusterIP behind your own gateway.
+  type: LoadBalancer
+  # A broker advertises its entry in `hosts`, otherwise POD_NAME.DOMAIN, otherwise (NodePort only) its host's IP address.
+  hosts: []
+  domain: ""
+  port: 9094
+  # With NodePort, pod N uses and advertises this port plus N.
+  firstNodePort: 31090
+  # Local preserves client addresses for ACLs and quotas.
+  trafficPolicy: Local
+  # The CIDR ranges that may connect. Empty allows all.
+  sourceRanges: []
+  # $POD_NAME is replaced in the values.
+  annotations: {}
+
+networkPolicy:
+  enabled: false
+  # The peers that may connect to ports 2181 and 9092. The default is all pods in the namespace.
+  clients: [{podSelector: {}}]
+  # The same for port 8080. Include Prometheus.
+  http: [{podSelector: {}}]
+  # Ingress rules for listeners that you add.
+  extraIngress: []
+
+# These two require the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  # Fields of the endpoint, such as interval, basicAuth and tlsConfig.
+  endpoint: {}
+prometheusRule:
+  enabled: false
+  labels: {}
+  # The names of alerts to omit.
+  disabled: []
+
+# text or json.
+logFormat: text
+
+# If empty, a pod requests 250m CPU and 512Mi memory and has no limits.
 resources: {}
+
+# Set the three IDs to null if the platform assigns them, as OpenShift does.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+clusterDomain: cluster.local
+serviceAccountName: ""
+priorityClassName: ""
 nodeSelector: {}
+nodeAffinity: {}
 tolerations: []
+commonLabels: {}
+podLabels: {}
 podAnnotations: {}
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,4 +1,4 @@
-//! System programs that the tests need, installed from Debian packages if they are missing.
+//! System programs that the tests need, installed from Debian or conda-forge packages if they are missing.
 //!
 //! Invariant: a program that is on the PATH is taken as it is, and nothing is installed that would start a service.
 
@@ -66,6 +66,7 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
 pub(crate) fn for_suite(root: &Path, folder: &str) -> Result<()> {
     match folder {
         "console" => require(&[CHROMIUM]),
+        "packages" => helm(root),
         "service" => prometheus(root),
         _ => Ok(()),
     }
@@ -94,6 +95,20 @@ fn prometheus(root: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Debian has no Helm package. Without Helm and micromamba, the chart's tests are skipped.
+fn helm(root: &Path) -> Result<()> {
+    let prefix = toolbox::folder(root).join("helm");
+    let is_installed =
+        prefix.join("bin/helm").exists() || process::succeeds(Command::new("helm").arg("version"));
+    if is_installed || !runs("micromamba") {
+        return Ok(());
+    }
+    println!("installing Helm");
+    let arguments = ["create", "--yes", "--quiet", "--channel", "conda-forge", "kubernetes-helm", "--prefix"];
+    process::run(Command::new("micromamba").args(arguments).arg(prefix))
+        .context("the suite `packages` needs Helm; put it on the PATH")
 }
 
 fn apt() -> Command {

@@ -2,6 +2,6 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "zoolog.name" . }}
-  labels: {{- include "zoolog.labels" . | nindent 4 }}
+  labels: {{- include "zoolog.allLabels" . | nindent 4 }}
 data:
   zoolog.properties: | {{- include "zoolog.properties" . | trim | nindent 4 }}

@@ -2,7 +2,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "zoolog.name" . }}
-  labels: {{- include "zoolog.labels" . | nindent 4 }}
+  labels: {{- include "zoolog.allLabels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
   selector:

@@ -3,7 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "zoolog.name" . }}
-  labels: {{- include "zoolog.labels" . | nindent 4 }}
+  labels: {{- include "zoolog.allLabels" . | nindent 4 }}
 spec:
   selector: {{- include "zoolog.labels" . | nindent 4 }}
   ports:
@@ -16,7 +16,8 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "zoolog.name" . }}-nodes
-  labels: {{- include "zoolog.labels" . | nindent 4 }}
+  labels: {{- include "zoolog.allLabels" . | nindent 4 }}
+    zoolog/service: nodes
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -25,3 +26,4 @@ spec:
     - {name: zookeeper, port: 2181}
     - {name: kafka, port: 9092}
     - {name: nodes, port: 9093}
+    - {name: http, port: 8080}

@@ -2,19 +2,19 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "zoolog.name" . }}
-  labels: {{- include "zoolog.labels" . | nindent 4 }}
+  labels: {{- include "zoolog.allLabels" . | nindent 4 }}
 spec:
   serviceName: {{ include "zoolog.name" . }}-nodes
   replicas: {{ .Values.replicas }}
   # A new cluster needs all its voters at once.
   podManagementPolicy: Parallel
-  # Time for a node's partitions to catch up before the next one restarts.
+  # Time for clients to reconnect. The readiness probe waits for the ISR.
   minReadySeconds: 20
   selector:
     matchLabels: {{- include "zoolog.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "zoolog.labels" . | nindent 8 }}
+      labels: {{ merge (include "zoolog.allLabels" . | fromYaml) .Values.podLabels | toJson }}
       annotations:
         checksum/properties: {{ include "zoolog.properties" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
@@ -26,21 +26,30 @@ spec:
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      {{- $selector := dict "matchLabels" (include "zoolog.labels" . | fromYaml) }}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
       affinity:
+        {{- with .Values.nodeAffinity }}
+        nodeAffinity: {{ toJson . }}
+        {{- end }}
         podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "zoolog.labels" . | nindent 20 }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+          {{- if eq .Values.spread.hosts "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $term }}]
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: {{ toJson $term }}}]
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector: {{ toJson $selector }}
+      securityContext: {{ toJson .Values.podSecurityContext }}
       containers:
         - name: zoolog
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -49,26 +58,35 @@ spec:
             - sh
             - -c
             - |
-              echo "node.id=${POD_NAME##*-}" > /tmp/own.properties
-              echo "advertised.listeners={{ .Values.advertisedListeners }}" >> /tmp/own.properties
-              set -- /tmp/own.properties /etc/zoolog/chart/zoolog.properties
-              [ -e /etc/zoolog/secrets/zoolog.properties ] && set -- "$@" /etc/zoolog/secrets/zoolog.properties
-              exec zoolog serve "$@"
+              {{- include "zoolog.start" . | nindent 14 }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: HOST
               value: $(POD_NAME).{{ include "zoolog.domain" . }}
+            - name: HOST_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - {name: ZOOLOG_LOG_FORMAT, value: {{ .Values.logFormat }}}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          envFrom: {{ toJson .Values.extraEnvFrom }}
           ports:
             - {name: zookeeper, containerPort: 2181}
             - {name: kafka, containerPort: 9092}
             - {name: nodes, containerPort: 9093}
             - {name: http, containerPort: 8080}
+            {{- if .Values.external.enabled }}
+            - {name: external, containerPort: 9094}
+            {{- end }}
+          {{- $scheme := include "zoolog.scheme" . }}
           # After a crash, the node recovers its partitions before it responds.
-          startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 2, failureThreshold: 1800}
-          livenessProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-          readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2, timeoutSeconds: 2}
-          resources: {{ toJson .Values.resources }}
+          startupProbe: {httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}, periodSeconds: 2, failureThreshold: 1800}
+          livenessProbe: {httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+          readinessProbe: {httpGet: {path: /readyz/isr, port: http, scheme: {{ $scheme }}}, periodSeconds: 2, timeoutSeconds: 2}
+          resources: {{ .Values.resources | default (dict "requests" (dict "cpu" "250m" "memory" "512Mi")) | toJson }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -80,6 +98,9 @@ spec:
             {{- if .Values.secretName }}
             - {name: secrets, mountPath: /etc/zoolog/secrets, readOnly: true}
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: properties
           configMap: {name: {{ include "zoolog.name" . }}}
@@ -88,6 +109,9 @@ spec:
         {{- if .Values.secretName }}
         - name: secrets
           secret: {secretName: {{ .Values.secretName | quote }}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}

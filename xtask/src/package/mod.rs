@@ -171,6 +171,8 @@ impl Workshop {
     fn chart(&self) -> Result<PathBuf> {
         let package = self.into.join(format!("zoolog-{VERSION}.tgz"));
         let mut tar = Command::new("tar");
+        // The alert rules are a symbolic link.
+        tar.arg("--dereference");
         tar.args(["--create", "--gzip", "--owner=0", "--group=0", "--transform=s/^chart/zoolog/", "--file"])
             .arg(&package);
         process::run(tar.arg("--directory").arg(self.root.join("packaging")).arg("chart"))?;

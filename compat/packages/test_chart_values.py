@@ -1,0 +1,133 @@
+"""What the values of the Helm chart render, and whether a node accepts the result."""
+
+import json
+import subprocess
+import urllib.request
+
+import pytest
+from packages.helm import RenderError, render
+from service.monitoring import HTTP, get
+
+from harness.command import Zoolog
+
+SELECTOR = {"app.kubernetes.io/name": "zoolog", "app.kubernetes.io/instance": "shop"}
+EXTERNAL = {"enabled": True, "protocol": "PLAINTEXT"}
+
+
+def pod(objects):
+    return objects["StatefulSet"]["spec"]["template"]["spec"]
+
+
+@pytest.fixture
+def settings_of(tmp_path):
+    """Runs the command of pod 2 up to the start of the node, and returns its settings after `zoolog config check`."""
+    def run(objects, **variables):
+        (tmp_path / "zoolog.properties").write_text(objects["ConfigMap"]["data"]["zoolog.properties"])
+        script = pod(objects)["containers"][0]["command"][2].replace("exec zoolog serve", "cat")
+        script = script.replace("/tmp/", "./").replace("/etc/zoolog/chart/", "./").replace("/etc/zoolog/", "./")
+        variables |= {"POD_NAME": "shop-zoolog-2", "HOST": "localhost"}
+        text = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, env=variables, text=True)
+        (tmp_path / "all.properties").write_text(text)
+        local = ["--override", f"log.dirs={tmp_path / 'data'}", "--override", "controller.quorum.voters=2@localhost:9093"]
+        Zoolog()("config", "check", tmp_path / "all.properties", *local)
+        return dict(line.split("=", 1) for line in text.splitlines())
+
+    return run
+
+
+def test_settings_with_dots_lists_and_large_numbers(settings_of):
+    given = {"num.partitions": 2, "log.cleanup.policy": ["compact", "delete"], "log.retention.ms": 86400000,
+             "auto.create.topics.enable": False, "super.users": "User:a;\\\n  User:b\n"}
+    settings = settings_of(render("--set", "settings.num.partitions=3,settings.min.insync.replicas=1", settings=given))
+    assert [settings[key] for key in given] == ["3", "compact,delete", "86400000", "false", "User:a;User:b"]
+    assert (settings["min.insync.replicas"], settings["node.id"]) == ("1", "2")
+
+
+@pytest.mark.parametrize(("values", "named"), [
+    ({"replicaCount": 5}, "replicaCount"),
+    ({"persistence": {"size": "1Ti"}}, "persistence"),
+    ({"storage": {"class": "fast"}}, "class"),
+    ({"external": {"enabled": True}}, "external.protocol"),
+    ({"external": EXTERNAL}, "external.domain"),
+    ({"external": {**EXTERNAL, "type": "NodePort", "sourceRanges": ["192.0.2.0/24"]}}, "sourceRanges"),
+    ({"rack": {"names": ["a"]}}, "rack.names"),
+    ({"settings": {"admin.forceHttps": True, "admin.needClientAuth": True}}, "portUnification"),
+])
+def test_values_that_would_not_work_are_rejected(values, named):
+    with pytest.raises(RenderError, match=named):
+        render(**values)
+
+
+def test_the_probes_and_the_console_work_under_the_service_name(settings_of, new_node):
+    objects = render(settings={"admin.console.hosts": ["console.example"]})
+    node = new_node({**HTTP, "admin.console.hosts": settings_of(objects)["admin.console.hosts"]}).start()
+    for host in ["shop-zoolog", "shop-zoolog.data", "shop-zoolog.data.svc.cluster.local", "console.example"]:
+        headers = {"Host": f"{host}:8080", "Content-Type": "application/json"}
+        with urllib.request.urlopen(urllib.request.Request(f"http://{node.http}/console/api/me", b"{}", headers)) as response:
+            assert json.load(response)
+    container = pod(objects)["containers"][0]
+    assert container["readinessProbe"]["httpGet"]["path"] == "/readyz/isr"
+    secure = pod(render("--set", "settings.admin.forceHttps=true"))["containers"][0]
+    for probe in ["startupProbe", "livenessProbe", "readinessProbe"]:
+        assert get(node, container[probe]["httpGet"]["path"])[0] == 200
+        assert (container[probe]["httpGet"]["scheme"], secure[probe]["httpGet"]["scheme"]) == ("HTTP", "HTTPS")
+
+
+@pytest.mark.parametrize(("external", "address"), [
+    ({"domain": "localhost"}, "shop-zoolog-2.localhost:9094"),
+    ({"hosts": ["127.0.0.5", "127.0.0.6", "127.0.0.7"], "port": 443}, "127.0.0.7:443"),
+    ({"type": "NodePort"}, "[::1]:31092"),
+])
+def test_each_broker_advertises_its_own_service(settings_of, external, address):
+    objects = render(external=EXTERNAL | external)
+    assert settings_of(objects, HOST_IP="::1")["advertised.listeners"] == f"PLAINTEXT://localhost:9092,EXTERNAL://{address}"
+    service = objects["Service-2-external"]["spec"]
+    assert service["selector"] == SELECTOR | {"statefulset.kubernetes.io/pod-name": "shop-zoolog-2"}
+    [port] = service["ports"]
+    assert address.endswith(f":{port.get('nodePort', port['port'])}")
+    assert {"name": port["targetPort"], "containerPort": 9094} in pod(objects)["containers"][0]["ports"]
+
+
+def test_pods_are_spread_and_know_their_rack(settings_of):
+    objects = render(rack={"fromZone": True}, spread={"hosts": "required", "zones": "required"})
+    assert settings_of(objects, ZONE="west-1b")["broker.rack"] == "west-1b"
+    with pytest.raises(subprocess.CalledProcessError):
+        settings_of(objects, ZONE="")
+    assert pod(objects)["topologySpreadConstraints"][0]["whenUnsatisfiable"] == "DoNotSchedule"
+    assert list(pod(objects)["affinity"]["podAntiAffinity"]) == ["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert settings_of(render(rack={"names": ["a", "b", "c"]}))["broker.rack"] == "c"
+
+
+def test_the_network_policy_opens_the_quorum_port_only_to_nodes():
+    objects = render(networkPolicy={"enabled": True, "http": []}, external={**EXTERNAL, "type": "NodePort"})
+    between_nodes, *others = objects["NetworkPolicy"]["spec"]["ingress"]
+    assert between_nodes == {"from": [{"podSelector": {"matchLabels": SELECTOR}}]}
+    assert {port["port"] for rule in others for port in rule["ports"]} == {2181, 9092, 9094}
+
+
+def test_each_pod_is_scraped_once_and_the_alerts_select_this_release():
+    objects = render(serviceMonitor={"enabled": True}, prometheusRule={"enabled": True, "disabled": ["ZoologConsumerLag"]})
+    monitor = objects["ServiceMonitor"]["spec"]
+    wanted = monitor["selector"]["matchLabels"].items()
+    [service] = [item for item in objects.values() if wanted <= item["metadata"]["labels"].items()]
+    assert {"name": monitor["endpoints"][0]["port"], "port": 8080} in service["spec"]["ports"]
+    rules = {rule["alert"]: rule["expr"] for rule in objects["PrometheusRule"]["spec"]["groups"][0]["rules"]}
+    assert "ZoologNoQuorum" in rules and "ZoologConsumerLag" not in rules
+    for expression in rules.values():
+        assert expression.count("{") == expression.count(f'{{job="{service["metadata"]["name"]}",namespace="data"')
+
+
+def test_pod_options_do_not_change_immutable_fields():
+    variable, volume, mount = {"name": "A", "value": "1"}, {"name": "v", "emptyDir": {}}, {"name": "v", "mountPath": "/v"}
+    objects = render(
+        extraEnv=[variable], extraVolumes=[volume], extraVolumeMounts=[mount], commonLabels={"team": "a"}, podLabels={"b": "c"},
+        podSecurityContext={"runAsUser": None}, serviceAccountName="account", priorityClassName="high", logFormat="json")
+    stateful_set, spec = objects["StatefulSet"]["spec"], pod(objects)
+    assert stateful_set["selector"] == {"matchLabels": SELECTOR}
+    assert stateful_set["volumeClaimTemplates"][0]["metadata"] == {"name": "data"}
+    assert stateful_set["template"]["metadata"]["labels"] == SELECTOR | {"team": "a", "b": "c"}
+    container = spec["containers"][0]
+    assert variable in container["env"] and mount in container["volumeMounts"] and volume in spec["volumes"]
+    assert {"name": "ZOOLOG_LOG_FORMAT", "value": "json"} in container["env"] and container["resources"]["requests"]
+    assert (spec["serviceAccountName"], spec["priorityClassName"]) == ("account", "high")
+    assert spec["securityContext"].get("runAsUser") is None
