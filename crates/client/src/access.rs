@@ -157,7 +157,7 @@ fn jaas_login(properties: &Properties, section: &str) -> Result<Option<(String, 
 }
 
 /// TLS as the keys say that begin with `prefix`.
-fn tls(properties: &Properties, prefix: &str) -> Result<Arc<TlsClient>, Error> {
+pub(crate) fn tls(properties: &Properties, prefix: &str) -> Result<Arc<TlsClient>, Error> {
     let get = |key: &str| value(properties, &format!("{prefix}.{key}"));
     let password = |key: &str| get(key).map(|text| Password::Text(text.into()));
     let list = |key: &str| {

@@ -12,6 +12,7 @@ mod failover;
 pub mod kafka;
 mod link;
 pub mod properties;
+pub mod registry;
 pub mod zookeeper;
 
 pub use access::{Access, KafkaLogin, TIMEOUT_DEFAULT, ZooKeeperLogin, parse_servers};

@@ -25,6 +25,8 @@ pub enum WebError {
         status: u16,
         /// The `Location` header.
         location: Option<String>,
+        /// The response body.
+        body: Vec<u8>,
     },
     /// The connection failed, or the response is malformed or too large.
     #[error(transparent)]
@@ -74,10 +76,23 @@ impl WebAddress {
     /// # Errors
     /// The server can't be reached or trusted, takes too long, says anything but 200, or more than `bytes_max` in all.
     pub async fn get(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
-        tokio::time::timeout(TIMEOUT, self.ask(tls, bytes_max)).await.map_err(io::Error::from)?
+        tokio::time::timeout(TIMEOUT, self.request("GET", "", b"", tls, bytes_max))
+            .await
+            .map_err(io::Error::from)?
     }
 
-    async fn ask(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
+    /// Sends any request. Each line of `headers` ends with CRLF. The caller applies a timeout.
+    ///
+    /// # Errors
+    /// As for [`WebAddress::get`].
+    pub async fn request(
+        &self,
+        method: &str,
+        headers: &str,
+        body: &[u8],
+        tls: Option<&TlsClient>,
+        bytes_max: usize,
+    ) -> Result<Vec<u8>, WebError> {
         let socket = connect(&self.server).await?;
         let stream = match (self.is_encrypted, tls) {
             (false, _) => Stream::from(socket),
@@ -85,10 +100,12 @@ impl WebAddress {
             (true, None) => return Err(io::Error::other("no CA is trusted").into()),
         };
         let WebAddress { target, authority, .. } = self;
+        let length =
+            if method == "GET" { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
         let request = format!(
-            "GET {target} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: zoolog\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+            "{method} {target} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: zoolog\r\nAccept: */*\r\nConnection: close\r\n{headers}{length}\r\n"
         );
-        stream.write_all(request.as_bytes()).await?;
+        stream.write_all(&[request.as_bytes(), body].concat()).await?;
         let mut answer = Vec::new();
         loop {
             let has_ended = stream.read_buf(&mut answer).await? == 0;
@@ -123,20 +140,23 @@ fn document(answer: &[u8], has_ended: bool) -> Result<Option<Vec<u8>>, WebError>
         let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         Some(String::from_utf8_lossy(found.value).trim().to_owned())
     };
-    if let Some(status) = head.code.filter(|status| *status != 200) {
-        return Err(WebError::Status { status, location: header("location") });
-    }
     let body = &answer[head_bytes..];
-    if header("transfer-encoding").is_some() {
-        return chunks(body);
-    }
-    Ok(match header("content-length") {
-        Some(length) => {
-            body.get(..length.parse().map_err(|_| invalid("invalid Content-Length in the response"))?)
+    let body = match header("content-length") {
+        _ if header("transfer-encoding").is_some() => chunks(body)?,
+        Some(length) => body
+            .get(..length.parse().map_err(|_| invalid("invalid Content-Length in the response"))?)
+            .map(<[u8]>::to_vec),
+        None => has_ended.then(|| body.to_vec()),
+    };
+    // The body of an error is awaited only if its end is marked.
+    let is_pending =
+        body.is_none() && !has_ended && header("content-length").or(header("transfer-encoding")).is_some();
+    match head.code.filter(|status| *status != 200 && !is_pending) {
+        Some(status) => {
+            Err(WebError::Status { status, location: header("location"), body: body.unwrap_or_default() })
         }
-        None => Some(body).filter(|_| has_ended),
+        None => Ok(body),
     }
-    .map(<[u8]>::to_vec))
 }
 
 /// Skips complete 1xx responses (RFC 9110, 15.2). After 101 the connection no longer carries HTTP.

@@ -1,0 +1,238 @@
+//! The keywords of JSON Schema, as the compatibility check and the validation of values both interpret them.
+use super::Node;
+use crate::json::Json;
+use crate::limits::Budget;
+use crate::{Result, ensure, error};
+use regex::{Regex, RegexBuilder};
+use std::collections::HashMap;
+
+pub(super) const NULL: u8 = 1;
+pub(super) const BOOLEAN: u8 = 2;
+pub(super) const INTEGER: u8 = 4;
+/// A number that is not an integer.
+pub(super) const FRACTION: u8 = 8;
+pub(super) const NUMBER: u8 = INTEGER | FRACTION;
+pub(super) const STRING: u8 = 16;
+pub(super) const ARRAY: u8 = 32;
+pub(super) const OBJECT: u8 = 64;
+const TYPES: [(&str, u8); 7] = [
+    ("null", NULL),
+    ("boolean", BOOLEAN),
+    ("integer", INTEGER),
+    ("number", NUMBER),
+    ("string", STRING),
+    ("array", ARRAY),
+    ("object", OBJECT),
+];
+
+/// The keywords for the lower and upper size limit of each type.
+pub(super) const SIZES: [(u8, &str, &str); 3] = [
+    (STRING, "minLength", "maxLength"),
+    (ARRAY, "minItems", "maxItems"),
+    (OBJECT, "minProperties", "maxProperties"),
+];
+/// The keywords that constrain an object if it has a certain property.
+pub(super) const DEPENDENCIES: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
+
+/// The kind of value that a keyword takes.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Shape {
+    Schema,
+    SchemaList,
+    SchemaMap,
+    Number,
+    String,
+    Array,
+    Other,
+}
+
+/// `None` for annotations and unknown keywords.
+pub(super) fn shape(keyword: &str, value: &Json) -> Option<Shape> {
+    Some(match keyword {
+        "items" if matches!(value, Json::Array(_)) => Shape::SchemaList,
+        "items"
+        | "additionalItems"
+        | "additionalProperties"
+        | "unevaluatedItems"
+        | "unevaluatedProperties" => Shape::Schema,
+        "not" | "if" | "then" | "else" | "contains" | "propertyNames" => Shape::Schema,
+        "allOf" | "anyOf" | "oneOf" | "prefixItems" => Shape::SchemaList,
+        "properties" | "patternProperties" | "definitions" | "$defs" | "dependentSchemas"
+        | "dependencies" => Shape::SchemaMap,
+        "minimum" | "maximum" | "multipleOf" | "minLength" | "maxLength" | "minItems" | "maxItems" => {
+            Shape::Number
+        }
+        "minProperties" | "maxProperties" | "minContains" | "maxContains" => Shape::Number,
+        "$ref" | "pattern" => Shape::String,
+        "enum" | "required" => Shape::Array,
+        "type" | "const" | "exclusiveMinimum" | "exclusiveMaximum" | "uniqueItems" | "dependentRequired" => {
+            Shape::Other
+        }
+        _ => return None,
+    })
+}
+
+pub(super) fn is_schema(json: &Json) -> bool {
+    matches!(json, Json::Object(_) | Json::Bool(_))
+}
+
+type Visitor<'a, 'b> = &'b mut dyn FnMut(&'a Json, &[u32]) -> Result<()>;
+
+/// Visits a schema and its subschemas, each with the child indexes that lead to it.
+pub(super) fn walk<'a>(json: &'a Json, path: &mut Vec<u32>, visit: Visitor<'a, '_>) -> Result<()> {
+    visit(json, path)?;
+    for (index, member) in (0..).zip(json.members()) {
+        path.push(index);
+        match shape(&member.key, &member.value) {
+            Some(Shape::Schema) => walk(&member.value, path, visit)?,
+            Some(Shape::SchemaList | Shape::SchemaMap) => {
+                let named = member.value.members().iter().map(|it| (&it.key, &it.value));
+                for (index, (name, child)) in
+                    (0..).zip(named.chain(member.value.items().iter().map(|it| (&member.key, it))))
+                {
+                    path.push(index);
+                    walk(child, path, visit).map_err(|error| error.at(name))?;
+                    path.pop();
+                }
+            }
+            _ => {}
+        }
+        path.pop();
+    }
+    Ok(())
+}
+
+/// Checks the values of the keywords of one subschema.
+pub(super) fn check(json: &Json) -> Result<()> {
+    for member in json.members() {
+        let is_valid = match (shape(&member.key, &member.value), &member.value) {
+            (_, value) if &*member.key == "type" => {
+                one_or_many(value).iter().all(|it| type_named(it).is_some())
+            }
+            (Some(Shape::Schema), value) => is_schema(value),
+            (Some(Shape::SchemaList), Json::Array(all)) => all.iter().all(is_schema),
+            (Some(Shape::SchemaMap), Json::Object(all)) => {
+                &*member.key == "dependencies" || all.iter().all(|it| is_schema(&it.value))
+            }
+            (Some(Shape::Number), Json::Number(_))
+            | (Some(Shape::String), Json::String(_))
+            | (Some(Shape::Array), Json::Array(_))
+            | (Some(Shape::Other) | None, _) => true,
+            _ => false,
+        };
+        ensure!(is_valid, "invalid value for `{}`: {}", member.key, member.value.summary());
+    }
+    Ok(())
+}
+
+fn one_or_many(json: &Json) -> &[Json] {
+    if let Json::Array(items) = json { items } else { std::slice::from_ref(json) }
+}
+
+fn type_named(name: &Json) -> Option<u8> {
+    TYPES.iter().find(|it| Some(it.0) == name.as_str()).map(|it| it.1)
+}
+
+/// The name of the first of `types`.
+pub(super) fn type_name(types: u8) -> &'static str {
+    TYPES.iter().find(|it| it.1 & types != 0).map_or("none", |it| it.0)
+}
+
+pub(super) fn type_of(value: &Json) -> u8 {
+    match value {
+        Json::Null => NULL,
+        Json::Bool(_) => BOOLEAN,
+        Json::Number(_) if value.number::<f64>().is_some_and(|it| it.fract() == 0.0) => INTEGER,
+        Json::Number(_) => FRACTION,
+        Json::String(_) => STRING,
+        Json::Array(_) => ARRAY,
+        Json::Object(_) => OBJECT,
+    }
+}
+
+/// The values of `const` or `enum`.
+pub(super) fn values(schema: &Json) -> Option<&[Json]> {
+    schema.get("const").map(std::slice::from_ref).or(schema.get("enum").map(Json::items))
+}
+
+/// A text that is the same for equal values.
+pub(super) fn identity(value: &Json) -> String {
+    let number = value.number::<i128>().map(|it| it.to_string());
+    number.or_else(|| value.number::<f64>().map(|it| it.to_string())).unwrap_or_else(|| value.text(true))
+}
+
+/// The types that `type`, `const` and `enum` allow.
+pub(super) fn types(schema: &Json) -> u8 {
+    let all = if matches!(schema, Json::Bool(false)) { 0 } else { 127 };
+    let declared = schema
+        .get("type")
+        .map(|it| one_or_many(it).iter().fold(0, |types, it| types | type_named(it).unwrap_or(all)));
+    declared.unwrap_or(all)
+        & values(schema).map_or(all, |values| values.iter().fold(0, |types, it| types | type_of(it)))
+}
+
+/// The lower and the negated upper bound of a number, and whether each is exclusive. A greater pair is stricter.
+pub(super) fn bounds(schema: &Json) -> [(f64, bool); 2] {
+    [("minimum", "exclusiveMinimum", 1.0), ("maximum", "exclusiveMaximum", -1.0)].map(
+        |(inclusive, exclusive, sign)| {
+            let bound = |keyword, is_exclusive| {
+                schema[keyword]
+                    .number::<f64>()
+                    .map_or((f64::NEG_INFINITY, false), |it| (sign * it, is_exclusive))
+            };
+            let (a, b) = (bound(inclusive, schema[exclusive].is_true()), bound(exclusive, true));
+            if a > b { a } else { b }
+        },
+    )
+}
+
+pub(super) fn is_multiple(number: f64, divisor: f64) -> bool {
+    let quotient = number / divisor;
+    number == divisor || (quotient - quotient.round()).abs() <= quotient.abs() * 4.0 * f64::EPSILON
+}
+
+/// The size of a compiled pattern.
+const PATTERN_BYTES_MAX: usize = 256 << 10;
+/// The cost of compiling a pattern, in steps, and the additional cost of each of its bytes.
+const PATTERN_STEPS: (usize, usize) = (20_000, 500);
+
+/// The budget and the compiled patterns of one check.
+#[derive(Default)]
+pub(super) struct Evaluator {
+    pub(super) budget: Budget,
+    patterns: HashMap<String, Regex>,
+}
+
+impl Evaluator {
+    pub(super) fn is_match(&mut self, pattern: &str, text: &str) -> Result<bool> {
+        self.budget.spend(1 + pattern.len() / 16 + text.len())?;
+        if !self.patterns.contains_key(pattern) {
+            self.budget.spend(PATTERN_STEPS.0 + PATTERN_STEPS.1 * pattern.len())?;
+            // These classes are ASCII in ECMAScript.
+            let pieces =
+                pattern.split(r"\\").map(|it| it.replace(r"\w", "[[:word:]]").replace(r"\d", "[0-9]"));
+            let regex = RegexBuilder::new(&Vec::from_iter(pieces).join(r"\\"))
+                .size_limit(PATTERN_BYTES_MAX)
+                .nest_limit(32)
+                .build();
+            let regex = regex
+                .map_err(|_| error!("the pattern {pattern:.200} is too large or uses unsupported syntax"))?;
+            self.patterns.insert(pattern.to_owned(), regex);
+        }
+        Ok(self.patterns[pattern].is_match(text))
+    }
+
+    /// The schemas that apply to a property. There is at least one.
+    pub(super) fn property<'a>(&mut self, object: Node<'a>, name: &str) -> Result<Vec<Node<'a>>> {
+        let mut found = Vec::from_iter(object.json["properties"].get(name).map(|it| object.with(it)));
+        for member in object.json["patternProperties"].members() {
+            if self.is_match(&member.key, name)? {
+                found.push(object.with(&member.value));
+            }
+        }
+        if found.is_empty() {
+            found.push(object.child("additionalProperties"));
+        }
+        Ok(found)
+    }
+}

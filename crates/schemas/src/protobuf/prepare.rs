@@ -1,0 +1,93 @@
+//! Checks a parsed file for what `prost-reflect` assumes but does not check.
+use crate::limits::{NAME_BYTES_MAX, REFERENCES_MAX};
+use crate::{Result, ensure};
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
+
+/// The reserved and extension ranges of one message or enum. Every field is compared with each.
+const RANGES_MAX: usize = 2_000;
+
+/// Also interprets `option map_entry = true`, which texts that were printed from descriptors contain.
+pub(super) fn check(file: &mut FileDescriptorProto) -> Result<()> {
+    ensure!(file.dependency.len() <= REFERENCES_MAX, "the schema has more than {REFERENCES_MAX} imports");
+    let package = scoped("", file.package())?;
+    file.enum_type.iter().try_for_each(check_enum)?;
+    file.message_type.iter_mut().try_for_each(|message| check_message(message, &package))
+}
+
+fn scoped(scope: &str, name: &str) -> Result<String> {
+    ensure!(scope.len() + name.len() < NAME_BYTES_MAX, "a name exceeds {NAME_BYTES_MAX} bytes");
+    Ok(if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") })
+}
+
+fn is_named(option: &UninterpretedOption, name: &str) -> bool {
+    matches!(&option.name[..], [part] if !part.is_extension && part.name_part == name)
+}
+
+fn check_message(message: &mut DescriptorProto, scope: &str) -> Result<()> {
+    let name = scoped(scope, message.name())?;
+    ensure!(scope != "google.protobuf" || !name.ends_with("Options"), "{name} cannot be redefined");
+    let reserved = message.reserved_range.iter().map(|it| (it.start(), it.end() - 1));
+    check_ranges(
+        &name,
+        reserved.chain(message.extension_range.iter().map(|it| (it.start(), it.end() - 1))).collect(),
+    )?;
+    if let Some(options) = &mut message.options {
+        for option in options.uninterpreted_option.extract_if(.., |it| is_named(it, "map_entry")) {
+            options.map_entry = Some(option.identifier_value() == "true");
+        }
+        ensure!(!options.map_entry() || is_map_entry(&message.field), "{name} is not a valid map entry");
+    }
+    message.enum_type.iter().try_for_each(check_enum)?;
+    message.nested_type.iter_mut().try_for_each(|nested| check_message(nested, &name))
+}
+
+fn is_map_entry(fields: &[FieldDescriptorProto]) -> bool {
+    let [key, value] = fields else { return false };
+    (key.name(), key.number(), value.name(), value.number()) == ("key", 1, "value", 2)
+        && fields.iter().all(|it| it.label() == Label::Optional && it.r#type() != Type::Group)
+        && key.type_name.is_none()
+        && !matches!(key.r#type(), Type::Double | Type::Float | Type::Bytes)
+}
+
+fn check_enum(it: &EnumDescriptorProto) -> Result<()> {
+    check_ranges(it.name(), it.reserved_range.iter().map(|it| (it.start(), it.end())).collect())
+}
+
+fn check_ranges(name: &str, mut ranges: Vec<(i32, i32)>) -> Result<()> {
+    ensure!(ranges.len() <= RANGES_MAX, "{name} has more than {RANGES_MAX} reserved ranges");
+    ranges.sort_unstable();
+    ensure!(ranges.windows(2).all(|pair| pair[0].1 < pair[1].0), "{name} has overlapping ranges");
+    Ok(())
+}
+
+/// Removes all options except those that affect which schemas are valid.
+pub(super) fn remove_options(file: &mut FileDescriptorProto) {
+    file.options = None;
+    for service in &mut file.service {
+        service.options = None;
+        service.method.iter_mut().for_each(|it| it.options = None);
+    }
+    remove_in_scope(&mut file.message_type, &mut file.enum_type, &mut file.extension);
+}
+
+fn remove_in_scope(
+    messages: &mut [DescriptorProto],
+    enums: &mut [EnumDescriptorProto],
+    extensions: &mut [FieldDescriptorProto],
+) {
+    extensions.iter_mut().for_each(|it| it.options = None);
+    for it in enums {
+        it.options.iter_mut().for_each(|it| it.uninterpreted_option.retain(|it| is_named(it, "allow_alias")));
+        it.value.iter_mut().for_each(|it| it.options = None);
+    }
+    for message in messages {
+        message.options.iter_mut().for_each(|it| it.uninterpreted_option.clear());
+        message.field.iter_mut().for_each(|it| it.options = None);
+        message.oneof_decl.iter_mut().for_each(|it| it.options = None);
+        message.extension_range.iter_mut().for_each(|it| it.options = None);
+        remove_in_scope(&mut message.nested_type, &mut message.enum_type, &mut message.extension);
+    }
+}

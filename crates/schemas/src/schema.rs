@@ -1,0 +1,128 @@
+//! A parsed schema of any format.
+use crate::avro::Avro;
+use crate::json::Json;
+use crate::json_schema::JsonSchema;
+use crate::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
+use crate::output::Output;
+use crate::protobuf::Protobuf;
+use crate::{Dependency, Format, Incompatibility, Result, Style, Type, ensure, error};
+
+/// A parsed schema with its dependencies.
+#[derive(Debug)]
+pub struct Schema(Parsed);
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(Avro),
+    Protobuf(Box<Protobuf>),
+    Json(JsonSchema),
+}
+
+impl Schema {
+    /// Parses a schema. It accepts faults that do not affect decoding, because other registries have stored such schemas.
+    ///
+    /// # Errors
+    /// The schema is malformed or exceeds a limit.
+    pub fn parse(format: Format, text: &str, dependencies: &[Dependency]) -> Result<Schema> {
+        ensure!(text.len() <= SCHEMA_BYTES_MAX, "the schema exceeds {SCHEMA_BYTES_MAX} bytes");
+        ensure!(!text.trim().is_empty(), "the schema is empty");
+        let total = text.len() + dependencies.iter().map(|it| it.text.len()).sum::<usize>();
+        ensure!(
+            total <= TOTAL_BYTES_MAX && dependencies.len() <= REFERENCES_MAX,
+            "the references exceed {TOTAL_BYTES_MAX} bytes or {REFERENCES_MAX} schemas"
+        );
+        Ok(Schema(match format {
+            Format::Avro => Parsed::Avro(Avro::parse(text, dependencies)?),
+            Format::Protobuf => Parsed::Protobuf(Protobuf::parse(text, dependencies)?.into()),
+            Format::Json => Parsed::Json(JsonSchema::parse(text, dependencies)?),
+        }))
+    }
+
+    /// Applies the stricter checks for a new schema.
+    ///
+    /// # Errors
+    /// A name, default value or keyword is invalid, or a `$ref` does not resolve.
+    pub fn validate(&self) -> Result<()> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.validate(),
+            Parsed::Protobuf(_) => Ok(()),
+            Parsed::Json(schema) => schema.validate(),
+        }
+    }
+
+    /// The text that a registry stores. Two schemas are equal if their texts are.
+    pub fn text(&self, normalize: bool) -> String {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.text(normalize),
+            Parsed::Protobuf(schema) => schema.text(normalize),
+            Parsed::Json(schema) => schema.root().json.text(normalize),
+        }
+    }
+
+    /// The `FileDescriptorProto` of a Protobuf schema in Base64.
+    pub fn serialized(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => Some(schema.serialized()),
+            _ => None,
+        }
+    }
+
+    /// The reasons why this schema cannot read data that was written with `writer`.
+    pub fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.incompatibilities(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => Vec::from_iter(reader.incompatibility(writer)),
+            _ => vec![Incompatibility::new("SCHEMA_TYPE_CHANGED", "", "the schemas have different types")],
+        }
+    }
+
+    /// The fully qualified names of the records that it can encode, as the record name strategies use them.
+    pub fn record_names(&self) -> Vec<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => vec![schema.root_name().to_owned()],
+            Parsed::Protobuf(schema) => schema.messages().map(|it| it.full_name().to_owned()).collect(),
+            Parsed::Json(schema) => Vec::from_iter(schema.root().json["title"].as_str().map(str::to_owned)),
+        }
+    }
+
+    /// The type of decoded values. A sample `payload` selects the Protobuf message; the default is the first in the file.
+    pub fn describe(&self, payload: Option<&[u8]>) -> Type {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.describe(),
+            Parsed::Protobuf(schema) => schema.describe(payload.unwrap_or(&[0])),
+            Parsed::Json(schema) => schema.describe(),
+        }
+    }
+
+    /// Replaces the content of `json` with a payload from [`crate::SchemaId::unframe`], as one line of JSON.
+    ///
+    /// # Errors
+    /// The payload does not match the schema, or its JSON would exceed `bytes_max`.
+    pub fn decode(&self, payload: &[u8], style: Style, bytes_max: usize, json: &mut Vec<u8>) -> Result<()> {
+        json.clear();
+        let mut output = Output { json, style, bytes_max };
+        let decoded = match &self.0 {
+            Parsed::Avro(schema) => schema.decode(payload, &mut output),
+            Parsed::Protobuf(schema) => schema.decode(payload, &mut output),
+            Parsed::Json(_) => output.document(payload),
+        };
+        ensure!(json.len() <= bytes_max, "the decoded value exceeds {bytes_max} bytes");
+        decoded.ok_or_else(|| error!("the data does not match its schema"))
+    }
+
+    /// Encodes JSON in [`Style::Lossless`] as a payload for [`crate::SchemaId::frame`]. `message` names the Protobuf message;
+    /// the default is the first in the file.
+    ///
+    /// # Errors
+    /// The JSON does not match the schema.
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+        let value = Json::parse(json)?;
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.encode(&value, message),
+            _ if message.is_some() => Err(error!("only a Protobuf schema has messages")),
+            Parsed::Avro(schema) => schema.encode(&value),
+            Parsed::Json(schema) => schema.accepts(&value).map(|()| value.text(false).into_bytes()),
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Protobuf.
+use super::*;
+use crate::Format::Protobuf;
+use crate::Type;
+
+/// The old and the new body of a message, and the violation.
+const CHANGES: &str = "\
+int32 a = 1; | int32 b = 1; string c = 2; |
+int32 a = 1; | |
+int32 a = 1; | E a = 1; enum E { X = 0; } |
+enum E { X = 0; Y = 1; } | |
+int32 a = 1; | repeated int32 a = 1; |
+optional string a = 1; | repeated string a = 1; |
+message A {} message B {} | message B {} message A {} |
+map<string, int32> a = 1; | map<string, int64> b = 1; |
+int32 a = 1; | oneof o { int32 a = 1; int32 b = 2; } |
+oneof o { int32 a = 1; int32 b = 2; } | oneof p { int32 a = 1; int32 b = 2; } |
+oneof o { int32 a = 1; int32 b = 2; } | int32 a = 1; |
+message A {} | | MESSAGE_REMOVED at M.A
+bytes a = 1; | M a = 1; | FIELD_KIND_CHANGED at M.a
+map<string, int32> a = 1; | string a = 1; | FIELD_KIND_CHANGED at M.a
+map<string, int32> a = 1; | map<string, float> a = 1; | FIELD_SCALAR_KIND_CHANGED at M.a
+M a = 1; | A a = 1; message A {} | FIELD_NAMED_TYPE_CHANGED at M.a
+optional int32 a = 1; | repeated int32 a = 1; | FIELD_NUMERIC_LABEL_CHANGED at M.a
+repeated int32 a = 1; | optional int32 a = 1; | FIELD_NUMERIC_LABEL_CHANGED at M.a
+| required int32 a = 1; | REQUIRED_FIELD_ADDED at M.a
+required int32 a = 1; | | REQUIRED_FIELD_REMOVED at M.a
+oneof o { int32 a = 1; int32 b = 2; } | oneof o { int32 a = 1; } | ONEOF_FIELD_REMOVED at M.b
+int32 a = 1; int32 b = 2; | oneof o { int32 a = 1; int32 b = 2; } | MULTIPLE_FIELDS_MOVED_TO_ONEOF at M.b
+oneof o { int32 a = 1; } int32 b = 2; | oneof o { int32 a = 1; int32 b = 2; } | FIELD_MOVED_TO_EXISTING_ONEOF at M.b";
+
+fn message(body: &str) -> String {
+    format!("syntax = 'proto{}'; message M {{ {body} }}", if body.contains("required") { 2 } else { 3 })
+}
+
+#[test]
+fn fields_are_compared_by_number() {
+    for row in CHANGES.lines() {
+        let [old, new, rule] = Vec::from_iter(row.split('|'))[..] else { panic!("{row}") };
+        assert_rule(Protobuf, &message(old), &message(new), rule.trim());
+    }
+    assert_rule(Protobuf, "package a;", "package b;", "PACKAGE_CHANGED");
+    let groups = [
+        "int32 uint32 int64 uint64 bool",
+        "sint32 sint64",
+        "string bytes",
+        "fixed32 sfixed32",
+        "fixed64 sfixed64",
+        "float",
+        "double",
+    ];
+    let all: Vec<_> = groups
+        .iter()
+        .flat_map(|group| {
+            group.split(' ').map(move |it| (group, parse(Protobuf, &message(&format!("{it} a = 1;")))))
+        })
+        .collect();
+    for (old, new) in all.iter().flat_map(|old| all.iter().map(move |new| (old, new))) {
+        assert_eq!(new.1.incompatibilities(&old.1).is_empty(), old.0 == new.0, "{} -> {}", old.0, new.0);
+    }
+}
+
+#[test]
+fn messages_behind_public_imports_are_compared() {
+    let [old, new] = ["int32 a = 1;", "string a = 1;"].map(|body| {
+        let files = [("a", &*message(body)), ("b", "import public 'a';"), ("c", "import public 'b';")];
+        try_parse(Protobuf, "import 'c'; message O { optional M m = 1; }", &files).expect("valid")
+    });
+    assert_eq!(new.incompatibilities(&old)[0].location, "M.a");
+}
+
+#[test]
+fn the_stored_text_has_a_fixed_layout() {
+    let text = "syntax='proto3'; /* { */ package p; option java_package='j'; enum E{B=0;} // é
+        message M { oneof o {N y=6;} map<string,int32> m=4; string a=1[deprecated=true]; message N{} reserved 9; }";
+    let (map, string) = ("  map<string, int32> m = 4;\n", "  string a = 1 [deprecated = true];\n");
+    let expected = |first, second, name| {
+        quoted(&format!(
+            "syntax = 'proto3';\npackage p;\n\noption java_package = 'j';\n\nmessage M {{\n  reserved 9;\n\n\
+         {first}{second}\n  oneof o {{\n    {name} y = 6;\n  }}\n\n  message N {{}}\n}}\nenum E {{\n  B = 0;\n}}\n"
+        ))
+    };
+    assert_eq!(parse(Protobuf, text).text(false), expected(map, string, "N"));
+    assert_eq!(parse(Protobuf, text).text(true), expected(string, map, ".p.M.N"));
+    let explicit =
+        "repeated AEntry a = 1; message AEntry { option map_entry = true; string key = 1; M value = 2; }";
+    assert!(parse(Protobuf, &message(explicit)).text(false).contains("map<string, M> a = 1;"));
+}
+
+pub(super) const ELABORATE: &str = r"package p; import public 'confluent/meta.proto'; option optimize_for = SPEED;
+    message M { message First {} map<int32, E> m = 9; message Second {} reserved 20 to 30; reserved 'x';
+      optional string s = 1 [default = 'é{\n', json_name = 'S', (confluent.field_meta) = { doc: 'd' params: { key: 'k' value: 'v' } tags: 't' }];
+      optional bytes b = 2 [default = '\001']; optional E e = 3 [default = B]; optional float f = 5 [default = -inf];
+      repeated group G = 4 { required int32 x = 1; } extensions 100 to max; }
+    enum E { option allow_alias = true; A = 0; B = 0 [deprecated = true]; reserved 5 to max; }
+    extend M { optional int32 more = 100; }
+    service S { rpc Call (stream M) returns (M) { option deprecated = true; } }";
+
+#[test]
+fn text_and_descriptor_describe_the_same_schema() {
+    let schema = parse(Protobuf, ELABORATE);
+    for text in [schema.text(false), schema.text(true), schema.serialized().expect("Protobuf")] {
+        let again = parse(Protobuf, &text);
+        assert_eq!(again.text(true), schema.text(true));
+        assert_eq!(again.encode("{}", Some("First")), Ok(vec![4, 0, 0]));
+        assert_eq!(again.encode("{}", Some("p.M.Second")), Ok(vec![4, 0, 4]));
+    }
+    let encoded = schema.encode(r#"{"g":[{"x":1}]}"#, None).expect("valid");
+    assert!(decode(&schema, &encoded, Style::Lossless).expect("valid").contains("'g':[{'x':1}]"));
+    assert_eq!(
+        schema.encode(r#"{"g":[{}]}"#, None).map_err(|it| it.0),
+        Err("g: x: the field is required".into())
+    );
+}
+
+#[test]
+fn common_types_need_no_reference() {
+    let names = "calendar_period color date datetime dayofweek decimal expr fraction interval latlng \
+        localized_text money month phone_number postal_address quaternion timeofday";
+    parse(
+        Protobuf,
+        &Vec::from_iter(names.split(' ').map(|it| format!("import 'google/type/{it}.proto';"))).concat(),
+    );
+    assert_invalid(Protobuf, "import 'other.proto';", "other.proto is not among the references");
+}
+
+#[test]
+fn values_encoded_by_prost_are_decoded() {
+    let imports = ["timestamp", "duration", "wrappers", "struct", "any"]
+        .map(|it| format!("import 'google/protobuf/{it}.proto';"))
+        .concat();
+    for (kind, value, column, described) in [
+        ("int32", "-1", None, Type::Integer),
+        ("sfixed64", "0", None, Type::Integer),
+        ("uint64", "18446744073709551615", None, Type::Decimal { precision: 20, scale: 0 }),
+        ("optional bool", "null", None, Type::Boolean),
+        ("bytes", "'AP8='", Some("'00ff'"), Type::Bytes),
+        ("repeated sint64", "[-1,300]", None, Type::Array(Type::Integer.into())),
+        ("repeated string", "['','a']", None, Type::Array(Type::String.into())),
+        ("map<int32, double>", "{'0':0.5}", None, Type::Map(Type::Double.into())),
+        ("enum E { X = 0; Y = 1; } E", "'Y'", None, Type::String),
+        ("M", "{'a':{'a':null}}", None, Type::Any),
+        ("google.protobuf.Timestamp", "'1970-01-01T00:00:01.500Z'", Some("1500"), Type::Timestamp),
+        ("google.protobuf.Duration", "'-1.500s'", None, Type::String),
+        ("google.protobuf.Int32Value", "0", None, Type::Integer),
+        ("google.protobuf.Struct", "{'k':[null,true,{}]}", None, Type::Map(Type::Any.into())),
+        ("google.protobuf.Any", "{'@type':'type.googleapis.com/M','a':null}", None, Type::Any),
+        ("confluent.type.Decimal", "-12.50", Some("-1250e-2"), Type::Double),
+    ] {
+        let text = message(&format!("{kind} a = 1;")) + &imports + "import 'confluent/type/decimal.proto';";
+        let (schema, wrap) = (parse(Protobuf, &text), |it| format!("{{'a':{it}}}"));
+        let encoded = schema.encode(&quoted(&wrap(value)), None).expect(value);
+        assert_eq!(decode(&schema, &encoded, Style::Lossless), Ok(wrap(value)));
+        assert_eq!(decode(&schema, &encoded, Style::Columns), Ok(wrap(column.unwrap_or(value))));
+        assert_eq!(
+            schema.describe(None),
+            Type::Record(vec![crate::Field { name: "a".into(), kind: described }])
+        );
+    }
+}
