@@ -13,7 +13,7 @@ from harness.waiting import wait_until
     "limit", [{"snapSizeLimitInKb": 512}, {"metadata.log.max.record.bytes.between.snapshots": 512 << 10}]
 )
 def test_bytes_alone_make_a_snapshot_due(limit: dict[str, int]) -> None:
-    with Node(limit) as node:
+    with Node(limit | {"metadata.max.retention.bytes": 1 << 20}) as node:
 
         def is_small() -> bool:
             with contextlib.suppress(FileNotFoundError):

@@ -34,6 +34,8 @@ pub struct EnsembleConfig {
     pub snapshot_every_bytes: u64,
     /// `autopurge.snapRetainCount`: how many snapshots are kept, at least one.
     pub snapshots_kept: usize,
+    /// How much is kept as history before the oldest of these snapshots.
+    pub history: HistoryRetention,
     /// `znode.container.checkIntervalMs`: how often containers and TTL nodes are looked at.
     pub container_check_ms: u64,
     /// `znode.container.maxPerMinute`: how many of them may be removed in a minute.
@@ -52,6 +54,21 @@ pub struct EnsembleConfig {
     pub cluster: ClusterConfig,
     /// What ZooKeeper's clients are told about the members; `None` leaves `/zookeeper/config` alone.
     pub membership: Option<Membership>,
+}
+
+/// The limits of the znode history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryRetention {
+    /// `metadata.max.retention.ms`.
+    pub ms: i64,
+    /// `metadata.max.retention.bytes`. `None` derives the limit from the size of the file system.
+    pub bytes: Option<u64>,
+}
+
+impl Default for HistoryRetention {
+    fn default() -> HistoryRetention {
+        HistoryRetention { ms: 7 * 24 * 3_600_000, bytes: None }
+    }
 }
 
 /// A node as configuration files name it (`server.N`, `controller.quorum.voters`): its directory is learnt later.
@@ -149,6 +166,7 @@ impl EnsembleConfig {
             snapshot_every: 100_000,
             snapshot_every_bytes: 4 << 30,
             snapshots_kept: 3,
+            history: HistoryRetention::default(),
             container_check_ms: 60_000,
             containers_per_minute: 10_000,
             segment_bytes: 64 << 20,

@@ -40,6 +40,9 @@ pub(crate) struct Core {
     pub(crate) wakes: Arc<Wakeups>,
     /// Who changes the members of the ensemble.
     pub(crate) changing: ReconfigState,
+    pub(crate) history_status: Mutex<Option<crate::HistoryStatus>>,
+    /// Held while history is deleted.
+    pub(crate) enforcing_retention: Mutex<()>,
     /// Held while a snapshot is written or installed.
     snapshotting: Mutex<()>,
     /// A snapshot takes the place of the tree; writing one of the old tree is given up.
@@ -69,6 +72,8 @@ impl Core {
             replica,
             wakes,
             changing: ReconfigState::default(),
+            history_status: Mutex::default(),
+            enforcing_retention: Mutex::default(),
             snapshotting: Mutex::new(()),
             installing: AtomicBool::new(false),
             stopping: watch::Sender::new(false),

@@ -38,6 +38,7 @@ mod offline;
 mod order;
 mod read_only;
 mod replica;
+mod retained_log;
 mod serve;
 mod start;
 mod state;
@@ -50,7 +51,7 @@ pub use crate::log::ZNODES_TOPIC;
 pub use chroot::Chroot;
 pub use client::EmbeddedClient;
 pub use client_policy::{AccessDenied, ClientPolicy, PortPolicy, is_encrypted, with_transport};
-pub use config::{ClusterConfig, ConfiguredVoter, EnsembleConfig};
+pub use config::{ClusterConfig, ConfiguredVoter, EnsembleConfig, HistoryRetention};
 pub use coordinator::{Coordinator, CoordinatorError, CoordinatorFuture, Write, Written};
 pub use election_status::ElectionStatus;
 pub use ensemble::{ConnectError, ConnectParams, Connected, Ensemble, Mode, Session, Status};
@@ -61,6 +62,7 @@ pub use members::{Member, MemberList, Members, Membership, MembershipWatch, Reco
 pub use metrics::Metrics;
 pub use offline::{Head, stored_tree};
 pub use replica::{OtherVoter, Presence};
+pub use retained_log::{HistoryStatus, RetainedLog};
 pub use start::{RunningEnsemble, StartError};
 pub use state::{
     Closed, Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Recipient, Refusal, Subscriber,

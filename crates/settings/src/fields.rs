@@ -219,6 +219,8 @@ settings! {
         snapshot_max_interval_ms: i64 = "metadata.log.max.snapshot.interval.ms",
         segment_bytes: i32 = "metadata.log.segment.bytes",
         segment_ms: i64 = "metadata.log.segment.ms",
+        retention_bytes: i64 = "metadata.max.retention.bytes",
+        retention_ms: i64 = "metadata.max.retention.ms",
         max_idle_interval_ms: i32 = "metadata.max.idle.interval.ms",
         broker_heartbeat_interval_ms: i32 = "broker.heartbeat.interval.ms",
     }

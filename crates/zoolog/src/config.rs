@@ -122,6 +122,11 @@ impl NodeConfig {
             config.snapshot_every_bytes = config.snapshot_every_bytes.min(bytes);
         }
         config.snapshots_kept = self.zoo.snapshots_kept;
+        let quorum = &self.broker.quorum;
+        config.history.ms = if quorum.retention_ms < 0 { i64::MAX } else { quorum.retention_ms };
+        if self.broker.file_value("metadata.max.retention.bytes").is_some() {
+            config.history.bytes = Some(quorum.retention_bytes.try_into().unwrap_or(u64::MAX));
+        }
         config.container_check_ms = self.zoo.container_check_ms;
         config.containers_per_minute = self.zoo.containers_per_minute;
         config.fsync_warning_ms = self.zoo.fsync_warning_ms;

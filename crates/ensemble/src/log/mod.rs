@@ -5,6 +5,7 @@
 //! session's connection, or another node; no other lock is taken under one of this folder. `view` is what a client gets to see of it all.
 mod acl_horizon;
 mod apply_queue;
+mod archive;
 mod committed;
 mod control;
 mod corruption;
@@ -18,8 +19,12 @@ mod znode_log;
 
 pub(crate) use acl_horizon::AclHorizon;
 pub(crate) use apply_queue::{ApplyQueue, Content, Logged};
+pub(crate) use archive::{Base, Catalog, segment_path};
 pub(crate) use origin::Origin;
-pub(crate) use records::{EncodeMemory, Entry, RecordFault, SnapshotRecord, encode_txn};
+pub(crate) use records::{
+    DecodeMemory, EncodeMemory, Entry, RecordFault, SnapshotRecord, decode_snapshot_record, decode_txn,
+    encode_txn,
+};
 pub(crate) use snapshot::{SnapshotFile, SnapshotReceiver, SnapshotWriter, Summary};
 pub(crate) use view::View;
 pub(crate) use znode_log::{DIR, Restoring, ZnodeLog};

@@ -66,6 +66,8 @@ pub(crate) struct SnapshotFile {
     pub(crate) path: PathBuf,
     /// The last transaction that is in it.
     pub(crate) last_zxid: Zxid,
+    /// When it was started, in milliseconds since 1970.
+    pub(crate) time_ms: i64,
     /// The voter set as of its end, with the offset of its record.
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records before its end need a look before a client may read them.
@@ -102,6 +104,7 @@ impl SnapshotFile {
             end,
             path: path.to_owned(),
             last_zxid: Zxid::NONE,
+            time_ms: 0,
             voters: None,
             secrecy: AclHorizon::unknown(end),
             size,
@@ -130,6 +133,7 @@ impl SnapshotFile {
         match declared {
             Some(summary) if summary.records == found => {
                 snapshot.last_zxid = summary.last_zxid;
+                snapshot.time_ms = summary.time_ms;
                 snapshot.voters = summary.voters;
                 snapshot.secrecy = summary.secrecy;
                 Ok(snapshot)
@@ -210,6 +214,11 @@ impl SnapshotFile {
             }
         }
         Ok(None)
+    }
+
+    /// The number of records that the first batch of a snapshot declares.
+    pub(crate) fn declared_records(header: &Batch) -> Option<u64> {
+        declared_summary(header, LogOffset::default(), &mut Scratch::new()).map(|summary| summary.records)
     }
 
     /// Whether someone reads it, as far as its last read tells.
@@ -397,6 +406,7 @@ impl<'a> SnapshotWriter<'a> {
             end: self.end,
             path: self.path,
             last_zxid: self.summary.last_zxid,
+            time_ms: self.summary.time_ms,
             voters: self.summary.voters,
             secrecy: self.summary.secrecy,
             size: self.position,

@@ -1,8 +1,9 @@
 //! The second seam: the log of znode transactions, as the ensemble uses it. Embedded, it is a partition log with snapshots beside it.
 //!
 //! Invariants: the log never starts behind the newest snapshot's end, so that head and tail always join; only whole segments
-//! below the oldest kept snapshot are removed; readers below the log's start are served from that snapshot; a node that must start
+//! below the oldest kept snapshot are archived; readers below the log's start are served from that snapshot; a node that must start
 //! over takes one with `snapCount` offsets of the log behind it, so that every replica holds that much of the change feed.
+use crate::log::archive::{self, Base, Catalog};
 use crate::log::committed;
 use crate::log::control;
 use crate::log::corruption::{self, IsOnlyVoter, Known, RecoveryAction};
@@ -65,6 +66,8 @@ pub(crate) struct ZnodeLog {
     history: i64,
     /// Bytes that the log held at the start and that were appended since.
     appended: AtomicU64,
+    /// Held while files are archived or listed.
+    archiving: Mutex<()>,
 }
 
 impl ZnodeLog {
@@ -138,7 +141,17 @@ impl ZnodeLog {
         let snapshots = RwLock::new(snapshots);
         let fetched = Mutex::default();
         let noting = Mutex::new(true);
-        let znode_log = ZnodeLog { world, dir, log, snapshots, fetched, noting, history, appended };
+        let znode_log = ZnodeLog {
+            world,
+            dir,
+            log,
+            snapshots,
+            fetched,
+            noting,
+            history,
+            appended,
+            archiving: Mutex::default(),
+        };
         if verdict == RecoveryAction::Fetch {
             tracing::error!(
                 end = znode_log.end(),
@@ -440,9 +453,10 @@ impl ZnodeLog {
         SnapshotWriter::create(&*self.world.disk, &self.dir, end, summary)
     }
 
-    /// Adds a finished snapshot, keeps the newest `kept` and what is being read, and removes the tail's segments that the oldest of
+    /// Adds a finished snapshot, keeps the newest `kept` and what is being read, and archives the others and the segments that the oldest of
     /// these covers.
     pub(crate) fn add_snapshot(&self, file: SnapshotFile, kept: usize) -> io::Result<()> {
+        let _archiving = self.archiving.lock();
         let mut removed = Vec::new();
         let oldest = {
             let mut snapshots = self.snapshots.write();
@@ -458,15 +472,57 @@ impl ZnodeLog {
         };
         let bases = self.log.segment_offsets();
         // The active segment stays; a segment may go when the next one begins at or below the oldest head's end.
-        let start = bases.into_iter().rev().find(|base| *base <= oldest).unwrap_or(0);
+        let start = bases.iter().copied().rev().find(|base| *base <= oldest).unwrap_or(0);
         if start > self.log.log_start_offset() {
+            // The log reads a renamed segment through its open file, and then deletes only the indexes.
+            for pair in
+                bases.windows(2).filter(|pair| pair[0] >= self.log.log_start_offset() && pair[1] <= start)
+            {
+                let segment = self.dir.join(format!("{:020}.log", pair[0]));
+                self.archive(&segment, &archive::segment_path(&self.dir, &(pair[0]..pair[1])));
+            }
             self.log.delete_records_before(start).map_err(io::Error::other)?;
         }
         // Readers that hold a removed snapshot go on with its open file.
         for snapshot in removed {
-            self.world.disk.remove_file(&snapshot.path)?;
+            if !self.archive(&snapshot.path, &Base::of(&snapshot).archived_path(&self.dir)) {
+                self.world.disk.remove_file(&snapshot.path)?;
+            }
         }
         Ok(())
+    }
+
+    /// Returns whether it succeeded. A failure must not keep the file from being deleted.
+    fn archive(&self, file: &Path, archived: &Path) -> bool {
+        let renamed = self.world.disk.rename(file, archived);
+        renamed
+            .inspect_err(
+                |error| tracing::warn!(file = %file.display(), %error, "cannot keep a file as znode history"),
+            )
+            .is_ok()
+    }
+
+    /// Lists the files of the history.
+    pub(crate) fn catalog(&self) -> io::Result<Catalog> {
+        let _archiving = self.archiving.lock();
+        let start = self.log.log_start_offset();
+        let later = self.log.segment_offsets().into_iter().filter(|base| *base > start);
+        let bases = self.snapshots.read().iter().map(|snapshot| Base::of(snapshot)).collect();
+        Catalog::list(&*self.world.disk, &self.dir, std::iter::once(start).chain(later).collect(), bases)
+    }
+
+    /// Reads batches without verifying them; `None` if `from` is before the start of the log.
+    pub(crate) fn read_unless_archived(
+        &self,
+        from: i64,
+        to: i64,
+        max_bytes: usize,
+    ) -> io::Result<Option<Bytes>> {
+        let read = self.log.read_unverified(from, ReadLimits { max_bytes, at_least_one: true, until: to });
+        if from < self.log.log_start_offset() {
+            return Ok(None);
+        }
+        read.map(|data| Some(data.into_bytes())).map_err(io::Error::other)
     }
 
     /// Removes files whose delay has passed.

@@ -12,6 +12,7 @@
 //! | `expiry`, `reaper`, `probes`, `members` | a leader's duties: end sessions, remove containers, notice dead processes, say who belongs to the ensemble |
 //! | `forwarder`, `lease` | a follower's: bring asks to the leader, let clients go when it is cut off |
 //! | `housekeeping` | notes what is flushed and committed, gives memory back |
+//! | `retention` | deletes old history |
 //!
 //! Invariant: nothing here changes the tree; it proposes what a client could have asked for, and the log decides.
 mod applier;
@@ -23,6 +24,7 @@ mod members;
 mod probes;
 mod reaper;
 mod reports;
+mod retention;
 mod snapshots;
 mod timer;
 mod writer;
@@ -54,6 +56,7 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         tokio::spawn(reaper::run(core.clone())),
         tokio::spawn(housekeeping::note_flushed(core.clone())),
         tokio::spawn(housekeeping::settle(core.clone())),
+        tokio::spawn(retention::run(core.clone())),
         tokio::spawn(members::run(core.clone())),
     ];
     if !core.replica.is_alone() {

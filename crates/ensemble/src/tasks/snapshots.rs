@@ -121,5 +121,6 @@ fn stream_snapshot(core: &Core, begun: &mut Begun) -> std::io::Result<()> {
     let file = writer.finish()?;
     tracing::info!(end, records, bytes = file.size, "wrote a snapshot of __znodes");
     core.log.add_snapshot(file, core.config.snapshots_kept)?;
+    super::retention::enforce(core);
     core.log.remove_doomed_files().map_err(std::io::Error::other)
 }

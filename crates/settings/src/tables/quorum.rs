@@ -48,11 +48,10 @@ server_rows! { QUORUM, Kafka, Always, Acts;
          alive, in milliseconds; 0 turns that off.",
         Nothing("an idle leader writes nothing; fetch responses show that it is alive");
     "metadata.max.retention.bytes", Long, Some("104857600"), Any, ReadOnly,
-        "How large the metadata log and its snapshots may grow before the oldest are removed, in bytes.",
-        Nothing(SNAPSHOTS_KEPT);
+        "The size limit of the znode history before the oldest regular snapshot, in bytes; -1 for no limit.",
+        Differs("Unless it is set, the limit is a tenth of the file system, at most 10 GiB.");
     "metadata.max.retention.ms", Long, Some("604800000"), Any, ReadOnly,
-        "How old metadata log segments and snapshots may grow before they are removed, in milliseconds.",
-        Nothing(SNAPSHOTS_KEPT);
+        "How long the znode history is kept, in milliseconds; -1 for no limit.";
 }
 
 server_rows! { QUORUM_INTERNAL, Kafka, WhenSet, Acts;

@@ -36,9 +36,6 @@ pub(super) const NO_REVOCATION: &str = "certificate revocation is not supported;
 pub(super) const NO_PURGATORY: &str = "a delayed request is removed as soon as it completes";
 /// Snapshots of the metadata.
 pub(super) const SNAPSHOTS: &str = "snapshots of __znodes are triggered by snapCount and snapSizeLimitInKb";
-/// What is kept of the metadata.
-pub(super) const SNAPSHOTS_KEPT: &str =
-    "__znodes is retained back to the oldest snapshot; use autopurge.snapRetainCount";
 /// Times of calls between nodes.
 pub(super) const CALLS: &str =
     "inter-node requests use replica.socket.timeout.ms and controller.quorum.request.timeout.ms";

@@ -1,0 +1,313 @@
+//! Sequential reads of everything that a node retains of `__znodes`, including the archive.
+//!
+//! Invariants: a read returns only applied transactions, verifies every batch, and fails if an offset is missing.
+//! It blocks, holds one chunk of a file in memory, and prevents neither snapshots nor retention.
+use crate::core::Core;
+use crate::ensemble::Ensemble;
+use crate::log::{
+    Base, Catalog, DecodeMemory, SnapshotFile, SnapshotRecord, decode_snapshot_record, decode_txn,
+    segment_path,
+};
+use base::{File, OpenMode};
+use bytes::Bytes;
+use log::{Batch, BatchHeader, Scratch};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use tree::{NodeImage, Txn, Zxid};
+
+const CHUNK_BYTES: usize = 256 << 10;
+/// A larger length in a batch header is treated as corruption.
+const BATCH_BYTES_MAX: usize = 256 << 20;
+
+/// How far back a node's history reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HistoryStatus {
+    /// The oldest zxid at which the tree can be read.
+    pub oldest_zxid: Zxid,
+    /// The oldest time at which the tree can be read, in milliseconds since 1970.
+    pub oldest_time_ms: i64,
+    /// The size of the files that are kept only as history.
+    pub archived_bytes: u64,
+}
+
+/// The retained log, up to the last transaction that was applied when it was opened.
+pub struct RetainedLog<'a> {
+    core: &'a Core,
+    /// Has at least one base.
+    catalog: Catalog,
+    end: i64,
+    last_zxid: Zxid,
+    /// Called for each chunk. An error ends the read.
+    check: &'a dyn Fn() -> io::Result<()>,
+}
+
+impl Ensemble {
+    /// Opens the retained log. Reads call `check` regularly, and fail with its error.
+    pub fn retained_log<'a>(&'a self, check: &'a dyn Fn() -> io::Result<()>) -> io::Result<RetainedLog<'a>> {
+        RetainedLog::open(&self.core, check)
+    }
+
+    /// The result of the last retention check; `None` before the first.
+    pub fn history_status(&self) -> Option<HistoryStatus> {
+        *self.core.history_status.lock()
+    }
+}
+
+impl<'a> RetainedLog<'a> {
+    pub(crate) fn open(core: &'a Core, check: &'a dyn Fn() -> io::Result<()>) -> io::Result<RetainedLog<'a>> {
+        let catalog = core.log.catalog()?;
+        if catalog.bases.is_empty() {
+            return Err(io::Error::other("the node is installing a snapshot"));
+        }
+        let state = core.state.read();
+        Ok(RetainedLog { core, catalog, end: state.applied_end, last_zxid: state.last_zxid(), check })
+    }
+
+    /// The newest transaction.
+    pub fn last_zxid(&self) -> Zxid {
+        self.last_zxid
+    }
+
+    /// The oldest zxid at which the tree can be read. It is 0 if the history is complete.
+    pub fn oldest_zxid(&self) -> Zxid {
+        self.catalog.bases[0].last_zxid
+    }
+
+    /// The oldest time at which the tree can be read.
+    pub fn oldest_time_ms(&self) -> io::Result<i64> {
+        match &self.catalog.bases[0] {
+            Base { path: None, .. } => self.time_of(0),
+            base => Ok(base.time_ms),
+        }
+    }
+
+    fn time_of(&self, offset: i64) -> io::Result<i64> {
+        let mut time_ms = 0;
+        self.read_batches::<io::Error>(offset..offset + 1, |batch| {
+            time_ms = batch.header().max_timestamp;
+            Ok(())
+        })?;
+        Ok(time_ms)
+    }
+
+    /// The last transaction at or before a time; `None` if the history starts later.
+    ///
+    /// A new leader's clock may be behind, so timestamps are not sorted. The result is the last match in the
+    /// newest segment that starts at or before the time.
+    pub fn zxid_at(&self, time_ms: i64) -> io::Result<Option<Zxid>> {
+        let archived = self.catalog.archived_segments.iter().map(|offsets| offsets.start);
+        let starts = archived.chain(self.catalog.live_segments.iter().copied());
+        let (mut end, mut found) = (self.end, Zxid::NONE);
+        for start in starts.rev().filter(|start| *start < self.end) {
+            if self.time_of(start)? <= time_ms {
+                self.read_batches::<io::Error>(start..end, |batch| {
+                    if batch.header().max_timestamp <= time_ms {
+                        found = Zxid(batch.header().base_offset);
+                    }
+                    Ok(())
+                })?;
+                break;
+            }
+            end = start;
+        }
+        if found >= self.oldest_zxid() {
+            return Ok(Some(found.min(self.last_zxid)));
+        }
+        Ok((time_ms >= self.oldest_time_ms()?).then(|| self.oldest_zxid()))
+    }
+
+    fn base(&self, zxid: Zxid) -> &Base {
+        let bases = &self.catalog.bases;
+        &bases[bases.partition_point(|base| base.last_zxid <= zxid).saturating_sub(1)]
+    }
+
+    /// The zxid of the newest snapshot that includes no transaction after `zxid`.
+    pub fn snapshot_zxid(&self, zxid: Zxid) -> Zxid {
+        self.base(zxid).last_zxid
+    }
+
+    /// Visits the selected znodes of the snapshot that [`RetainedLog::snapshot_zxid`] names, in any order.
+    pub fn read_snapshot<E: From<io::Error>>(
+        &self,
+        zxid: Zxid,
+        selects: impl Fn(&str) -> bool,
+        mut visit: impl FnMut(NodeImage) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let (base, disk) = (self.base(zxid), &self.core.world.disk);
+        let Some(path) = &base.path else { return Ok(()) };
+        let file = disk
+            .open(path, OpenMode::Read)
+            .or_else(|_| disk.open(&base.archived_path(self.core.log.dir()), OpenMode::Read))?;
+        let corrupt = |cause: &dyn std::fmt::Display| {
+            invalid(format!("the snapshot at offset {} is corrupt: {cause}", base.end))
+        };
+        let (mut chunks, mut scratch) = (Chunks::new(file)?, Scratch::new());
+        let (mut declared, mut found) = (None, 0);
+        while let Some(chunk) = chunks.next().map_err(|error| corrupt(&error))? {
+            self.check()?;
+            for batch in Batch::iter(chunk).map_while(Result::ok) {
+                if !batch.crc_is_valid() {
+                    return Err(corrupt(&"wrong CRC").into());
+                }
+                if batch.header().is_control() {
+                    declared = SnapshotFile::declared_records(&batch);
+                    continue;
+                }
+                for record in batch.records(&mut scratch).map_err(|fault| corrupt(&fault))? {
+                    let record = record.map_err(|fault| corrupt(&fault))?;
+                    found += 1;
+                    if path_of(record.key).is_some_and(&selects)
+                        && let SnapshotRecord::Node(node) =
+                            decode_snapshot_record(&record).map_err(|fault| corrupt(&fault))?
+                    {
+                        visit(node)?;
+                    }
+                }
+            }
+        }
+        if declared == Some(found) { Ok(()) } else { Err(corrupt(&"records are missing").into()) }
+    }
+
+    /// Visits in order the transactions after `after`, up to and including `to`, that change a selected path.
+    /// Their data refers to the read buffer, so copy what you keep.
+    pub fn read_transactions<E: From<io::Error>>(
+        &self,
+        after: Zxid,
+        to: Zxid,
+        selects: impl Fn(&str) -> bool,
+        mut visit: impl FnMut(&Txn) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let (mut scratch, mut memory) = (Scratch::new(), DecodeMemory::default());
+        let offsets = self.base(after).end.max(after.0 + 1)..self.end.min(to.0.saturating_add(1));
+        self.read_batches(offsets, |batch| {
+            if batch.header().is_control() {
+                return Ok(());
+            }
+            // A malformed record is selected, so that decoding reports it.
+            let is_selected = batch
+                .records(&mut scratch)
+                .map_err(invalid)?
+                .any(|record| record.map_or(true, |record| path_of(record.key).is_some_and(&selects)));
+            if is_selected && let Some(entry) = decode_txn(batch, &mut memory).map_err(invalid)? {
+                visit(&entry.txn)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Visits the batches whose base offset is in `offsets`.
+    fn read_batches<E: From<io::Error>>(
+        &self,
+        offsets: Range<i64>,
+        mut visit: impl FnMut(&Batch) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let corrupt = |offset| invalid(format!("the log is corrupt at offset {offset}"));
+        let (mut next, mut segment, mut previous_end) = (offsets.start, None, None);
+        while next < offsets.end {
+            self.check()?;
+            let mut batches =
+                Batch::iter(self.read_chunk(next, &mut segment)?).map_while(Result::ok).peekable();
+            batches.peek().ok_or_else(|| corrupt(next))?;
+            for batch in batches {
+                // The CRC does not cover the base offset.
+                let start = batch.header().base_offset;
+                if !(0..=next).contains(&start)
+                    || previous_end.is_some_and(|end| end != start)
+                    || !batch.crc_is_valid()
+                {
+                    return Err(corrupt(next).into());
+                }
+                if start == next {
+                    visit(&batch)?;
+                }
+                // A newly opened archived segment is read from its start, which may be before `next`.
+                previous_end = Some(batch.header().next_offset());
+                next = next.max(batch.header().next_offset());
+                if next >= offsets.end {
+                    break;
+                }
+            }
+            previous_end = previous_end.filter(|_| segment.is_some());
+        }
+        Ok(())
+    }
+
+    /// Batches from `offset` or earlier. `segment` is the archived segment that is being read, with its end.
+    fn read_chunk(&self, offset: i64, segment: &mut Option<(Chunks, i64)>) -> io::Result<Bytes> {
+        let log = &self.core.log;
+        let (mut chunks, end) = match segment.take().filter(|(_, end)| offset < *end) {
+            Some(open) => open,
+            None => {
+                if let Some(chunk) = log.read_unless_archived(offset, self.end, CHUNK_BYTES)? {
+                    return Ok(chunk);
+                }
+                let find = |catalog: &Catalog| {
+                    catalog.archived_segments.iter().find(|it| it.contains(&offset)).cloned()
+                };
+                let offsets = match find(&self.catalog) {
+                    Some(offsets) => offsets,
+                    None => find(&log.catalog()?).ok_or(io::ErrorKind::NotFound)?,
+                };
+                let file = self.core.world.disk.open(&segment_path(log.dir(), &offsets), OpenMode::Read)?;
+                (Chunks::new(file)?, offsets.end)
+            }
+        };
+        let chunk = chunks
+            .next()
+            .map_err(|error| invalid(format!("the log is corrupt at offset {offset}: {error}")))?;
+        *segment = Some((chunks, end));
+        Ok(chunk.unwrap_or_default())
+    }
+
+    /// Fails if the read should end.
+    pub fn check(&self) -> io::Result<()> {
+        if self.core.stopped() { Err(io::Error::other("the node is stopping")) } else { (self.check)() }
+    }
+}
+
+fn path_of(key: Option<&[u8]>) -> Option<&str> {
+    std::str::from_utf8(key?).ok().filter(|key| key.starts_with('/'))
+}
+
+fn invalid(cause: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
+}
+
+/// Reads a file in chunks of whole batches.
+struct Chunks {
+    file: Arc<dyn File>,
+    position: u64,
+    length: u64,
+}
+
+impl Chunks {
+    fn new(file: Arc<dyn File>) -> io::Result<Chunks> {
+        Ok(Chunks { length: file.length()?, file, position: 0 })
+    }
+
+    fn next(&mut self) -> io::Result<Option<Bytes>> {
+        let remaining = usize::try_from(self.length - self.position).unwrap_or(usize::MAX);
+        if remaining == 0 {
+            return Ok(None);
+        }
+        let mut chunk = vec![0; CHUNK_BYTES.min(remaining)];
+        self.file.read_exact_at(&mut chunk, self.position)?;
+        let mut size = BatchHeader::parse(&chunk).map_err(invalid)?.size();
+        if size > remaining.min(BATCH_BYTES_MAX) {
+            return Err(invalid("a batch has an invalid length"));
+        }
+        if size > chunk.len() {
+            chunk.resize(size, 0);
+            self.file.read_exact_at(&mut chunk, self.position)?;
+        }
+        while let Some(header) =
+            BatchHeader::parse(&chunk[size..]).ok().filter(|it| size + it.size() <= chunk.len())
+        {
+            size += header.size();
+        }
+        chunk.truncate(size);
+        self.position += size as u64;
+        Ok(Some(chunk.into()))
+    }
+}
