@@ -6,7 +6,7 @@ import resource
 from collections.abc import Callable, Iterator
 
 from harness.paths import ROOT
-from scale import groups, partitions, sessions, znodes
+from scale import groups, history, partitions, sessions, znodes
 from scale.step import OPEN_FILES, Step
 
 RESULTS = ROOT / "bench" / "results" / "scale.md"
@@ -26,6 +26,7 @@ CASES: dict[str, tuple[str, int, Callable[[int], Iterator[Step]]]] = {
     "watches": ("ephemerals of one session, each with a watch", 50_000, sessions.ephemerals),
     "children": ("children of one znode", 1_000_000, znodes.children),
     "znodes": ("znodes of 20 bytes", 10_000_000, znodes.tree),
+    "history": ("znodes of 100 bytes, with 1% read as many transactions back", 1_000_000, history.run),
     "groups": ("groups with a member and an offset", 10_000, groups.run),
     "partitions": ("partitions with three replicas on three nodes", 100_000, partitions.run),
 }

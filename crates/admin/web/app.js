@@ -4,6 +4,7 @@ import { changesPage } from "./changes.js";
 import { details, dialog, field, form } from "./dialogs.js";
 import { h, link, show } from "./dom.js";
 import { groupsPage } from "./groups.js";
+import { historyPage } from "./history.js";
 import { icon } from "./icons.js";
 import { locksPage } from "./locks.js";
 import { nodesPage } from "./nodes.js";
@@ -23,6 +24,7 @@ const PAGES = [
   ["sql", "SQL", "q", "Kafka", "kafka", sqlPage],
   ["znodes", "Znodes", "z", "ZooKeeper", "zookeeper", znodesPage],
   ["changes", "Changes", "c", "ZooKeeper", "kafka", changesPage],
+  ["history", "History", "h", "ZooKeeper", "zookeeper", historyPage],
   ["locks", "Locks", "l", "ZooKeeper", "zookeeper", locksPage],
   ["sessions", "Sessions", "s", "ZooKeeper", "zookeeper", sessionsPage],
   ["nodes", "Nodes", "n", "Cluster", null, nodesPage],

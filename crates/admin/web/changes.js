@@ -20,13 +20,21 @@ function session(row) {
   return id && h("a.path.quiet", { href: link("sessions", id) }, id);
 }
 
+const zxid = (row) => row.offset - Number(headerOf(row, "index") ?? 0);
+
+function comparison(row) {
+  const isChange = row.key?.text?.startsWith("/") && headerOf(row, "op") !== "node";
+  return isChange && h("a", { href: link("history", row.key.text, { at: zxid(row) - 1 }), title: "Compare with the state before this change" }, "Diff");
+}
+
 const columns = (withPath) => [
   ["Time", (row) => time(row.time), "tight.note"],
-  ["Zxid", (row) => number(row.offset - Number(headerOf(row, "index") ?? 0)), "number.tight"],
+  ["Zxid", (row) => number(zxid(row)), "number.tight"],
   ["Change", operation, "tight"],
   ...(withPath ? [["Znode", path, "clip.half"]] : []),
   ["Data", (row) => inline(row.value, ""), "clip"],
   ["Session", session, "tight"],
+  ["History", comparison, "tight"],
 ];
 
 /** The changes that a filter lets through, newest first and live. */

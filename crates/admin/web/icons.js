@@ -8,6 +8,7 @@ const PATHS = {
   sql: "m5 7 5 5-5 5M13 17h6",
   znodes: "M3 3h6v5H3ZM14 9h7v4h-7ZM14 17h7v4h-7ZM6 8v11h8M6 11h8",
   changes: "M4 12a8 8 0 1 0 2.5-5.8L4 8.5M4 4v4.5h4.5M12 8v4l3 2",
+  history: "M9 14 4 9l5-5M4 9h10.5a5.5 5.5 0 0 1 0 11H11",
   locks: "M5 11h14v9H5ZM8 11V8a4 4 0 0 1 8 0v3",
   sessions: "M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0ZM12 17v4",
   nodes: "M4 4h16v6H4ZM4 14h16v6H4ZM8 7h.01M8 17h.01",

@@ -14,6 +14,7 @@ mod debug;
 mod failure;
 mod files;
 mod group;
+mod history;
 mod kafka_acl;
 mod kafka_znodes;
 mod lines;

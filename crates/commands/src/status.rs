@@ -209,6 +209,7 @@ async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Re
             "connections": number("Connections"),
             "zxid": fact("Zxid"),
             "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
+            "history_since": crate::history::oldest_time(server, access, fact("Zookeeper version")).await,
         })),
         None if said.contains("not currently serving") => {
             Err(format!("{server} is not serving requests: it has no leader"))

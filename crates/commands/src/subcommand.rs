@@ -49,6 +49,14 @@ pub(crate) enum Known {
     Rm(WithTarget<znodes::Rm>),
     /// Prints changes to a znode and its descendants, until Ctrl-C
     Watch(WithTarget<watch::Watch>),
+    /// Lists past changes to a znode, newest first
+    History(WithTarget<crate::history::History>),
+    /// Compares a subtree at two zxids or times
+    Diff(WithTarget<crate::history::Diff>),
+    /// Restores a subtree to its state at a zxid or time
+    Restore(WithTarget<crate::history::Restore>),
+    /// Reverts the znode changes of one session
+    Undo(WithTarget<crate::history::Undo>),
     /// Lists nodes, and adds and removes voters
     Node(WithTarget<node::Nodes>),
     /// Shows and changes the settings of nodes, and checks files
@@ -115,6 +123,10 @@ impl ClientCommand {
             Known::Set(it) => it.common(),
             Known::Create(it) => it.common(),
             Known::Rm(it) => it.common(),
+            Known::History(it) => it.common(),
+            Known::Diff(it) => it.common(),
+            Known::Restore(it) => it.common(),
+            Known::Undo(it) => it.common(),
             Known::Watch(it) => it.common(),
             Known::Node(it) => it.common(),
             Known::Config(it) => it.common(),
@@ -140,7 +152,15 @@ impl ClientCommand {
         matches!(
             self,
             ClientCommand::Any(
-                Known::Ls(_) | Known::Get(_) | Known::Set(_) | Known::Create(_) | Known::Rm(_)
+                Known::Ls(_)
+                    | Known::Get(_)
+                    | Known::Set(_)
+                    | Known::Create(_)
+                    | Known::Rm(_)
+                    | Known::History(_)
+                    | Known::Diff(_)
+                    | Known::Restore(_)
+                    | Known::Undo(_)
             )
         )
     }
@@ -163,6 +183,10 @@ impl ClientCommand {
             Known::Set(it) => it.what.run(context, out).await,
             Known::Create(it) => it.what.run(context, out).await,
             Known::Rm(it) => it.what.run(context, out).await,
+            Known::History(it) => it.what.run(context, out).await,
+            Known::Diff(it) => it.what.run(context, out).await,
+            Known::Restore(it) => it.what.run(context, out).await,
+            Known::Undo(it) => it.what.run(context, out).await,
             Known::Watch(it) => it.what.run(context, out).await,
             Known::Node(it) => it.what.run(context, out).await,
             Known::Config(it) => it.what.run(context, out).await,

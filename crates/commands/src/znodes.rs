@@ -38,17 +38,23 @@ fn parse_new_path(text: &str) -> Result<String, &'static str> {
 pub(crate) struct Ls {
     /// The znode
     #[arg(default_value = "/", value_parser = parse_path)]
-    path: String,
+    pub(crate) path: String,
     /// Lists the paths of all descendants
     #[arg(short, short_alias = 'R', long)]
-    recursive: bool,
+    pub(crate) recursive: bool,
     /// Includes size, version, time and owner
     #[arg(short, long)]
-    long: bool,
+    pub(crate) long: bool,
+    /// Reads the state at a zxid or time, such as '10m ago'
+    #[arg(long, value_name = "POINT", allow_hyphen_values = true, value_parser = crate::history::parse_point)]
+    at: Option<jute::history::Point>,
 }
 
 impl Ls {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        if let Some(at) = self.at {
+            return crate::history::ls(&self, at, context, out).await;
+        }
         let session = context.zookeeper().await?;
         let (paths, closed) = below(session, &self.path, self.recursive).await?;
         let cut = if self.recursive { 0 } else { child_of(&self.path, "").len() };
@@ -100,7 +106,7 @@ async fn below(
     Ok((paths, closed))
 }
 
-fn row(name: &str, stat: Option<&Stat>) -> Value {
+pub(crate) fn row(name: &str, stat: Option<&Stat>) -> Value {
     json!({
         "name": name,
         "bytes": stat.map(|it| it.data_length),
@@ -128,16 +134,27 @@ pub(crate) struct Get {
     /// Prints the raw bytes without a trailing newline
     #[arg(long, conflicts_with = "stat")]
     raw: bool,
+    /// Reads the state at a zxid or time, such as '10m ago'
+    #[arg(long, value_name = "POINT", allow_hyphen_values = true, value_parser = crate::history::parse_point)]
+    at: Option<jute::history::Point>,
 }
 
 impl Get {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let session = context.zookeeper().await?;
-        let (data, stat) = session.get(&self.path).await?;
+        let ((data, stat), past_acl) = match self.at {
+            Some(at) => crate::history::get(context, &self.path, at)
+                .await
+                .map(|it| ((it.data, it.stat), Some(it.acl)))?,
+            None => (context.zookeeper().await?.get(&self.path).await?, None),
+        };
         if !self.stat && !out.is_json {
             let data = data.unwrap_or_default();
             return if self.raw || data.ends_with(b"\n") { out.data(&data) } else { out.line(&[&data]) };
         }
+        let entries = match past_acl {
+            Some(entries) => entries,
+            None => context.zookeeper().await?.acl(&self.path).await?,
+        };
         let mut facts = json!({
             "path": self.path,
             "bytes": stat.data_length,
@@ -151,7 +168,7 @@ impl Get {
             "mzxid": stat.mzxid,
             "pzxid": stat.pzxid,
             "owner": owner(&stat),
-            "acl": session.acl(&self.path).await?.iter().map(acl::format).collect::<Value>(),
+            "acl": entries.iter().map(acl::format).collect::<Value>(),
         });
         if !self.stat {
             put_bytes(&mut facts, "data", data.as_deref());

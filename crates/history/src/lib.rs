@@ -1,9 +1,25 @@
 //! Earlier states of the znode tree.
 //!
-//! [`Znodes`] is a copy of a tree, independent of any file format. [`Restore`] computes the writes that turn
+//! [`History`] serves point-in-time requests. `query` resolves their points, and `replay` rebuilds a part of the
+//! tree from a snapshot and the log. `reads` and `changes` answer the read-only requests. `plan` and `undo` compute
+//! the writes of a restore or an undo, and `apply` executes them. `access` has the permission rules.
+//!
+//! [`Znodes`] is a copy of a whole tree, independent of any file format. [`Restore`] computes the writes that turn
 //! the tree of a running cluster into such a copy.
+mod access;
+mod apply;
+mod changes;
+mod error;
+mod plan;
+mod query;
+mod reads;
+mod replay;
+mod response;
 mod restore;
+mod service;
+mod undo;
 pub mod znodes;
 
 pub use restore::Restore;
+pub use service::History;
 pub use znodes::Znodes;

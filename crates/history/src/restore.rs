@@ -103,12 +103,17 @@ fn acl_of(node: &Znode) -> AclList {
     node.acl.clone().unwrap_or_else(AclList::closed)
 }
 
-fn creation(path: &str, wanted: &Znode) -> Op {
-    let (mode, ttl_ms) = match Owner::from_raw(wanted.owner) {
+/// The mode and TTL that recreate a znode.
+pub(crate) fn mode_of(owner: Owner) -> (CreateMode, Option<i64>) {
+    match owner {
         Owner::Container => (CreateMode::Container, None),
         Owner::Ttl(ttl_ms) => (CreateMode::Ttl, Some(ttl_ms)),
         Owner::Persistent | Owner::Session(_) => (CreateMode::Persistent, None),
-    };
+    }
+}
+
+fn creation(path: &str, wanted: &Znode) -> Op {
+    let (mode, ttl_ms) = mode_of(Owner::from_raw(wanted.owner));
     Op::Create(Create { path: path.into(), data: data_of(wanted), acl: acl_of(wanted), mode, ttl_ms })
 }
 

@@ -104,6 +104,8 @@ codes! {
         CreateSession = -10,
         /// Close the session.
         CloseSession = -11,
+        /// Read or restore an earlier state of the tree; a Zoolog extension.
+        History = 9000,
         /// A failed op in the results of a multi.
         Error = -1,
     }

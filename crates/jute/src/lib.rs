@@ -10,6 +10,7 @@
 
 mod connect;
 mod consts;
+pub mod history;
 mod multi;
 mod records;
 mod request;

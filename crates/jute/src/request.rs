@@ -105,6 +105,8 @@ bodies! {
         MultiRead(MultiRequest),
         /// reconfig.
         Reconfig(ReconfigRequest),
+        /// history.
+        History(Box<crate::history::HistoryRequest>),
         /// checkWatches.
         CheckWatches(PathWatcherTypeRequest),
         /// removeWatches.
@@ -180,6 +182,8 @@ bodies! {
         MultiRead(MultiResponse),
         /// reconfig.
         Reconfig(DataResponse),
+        /// history.
+        History(Box<crate::history::HistoryResponse>),
         /// addWatch: an error code, 0, even in success.
         AddWatch(ErrorResponse),
         /// whoAmI.

@@ -102,6 +102,10 @@ impl Requester {
         Requester { session: None, user: users.join(","), ip: ip.to_string() }
     }
 
+    pub(crate) fn with_session(self, session: Option<tree::SessionId>) -> Requester {
+        Requester { session: session.map(|id| id.to_string()), ..self }
+    }
+
     fn event(&self) -> Event<'_> {
         Event {
             session: self.session.clone(),

@@ -77,6 +77,7 @@ pub(crate) struct Frontend {
     pub(crate) config: ZooKeeperConfig,
     pub(crate) world: World,
     pub(crate) ensemble: Ensemble,
+    pub(crate) history: history::History,
     pub(crate) stats: ServerStats,
     pub(crate) resting: IdlePoller,
     addresses: Mutex<Addresses>,
@@ -177,6 +178,7 @@ fn start(
     let outstanding_max = AtomicUsize::new(config.global_outstanding_limit as usize);
     let frontend = Arc::new(Frontend {
         addresses: Mutex::new(addresses),
+        history: history::History::new(ensemble.clone()),
         started_ms: world.clock.monotonic_ms(),
         throttle: Throttle::new(
             config.connection_throttle.clone(),

@@ -6,12 +6,14 @@
 use crate::audit::{AuditedWrite, Requester};
 use crate::auth;
 use crate::authentication::{Authentication, SASL};
+use crate::connection::Connection;
 use crate::four_letter::Word;
 use crate::four_letter::text::java_ip;
 use crate::frontend::Frontend;
 use crate::reads::permitted;
 use bytes::Bytes;
 use ensemble::{Identities, OpResult, Refusal, WatcherId};
+use jute::history::{HistoryRequest, HistoryResponse};
 use jute::{AuthPacket, ErrorCode};
 use security::{Proof, Secret, Subject};
 use std::net::{IpAddr, SocketAddr};
@@ -33,7 +35,10 @@ pub struct Credentials {
 }
 
 /// Somebody who was let in.
+#[derive(Clone)]
 pub struct InternalClient {
+    /// Set if it acts for a connection.
+    session: Option<SessionId>,
     frontend: Arc<Frontend>,
     ip: IpAddr,
     identities: Identities,
@@ -175,11 +180,33 @@ impl InternalConnector {
     pub fn internal_client(&self, pass: &Credentials, remote: IpAddr) -> InternalClient {
         let address = AuthId::new("ip", &java_ip(remote));
         let identities = std::iter::once(address).chain(pass.identities.iter().cloned()).collect();
-        InternalClient { frontend: self.frontend.clone(), ip: remote, identities: Arc::new(identities) }
+        InternalClient {
+            session: None,
+            frontend: self.frontend.clone(),
+            ip: remote,
+            identities: Arc::new(identities),
+        }
     }
 }
 
 impl InternalClient {
+    /// A client whose writes are attributed to the session of a connection.
+    pub(crate) fn of_connection(connection: &Connection, identities: Identities) -> InternalClient {
+        let (frontend, session) =
+            (connection.frontend().clone(), connection.session().map(|session| session.id));
+        InternalClient { session, frontend, ip: connection.remote().ip(), identities }
+    }
+
+    /// Reads or restores an earlier state of the tree. See [`history::History::execute`].
+    pub async fn history(
+        &self,
+        request: HistoryRequest,
+        is_cancelled: impl Fn() -> bool + Clone + Send + 'static,
+    ) -> HistoryResponse {
+        let write = |ops| async move { self.submit(Request::Multi(ops)).await.map(drop) };
+        self.frontend.history.execute(self.identities.clone(), request, write, is_cancelled).await
+    }
+
     /// Whether reads are answered at the moment.
     pub fn is_served(&self) -> bool {
         self.frontend.is_serving() || self.frontend.read_only.is_on()
@@ -237,17 +264,26 @@ impl InternalClient {
             Ok([op]) => Request::Op(op),
             Err(ops) => Request::Multi(ops),
         };
-        let trail = self
+        Ok(self.submit(request).await?)
+    }
+
+    async fn submit(&self, request: Request) -> Result<Vec<OpResult>, Refusal> {
+        // The log does not know local sessions.
+        let session =
+            self.session.filter(|id| self.frontend.ensemble.read(|view| view.tree().session(*id).is_some()));
+        let trail = self.frontend.config.audits.then(|| {
+            AuditedWrite::new(Requester::at(self.ip, &self.identities).with_session(self.session), &request)
+        });
+        let result = self
             .frontend
-            .config
-            .audits
-            .then(|| AuditedWrite::new(Requester::at(self.ip, &self.identities), &request));
-        let result =
-            self.frontend.ensemble.write(None, &self.identities, request).await.map(|(_, results)| results);
+            .ensemble
+            .write(session, &self.identities, request)
+            .await
+            .map(|(_, results)| results);
         if let Some(trail) = trail {
             trail.tell(&result);
         }
-        Ok(result?)
+        result
     }
 
     /// The clients with a session that are connected to this node.

@@ -20,6 +20,7 @@ mod four_letter;
 mod frames;
 mod frontend;
 mod handshake;
+mod history_request;
 mod idle;
 mod internal_client;
 mod namespaces;

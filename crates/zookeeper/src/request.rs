@@ -51,6 +51,8 @@ pub(crate) enum Write {
     Sync(Text),
     /// Changes the members of the ensemble.
     Reconfig(ReconfigRequest),
+    /// Reads or restores an earlier state.
+    History(Box<jute::history::HistoryRequest>),
     /// Ends the session.
     Close,
 }
@@ -266,6 +268,7 @@ fn action(
             Ok(action) => return action,
             Err(err) => Refused::with(err),
         },
+        Asks::History(request) => return Action::Write(Write::History(request)),
         Asks::Sync(request) => return Action::Write(Write::Sync(request.path)),
         Asks::CloseSession => return Action::Write(Write::Close),
         Asks::Ping => Read::Ping,

@@ -487,11 +487,12 @@ impl Serving {
         match next {
             Write::Change(..) => return self.start_changes(),
             Write::Reconfig(wanted) if reconfig::start(&self.connection, *asked, wanted) => {}
+            Write::History(request) if crate::history_request::start(&self.connection, *asked, request) => {}
             Write::Sync(path) if self.connection.line_up_writes(1).is_some() => {
                 self.session.sync(plainly(Shape::Echo(path.clone())))
             }
             Write::Close if self.connection.line_up_close() => self.session.close(plainly(Shape::Header)),
-            Write::Reconfig(_) | Write::Sync(_) | Write::Close => return false,
+            Write::Reconfig(_) | Write::History(_) | Write::Sync(_) | Write::Close => return false,
         }
         self.pop_call().is_some()
     }

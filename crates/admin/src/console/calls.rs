@@ -49,6 +49,10 @@ calls! {
     change "znode/acl" => znodes::set_acl;
     change "znode/delete" => znodes::delete;
     change "znode/import" => znodes::import;
+    // The history service has its own queue.
+    at_once "history/diff" => super::history::diff;
+    at_once "history/preview" => super::history::preview;
+    change "history/restore" => super::history::restore;
     read "sessions" => sessions::list;
     read "session" => sessions::show;
     read "locks" => locks::list;

@@ -11,6 +11,7 @@ mod carrier;
 mod files;
 mod groups;
 mod guard;
+mod history;
 mod locks;
 mod logins;
 mod nodes;

@@ -4,6 +4,7 @@ mod client_ports;
 mod console;
 mod copied_directories;
 mod foreign_brokers;
+mod history;
 mod http;
 mod kafka_chroot;
 mod read_only;

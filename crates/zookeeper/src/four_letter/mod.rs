@@ -68,6 +68,8 @@ words! {
     Gtmk = "gtmk";
     /// Digests of the tree: none.
     Hash = "hash";
+    /// How far back the znode history reaches. A Zoolog extension that is always enabled.
+    Hist = "hist";
     /// Whether the server is read-only.
     Isro = "isro";
     /// Metrics.
@@ -110,7 +112,8 @@ pub fn four_letter_words() -> impl Iterator<Item = (&'static str, &'static str)>
     Word::ALL.iter().map(|word| (word.name(), word.about().trim()))
 }
 
-/// Which words may be used (`4lw.commands.whitelist`). `srvr` always may, because `zkServer.sh` needs it. Without a list `ruok` may, too: the probes
+/// Which words may be used (`4lw.commands.whitelist`). `srvr` always may, because `zkServer.sh` needs it, and `hist` for `zoolog status`.
+/// Without a list `ruok` may, too: the probes
 /// of Kubernetes' tutorial ask it, and its configuration is older than the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whitelist(BTreeSet<Word>);
@@ -124,7 +127,7 @@ impl Default for Whitelist {
 impl Whitelist {
     /// Reads a list separated by commas; `*` is every word. Unknown words have no effect, as in ZooKeeper.
     pub fn parse(list: &str) -> Whitelist {
-        let mut words = BTreeSet::from([Word::Srvr]);
+        let mut words = BTreeSet::from([Word::Hist, Word::Srvr]);
         for entry in list.split(',').map(str::trim) {
             if entry == "*" {
                 words.extend(Word::ALL);
@@ -164,6 +167,7 @@ pub(crate) async fn answer(frontend: &Arc<Frontend>, word: Word, mask: u64) -> S
         Word::Gtmk => TRACE_MASK.to_string(),
         // The tree keeps no history of digests, so the list is empty.
         Word::Hash => String::new(),
+        Word::Hist => crate::history_request::status(frontend),
         Word::Isro => String::from(if is_read_only { "ro" } else { "rw" }),
         Word::Mntr => numbers(frontend).await,
         Word::Ruok => String::from("imok"),
@@ -211,6 +215,7 @@ fn without_service(word: Word) -> Option<&'static str> {
         | Word::Crst
         | Word::Dirs
         | Word::Dump
+        | Word::Hist
         | Word::Mntr
         | Word::Srst
         | Word::Srvr
@@ -243,8 +248,8 @@ mod tests {
     fn a_list_allows_what_it_names_and_srvr() {
         let allowed =
             |list: &str| -> Vec<&str> { Whitelist::parse(list).0.iter().map(|word| word.name()).collect() };
-        assert_eq!(allowed(""), ["srvr"]);
-        assert_eq!(allowed(" ruok , nope,,mntr"), ["mntr", "ruok", "srvr"]);
+        assert_eq!(allowed(""), ["hist", "srvr"]);
+        assert_eq!(allowed(" ruok , nope,,mntr"), ["hist", "mntr", "ruok", "srvr"]);
         assert_eq!(allowed("*").len(), Word::ALL.len());
         let mut list = Whitelist::default();
         assert!(list.contains(Word::Ruok) && !list.contains(Word::Isro));

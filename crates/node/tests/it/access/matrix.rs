@@ -25,18 +25,21 @@ enum Probe {
     Create(&'static str),
     /// With a wrong version, so that the znode stays.
     Delete(&'static str),
+    /// Every operation of the `history` request.
+    History(&'static str),
     Fetch(&'static str),
     Produce(&'static str),
     Quorum,
     /// A path prefix, the route names below it, and the znode or topic that the requests refer to.
     Http(&'static str, &'static str, &'static str),
 }
-use Probe::{Create, Delete, Fetch, Get, Http, Produce, Quorum};
+use Probe::{Create, Delete, Fetch, Get, History, Http, Produce, Quorum};
 
 const ZNODE_CALLS: &str = "children znode znode/export znode/create znode/set znode/acl znode/delete \
     znode/import sessions session locks";
 const KAFKA_CALLS: &str = "topics topic topic/create topic/delete records record record/create groups group \
     group/seek group/delete settings setting/set";
+const HISTORY_CALLS: &str = "history/diff history/preview history/restore";
 const PRIVATE_COMMANDS: &str =
     "connection_stat_reset connections dump stat_reset stats watches watches_by_path";
 const PUBLIC_COMMANDS: &str = "\
@@ -65,6 +68,14 @@ const ROWS: &[(&str, &[Probe])] = &[
         "SCRAM credentials",
         &[Get("/config/users"), Http(CONSOLE, "znode children znode/export", "/config/users")],
     ),
+    (
+        "History of open znodes: ZooKeeper port, console",
+        &[History("/app"), Http(CONSOLE, HISTORY_CALLS, "/app")],
+    ),
+    (
+        "History of SCRAM credentials",
+        &[History("/config/users"), Http(CONSOLE, HISTORY_CALLS, "/config/users")],
+    ),
     ("Snapshot", &[Http(COMMANDS, "snapshot", "")]),
     ("Restore of open znodes", &[Http(COMMANDS, "restore", "")]),
     ("Topics: Kafka port", &[Fetch("orders"), Produce("orders")]),
@@ -87,6 +98,7 @@ const ROWS: &[(&str, &[Probe])] = &[
 /// The ZooKeeper opcodes that need authentication where it is required, and those that perform it.
 const OPCODES: &[i32] = &[
     -11, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 101, 103, 104, 105, 106, 107,
+    9000,
 ];
 const AUTHENTICATION_OPCODES: [i32; 2] = [100, 102];
 const AUTHENTICATION_APIS: [ApiKey; 3] =
@@ -180,6 +192,7 @@ impl Target<'_> {
             },
             Fetch(topic) => is_granted(client.fetch(node, topic).await),
             Produce(topic) => is_granted(client.produce(node, topic, "/app", Some(b"x")).await),
+            History(path) => return self.assert_history(client, path, expected).await,
             Quorum => return self.assert_quorum(client, expected).await,
             Http(prefix, names, subject) => {
                 for name in names.split(' ') {
@@ -190,6 +203,25 @@ impl Target<'_> {
             }
         };
         assert_eq!(granted, expected, "{probe:?} {client:?}");
+    }
+
+    async fn assert_history(&self, client: Client, path: &str, expected: bool) {
+        use jute::history::{HistoryRequest, Operation::*};
+        for operation in [Read, Changes, Diff, Restore, Undo] {
+            let Some(mut session) = client.zookeeper(self.node).await else { return assert!(!expected) };
+            let request = HistoryRequest {
+                operation,
+                path: path.into(),
+                session: 1,
+                apply: true,
+                ..Default::default()
+            };
+            let granted = match session.history(&request).await {
+                Ok(response) => response.err != jute::ErrorCode::NoAuth.code(),
+                rejected => is_authorized(rejected),
+            };
+            assert_eq!(granted, expected, "{operation:?} {path} {client:?}");
+        }
     }
 
     /// The permitted client is one on the quorum's own listener. The requests are empty or stale and change nothing.
@@ -318,7 +350,11 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
             let outsider =
                 Client { is_remote: outsider.is_remote || title.starts_with("Remote"), ..outsider };
             let permitted =
-                if ["SCRAM credentials", "Snapshot"].contains(&title) { privileged } else { permitted };
+                if ["SCRAM credentials", "History of SCRAM credentials", "Snapshot"].contains(&title) {
+                    privileged
+                } else {
+                    permitted
+                };
             for &probe in probes {
                 match cells[column] {
                     cell @ ("yes" | "no") => target.assert(outsider, probe, cell == "yes").await,

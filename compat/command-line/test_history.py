@@ -1,0 +1,64 @@
+"""The commands that read and restore earlier states of the tree."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from harness.command import Person, Zoolog
+from harness.node import Node, from_environment
+from harness.waiting import wait_until
+
+
+@pytest.fixture(scope="module")
+def zoolog() -> Iterator[Zoolog]:
+    """A client of a Zoolog node. Apache ZooKeeper has no history."""
+    if from_environment():
+        pytest.skip("the tests start their own node")
+    with Node() as node:
+        yield Zoolog(ZOOLOG_ZK=str(node.zk))
+
+
+def test_earlier_states_are_read_below_a_chroot(zoolog: Zoolog) -> None:
+    zoolog("create", "-p", "/chroot/a/b", "one\ntwo\nthree\n")
+    inner = Zoolog(ZOOLOG_ZK=zoolog.variables["ZOOLOG_ZK"] + "/chroot")
+    commands = [("get", "/a/b"), ("get", "/a", "--stat"), ("ls", "/a"), ("ls", "-rl", "/"), ("ls", "/", "-o", "json")]
+    before, stat = [inner(*words) for words in commands], inner.json("get", "/a/b")
+    changed = inner.json("set", "/a/b", "zero\none\nthree\n")["mzxid"]
+    inner("rm", "-r", "--yes", "/a")
+    for point in (hex(stat["mzxid"]), stat["changed"]):
+        assert [inner(*words, "--at", point) for words in commands] == before
+    assert inner("diff", "/", "--from", stat["mzxid"], "--to", changed) == "update /a/b (data)\n  +zero\n  -two\n"
+    assert [row["change"] for row in inner.json("history", "/a/b")] == ["delete", "update", "create"]
+    assert [row["zxid"] for row in inner.json("history", "/", "-r", "--since", changed, "--until", changed)] == [changed]
+    assert "did not exist" in inner.fails(3, "get", "/a", "--at", "now")
+
+
+def test_status_and_errors_name_the_oldest_time(zoolog: Zoolog) -> None:
+    oldest = wait_until(lambda: zoolog.json("status")["zookeeper"][0]["history_since"])
+    assert oldest in zoolog.fails(1, "ls", "/", "--at", "1d ago")
+
+
+def test_a_restore_asks_first_and_keeps_later_changes(zoolog: Zoolog) -> None:
+    zoolog("create", "-p", "/asked/lost", "old")
+    zxid = zoolog.json("set", "/asked", "old")["mzxid"]
+    zoolog("rm", "--yes", "/asked/lost")
+    zoolog("set", "/asked", "wrong")
+    restore = ("restore", "/asked", "--at", zxid)
+    assert "--yes" in zoolog.fails(2, *restore)
+    assert zoolog.json(*restore, "--dry-run")["changes"] == 2
+    with Person(zoolog, *restore) as user:
+        assert "/asked/lost" in user.sees("[y/N]")
+        zoolog("set", "/asked", "newer")
+        user.types("y\n")
+        assert "conflict" in user.sees("Changed 1 znode")
+        assert user.code() == 1
+    assert [zoolog("get", path) for path in ("/asked", "/asked/lost")] == ["newer\n", "old\n"]
+
+
+def test_kafka_metadata_is_not_restored(zoolog: Zoolog) -> None:
+    zxid = zoolog.json("set", "/", "")["mzxid"]
+    zoolog("create", "/brokers/topics/orders", '{"version":1,"partitions":{"0":[0]}}')
+    assert "Kafka metadata" in zoolog.fails(1, "restore", "/brokers/topics", "--at", zxid, "--yes")
+    result = zoolog.json("restore", "/", "--at", zxid, "--yes")
+    assert result["changes"] == 0
+    assert {"change": "skip", "path": "/brokers", "detail": "Kafka metadata"} in result["znodes"]

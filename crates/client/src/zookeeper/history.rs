@@ -1,0 +1,46 @@
+//! The `history` request, which only Zoolog serves.
+use super::ZooKeeper;
+use crate::Error;
+use jute::history::{HistoryRequest, HistoryResponse};
+use jute::{ErrorCode, Request, Response};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// The minimum time to wait. The server may read gigabytes of log, and runs one request at a time.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
+
+impl ZooKeeper {
+    /// Sends a request and keeps the session alive until the response, whose `err` the caller must check.
+    ///
+    /// # Errors
+    /// The connection is lost, or the server does not support the request.
+    pub async fn history(&mut self, request: &HistoryRequest) -> Result<HistoryResponse, Error> {
+        let path = &*request.path;
+        let request =
+            Request::History(Box::new(HistoryRequest { path: self.outside(path), ..request.clone() }));
+        let (xid, deadline) = (self.send(&request), Instant::now() + RESPONSE_TIMEOUT.max(self.time_limit));
+        let interval = self.ping_interval.min(self.time_limit / 2);
+        loop {
+            match timeout(interval, self.answer(xid, &request, path)).await {
+                Ok(Ok(Response::History(mut response))) => {
+                    for entry in &mut response.entries {
+                        entry.path = self.within(&entry.path).into();
+                    }
+                    return Ok(*response);
+                }
+                Ok(Ok(_)) => return Err(self.strange()),
+                Ok(Err(Error::ZooKeeper { code: ErrorCode::Unimplemented, .. })) => {
+                    return Err(Error::unfit(&self.link.to, "znode history requires Zoolog 0.2.0 or later"));
+                }
+                Ok(Err(error)) => return Err(error),
+                Err(_) if Instant::now() > deadline => {
+                    return Err(self.link.lost("the history request timed out"));
+                }
+                Err(_) if self.last_sent.elapsed() >= self.ping_interval / 2 => {
+                    self.send(&Request::Ping);
+                }
+                Err(_) => {}
+            }
+        }
+    }
+}

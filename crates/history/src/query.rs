@@ -1,0 +1,82 @@
+//! A request whose points are resolved to zxids within the retained history.
+use crate::access::Access;
+use crate::error::Error;
+use crate::replay::{Scope, State};
+use crate::response::Item;
+use ensemble::RetainedLog;
+use jute::history::{HistoryRequest, Operation, Point};
+use tree::{SessionId, Zxid};
+
+pub(crate) struct Query<'a> {
+    pub(crate) log: RetainedLog<'a>,
+    pub(crate) access: &'a Access,
+    pub(crate) root: &'a str,
+    pub(crate) scope: Scope<'a>,
+    /// The earlier state. Changes and undo cover the transactions after it.
+    pub(crate) from: Zxid,
+    pub(crate) to: Zxid,
+    pub(crate) session: Option<SessionId>,
+}
+
+impl<'a> Query<'a> {
+    pub(crate) fn new(
+        log: RetainedLog<'a>,
+        access: &'a Access,
+        request: &'a HistoryRequest,
+        now_ms: i64,
+    ) -> Result<Query<'a>, Error> {
+        let is_range = matches!(request.operation, Operation::Changes | Operation::Undo);
+        let is_write = matches!(request.operation, Operation::Restore | Operation::Undo);
+        let from = match resolve(&log, request.from, now_ms, is_range.into()) {
+            // Nothing happened before a complete history.
+            Err(Error::TooOld { zxid: Zxid(0), .. }) if is_range => Zxid(0),
+            resolved => resolved?,
+        };
+        let (to, root) = (resolve(&log, request.to, now_ms, 0)?, &*request.path);
+        let scope = Scope::Subtree { root, depth: request.depth.try_into().ok().filter(|_| !is_write) };
+        let session = (request.session != 0).then_some(SessionId(request.session));
+        Ok(Query { log, access, root, scope, from, to, session })
+    }
+
+    /// Visits in depth-first order the item that `describe` returns for each readable znode of `states`, and a
+    /// `Denied` item for each unreadable subtree.
+    pub(crate) fn walk(
+        &self,
+        states: &[State<'_>],
+        describe: impl Fn(&str) -> Option<Item>,
+        mut visit: impl FnMut(Item),
+    ) -> Result<(), Error> {
+        let mut denied = None;
+        for path in State::paths(states) {
+            if denied.is_some_and(|denied| crate::replay::is_within(path, denied)) {
+                continue;
+            }
+            denied = self.access.first_denied(states, path, path);
+            match denied {
+                Some(_) if path == self.root => return Err(Error::NoAuth),
+                Some(_) => visit(Item::denied(path)),
+                None => describe(path).into_iter().for_each(&mut visit),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `earlier` moves the point back by that many zxids or milliseconds.
+fn resolve(log: &RetainedLog<'_>, point: Point, now_ms: i64, earlier: i64) -> Result<Zxid, Error> {
+    let zxid = match point {
+        Point::Now => Some(log.last_zxid()),
+        Point::Oldest => Some(log.oldest_zxid()),
+        Point::Zxid(zxid) => Some(Zxid(zxid.saturating_sub(earlier))),
+        Point::Time(ms) => log.zxid_at(ms.saturating_sub(earlier))?,
+        Point::Ago(ms) => log.zxid_at(now_ms.saturating_sub(ms).saturating_sub(earlier))?,
+    };
+    match zxid.filter(|zxid| *zxid >= log.oldest_zxid()) {
+        Some(zxid) if zxid > log.last_zxid() => Err(Error::Invalid(format!(
+            "the zxid is in the future; the newest transaction is {}",
+            log.last_zxid()
+        ))),
+        Some(zxid) => Ok(zxid),
+        None => Err(Error::TooOld { zxid: log.oldest_zxid(), time_ms: log.oldest_time_ms()? }),
+    }
+}

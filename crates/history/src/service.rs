@@ -1,0 +1,127 @@
+//! Runs history requests.
+//!
+//! Invariants: a node runs one request at a time, and reads files only on a blocking thread. A request sees every
+//! write that was acknowledged before it. Its queue, memory and read time are limited.
+use crate::access::Access;
+use crate::error::Error;
+use crate::query::Query;
+use crate::response::{Item, ResponseBuilder};
+use crate::{apply, changes, plan, reads, undo};
+use ensemble::{ClusterLevel, Ensemble, Identities, Refusal};
+use jute::history::{HistoryRequest, HistoryResponse, Operation};
+use std::io;
+use tokio::sync::Semaphore;
+use tree::{ANY_VERSION, AuthId, Op, Perms, Request};
+
+/// How many requests may run or wait.
+const REQUESTS_MAX: usize = 32;
+/// How long a request may read.
+const READ_SECONDS_MAX: u64 = 300;
+
+/// The history service of a node.
+pub struct History {
+    ensemble: Ensemble,
+    admitted: Semaphore,
+    running: Semaphore,
+}
+
+impl History {
+    /// Starts no thread and reads no file.
+    pub fn new(ensemble: Ensemble) -> History {
+        History { ensemble, admitted: Semaphore::new(REQUESTS_MAX), running: Semaphore::new(1) }
+    }
+
+    /// Runs a request for a client with these identities. `write` must execute a transaction as that client.
+    /// To end the request early, return true from `is_cancelled`; do not drop the future.
+    pub async fn execute<F: Future<Output = Result<(), Refusal>>>(
+        &self,
+        identities: Identities,
+        request: HistoryRequest,
+        write: impl Fn(Vec<Op>) -> F,
+        is_cancelled: impl Fn() -> bool + Clone + Send + 'static,
+    ) -> HistoryResponse {
+        let access = Access { ensemble: self.ensemble.clone(), identities };
+        self.run(access, request, write, is_cancelled).await.unwrap_or_else(HistoryResponse::from)
+    }
+
+    async fn run<F: Future<Output = Result<(), Refusal>>>(
+        &self,
+        access: Access,
+        request: HistoryRequest,
+        write: impl Fn(Vec<Op>) -> F,
+        is_cancelled: impl Fn() -> bool + Clone + Send + 'static,
+    ) -> Result<HistoryResponse, Error> {
+        let (world, operation, path) = (self.ensemble.world(), request.operation, request.path.clone());
+        let now_ms = world.clock.wall_ms();
+        if !tree::is_valid_path(&path) {
+            return Err(Error::Invalid("invalid znode path".to_owned()));
+        }
+        let writes = request.apply && matches!(operation, Operation::Restore | Operation::Undo);
+        if writes {
+            self.ensemble
+                .cluster_level()
+                .require(ClusterLevel::TRANSACTIONS, "Restores")
+                .map_err(Error::Unavailable)?;
+        }
+        let _admitted = self.admitted.try_acquire().map_err(|_| Error::Busy)?;
+        let _running = self.running.acquire().await.map_err(|_| Error::Busy)?;
+        self.sync().await?;
+        if !access.permits_now(&path, Perms::READ) {
+            return Err(Error::NoAuth);
+        }
+        let (reader, cancelled) = (access.clone(), is_cancelled.clone());
+        let (mut out, mut items) =
+            world.workers.blocking(move || read(&reader, &request, now_ms, &cancelled)).await??;
+        if writes {
+            let (operation, zxid) = (operation.name(), tree::Zxid(out.response.to_zxid));
+            tracing::info!(operation, path = &*path, previous_state = %zxid, "restoring znodes from history");
+            apply::apply(&access, &mut items, write, is_cancelled).await?;
+        }
+        let respond = move || {
+            // A truncated response still lists the conflicts.
+            items.sort_by_key(|item| !item.kind.is_failure());
+            for item in &items {
+                out.push(item);
+            }
+            out.response
+        };
+        Ok(world.workers.blocking(respond).await?)
+    }
+
+    /// Waits until this node has applied what the leader has accepted. A check is not logged.
+    async fn sync(&self) -> Result<(), Error> {
+        let check = Request::Multi(vec![Op::Check { path: "/".into(), version: ANY_VERSION }]);
+        let result = self.ensemble.write(None, &[AuthId::superuser()], check).await;
+        result
+            .map(drop)
+            .map_err(|_| Error::Unavailable("the node has no contact with a quorum leader".to_owned()))
+    }
+}
+
+/// Returns the response so far, and the plan of a restore or an undo.
+fn read(
+    access: &Access,
+    request: &HistoryRequest,
+    now_ms: i64,
+    is_cancelled: &dyn Fn() -> bool,
+) -> Result<(ResponseBuilder, Vec<Item>), Error> {
+    let clock = &access.ensemble.world().clock;
+    let deadline_ms = clock.monotonic_ms() + READ_SECONDS_MAX * 1_000;
+    let check = || match clock.monotonic_ms() > deadline_ms {
+        true => Err(io::Error::other(format!(
+            "the request exceeded {READ_SECONDS_MAX} s; select a shorter period"
+        ))),
+        false if is_cancelled() => Err(io::Error::other("the request was cancelled")),
+        false => Ok(()),
+    };
+    let query = Query::new(access.ensemble.retained_log(&check)?, access, request, now_ms)?;
+    let (mut out, mut items) = (ResponseBuilder::new(access, request, query.from, query.to), Vec::new());
+    match request.operation {
+        Operation::Read => reads::read(&query, &mut out)?,
+        Operation::Changes => changes::list(&query, &mut out)?,
+        Operation::Diff => reads::diff(&query, &mut out)?,
+        Operation::Restore => items = plan::restore(&query)?,
+        Operation::Undo => items = undo::plan(&query)?,
+    }
+    Ok((out, items))
+}

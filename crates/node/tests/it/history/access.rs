@@ -1,0 +1,79 @@
+//! ACLs apply to the past as they were then and as they are now.
+use super::*;
+use jute::ErrorCode;
+use testkit::zookeeper::{acl, node, open_acl};
+use tree::Perms;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reading_needs_permission_then_and_now() {
+    let node = node().await;
+    let (owner, other) = (&mut node.client().await, &mut node.client().await);
+    owner.auth("digest", "ann:secret").await;
+    let private = || acl(Perms::ALL.0, "auth", "");
+    create_all(owner, &["/a", "/a/then", "/a/now", "/a/deleted"]).await;
+    set_acl(owner, "/a/then", private()).await;
+    set_acl(owner, "/a/deleted", private()).await;
+    create_all(owner, &["/a/then/hidden", "/a/now/hidden", "/a/deleted/hidden"]).await;
+    let paths = ["/a/deleted", "/a/now", "/a/then"];
+    for path in paths {
+        owner.set(path, b"hidden").await;
+    }
+    let zxid = last_zxid(owner).await;
+    delete_all(owner, &["/a/then/hidden", "/a/now/hidden", "/a/deleted/hidden", "/a/deleted"]).await;
+    owner.set("/a/then", b"public").await;
+    set_acl(owner, "/a/then", open_acl()).await;
+    set_acl(owner, "/a/now", private()).await;
+
+    for operation in [Operation::Read, Operation::Diff, Operation::Restore] {
+        for path in paths {
+            assert_eq!(try_call(other, request(operation, path, zxid)).await.err, ErrorCode::NoAuth.code());
+        }
+    }
+    let session = owner.session.session_id;
+    for (operation, zxid) in [
+        (Operation::Read, zxid),
+        (Operation::Changes, 0),
+        (Operation::Diff, zxid),
+        (Operation::Restore, zxid),
+        (Operation::Undo, zxid + 1),
+    ] {
+        let request = HistoryRequest { session, ..request(operation, "/a", zxid) };
+        let response = call(other, request.clone()).await;
+        assert!(!format!("{response:?}").contains("hidden"), "{operation:?}: {response:?}");
+        assert!(
+            operation == Operation::Changes || (response.changes, response.failures) == (0, 3),
+            "{response:?}"
+        );
+        let response = call(owner, HistoryRequest { apply: false, ..request }).await;
+        assert!(
+            format!("{response:?}").contains("/a/deleted/hidden") && response.failures == 0,
+            "{response:?}"
+        );
+    }
+    assert_eq!(call(owner, request(Operation::Restore, "/a", zxid)).await.changes, 6);
+    assert_eq!(call(owner, request(Operation::Diff, "/a", zxid)).await.entries, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_can_neither_restore_nor_see_digests() {
+    let node = node().await;
+    let (owner, reader) = (&mut node.client().await, &mut node.client().await);
+    owner.auth("digest", "ann:secret").await;
+    create_all(owner, &["/a", "/a/old"]).await;
+    set_acl(owner, "/a", [acl(Perms::ALL.0, "auth", ""), acl(Perms::READ.0, "world", "anyone")].concat())
+        .await;
+    let zxid = last_zxid(owner).await;
+    owner.set("/a", b"new").await;
+    delete_all(owner, &["/a/old"]).await;
+    create_all(owner, &["/a/new"]).await;
+    for (client, is_masked) in [(&mut *owner, false), (&mut *reader, true)] {
+        let response = call(client, request(Operation::Read, "/a", zxid)).await;
+        assert_eq!(
+            response.entries[0].after.as_ref().unwrap().acl[0].id.id.as_deref() == Some("ann:x"),
+            is_masked
+        );
+    }
+    let restore = request(Operation::Restore, "/a", zxid);
+    assert_eq!(list(reader, restore.clone()).await, ["conflict /a/new", "conflict /a", "conflict /a/old"]);
+    assert_eq!(list(owner, restore).await, ["delete /a/new", "update /a", "create /a/old"]);
+}
