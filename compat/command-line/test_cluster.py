@@ -38,10 +38,10 @@ def test_replicas_are_moved_and_a_dead_node_is_named():
         with zoolog.start("lock", "/lock", "--", "sh", "-c", "echo held; read line") as holder:
             assert holder.line() == "held"
             cluster.kill(1)
-            wait_for(["t"], "{topic}", "topic", "list", "--offline", "^[^_]")
             holder.say("done")
             assert holder.process.wait(60) == 0
-        wait_for([], "{}", "ls", "/lock")
+        zoolog("lock", "/lock", "--wait", 0, "--", "true")
+        wait_for(["t"], "{topic}", "topic", "list", "--offline", "^[^_]")
         wait_for(["t"], "{topic}", "topic", "list", "--under-replicated", "^[^_]")
         wait_until(lambda: "node 1 is down" in zoolog.fails(1, "status"), 60, "the broker session to expire", every=0.3)
         status = json.loads(zoolog.run("status", "-o", "json", code=1).stdout)
@@ -69,3 +69,20 @@ def test_a_frozen_node_that_is_still_registered_is_named_and_blocks_no_command()
         for words in (["topic", "list"], ["node", "list"], ["topic", "create", "t", "-r", 2], ["group", "list"], ["ls"]):
             zoolog(*words, "--timeout", 3600)
         cluster.nodes[1].resume()
+
+
+@pytest.mark.long
+def test_a_lost_quorum_is_named_and_an_unclean_election_restores_a_partition():
+    with Cluster(3, {"broker.session.timeout.ms": 4000, "min.insync.replicas": 1}) as cluster:
+        zoolog = Zoolog(ZOOLOG_ZK=cluster.zk, ZOOLOG_KAFKA=cluster.kafka)
+        zoolog("topic", "create", "t", "-p", 1)
+        zoolog("partition", "move", "t", 0, "--to", "1,2", "--wait", "-y")
+        zoolog("write", "t", "kept")
+        cluster.terminate(1)
+        zoolog("write", "t", "lost")
+        cluster.kill(2)
+        assert "no quorum" in zoolog.fails(1, "ls", "--timeout", 5)
+        cluster.start_node(1)
+        wait_until(lambda: zoolog.json("partition", "list", "t", "--offline"), 60, "an offline partition", every=0.3)
+        assert zoolog.json("partition", "elect", "t", "--unclean", "-y") == {"elected": 1, "failed": 0}
+        assert zoolog("read", "t") == "kept\n"

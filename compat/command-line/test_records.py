@@ -40,6 +40,8 @@ def test_json_copies_a_topic_losslessly(zoolog, servers, name):
         producer.produce(name, value, key, number % 2, timestamp=1000 + number, headers=[("h", None), ("h", b"\xff"), ("e", "")])
     assert producer.flush(60) == 0
     dump = zoolog.run("read", name, "-o", "json").stdout
+    for edited in (b"// exported\n" + dump, json.dumps([json.loads(it) for it in dump.splitlines()], indent=2).encode()):
+        assert "one JSON object per line" in zoolog.fails(1, "write", f"{name}-fewer", stdin=edited)
     zoolog("write", f"{name}-fewer", stdin=dump)
     zoolog("write", f"{name}-same", "--keep-partitions", stdin=dump)
 

@@ -19,6 +19,10 @@ def test_a_loss_of_records_is_named_before_it_happens(zoolog, name):
     zoolog("create", "-p", f"/{name}/config/users/ann")
     error = zoolog.fails(2, "rm", "-r", f"/{name}")
     assert "3 znodes" in error and "Kafka" not in error
+    with Person(zoolog, "rm", "-r", f"/{name}") as person:
+        person.sees("[y/N]")
+        person.types("y\n")
+        person.sees("and 3 below it")
     with Person(zoolog, "topic", "set", name, "retention.ms=1") as person:
         assert "up to 2 records older" in person.sees("[y/N]")
         person.types("n\n")

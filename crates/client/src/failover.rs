@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 
-/// Returns the first connection with the index of its server, the first permanent error, or else the error of the first server.
+/// Returns the first connection with the index of its server, the first permanent error, or else the most specific error.
 pub(crate) async fn connect<'a, S, T, F: Future<Output = Result<T, Error>>>(
     servers: &'a [S],
     open: impl Fn(&'a S) -> F,
@@ -24,6 +24,9 @@ pub(crate) async fn connect<'a, S, T, F: Future<Output = Result<T, Error>>>(
             Ok(None) => return Err(failure),
             Ok(Some((index, Ok(connection)))) => return Ok((index, connection)),
             Ok(Some((_, Err(error)))) if !error.may_pass() => return Err(error),
+            // A server that accepts and closes connections, as one without a quorum does, explains more than one that is down.
+            Ok(Some(_)) if matches!(failure, Error::Lost { .. }) => {}
+            Ok(Some((_, Err(error @ Error::Lost { .. })))) => failure = error,
             Ok(Some((0, Err(error)))) => failure = error,
             Ok(Some(_)) | Err(_) => {}
         }

@@ -42,6 +42,9 @@ pub fn value<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
 
 /// A warning for each connection key that is ignored. Such files also tune producers and consumers, which is harmless.
 pub fn warnings(properties: &Properties) -> Vec<String> {
+    if properties.is_empty() {
+        return vec!["the file contains no settings".to_owned()];
+    }
     let ignored = properties.effective().filter(|entry| {
         let key = entry.key.to_ascii_lowercase();
         let key = key.strip_prefix("zookeeper.").unwrap_or(&key);

@@ -117,6 +117,9 @@ impl Lock {
             Ok((znode, token)) => self.execute(&mut session, &mut signals, &znode, token).await,
             Err(failure) => Err(failure),
         };
+        // Closing needs a live connection. Without one, the next contender would wait for the session to expire.
+        let _expires_anyway =
+            session.retry(async |client| client.stats(std::slice::from_ref(&self.path)).await).await;
         let _expires_anyway = timeout(session.client.session_timeout() / 6, session.client.close()).await;
         result
     }

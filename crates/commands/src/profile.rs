@@ -171,7 +171,10 @@ pub(crate) fn load(name: &str) -> Result<Target, Failure> {
             "cert-key" => target.cert_key = Some(value.into()),
             "command-config" => target.command_config = Some(value.into()),
             "mechanism" => target.mechanism = value.split(',').map(|it| it.trim().to_owned()).collect(),
-            "tls" => target.tls = value.parse().map_err(|_| invalid("expected true or false for"))?,
+            "tls" => {
+                target.tls =
+                    value.to_ascii_lowercase().parse().map_err(|_| invalid("expected true or false for"))?
+            }
             "timeout" => {
                 let seconds = value.parse().ok().filter(|it| (1..=SECONDS_MAX).contains(it));
                 target.timeout = Some(seconds.ok_or_else(|| invalid("expected seconds for"))?);

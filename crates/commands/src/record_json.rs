@@ -25,10 +25,15 @@ pub(crate) fn format(topic: &str, partition: i32, record: &RecordView<'_>) -> Va
     object
 }
 
-/// Whether a line has all the metadata fields that [`format`] writes.
-pub(crate) fn is_record(line: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(line)
-        .is_ok_and(|it| METADATA_FIELDS.iter().all(|name| it.get(name).is_some()))
+/// Whether a JSON object has all the metadata fields that [`format`] writes. `None` if the line is not an object.
+pub(crate) fn is_record(line: &[u8]) -> Option<bool> {
+    let object: serde_json::Map<String, Value> = serde_json::from_slice(line).ok()?;
+    Some(METADATA_FIELDS.iter().all(|name| object.contains_key(*name)))
+}
+
+/// Whether text contains those fields in any layout.
+pub(crate) fn has_record_fields(text: &str) -> bool {
+    METADATA_FIELDS.iter().all(|name| text.contains(&format!("\"{name}\":")))
 }
 
 /// Parses one line. The partition is that of the source topic.

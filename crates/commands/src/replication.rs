@@ -59,7 +59,7 @@ fn resize(cluster: &Cluster, topic: &Topic, factor: usize) -> Option<Targets> {
         while new.len() < factor {
             let candidates = cluster.brokers.iter().map(|it| it.id).filter(|id| !new.contains(id));
             let id = candidates.min_by_key(|id| (in_rack(&new, *id), load[id], *id < *leader))?;
-            load.entry(id).or_default().0 += 1;
+            load.entry(id).and_modify(|it| *it = (it.0 + 1, it.1 + 1));
             new.push(id);
         }
         while new.len() > factor {
@@ -67,7 +67,7 @@ fn resize(cluster: &Cluster, topic: &Topic, factor: usize) -> Option<Targets> {
                 (id == leader, in_sync.contains(id), *id == new[0], Reverse((in_rack(&new, *id), load[id])))
             };
             let id = new.iter().copied().rev().min_by_key(value)?;
-            load.entry(id).or_default().0 -= 1;
+            load.entry(id).and_modify(|it| *it = (it.0 - 1, it.1 - 1));
             new.retain(|other| *other != id);
         }
         targets.insert(*index, new);

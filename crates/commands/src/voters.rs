@@ -8,6 +8,8 @@ const KEYS: &str = "controller.quorum.voters or server.N";
 const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
 /// A running voter fetches at least once in this time.
 const FETCH_INTERVAL: Duration = Duration::from_millis(1500);
+/// The leader converts fetch times from its monotonic clock, so two responses differ slightly for the same fetch.
+const CLOCK_JITTER_MS: i64 = 250;
 
 /// The voters in the configuration of a node or, if it is not a running broker, of another one.
 async fn configured(kafka: &Kafka, cluster: &Cluster, id: i32) -> Vec<i32> {
@@ -41,8 +43,11 @@ pub(crate) async fn check_removal(kafka: &Kafka, cluster: &Cluster, voter: &Repl
 
 async fn is_fetching(kafka: &Kafka, voter: &Replica) -> Result<bool, Failure> {
     tokio::time::sleep(FETCH_INTERVAL).await;
-    let has_fetched =
-        |it: &Replica| it.id == voter.id && it.is_voter && it.last_fetch_ms > voter.last_fetch_ms;
+    let has_fetched = |it: &Replica| {
+        it.id == voter.id
+            && it.is_voter
+            && it.last_fetch_ms > voter.last_fetch_ms.map(|ms| ms + CLOCK_JITTER_MS)
+    };
     Ok(kafka
         .quorum()
         .await?

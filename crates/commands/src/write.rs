@@ -25,6 +25,8 @@ Examples:
 
 /// The most records that are sent at once.
 const CHUNK_RECORDS: usize = 20_000;
+/// How much text is searched for reformatted JSON records.
+const SAMPLE_BYTES: usize = 4096;
 
 /// The format of stdin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -67,6 +69,10 @@ pub(crate) struct Write {
     /// Writes each JSON record to the partition in its partition field
     #[arg(long, conflicts_with = "partition")]
     keep_partitions: bool,
+
+    /// The start of an input that was taken for text, to detect reformatted JSON records.
+    #[arg(skip)]
+    sample: Option<String>,
 
     /// Whether a warning about the input was printed.
     #[arg(skip)]
@@ -151,7 +157,7 @@ impl Write {
             if !is_raw && (line.is_empty() || (self.is_structured() && line.iter().all(|it| *it == b' '))) {
                 empty_lines += 1;
             } else {
-                self.detect_format(&line);
+                self.detect_format(&line).map_err(|reason| stopped(writer, reason))?;
                 let record = self.record(line, lines.number, writer)?;
                 let empty = (0..if self.is_structured() { 0 } else { empty_lines })
                     .map(|_| Record { value: Some(Bytes::new()), ..self.blank() });
@@ -176,14 +182,29 @@ impl Write {
         self.key_separator.is_some() || self.input == Some(Input::Json)
     }
 
-    fn detect_format(&mut self, first_line: &[u8]) {
-        if self.input.is_none() && self.key_separator.is_none() && record_json::is_record(first_line) {
-            note(
-                "the input is from `read -o json`, so its records are copied; --input text stores the lines instead",
-            );
-            self.input = Some(Input::Json);
+    fn detect_format(&mut self, line: &[u8]) -> Result<(), &'static str> {
+        if self.input.is_none() && self.key_separator.is_none() {
+            match record_json::is_record(line) {
+                Some(true) => {
+                    note(
+                        "the input is from `read -o json`, so its records are copied; --input text stores the lines instead",
+                    );
+                    self.input = Some(Input::Json);
+                }
+                Some(false) => {}
+                None => self.sample = Some(String::new()),
+            }
         }
         self.input.get_or_insert(Input::Text);
+        if let Some(sample) = self.sample.as_mut().filter(|it| it.len() < SAMPLE_BYTES) {
+            sample.push_str(&String::from_utf8_lossy(line));
+            if record_json::has_record_fields(sample) {
+                return Err(
+                    "the input resembles `read -o json`, but its first line is not a record; write one JSON object per line, or use --input text",
+                );
+            }
+        }
+        Ok(())
     }
 
     fn record(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {

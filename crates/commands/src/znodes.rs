@@ -380,12 +380,12 @@ impl Rm {
         } else {
             String::new()
         };
-        let (consent, action) = (self.consent, format!("delete {}{more}", self.paths.join(", ")));
-        // The session must stay alive while the user decides.
-        tokio::select! {
-            error = keep_alive(session) => return Err(error.into()),
-            confirmed = tokio::task::spawn_blocking(move || consent.to(&action)) => confirmed.map_err(|error| Failure::Failed(error.to_string()))??,
+        if !self.consent.yes && !context.is_shell {
+            // The session would expire while the user decides.
+            context.close().await;
         }
+        self.consent.to(&format!("delete {}{more}", self.paths.join(", ")))?;
+        let session = context.zookeeper().await?;
         descendants.resize(self.paths.len(), Vec::new());
         for (path, descendants) in self.paths.into_iter().zip(descendants) {
             let count = delete_all(session, descendants).await?;
