@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 
 /// What somebody is told who asks for SQL where the program is missing.
 pub const SQL_IS_MISSING: &str = "SQL requires the zoolog-sql binary, which is not installed. Run \
-                                  `cargo xtask build` in the source tree, which takes about 15 minutes on two cores. Then \
+                                  `cargo xtask build` in the source tree. It takes about 15 minutes on two cores. Then \
                                   copy target/release/zoolog-sql to the directory that contains zoolog";
 /// How many queries run at a time; further ones are refused.
 pub(super) const QUERIES_MAX: usize = 4;
