@@ -108,6 +108,7 @@ fn answer(request: &Request) -> Result<Response, ErrorCode> {
         Request::SetWatches(_) => Response::SetWatches,
         Request::SetWatches2(_) => Response::SetWatches2,
         Request::Auth(_) => Response::Auth,
+        Request::History(_) => Response::History(Box::default()),
         Request::WhoAmI => {
             let info = ClientInfo { auth_scheme: "digest".into(), user: "ann".into() };
             Response::WhoAmI(WhoAmIResponse { client_info: vec![info] })

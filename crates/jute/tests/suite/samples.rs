@@ -127,6 +127,44 @@ sample_records! {
     ConnectResponse { protocol_version, timeout_ms, session_id, password, read_only }
 }
 
+impl<T: Sample> Sample for Box<T> {
+    fn sample(source: &mut Source) -> Box<T> {
+        Box::new(T::sample(source))
+    }
+}
+
+mod history_samples {
+    use super::{Sample, Source};
+    use jute::history::*;
+
+    sample_records! {
+        HistoryRequest { operation, path, depth, from, to, session, limit, data_bytes_max, apply }
+        ZnodeState { data, acl, stat }
+        Entry { kind, path, detail, zxid, time_ms, session, before, after }
+        HistoryResponse { err, message, from_zxid, to_zxid, changes, failures, truncated, entries }
+    }
+
+    impl Sample for Operation {
+        fn sample(source: &mut Source) -> Operation {
+            [Self::Read, Self::Changes, Self::Diff, Self::Restore, Self::Undo][source.below(5)]
+        }
+    }
+
+    impl Sample for EntryKind {
+        fn sample(source: &mut Source) -> EntryKind {
+            use EntryKind::*;
+            [Present, Create, Update, Delete, Skip, Conflict, Denied][source.below(7)]
+        }
+    }
+
+    impl Sample for Point {
+        fn sample(source: &mut Source) -> Point {
+            let value = i64::sample(source);
+            [Self::Now, Self::Oldest, Self::Zxid(value), Self::Time(value), Self::Ago(value)][source.below(5)]
+        }
+    }
+}
+
 fn sample_create(source: &mut Source) -> CreateRequest {
     CreateRequest { flags: source.below(7) as i32, ..Sample::sample(source) }
 }
@@ -179,7 +217,7 @@ sample_bodies! {
         Ping, WhoAmI, CloseSession;
         Create, Create2, CreateContainer, CreateTtl, Delete, DeleteContainer, Exists, GetData, SetData, GetAcl, SetAcl,
         GetChildren, GetChildren2, GetAllChildrenNumber, GetEphemerals, Sync, Check, Multi, MultiRead, Reconfig,
-        CheckWatches, RemoveWatches, AddWatch, SetWatches, SetWatches2, Auth, Sasl
+        CheckWatches, RemoveWatches, AddWatch, SetWatches, SetWatches2, Auth, Sasl, History
     }
 }
 
@@ -187,6 +225,6 @@ sample_bodies! {
     every_response: Response {
         Ping, Delete, DeleteContainer, CheckWatches, RemoveWatches, SetWatches, SetWatches2, Auth, CloseSession;
         Notification, Create, Create2, CreateContainer, CreateTtl, Exists, GetData, SetData, GetAcl, SetAcl, GetChildren,
-        GetChildren2, GetAllChildrenNumber, GetEphemerals, Sync, Multi, MultiRead, Reconfig, AddWatch, WhoAmI, Sasl
+        GetChildren2, GetAllChildrenNumber, GetEphemerals, Sync, Multi, MultiRead, Reconfig, AddWatch, WhoAmI, Sasl, History
     }
 }
