@@ -25,7 +25,7 @@ use kafka_wire::ApiKey;
 use net::{Peers, Stream};
 use security::{NoRuleFits, Subject, SubjectRules, TokenSecret};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::sync::{Semaphore, watch};
 
 /// How many connections may wait to be closed.
@@ -93,6 +93,8 @@ pub(crate) struct Acceptor {
     limits: RwLock<Arc<Limits>>,
     /// How quickly connections come through all listeners for clients.
     pub(crate) pace: Mutex<ConnectionRate>,
+    /// Set once it is known that no [`Frontend`] will come.
+    pub(crate) has_no_broker: AtomicBool,
     frontend: watch::Sender<Option<Arc<Frontend>>>,
     stage: watch::Sender<Stage>,
 }
@@ -128,6 +130,7 @@ impl Acceptor {
             file_config,
             limits: RwLock::new(Arc::new(Limits::resolve(config).await)),
             pace: Mutex::default(),
+            has_no_broker: AtomicBool::new(false),
             frontend: watch::Sender::new(None),
             stage: watch::Sender::new(Stage::Open),
         }

@@ -199,6 +199,12 @@ impl RunningFrontend {
         self.acceptor.serve(Arc::new(Frontend::new(node, &self.acceptor)));
     }
 
+    /// For a node without a broker: serves other nodes and the tools that administer the quorum, and disconnects other clients.
+    pub fn serve_without_broker(&self) {
+        self.acceptor.has_no_broker.store(true, Relaxed);
+        self.dismiss_clients();
+    }
+
     /// Another way through this door, without a socket.
     pub fn in_process(&self) -> InProcess {
         InProcess::new(self.acceptor.clone())

@@ -297,7 +297,7 @@ impl Node {
         match self.settings.is_broker {
             true => within(self.broker_runtime.handle().clone(), self.start_broker()).await?,
             // Clients who take the port of the other nodes for a broker's needn't wait.
-            false => self.kafka.dismiss_clients(),
+            false => self.kafka.serve_without_broker(),
         }
         self.ensemble().until_membership_applied().await;
         if let Some(frontend) = &self.zookeeper {

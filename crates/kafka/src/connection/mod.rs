@@ -305,8 +305,7 @@ impl Connection {
         let acceptor = self.acceptor.clone();
         let frontend = match acceptor.frontend() {
             Some(frontend) => frontend,
-            // A node without a broker is in this stage while it runs.
-            None if *self.stages.borrow() == Stage::PeersOnly => {
+            None if acceptor.has_no_broker.load(Relaxed) => {
                 let header = &inbound.header;
                 let Some(pieces) = quorum::bootstrap::respond_without_broker(&acceptor, &self.peer, &inbound)
                     .map(|it| it.to_pieces(header.version, header.correlation_id))
