@@ -8,12 +8,13 @@ from confluent_kafka.admin import AdminClient
 
 from harness import java, ports, raw
 from harness.cluster import Cluster
+from harness.command import Zoolog
 from harness.node import from_environment
 from harness.waiting import wait_until
 
 BROKERS, CONTROLLERS = 1, 2
 DESCRIBE_LOG_DIRS, DESCRIBE_CLUSTER = 35, 60
-MISMATCHED_ENDPOINT_TYPE = 114
+CLUSTER_AUTHORIZATION_FAILED, MISMATCHED_ENDPOINT_TYPE = 31, 114
 
 
 @pytest.fixture(scope="module")
@@ -99,3 +100,13 @@ def test_an_observer_without_partitions_looks_empty_and_is_fenced_once_stopped(n
     wait_until(lambda: list(describe_cluster(voter, BROKERS)[2]) == [2], what="the broker to leave")
     assert describe_cluster(voter, BROKERS, include_fenced=True)[2] == {2: (voter, "", False), 3: (observer, "c", True)}
     wait_until(is_only_on_the_voter)
+    assert "node 3" in Zoolog().fails(1, "status", "--kafka", voter)
+
+
+def test_listing_the_voters_requires_describe_on_the_cluster(new_node):
+    controller = f"127.0.0.1:{ports.block(1)}"
+    new_node({
+        "listeners": f"PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}", "controller.listener.names": "CONTROLLER",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    }).start()
+    assert describe_cluster(controller, CONTROLLERS) == (CLUSTER_AUTHORIZATION_FAILED, "", {})

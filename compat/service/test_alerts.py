@@ -115,6 +115,9 @@ def test_alerts_follow_the_failures_of_a_cluster(assert_alerts):
         # A restarted node leads nothing that it may have lost, except by an unclean election.
         cluster.start_node(3)
         wait_for(UNCLEAN, 1)
+        wait_until(lambda: get(nodes[2], "/readyz/isr")[0] == 200, 60, "readiness despite a leaderless partition")
+        # The first client may have cached the stopped node as the controller.
+        admin = AdminClient({"bootstrap.servers": nodes[0].kafka, "log_level": 0})
         admin.elect_leaders(ElectionType.UNCLEAN, [TopicPartition("manual", 0)]).result(30)
         wait_for(UNCLEAN, 2)
         wait_for("synced_followers", 1)

@@ -48,7 +48,8 @@ pub(crate) async fn attend(ensemble: &Ensemble) -> std::convert::Infallible {
 }
 
 fn status(ensemble: &Ensemble) -> String {
-    match (ensemble.standing().0, ensemble.leader()) {
+    // A node that has lost its quorum still knows the leader of its last epoch.
+    match (ensemble.standing().0, ensemble.leader().filter(|_| ensemble.is_serving())) {
         (_, None) => "no leader: this node cannot reach a majority of the voters".to_owned(),
         (Mode::Standalone | Mode::Leader, _) => "serving, leader".to_owned(),
         (Mode::Follower, Some(leader)) => format!("serving, follower of node {leader}"),
