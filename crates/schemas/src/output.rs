@@ -5,7 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Serialize;
 use std::io::Write as _;
 
-/// How values that JSON lacks are written. In both styles, a union is written as the value of its branch.
+/// How values that JSON lacks are written. In all styles, a union is written as the value of its branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
     /// For display, and accepted by [`crate::Schema::encode`]. Bytes are Base64, Avro timestamps keep their unit, and Protobuf
@@ -14,6 +14,9 @@ pub enum Style {
     /// For typed columns, as [`crate::Type`] describes. Bytes are hexadecimal, timestamps are milliseconds, and decimals have
     /// an exponent (`1250e-2`).
     Columns,
+    /// Like `Columns`, but without loss of precision: timestamps and dates are RFC 3339 strings, and decimals and floats are
+    /// written as in `Lossless`.
+    Exact,
 }
 
 pub(crate) struct Output<'a> {
@@ -59,8 +62,8 @@ impl Output<'_> {
         let (sign, digits) = decimal::digits(unscaled)?;
         match (usize::try_from(scale), self.style) {
             (Err(_), _) => write!(self.json, "{sign}{digits}e{}", scale.unsigned_abs()),
-            (Ok(0), Style::Lossless) => write!(self.json, "{sign}{digits}"),
-            (Ok(scale @ ..=decimal::DIGITS_MAX), Style::Lossless) => {
+            (Ok(0), Style::Lossless | Style::Exact) => write!(self.json, "{sign}{digits}"),
+            (Ok(scale @ ..=decimal::DIGITS_MAX), Style::Lossless | Style::Exact) => {
                 let digits = format!("{digits:0>width$}", width = scale + 1);
                 let (whole, fraction) = digits.split_at(digits.len() - scale);
                 write!(self.json, "{sign}{whole}.{fraction}")
@@ -70,8 +73,18 @@ impl Output<'_> {
         .ok()
     }
 
+    /// Writes a time, or only its date. Outside the years 1 to 9999 it writes `fallback`.
+    pub(crate) fn time(&mut self, seconds: i64, nanos: Option<i64>, fallback: i64) -> Option<()> {
+        if !(-62_135_596_800..=253_402_300_799).contains(&seconds) {
+            return self.put(fallback);
+        }
+        let text =
+            prost_reflect::prost_types::Timestamp { seconds, nanos: nanos.unwrap_or(0) as i32 }.to_string();
+        self.put(if nanos.is_some() { &text } else { text.split_once('T')?.0 })
+    }
+
     pub(crate) fn float(&mut self, number: f32) -> Option<()> {
-        if self.style == Style::Lossless && number.is_finite() {
+        if self.style != Style::Columns && number.is_finite() {
             self.put(number)
         } else {
             self.double(number.into())
@@ -82,7 +95,9 @@ impl Output<'_> {
         match self.style {
             _ if number.is_finite() => self.put(number),
             Style::Columns => self.put(number.to_string().as_str()),
-            Style::Lossless => self.put(number.to_string().replace("inf", "Infinity").as_str()),
+            Style::Lossless | Style::Exact => {
+                self.put(number.to_string().replace("inf", "Infinity").as_str())
+            }
         }
     }
 

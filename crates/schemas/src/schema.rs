@@ -38,6 +38,15 @@ impl Schema {
         }))
     }
 
+    /// Its format.
+    pub fn format(&self) -> Format {
+        match self.0 {
+            Parsed::Avro(_) => Format::Avro,
+            Parsed::Protobuf(_) => Format::Protobuf,
+            Parsed::Json(_) => Format::Json,
+        }
+    }
+
     /// Applies the stricter checks for a new schema.
     ///
     /// # Errors

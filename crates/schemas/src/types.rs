@@ -46,6 +46,8 @@ pub struct Field {
     pub name: String,
     /// The type of its value.
     pub kind: Type,
+    /// The value, in [`crate::Style::Exact`], for records whose schema lacks the field. Only Avro has one.
+    pub default: Option<String>,
 }
 
 /// Bounds the expansion of named types, identified by `K`, into a tree.

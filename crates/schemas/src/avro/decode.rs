@@ -14,13 +14,21 @@ impl Avro {
         payload.is_empty().then_some(())
     }
 
-    fn value(&self, node: usize, input: &mut &[u8], out: &mut Output, depth: usize) -> Option<()> {
+    pub(super) fn value(&self, node: usize, input: &mut &[u8], out: &mut Output, depth: usize) -> Option<()> {
         out.check_limits(depth)?;
         match &self.nodes[node] {
             Node::Null => out.put(()),
             Node::Boolean => out.put(fixed(input)? != [0]),
             Node::Long { per_millisecond: Some(units) } if out.style == Style::Columns => {
                 out.put(zigzag(input)?.div_euclid(*units))
+            }
+            Node::Long { per_millisecond: Some(units) } if out.style == Style::Exact => {
+                let (time, per_second) = (zigzag(input)?, units * 1000);
+                let nanos = time.rem_euclid(per_second) * (1_000_000 / units);
+                out.time(time.div_euclid(per_second), Some(nanos), time.div_euclid(*units))
+            }
+            Node::Int { is_date: true } if out.style == Style::Exact => {
+                zigzag(input).and_then(|days| out.time(days.saturating_mul(86_400), None, days))
             }
             Node::Int { .. } | Node::Long { .. } => out.put(zigzag(input)?),
             Node::Float => out.float(f32::from_le_bytes(fixed(input)?)),

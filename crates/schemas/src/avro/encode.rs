@@ -3,7 +3,8 @@ use super::{Avro, Decimal, Field, Node};
 use crate::binary::put_zigzag;
 use crate::json::Json;
 use crate::limits::Budget;
-use crate::{Result, decimal, error};
+use crate::output::Output;
+use crate::{Result, Style, decimal, error};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 /// The number of string bytes that cost one step.
@@ -31,6 +32,15 @@ impl Avro {
         }
         encoder.value(self.root, json, 0)?;
         Ok(encoder.out)
+    }
+
+    /// A field's default as a decoded value, unless it is null, invalid or very large.
+    pub(super) fn default_json(&self, field: &Field) -> Option<String> {
+        let (mut encoder, mut json) = (self.encoder(true), Vec::new());
+        encoder.value(field.node, field.default.as_ref()?, 0).ok()?;
+        let mut output = Output { json: &mut json, style: Style::Exact, bytes_max: 64 << 10 };
+        self.value(field.node, &mut &encoder.out[..], &mut output, 0)?;
+        String::from_utf8(json).ok().filter(|it| it != "null")
     }
 
     pub(crate) fn validate(&self) -> Result<()> {

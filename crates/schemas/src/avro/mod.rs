@@ -138,7 +138,11 @@ impl Avro {
                 Node::Record(_, fields) => Type::Record(
                     fields
                         .iter()
-                        .map(|it| crate::Field { name: it.name.clone(), kind: inner(&it.node) })
+                        .map(|it| crate::Field {
+                            name: it.name.clone(),
+                            kind: inner(&it.node),
+                            default: self.default_json(it),
+                        })
                         .collect(),
                 ),
                 Node::Union(branches) => {

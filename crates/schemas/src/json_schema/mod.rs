@@ -182,6 +182,7 @@ impl<'a> Node<'a> {
                         .map(|it| Field {
                             name: it.key.to_string(),
                             kind: self.with(&it.value).describe(expansion),
+                            default: None,
                         })
                         .collect(),
                 )

@@ -113,7 +113,7 @@ fn message(kind: &MessageDescriptor, pieces: &[&[u8]], out: &mut Output, depth: 
                 .ok()
                 .filter(|it| TIMESTAMP_SECONDS.contains(&it.seconds))?;
             match out.style {
-                Style::Lossless => out.put(time.to_string().as_str()),
+                Style::Lossless | Style::Exact => out.put(time.to_string().as_str()),
                 Style::Columns => out.put(time.seconds * 1_000 + i64::from(time.nanos).div_euclid(1_000_000)),
             }
         }
@@ -227,7 +227,7 @@ fn value(kind: &Kind, mut bytes: &[u8], out: &mut Output, depth: usize) -> Optio
             let number = varint(input)? as i32;
             match it.get_value(number) {
                 Some(symbol) => out.put(symbol.name()),
-                None if out.style == Style::Columns => out.put(number.to_string().as_str()),
+                None if out.style != Style::Lossless => out.put(number.to_string().as_str()),
                 None => out.put(number),
             }
         }
@@ -244,7 +244,11 @@ fn describe_message(kind: &MessageDescriptor, expansion: &mut Expansion<String>)
         Some(Special::Wrapper) => kind.get_field(1).map_or(Type::Any, |it| describe_field(&it, expansion)),
         None => Type::Record(
             kind.fields()
-                .map(|it| Field { name: it.name().to_owned(), kind: describe_field(&it, expansion) })
+                .map(|it| Field {
+                    name: it.name().to_owned(),
+                    kind: describe_field(&it, expansion),
+                    default: None,
+                })
                 .collect(),
         ),
     })

@@ -156,7 +156,7 @@ fn values_survive_a_round_trip_through_apache_avro() {
         assert_eq!(decode(&schema, &written, Style::Columns), Ok(wrap(column.unwrap_or(value))));
         assert_eq!(
             schema.describe(None),
-            Type::Record(vec![crate::Field { name: "a".into(), kind: described }])
+            Type::Record(vec![crate::Field { name: "a".into(), kind: described, default: None }])
         );
     }
 }
