@@ -8,19 +8,17 @@ use crate::table::{Keeps, Table};
 use crate::tree::{self, Tree};
 use crate::{CLIENT_ID, topic};
 use anyhow::{Context as _, Result, anyhow};
-use client::kafka::Kafka;
+use client::kafka::{Fetched, Kafka};
 use client::zookeeper::{ZooKeeper, child_of};
 use commands::ClusterConnections;
-use rows::{Field, Format, Layout, Sample};
+use rows::Sample;
 use std::sync::Arc;
 
 /// How many of the newest records a layout is guessed from, and how many bytes are read for that at most.
 const SAMPLE_RECORDS: i64 = 1000;
 const SAMPLE_BYTES_MAX: usize = 16 << 20;
-/// Of how many Avro schemas, the newest, the fields are united.
-const SCHEMAS_MAX: usize = 16;
 /// The topic of the znode tree, whose values are whatever clients store.
-const ZNODES: &str = "__znodes";
+pub(crate) const ZNODES: &str = "__znodes";
 
 pub(crate) struct Catalog {
     pub(crate) kafka: Kafka,
@@ -62,7 +60,7 @@ impl Catalog {
         if let Some(table) = self.declared(&tree::name(name)?).await? {
             return Ok(table);
         }
-        let layout = self.layout_of(&self.sample(name).await?, name).await?;
+        let layout = crate::declaration::infer(name, &self.sample(name).await?.0, &self.registry).await?;
         Ok(Table { topic: name.to_owned(), keeps: Keeps::Stream, layout })
     }
 
@@ -73,57 +71,28 @@ impl Catalog {
                 .with_context(|| format!("{path} is not a valid declaration; correct or DROP it"));
         }
         let job = self.tree.get(&child_of(tree::JOBS, name)).await?;
-        Ok(job.and_then(|znode| Job::read(&znode.text).ok()?.output))
+        Ok(job.and_then(|znode| Job::read(&znode.text).ok()?.output().cloned()))
     }
 
     /// The newest records of a topic. Where those are markers and aborted ones, it looks further back.
-    pub(crate) async fn sample(&self, name: &str) -> Result<Sample> {
+    pub(crate) async fn sample(&self, name: &str) -> Result<(Sample, Vec<Fetched>)> {
         let extent = topic::extent(&self.kafka, name).await?;
         let filled = extent.values().filter(|span| !span.is_empty()).count().max(1) as i64;
         let (mut count, mut bytes) = ((SAMPLE_RECORDS + filled - 1) / filled, 0);
         loop {
             let (mut sample, tails) = (Sample::default(), topic::tails(&extent, count));
-            let mut reader = topic::reader(&self.kafka, name, &tails);
+            let (mut reader, mut records) = (topic::reader(&self.kafka, name, &tails), Vec::new());
             while bytes < SAMPLE_BYTES_MAX
                 && let Some(fetched) = reader.next().await?
             {
                 bytes += fetched.batches.iter().map(log::Batch::size).sum::<usize>();
                 sample.add(&fetched.batches, &fetched.offsets).map_err(|halt| topic::damaged(name, halt))?;
+                records.push(fetched);
             }
             if sample.records > 0 || tails == extent || count > SAMPLE_RECORDS << 10 {
-                return Ok(sample);
+                return Ok((sample, records));
             }
             count *= 8;
         }
-    }
-
-    pub(crate) async fn layout_of(&self, sample: &Sample, topic: &str) -> Result<Layout> {
-        let mut layout = rows::guess(sample);
-        match layout.format {
-            _ if topic == ZNODES => {
-                layout = Layout { format: Format::Text, fields: Vec::new(), binary_keys: false }
-            }
-            Format::Avro(_) if self.registry.is_named() => layout.fields = self.avro_fields(sample).await?,
-            _ => {}
-        }
-        if layout.format == Format::Avro(None) && layout.fields.is_empty() {
-            layout.format = Format::Bytes;
-        }
-        Ok(layout)
-    }
-
-    /// The fields of the schemas of a sample. Of one name, that of the newest schema counts.
-    pub(crate) async fn avro_fields(&self, sample: &Sample) -> Result<Vec<Field>> {
-        let mut fields: Vec<Field> = Vec::new();
-        for id in sample.schema_ids.iter().rev().take(SCHEMAS_MAX) {
-            for field in self.registry.schema(*id).await?.map(|schema| schema.fields()).unwrap_or_default() {
-                if fields.iter().all(|known| known.name != field.name)
-                    && !rows::OF_RECORD.contains(&&*field.name)
-                {
-                    fields.push(field);
-                }
-            }
-        }
-        Ok(fields)
     }
 }

@@ -96,7 +96,9 @@ async fn carry_out(
         Statement::Show(what) => return show::list(what, catalog, answer).await,
         Statement::Describe(name) => return show::describe(&name, catalog, answer).await,
         Statement::Create(creation) => define::create(creation, text, catalog).await?,
-        Statement::Drop { name, may_be_missing } => define::remove(&name, may_be_missing, catalog).await?,
+        Statement::Drop { name, may_be_missing, deletes_topic } => {
+            define::remove(&name, may_be_missing, deletes_topic, catalog).await?
+        }
         Statement::Want(name, wanted) => define::want(&name, wanted, catalog).await?,
     };
     answer.output.lock().done(&sentence)

@@ -2,7 +2,7 @@
 use crate::catalog::Catalog;
 use crate::execution::Answer;
 use crate::flow::feed::Feed;
-use crate::flow::{Blueprint, DELAY_MS, Flow, OnError};
+use crate::flow::{Blueprint, Flow, Settings};
 use crate::query::Query;
 use crate::{planner, topic};
 use anyhow::{Context as _, Result};
@@ -15,19 +15,20 @@ use tokio::time::Instant;
 pub(crate) async fn run(mut query: Query, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
     let mut left = take_limit(&mut query)?;
     let shape = |plan| planner::for_people(plan, &query);
-    let blueprint = Blueprint::new(&query, shape, &mut BTreeMap::new(), catalog).await?;
+    let blueprint = Blueprint::new(&query, shape, &mut BTreeMap::new(), false, catalog).await?;
     catalog.tree.close().await;
-    let mut flow = Flow::new(&blueprint, OnError::Null, DELAY_MS, &catalog.registry)?;
-    let name = flow.source().topic.clone();
-    let ends = topic::tails(&topic::extent(&catalog.kafka, &name).await?, 0);
-    answer.meter.plan(&name, &ends);
-    let mut feed = Feed::start(
-        &catalog.kafka,
-        &name,
-        ends.iter().map(|(partition, span)| (*partition, span.end)).collect(),
-        ends.len(),
-    );
-    answer.output.lock().columns(blueprint.plan.schema())?;
+    let (mut flow, mut feed) =
+        (Flow::new(&blueprint, Settings::default(), &catalog.registry)?, Feed::new(&catalog.kafka));
+    for input in &flow.inputs {
+        let ends = topic::tails(&topic::extent(&catalog.kafka, &input.topic).await?, 0);
+        answer.meter.plan(&input.topic, &ends);
+        feed.add(
+            &input.topic,
+            &ends.iter().map(|(partition, span)| (*partition, span.end)).collect(),
+            ends.len(),
+        );
+    }
+    answer.output.lock().columns(&blueprint.schema)?;
     while left > 0 {
         answer.output.lock().flush()?;
         if answer.meter.deadline().is_some_and(|deadline| Instant::now() >= deadline) {
@@ -50,21 +51,29 @@ async fn round(
     catalog: &Catalog,
     answer: &Answer,
 ) -> Result<Vec<RecordBatch>> {
-    let (arrived, name) = (feed.gather().await?, flow.source().topic.clone());
-    feed.look(flow.has_windows()).await?;
+    let (arrived, mut outputs) = (flow.gather(feed).await?, Vec::new());
+    feed.look(flow.has_watermark()).await?;
     flow.refresh_tables(&catalog.kafka, !arrived.is_empty()).await?;
-    let mut rows = Vec::new();
-    for fetched in arrived.iter().take_while(|fetched| answer.meter.admits(&name, fetched)) {
-        let taken = flow.take(fetched).await?;
-        if let Some(reason) = taken.halt {
+    for (input, fetched) in &arrived {
+        let name = flow.inputs[*input].topic.clone();
+        if !answer.meter.admits(&name, fetched) {
+            break;
+        }
+        let output = flow.take(*input, fetched, feed).await?;
+        if let Some(reason) = output.halt {
             anyhow::bail!(reason);
         }
-        feed.advance(fetched.partition, taken.next);
-        answer.meter.count_records(taken.records, taken.bad.len() as u64, taken.bad.into_values().next());
-        rows.extend(taken.rows);
+        let first = |all: &BTreeMap<i64, String>| {
+            all.iter().next().map(|(offset, it)| topic::fault(&name, fetched.partition, *offset, it))
+        };
+        answer.meter.count_records(output.records, output.bad.count(), first(&output.bad.records));
+        if let Some(record) = first(&output.late.records) {
+            rows::warnings::warn("late", "", || format!("late records were dropped, such as {record}"));
+        }
+        outputs.push(output);
     }
-    rows.extend(flow.changes(feed)?.map(|changes| changes.rows));
-    Ok(rows)
+    outputs.push(flow.flush(feed, &mut |_, _| {})?);
+    Ok(outputs.into_iter().flat_map(|it| it.rows).map(|it| it.data).collect())
 }
 
 /// Takes the outermost LIMIT off a query, and gives its count.

@@ -5,10 +5,13 @@
 //!
 //! Invariant: a process runs one query at most, within the bounds of [`process_limits`]; so a query that fails in any way harms no other.
 mod catalog;
+mod declaration;
 mod define;
+mod dialect;
 mod execution;
 mod flow;
 mod follow;
+mod inference;
 mod jobs;
 mod meter;
 mod newest;
@@ -59,7 +62,7 @@ struct Cli {
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     output: output::Form,
 
-    /// The schema registry URL for Avro
+    /// The schema registry URL for Avro, Protobuf and JSON Schema
     #[arg(long, value_name = "URL", env = "ZOOLOG_SCHEMA_REGISTRY", hide_env_values = true)]
     schema_registry: Option<String>,
 
@@ -109,7 +112,10 @@ fn run(cli: Cli) -> Result<ExitCode> {
 }
 
 async fn carry_out(cli: Cli) -> Result<ExitCode> {
-    let registry = registry::Registry::new(cli.schema_registry.as_deref())?;
+    let urls = cli.schema_registry.as_deref().filter(|it| !it.is_empty());
+    let registry = registry::Registry::new(
+        urls.map(|it| client::registry::Registry::new(it, &Default::default())).transpose()?,
+    );
     if cli.relayed {
         let (relay, text) = relay::Relay::open().await?;
         return execution::answer(&text, &cli, catalog::Catalog::relayed(relay, registry)).await;

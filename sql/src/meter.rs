@@ -3,9 +3,9 @@
 //! Invariant: a query that a limit has cut short is told as incomplete, with how far each partition was read.
 use base::Mutex;
 use client::kafka::Fetched;
-use rows::Decoded;
+use rows::{Decoded, Scope};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -55,6 +55,8 @@ struct Taken {
     bytes: u64,
     bad: u64,
     first_bad: Option<String>,
+    /// The topics and columns in which a value did not match its type.
+    mismatches: BTreeSet<(String, String)>,
     /// Which limit has cut the query short.
     cut: Option<String>,
     /// By topic and partition.
@@ -146,8 +148,26 @@ impl Meter {
         let first = decoded
             .faults
             .first()
-            .map(|it| crate::topic::fault(topic, partition, decoded.offsets[it.row], &it.reason));
-        self.count_records(decoded.offsets.len() as u64, decoded.faults.len() as u64, first);
+            .map(|it| crate::topic::fault(topic, partition, decoded.origins.offsets[it.row], &it.reason));
+        self.count_records(decoded.origins.offsets.len() as u64, decoded.faults.len() as u64, first);
+        let columns: BTreeSet<_> = decoded
+            .faults
+            .iter()
+            .filter(|it| it.scope == Scope::Columns)
+            .flat_map(|it| &it.columns)
+            .collect();
+        let names =
+            columns.into_iter().map(|it| (topic.to_owned(), decoded.rows.schema().field(*it).name().clone()));
+        self.taken.lock().mismatches.extend(names);
+    }
+
+    pub(crate) fn has_mismatch(&self, topic: &str, column: &str) -> bool {
+        self.taken.lock().mismatches.contains(&(topic.to_owned(), column.to_owned()))
+    }
+
+    /// Resets everything but the time, for a query that starts again.
+    pub(crate) fn restart(&self) {
+        *self.taken.lock() = Taken::default();
     }
 
     pub(crate) fn count_records(&self, records: u64, bad: u64, first_bad: Option<String>) {
@@ -184,7 +204,8 @@ impl Meter {
         });
         json!({
             "rows": taken.rows, "records": taken.records, "bytes": taken.bytes, "seconds": seconds, "bad": taken.bad,
-            "incomplete": taken.cut, "read": read.collect::<Vec<_>>(), "text": taken.sentence(seconds),
+            "incomplete": taken.cut, "read": read.collect::<Vec<_>>(), "warnings": rows::warnings::all(),
+            "text": crate::output::with_warnings(&taken.sentence(seconds)),
         })
     }
 }

@@ -4,7 +4,7 @@
 //! the end.
 use anyhow::Result;
 use commands::printable;
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{AsArray as _, RecordBatch};
 use datafusion::common::DFSchema;
 use rows::{Kind, Objects};
 use serde_json::{Value, json};
@@ -32,6 +32,8 @@ pub(crate) enum Form {
 pub(crate) struct Output {
     form: Form,
     names: Vec<String>,
+    /// How many of the columns are visible.
+    column_count: usize,
     waiting: Vec<Vec<String>>,
     widths: Vec<usize>,
     shows_progress: bool,
@@ -41,6 +43,13 @@ pub(crate) struct Output {
 /// Says something on the standard error, which nobody has to read.
 pub(crate) fn note(text: &str) {
     let _unread = writeln!(io::stderr(), "zoolog: {}", printable(text.as_bytes(), &[]));
+}
+
+/// A summary, followed by the warnings of this statement.
+pub(crate) fn with_warnings(summary: &str) -> String {
+    rows::warnings::all()
+        .iter()
+        .fold(summary.to_owned(), |text, warning| format!("{text}; warning: {warning}"))
 }
 
 impl Output {
@@ -57,17 +66,28 @@ impl Output {
         self.begin(names.zip(kinds).collect())
     }
 
-    fn begin(&mut self, columns: Vec<(String, Kind)>) -> Result<()> {
+    fn begin(&mut self, mut columns: Vec<(String, Kind)>) -> Result<()> {
         self.names = columns.iter().map(|(name, _)| name.clone()).collect();
+        columns.retain(|(name, _)| !name.contains(rows::REST));
+        self.column_count = columns.len();
         if self.form == Form::Table {
-            self.waiting.push(self.names.iter().map(|name| cell(Some(name))).collect());
+            self.waiting.push(columns.iter().map(|(name, _)| cell(Some(name))).collect());
         }
         let columns = columns.iter().map(|(name, kind)| json!({ "name": name, "type": kind.to_string() }));
         self.event("columns", &columns.collect())
     }
 
     pub(crate) fn rows(&mut self, rows: &RecordBatch) -> Result<()> {
-        let mut objects = Objects::new(self.names.iter().zip(rows.columns()))?;
+        let mut objects = Objects::new(self.names.iter().zip(rows.columns()), false)?;
+        let rests = self.names.iter().zip(rows.columns()).filter(|(name, _)| name.contains(rows::REST));
+        for rest in rests.filter_map(|(_, column)| column.as_binary_opt::<i64>()?.iter().flatten().next()) {
+            rows::warnings::warn("rest", "", || {
+                let names = rows::variant::member_names(rest).join(", ");
+                format!(
+                    "some rows have fields that the sample lacks, such as {names}; select them by name, or use -o json"
+                )
+            });
+        }
         let mut lines = Vec::new();
         for row in 0..rows.num_rows() {
             match self.form {
@@ -108,7 +128,7 @@ impl Output {
 
     /// Prints the rows of a table that wait. Its columns only ever get wider.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        self.widths.resize(self.names.len(), 0);
+        self.widths.resize(self.column_count, 0);
         for (width, place) in self.widths.iter_mut().zip(0..) {
             let widths = self.waiting.iter().map(|row| row[place].chars().count());
             *width = widths.filter(|it| *it <= WIDTH_MAX).fold(*width, usize::max);
@@ -135,10 +155,14 @@ impl Output {
 
     /// Says what was done: the sentence to people, the value to programs.
     pub(crate) fn done(&mut self, sentence: &str) -> Result<()> {
+        let warnings = rows::warnings::all();
+        if self.form != Form::Events {
+            warnings.iter().for_each(|it| note(&format!("warning: {it}")));
+        }
         match self.form {
             Form::Table => self.write(format!("{sentence}\n").as_bytes()),
             Form::Json => self.write(format!("{}\n", json!({ "done": sentence })).as_bytes()),
-            Form::Events => self.end(&json!({ "text": sentence })),
+            Form::Events => self.end(&json!({ "text": with_warnings(sentence), "warnings": warnings })),
         }
     }
 

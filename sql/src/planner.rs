@@ -1,36 +1,42 @@
 //! DataFusion, set up for topics: from a query to its logical plan.
 //!
 //! Invariants: names are taken as they are written, as those of topics and of JSON are; a plan only reads; nothing is spilled to a disk.
+use crate::dialect;
 use crate::query::{Query, Star};
 use anyhow::{Result, bail};
-use datafusion::arrow::array::{Array as _, ArrayRef, AsArray as _, StringArray};
-use datafusion::arrow::datatypes::DataType;
 use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, SchemaError, TableReference};
 use datafusion::error::DataFusionError;
 use datafusion::execution::SessionStateBuilder;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
-use datafusion::logical_expr::{
-    ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, Volatility, create_udf,
-};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::optimizer::OptimizerRule;
 use datafusion::prelude::{SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
-use rows::Layout;
+
 use std::sync::Arc;
 
 pub(crate) struct Planner {
     pub(crate) context: SessionContext,
+    is_continuous: bool,
+    is_legacy: bool,
 }
 
 impl Planner {
-    /// With DataFusion's own rules of optimizing, or with these alone.
-    pub(crate) fn new(rules: Option<Vec<Arc<dyn OptimizerRule + Send + Sync>>>) -> Result<Planner> {
+    /// A continuous query provides its own optimizer rules. `is_legacy` selects the dialect of version 1 jobs.
+    pub(crate) fn new(
+        rules: Option<Vec<Arc<dyn OptimizerRule + Send + Sync>>>,
+        is_legacy: bool,
+    ) -> Result<Planner> {
+        let is_continuous = rules.is_some();
         let mut config = SessionConfig::new().with_target_partitions(1);
         config.options_mut().sql_parser.enable_ident_normalization = false;
         config.options_mut().sql_parser.map_string_types_to_utf8view = false;
+        if !is_legacy {
+            config.options_mut().set("datafusion.execution.time_zone", rows::UTC)?;
+        }
         let no_disk = DiskManagerBuilder::default().with_mode(DiskManagerMode::Disabled);
         let runtime = RuntimeEnvBuilder::new().with_disk_manager_builder(no_disk).build_arc()?;
         let mut state =
@@ -38,16 +44,8 @@ impl Planner {
         if let Some(rules) = rules {
             state = state.with_optimizer_rules(rules);
         }
-        let context = SessionContext::new_with_state(state.build());
-        let arguments = vec![Layout::headers_type(), DataType::Utf8];
-        context.register_udf(create_udf(
-            "header",
-            arguments,
-            DataType::Utf8,
-            Volatility::Immutable,
-            Arc::new(header),
-        ));
-        Ok(Planner { context })
+        let context = SessionContext::new_with_state(dialect::install(state, is_legacy).build());
+        Ok(Planner { context, is_continuous, is_legacy })
     }
 
     /// The names of the topics, streams and tables in a query.
@@ -55,7 +53,7 @@ impl Planner {
         let mut functions = Vec::new();
         let _all = ast::Visit::visit(&query.tree, &mut TableFunctions(&mut functions));
         let mut names = Vec::new();
-        for reference in self.context.state().resolve_table_references(&statement(query))? {
+        for reference in self.context.state().resolve_table_references(&statement(query.tree.clone()))? {
             match reference {
                 TableReference::Bare { table } if functions.iter().any(|it| **it == *table) => {}
                 TableReference::Bare { table } => names.push(table.to_string()),
@@ -66,23 +64,31 @@ impl Planner {
     }
 
     pub(crate) fn register(&self, name: &str, provider: Arc<dyn TableProvider>) -> Result<()> {
+        self.context.deregister_table(TableReference::bare(name))?;
         Ok(self.context.register_table(TableReference::bare(name), provider).map(drop)?)
     }
 
     /// The plan of a query whose names are registered, not yet optimized.
     pub(crate) async fn plan(&self, query: &Query) -> Result<LogicalPlan> {
-        let plan = self.context.state().statement_to_plan(statement(query)).await?;
+        let mut tree = query.tree.clone();
+        if !self.is_legacy {
+            dialect::syntax::rewrite(&mut tree)?;
+        }
+        let plan = self.context.state().statement_to_plan(statement(tree)).await?;
         SQLOptions::new()
             .with_allow_ddl(false)
             .with_allow_dml(false)
             .with_allow_statements(false)
             .verify_plan(&plan)?;
-        Ok(plan)
+        let plan = dialect::sessions::plan(plan, &query.session_keys, !self.is_continuous)?;
+        // unnest of an inferred object would show its hidden field.
+        let plan = without(plan, |name| name.ends_with(rows::ORIGINAL))?;
+        Ok(if self.is_legacy { plan } else { dialect::ties::break_ties(plan)? })
     }
 }
 
-fn statement(query: &Query) -> Statement {
-    Statement::Statement(Box::new(ast::Statement::Query(query.tree.clone())))
+fn statement(tree: Box<ast::Query>) -> Statement {
+    Statement::Statement(Box::new(ast::Statement::Query(tree)))
 }
 
 /// Collects the names in FROM that are called, such as `generate_series`.
@@ -110,31 +116,38 @@ pub(crate) fn without(plan: LogicalPlan, is_left_out: impl Fn(&str) -> bool) -> 
 
 /// A plan as people see it: `*` leaves out the headers, and the whole value where that has fields.
 pub(crate) fn for_people(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
-    let has_fields = plan.schema().fields().iter().any(|it| !rows::OF_RECORD.contains(&&**it.name()));
+    let has_fields = plan
+        .schema()
+        .fields()
+        .iter()
+        .any(|it| !rows::OF_RECORD.contains(&&**it.name()) && it.name() != rows::REST);
     let has_star = query.star() != Star::Absent;
     without(plan, |name| has_star && (name == rows::HEADERS || (name == rows::VALUE && has_fields)))
 }
 
 /// An error of DataFusion's, with what can be done about it.
 pub(crate) fn explained(error: &DataFusionError) -> String {
-    match error.find_root() {
-        DataFusionError::SchemaError(error, _) if matches!(**error, SchemaError::FieldNotFound { .. }) => {
-            format!("{error} Columns are inferred from the newest records unless CREATE STREAM declares them")
-        }
-        error => error.message().into_owned(),
+    let error = error.find_root();
+    if let DataFusionError::SchemaError(error, _) = error
+        && let SchemaError::FieldNotFound { field, valid_fields } = &**error
+    {
+        let valid_fields = valid_fields.iter().filter(|it| !it.name.starts_with('$')).cloned().collect();
+        let error = SchemaError::FieldNotFound { field: field.clone(), valid_fields };
+        let advice = "Columns are inferred from the newest records unless CREATE STREAM declares them";
+        return crate::output::with_warnings(&format!("{error} {advice}"));
     }
-}
-
-/// `header(_headers, name)`: the text of the last header of that name.
-fn header(arguments: &[ColumnarValue]) -> Result<ColumnarValue, DataFusionError> {
-    let arguments = ColumnarValue::values_to_arrays(arguments)?;
-    let (lists, wanted) = (arguments[0].as_list::<i32>(), arguments[1].as_string::<i32>());
-    let (parts, bounds) = (lists.values().as_struct(), lists.value_offsets());
-    let (names, texts) = (parts.column(0).as_string::<i32>(), parts.column(1).as_string::<i32>());
-    let found = wanted.iter().enumerate().map(|(row, name)| {
-        let at =
-            (bounds[row] as usize..bounds[row + 1] as usize).rfind(|at| Some(names.value(*at)) == name)?;
-        (lists.is_valid(row) && texts.is_valid(at)).then(|| texts.value(at))
-    });
-    Ok(ColumnarValue::Array(Arc::new(found.collect::<StringArray>()) as ArrayRef))
+    let message = error.message().replace("LargeBinary", "JSON");
+    let is_about_data = matches!(error, DataFusionError::Execution(_) | DataFusionError::ArrowError(..));
+    // DataFusion appends the debug output of syntax trees and plans, whose first word names the construct.
+    let has_dump = [" { ", "TableScan:", "$coerce"].iter().any(|it| message.contains(it));
+    match message.split(['{', '(', '[', '\n']).next().filter(|_| has_dump && !is_about_data) {
+        Some(start) => {
+            let start = start
+                .replace("ast node in sqltorel:", "syntax:")
+                .replace("ast node", "syntax:")
+                .replace("\"$coerce\"", "");
+            format!("{}; rewrite the query, or use Flink", start.trim_end_matches([' ', ':']))
+        }
+        None => message,
+    }
 }

@@ -65,7 +65,7 @@ impl Question<'_> {
 
     fn compared(&self, subject: &Expr, op: Operator, other: &Expr) -> Bounds {
         let (Some(name), Expr::Literal(value, _)) = (column_of(subject), other) else { return ALL };
-        let Some((below, above)) = peer_brokers(value) else { return ALL };
+        let Some((below, above)) = neighbors(value) else { return ALL };
         let allowed = match op {
             Operator::Eq => Bounds { least: below, most: above },
             Operator::Gt => Bounds { least: below.saturating_add(1), ..ALL },
@@ -89,7 +89,7 @@ fn column_of(subject: &Expr) -> Option<&str> {
         Expr::Cast(cast)
             if matches!(
                 cast.field.data_type(),
-                DataType::Timestamp(TimeUnit::Microsecond | TimeUnit::Nanosecond, None)
+                DataType::Timestamp(unit, zone) if *unit != TimeUnit::Second && zone.as_deref().is_none_or(|it| it == rows::UTC)
             ) =>
         {
             column_of(&cast.expr).filter(|name| *name == rows::TIMESTAMP)
@@ -99,11 +99,11 @@ fn column_of(subject: &Expr) -> Option<&str> {
 }
 
 /// The whole numbers, or milliseconds, next to a value on both sides; twice the value if it is one.
-fn peer_brokers(value: &ScalarValue) -> Option<(i64, i64)> {
+fn neighbors(value: &ScalarValue) -> Option<(i64, i64)> {
     let (count, per_whole) = match *value {
-        ScalarValue::Int64(count) | ScalarValue::TimestampMillisecond(count, None) => (count?, 1),
-        ScalarValue::TimestampMicrosecond(count, None) => (count?, 1_000),
-        ScalarValue::TimestampNanosecond(count, None) => (count?, 1_000_000),
+        ScalarValue::Int64(count) | ScalarValue::TimestampMillisecond(count, _) => (count?, 1),
+        ScalarValue::TimestampMicrosecond(count, _) => (count?, 1_000),
+        ScalarValue::TimestampNanosecond(count, _) => (count?, 1_000_000),
         _ => return None,
     };
     let below = count.div_euclid(per_whole);

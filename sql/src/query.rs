@@ -1,17 +1,16 @@
-//! A SELECT, with the words that DataFusion doesn't know taken out of it: EMIT, TUMBLE and `header`.
+//! A SELECT, with the words that DataFusion doesn't know taken out of it: EMIT, `header` and the arguments of windows.
 //!
 //! Invariant: what users wrote is moved as tokens and never pasted into text, so a name or a string stays one.
+use crate::dialect::relations::WINDOWS;
 use crate::statement::{is_word, tokens};
 use anyhow::{Context as _, Result, bail, ensure};
 use datafusion::sql::sqlparser::ast::{self, SelectItem, SetExpr, TableFactor, Visit as _, Visitor};
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// The columns that TUMBLE adds.
-pub(crate) const WINDOW_START: &str = "window_start";
-pub(crate) const WINDOW_END: &str = "window_end";
 /// How deep expressions may lie in each other. DataFusion walks them by recursion.
 const DEPTH_MAX: usize = 256;
 /// The longest span of time: ten years.
@@ -37,19 +36,13 @@ pub(crate) enum Star {
     Among,
 }
 
-/// Windows of one length that follow each other.
-#[derive(Clone, Debug)]
-pub(crate) struct Tumble {
-    pub(crate) table: String,
-    pub(crate) column: String,
-    pub(crate) size_ms: i64,
-}
-
 #[derive(Clone, Debug)]
 pub(crate) struct Query {
     pub(crate) tree: Box<ast::Query>,
     pub(crate) emit: Emit,
-    pub(crate) tumbles: Vec<Tumble>,
+    /// The PARTITION BY columns of each SESSION that has them.
+    pub(crate) session_keys: Vec<BTreeSet<String>>,
+    written: Vec<TokenWithSpan>,
     /// What was written, whatever the spaces and comments were.
     pub(crate) wording: String,
 }
@@ -58,7 +51,8 @@ impl Query {
     pub(crate) fn parse(mut written: Vec<TokenWithSpan>) -> Result<Query> {
         let emit = take_emit(&mut written);
         let wording = written.iter().map(|it| it.token.to_string()).collect::<Vec<_>>().join(" ");
-        let (plain, tumbles) = rewritten(&written)?;
+        let mut session_keys = Vec::new();
+        let plain = rewritten(&written, &mut session_keys, 0)?;
         let mut parser = Parser::new(&GenericDialect).with_tokens_with_locations(plain);
         let tree = parser.parse_query()?;
         if matches!(parser.peek_token().token, Token::Minus) {
@@ -69,7 +63,33 @@ impl Query {
             tree.visit(&mut Depth(0)).is_continue(),
             "expressions can be nested at most {DEPTH_MAX} deep; use IN for many ORs"
         );
-        Ok(Query { tree, emit, tumbles, wording })
+        Ok(Query { tree, emit, session_keys, written, wording })
+    }
+
+    /// How often a name occurs as an identifier or a string.
+    pub(crate) fn mentions(&self, name: &str) -> usize {
+        let is_name = |it: &&TokenWithSpan| match &it.token {
+            Token::Word(word) => word.value == name,
+            Token::SingleQuotedString(text) => text == name,
+            _ => false,
+        };
+        self.written.iter().filter(is_name).count()
+    }
+
+    pub(crate) fn has_keyword(&self, keywords: &[&str]) -> bool {
+        self.written.iter().any(|it| keywords.iter().any(|word| is_word(&it.token, word)))
+    }
+
+    /// The names that a qualifier refers to, directly or through aliases, subqueries and WITH.
+    pub(crate) fn tables_behind(&self, qualifier: &str) -> Vec<String> {
+        let mut found = Aliased(BTreeSet::from([qualifier.to_owned()]));
+        loop {
+            let count = found.0.len();
+            let _complete = self.tree.visit(&mut found);
+            if found.0.len() == count {
+                return found.0.into_iter().collect();
+            }
+        }
     }
 
     pub(crate) fn star(&self) -> Star {
@@ -77,7 +97,7 @@ impl Query {
         let is_star =
             |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
         let is_one_topic = self.tree.with.is_none()
-            && matches!(&select.from[..], [from] if from.joins.is_empty() && matches!(from.relation, TableFactor::Table { .. }));
+            && matches!(&select.from[..], [from] if from.joins.is_empty() && matches!(from.relation, TableFactor::Table { args: None, .. }));
         match &select.projection[..] {
             [only] if is_one_topic && only.to_string() == "*" => Star::Alone,
             items if items.iter().any(is_star) => Star::Among,
@@ -113,44 +133,106 @@ fn take_emit(written: &mut Vec<TokenWithSpan>) -> Emit {
     Emit::Once
 }
 
-fn rewritten(mut rest: &[TokenWithSpan]) -> Result<(Vec<TokenWithSpan>, Vec<Tumble>)> {
-    let (mut plain, mut tumbles) = (Vec::new(), Vec::new());
+fn rewritten(
+    mut rest: &[TokenWithSpan],
+    session_keys: &mut Vec<BTreeSet<String>>,
+    depth: usize,
+) -> Result<Vec<TokenWithSpan>> {
+    ensure!(depth < 16, "windows are nested too deeply");
+    let window = |tokens: &[TokenWithSpan]| WINDOWS.into_iter().find(|name| call(tokens, name).is_some());
+    let mut plain = Vec::new();
     while let [first, behind @ ..] = rest {
-        let opens = behind.first().is_some_and(|it| it.token == Token::LParen);
-        rest = behind;
-        if opens && is_word(&first.token, "header") {
+        // Flink writes TABLE(TUMBLE(...)).
+        let wrapped = call(rest, "TABLE").filter(|(inner, _)| window(inner).is_some());
+        let item = wrapped.map_or(rest, |(inner, _)| inner);
+        if let Some(name) = window(item)
+            && let Some((arguments, after)) = call(item, name)
+        {
+            rest = wrapped.map_or(after, |(_, after)| after);
+            let arguments = rewritten(arguments, session_keys, depth + 1)?;
+            plain.extend(window_call(name, &arguments, has_alias(rest), session_keys)?);
+        } else if let (Token::Word(word), [arrow, after @ ..]) = (&first.token, behind)
+            && let (Some(name), None, Token::Gt | Token::ShiftRight) =
+                (word.value.strip_suffix('#'), word.quote_style, &arrow.token)
+        {
+            // The tokenizer takes the # of `x#>path` for a part of the name.
+            let operator = if arrow.token == Token::Gt { Token::HashArrow } else { Token::HashLongArrow };
+            plain.extend(
+                [Token::make_word(name, Some('"')), operator].map(|it| TokenWithSpan::new(it, first.span)),
+            );
+            rest = after;
+        } else if call(rest, "header").is_some() {
             plain.push(first.clone());
             plain.extend(tokens("(_headers,")?);
             rest = &behind[1..];
-        } else if opens && is_word(&first.token, "TUMBLE") {
-            let end = behind.iter().position(|it| it.token == Token::RParen).unwrap_or(0);
-            let tumble = tumble(behind.get(1..end).unwrap_or_default())?;
-            rest = &behind[end + 1..];
-            plain.extend(subquery(&tumble, has_alias(rest))?);
-            tumbles.push(tumble);
         } else {
-            plain.push(first.clone());
+            // `user` is a common field name, which the parser takes for a function.
+            plain.push(if is_word(&first.token, "user") { quoted(first) } else { first.clone() });
+            rest = behind;
         }
     }
-    Ok((plain, tumbles))
+    Ok(plain)
 }
 
-fn tumble(arguments: &[TokenWithSpan]) -> Result<Tumble> {
-    use Token::{Comma, SingleQuotedString, Word};
-    let arguments: Vec<&Token> = arguments.iter().map(|it| &it.token).collect();
-    let (table, column, size) = match arguments[..] {
-        [Word(table), Comma, Word(column), Comma, interval, SingleQuotedString(size), ref unit @ ..]
-            if is_word(interval, "INTERVAL") =>
-        {
-            (table, column, unit.iter().fold(size.clone(), |size, unit| format!("{size} {unit}")))
+fn quoted(name: &TokenWithSpan) -> TokenWithSpan {
+    let Token::Word(word) = &name.token else { return name.clone() };
+    TokenWithSpan::new(Token::make_word(&word.value, Some('"')), name.span)
+}
+
+/// The nesting depth after each token.
+fn depths(tokens: &[TokenWithSpan]) -> impl Iterator<Item = i32> {
+    tokens.iter().scan(0, |depth, it| {
+        *depth += i32::from(it.token == Token::LParen) - i32::from(it.token == Token::RParen);
+        Some(*depth)
+    })
+}
+
+/// If the tokens start with `name(`, those inside the parentheses and those after them.
+fn call<'a>(tokens: &'a [TokenWithSpan], name: &str) -> Option<(&'a [TokenWithSpan], &'a [TokenWithSpan])> {
+    let (_, rest) = tokens.split_first().filter(|(first, _)| is_word(&first.token, name))?;
+    let end = depths(rest).position(|depth| depth <= 0).filter(|end| *end > 0)?;
+    Some((&rest[1..end], &rest[end + 1..]))
+}
+
+/// Normalizes a window function to `NAME((subquery), time, lengths) AS table`.
+fn window_call(
+    name: &str,
+    arguments: &[TokenWithSpan],
+    has_alias: bool,
+    session_keys: &mut Vec<BTreeSet<String>>,
+) -> Result<Vec<TokenWithSpan>> {
+    let comma =
+        depths(arguments).zip(arguments).position(|(depth, it)| depth == 0 && it.token == Token::Comma);
+    let comma = comma.with_context(|| {
+        format!("{name} takes a stream, a time and a length, such as INTERVAL '1 minute'")
+    })?;
+    let (mut source, rest) = (&arguments[..comma], &arguments[comma + 1..]);
+    if source.len() > 1 && is_word(&source[0].token, "TABLE") {
+        source = &source[1..];
+    }
+    let (source, clause) =
+        source.split_at(depths(source).position(|depth| depth == 0).map_or(0, |end| end + 1));
+    match clause {
+        [] => {}
+        [partition, _by, keys @ ..] if name == "SESSION" && is_word(&partition.token, "PARTITION") => {
+            let names = keys
+                .iter()
+                .filter_map(|it| if let Token::Word(it) = &it.token { Some(it.value.clone()) } else { None });
+            session_keys.push(names.collect());
         }
         _ => bail!(
-            "write windows as TUMBLE(orders, _timestamp, INTERVAL '1 minute'): a topic, one of its columns, and a length"
+            "the first argument of {name} is a name or a subquery; put a name with - or . into double quotes"
         ),
+    }
+    let (subquery, alias) = match source {
+        [table] => {
+            ([tokens("(SELECT * FROM")?, vec![quoted(table)], tokens(")")?].concat(), Some(quoted(table)))
+        }
+        subquery => (subquery.to_vec(), None),
     };
-    let size_ms = span_ms(&size)?;
-    ensure!(size_ms > 0, "the window size must be positive");
-    Ok(Tumble { table: table.value.clone(), column: column.value.clone(), size_ms })
+    let rest = call(rest, "DESCRIPTOR").map_or(rest.to_vec(), |(time, lengths)| [time, lengths].concat());
+    let alias = Vec::from_iter(alias.filter(|_| !has_alias));
+    Ok([tokens(&format!("{name}("))?, subquery, tokens(",")?, rest, tokens(")")?, alias].concat())
 }
 
 fn has_alias(rest: &[TokenWithSpan]) -> bool {
@@ -159,23 +241,36 @@ fn has_alias(rest: &[TokenWithSpan]) -> bool {
     !matches!(parser.maybe_parse_table_alias(), Ok(None))
 }
 
-/// The topic with the bounds of each record's window.
-fn subquery(tumble: &Tumble, has_alias: bool) -> Result<Vec<TokenWithSpan>> {
-    let size = format!("INTERVAL '{} milliseconds'", tumble.size_ms);
-    let start = format!("date_bin({size}, to_timestamp_millis(the_column))");
-    let time = |of: &str| format!("arrow_cast({of}, 'Timestamp(Millisecond, None)')");
-    let (start, end, alias) =
-        (time(&start), time(&format!("{start} + {size}")), if has_alias { "" } else { "AS the_table" });
-    let mut all = tokens(&format!(
-        "(SELECT *, {start} AS {WINDOW_START}, {end} AS {WINDOW_END} FROM the_table) {alias}"
-    ))?;
-    for it in &mut all {
-        let names = [("the_table", &tumble.table), ("the_column", &tumble.column)];
-        if let Some((_, name)) = names.iter().find(|(stand_in, _)| is_word(&it.token, stand_in)) {
-            it.token = Token::make_word(name, Some('"'));
+/// Extends a set of names with the names that they are aliases of.
+struct Aliased(BTreeSet<String>);
+
+impl Aliased {
+    fn expand(&mut self, alias: &ast::TableAlias, definition: &impl ast::Visit) {
+        if self.0.contains(&alias.name.value) {
+            let _complete = ast::visit_relations(definition, |name| {
+                self.0.extend(name.0.iter().filter_map(|it| Some(it.as_ident()?.value.clone())));
+                ControlFlow::<()>::Continue(())
+            });
         }
     }
-    Ok(all)
+}
+
+impl Visitor for Aliased {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+        query.with.iter().flat_map(|it| &it.cte_tables).for_each(|it| self.expand(&it.alias, &it.query));
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { alias: Some(alias), .. }
+        | TableFactor::Derived { alias: Some(alias), .. } = factor
+        {
+            self.expand(alias, factor);
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 struct Depth(usize);

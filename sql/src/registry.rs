@@ -1,45 +1,32 @@
-//! The schemas of Avro, from a registry that speaks Confluent's protocol.
+//! A cache of the schemas that a query has fetched from the schema registry.
 //!
-//! Invariants: only who starts the process names the registry, never a statement; a schema that the registry doesn't have makes records
-//! bad, while a registry that doesn't answer is an error.
+//! Invariants: a statement cannot choose the registry; a schema that the registry lacks makes records bad, while an unavailable
+//! registry is an error.
 use crate::topic::damaged;
-use anyhow::{Context as _, Result, bail, ensure};
-use base::properties::Properties;
-use client::Access;
+use anyhow::{Context as _, Result, ensure};
+use client::registry::{self, RegistryError};
 use log::Batch;
-use net::{WebAddress, WebError};
-use rows::{Decoded, Decoder, Halt, Schemas, avro};
+use rows::{Decoded, Decoder, Halt, Payloads, Schemas};
+use schemas::{SchemaId, Type};
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// How long the registry's answer may be.
-const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// How many ids one query may meet.
+/// How many schema IDs one query may encounter.
 const IDS_MAX: usize = 10_000;
 
-/// The registry, if there is one, and what it has said.
 #[derive(Clone, Debug)]
 pub(crate) struct Registry {
-    url: Option<String>,
+    client: Option<registry::Registry>,
     known: Arc<Mutex<Schemas>>,
 }
 
 impl Registry {
-    pub(crate) fn new(url: Option<&str>) -> Result<Registry> {
-        let url = url.filter(|url| !url.is_empty()).map(|url| url.trim_end_matches('/').to_owned());
-        ensure!(
-            url.as_deref().is_none_or(|url| WebAddress::parse(url).is_some()),
-            "--schema-registry takes http://HOST:PORT or https://HOST:PORT, without credentials"
-        );
-        Ok(Registry { url, known: Arc::default() })
+    pub(crate) fn new(client: Option<registry::Registry>) -> Registry {
+        Registry { client, known: Arc::default() }
     }
 
-    pub(crate) fn is_named(&self) -> bool {
-        self.url.is_some()
-    }
-
-    /// The rows of records, for which the registry is asked as needed.
+    /// Decodes records, and fetches their schemas as needed.
     pub(crate) async fn decode(
         &self,
         decoder: &Decoder,
@@ -51,37 +38,47 @@ impl Registry {
         let mut known = self.known.lock().await;
         loop {
             match decoder.decode(partition, batches, offsets, &known) {
-                Err(Halt::Schema(id)) => {
-                    ensure!(
-                        known.len() < IDS_MAX,
-                        "topic {topic} has more than {IDS_MAX} Avro schema IDs; check its format"
-                    );
-                    known.insert(id, self.schema(id).await?);
-                }
+                Err(Halt::Schema(id)) => self.fetch(id, &mut known).await?,
                 decoded => return decoded.map_err(|halt| damaged(topic, halt)),
             }
         }
     }
 
-    /// A schema, or why the registry has none that fits.
-    pub(crate) async fn schema(&self, id: u32) -> Result<Result<avro::Schema, String>> {
-        let Some(address) =
-            self.url.as_ref().and_then(|url| WebAddress::parse(&format!("{url}/schemas/ids/{id}")))
-        else {
-            bail!("Avro requires a schema; set --schema-registry, or declare avro_schema");
-        };
-        let mut properties = Properties::default();
-        properties.push("security.protocol", if address.is_encrypted() { "SSL" } else { "PLAINTEXT" });
-        let answer = match address.get(Access::for_kafka(&properties)?.tls.as_deref(), ANSWER_BYTES_MAX).await
-        {
-            Err(WebError::Status { status: 404, .. }) => {
-                return Ok(Err(format!("the registry has no schema {id}")));
+    /// The formats and types of sampled keys or values, newest schema first. The inner error says why there are none.
+    pub(crate) async fn describe(
+        &self,
+        sample: &Payloads,
+    ) -> Result<Result<Vec<(schemas::Format, Type)>, String>> {
+        if self.client.is_none() {
+            return Ok(Err("no schema registry is configured (--schema-registry)".to_owned()));
+        }
+        let (mut known, mut types) = (self.known.lock().await, Vec::new());
+        let mut reason = "no sampled record has a schema ID".to_owned();
+        for (id, payload) in sample.schemas.iter().rev() {
+            self.fetch(*id, &mut known).await?;
+            match &known[id] {
+                Ok(schema) => types.push((schema.format(), schema.describe(Some(payload)))),
+                Err(error) => reason.clone_from(error),
             }
-            answer => answer.with_context(|| format!("the schema registry request to {address} failed"))?,
+        }
+        Ok(if types.is_empty() { Err(reason) } else { Ok(types) })
+    }
+
+    async fn fetch(&self, id: SchemaId, known: &mut Schemas) -> Result<()> {
+        if known.contains_key(&id) {
+            return Ok(());
+        }
+        ensure!(known.len() < IDS_MAX, "the records have more than {IDS_MAX} schema IDs; check their format");
+        let client = self
+            .client
+            .as_ref()
+            .context("the records need a schema; set --schema-registry, or declare avro_schema")?;
+        let schema = match client.schema(id).await {
+            Err(error) if error.is_missing() => Err(format!("the registry has no schema {id}")),
+            Err(RegistryError::Invalid(error)) => Err(format!("schema {id}: {error}")),
+            schema => Ok(schema?),
         };
-        let answer: serde_json::Value =
-            serde_json::from_slice(&answer).with_context(|| format!("{address} did not return JSON"))?;
-        Ok(avro::Schema::parse(answer["schema"].as_str().unwrap_or_default())
-            .map_err(|reason| format!("schema {id}: {reason}")))
+        known.insert(id, schema);
+        Ok(())
     }
 }

@@ -1,9 +1,11 @@
 //! A SELECT that is answered at once, from what the topics hold when it begins.
 use crate::catalog::Catalog;
 use crate::execution::Answer;
+use crate::inference::{self, Tables};
 use crate::planner::{self, Planner};
 use crate::query::Query;
 use crate::source::Source;
+use crate::topic::{self, Spans};
 use crate::{newest, show};
 use anyhow::Result;
 use datafusion::execution::SessionState;
@@ -12,53 +14,107 @@ use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::TryStreamExt as _;
 use rows::Kind;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Prints the rows of a query.
 pub(crate) async fn run(query: &Query, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
-    let (state, logical, physical) = plan(query, catalog, answer).await?;
-    answer.output.lock().columns(logical.schema())?;
+    let mut inputs = Inputs::open(query, catalog).await?;
+    let mut tree =
+        std::mem::replace(&mut catalog.tree, crate::tree::Tree::Absent("the session is closed".to_owned()));
     let printing = async {
-        let mut stream = execute_stream(physical, state.task_ctx())?;
-        while let Some(rows) = stream.try_next().await?
-            && answer.show(&rows)?
-        {}
-        Ok(())
+        loop {
+            let (state, logical, physical) = inputs.plan(query, catalog, answer).await?;
+            let mut stream = execute_stream(physical, state.task_ctx())?;
+            let mut next = stream.try_next().await?;
+            if inputs.widen(answer) {
+                answer.meter.restart();
+                continue;
+            }
+            answer.output.lock().columns(logical.schema())?;
+            while let Some(rows) = next
+                && answer.show(&rows)?
+            {
+                next = stream.try_next().await?;
+            }
+            return Ok(());
+        }
     };
-    tokio::join!(catalog.tree.close(), printing).1
+    tokio::join!(tree.close(), printing).1
 }
 
 /// Prints what a query would do and read.
 pub(crate) async fn explain(query: &Query, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
-    let (_, logical, _) = plan(query, catalog, answer).await?;
+    let (_, logical, _) = Inputs::open(query, catalog).await?.plan(query, catalog, answer).await?;
     let steps = logical.display_indent().to_string();
     let lines: Vec<_> =
         steps.lines().map(str::to_owned).chain(answer.meter.planned()).map(|line| json!([line])).collect();
     answer.output.lock().list(&[("plan", Kind::Text)], &lines)
 }
 
-async fn plan(
-    query: &Query,
-    catalog: &mut Catalog,
-    answer: &Answer,
-) -> Result<(SessionState, LogicalPlan, Arc<dyn ExecutionPlan>)> {
-    let (planner, mut sources) = (Planner::new(None)?, Vec::new());
-    for name in planner.names(query)? {
-        if name == show::GROUPS {
-            planner.register(&name, show::groups(&catalog.kafka).await?)?;
-            continue;
+/// The tables of a query, and their offsets at its start.
+struct Inputs {
+    planner: Planner,
+    tables: Tables,
+    extents: BTreeMap<String, Spans>,
+}
+
+impl Inputs {
+    async fn open(query: &Query, catalog: &mut Catalog) -> Result<Inputs> {
+        let (planner, mut tables, mut extents) = (Planner::new(None, false)?, Tables::new(), BTreeMap::new());
+        for name in planner.names(query)? {
+            if name == show::GROUPS {
+                planner.register(&name, show::groups(&catalog.kafka).await?)?;
+                continue;
+            }
+            let table = catalog.table(&name).await?;
+            extents.insert(name.clone(), topic::extent(&catalog.kafka, &table.topic).await?);
+            tables.insert(name, table);
         }
-        let source =
-            Arc::new(Source::open(catalog.table(&name).await?, catalog, answer.meter.clone()).await?);
-        planner.register(&name, source.clone())?;
-        sources.push(source);
+        Ok(Inputs { planner, tables, extents })
     }
-    let plan = planner::for_people(planner.plan(query).await?, query)?;
-    let state = planner.context.state();
-    let logical = state.optimize(&plan)?;
-    if let [source] = &sources[..] {
-        newest::narrow(&state, &logical, source, &answer.meter).await?;
+
+    async fn plan(
+        &mut self,
+        query: &Query,
+        catalog: &Catalog,
+        answer: &Answer,
+    ) -> Result<(SessionState, LogicalPlan, Arc<dyn ExecutionPlan>)> {
+        let mut last = None;
+        let planning = inference::plan(&self.planner, query, &mut self.tables, |name, table| {
+            last.insert(Arc::new(Source::new(
+                table,
+                self.extents[name].clone(),
+                catalog,
+                answer.meter.clone(),
+            )))
+            .clone()
+        });
+        let plan = planner::for_people(planning.await?, query)?;
+        let state = self.planner.context.state();
+        let logical = state.optimize(&plan)?;
+        if let Some(source) = last.filter(|_| self.tables.len() == 1) {
+            newest::narrow(&state, &logical, &source, &answer.meter).await?;
+        }
+        let physical = state.query_planner().create_physical_plan(&logical, &state).await?;
+        Ok((state, logical, physical))
     }
-    let physical = state.query_planner().create_physical_plan(&logical, &state).await?;
-    Ok((state, logical, physical))
+
+    /// Changes the inferred columns that the scan has contradicted to JSON. Returns whether there were any.
+    fn widen(&mut self, answer: &Answer) -> bool {
+        let mut has_changed = false;
+        for table in self.tables.values_mut().filter(|it| it.layout.inferred && !answer.meter.is_cut()) {
+            for rows::Field { name, kind, .. } in &mut table.layout.fields {
+                if *kind != Kind::Json && answer.meter.has_mismatch(&table.topic, name) {
+                    rows::warnings::warn("widened", name, || {
+                        format!(
+                            "{name} is {kind} in the sample but not in all records, so it is read as JSON"
+                        )
+                    });
+                    (*kind, has_changed) = (Kind::Json, true);
+                }
+            }
+        }
+        has_changed
+    }
 }

@@ -46,7 +46,8 @@ async fn declared(keeps: Keeps, catalog: &mut Catalog) -> Result<Vec<Value>> {
         let Some(table) = catalog.declared(&name).await?.filter(|table| table.keeps == keeps) else {
             continue;
         };
-        let format = match table.layout.format {
+        let format = match &table.layout.format {
+            Format::Framed { name, .. } => name.as_str(),
             Format::Json => "json",
             Format::Csv(_) => "csv",
             Format::Avro(_) => "avro",
@@ -64,7 +65,7 @@ pub(crate) async fn describe(name: &str, catalog: &mut Catalog, answer: &Answer)
         name => catalog.table(name).await?.layout.schema().into(),
     };
     let rows = schema.fields().iter().map(|field| match field.data_type() {
-        binary if binary.is_binary() => json!([field.name(), "BYTEA"]),
+        datafusion::arrow::datatypes::DataType::Binary => json!([field.name(), "BYTEA"]),
         other => json!([field.name(), Kind::of(other).to_string()]),
     });
     answer.output.lock().list(&[("column", Kind::Text), ("type", Kind::Text)], &rows.collect::<Vec<_>>())

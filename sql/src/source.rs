@@ -50,16 +50,9 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) async fn open(table: Table, catalog: &Catalog, meter: Arc<Meter>) -> Result<Source> {
+    pub(crate) fn new(table: Table, extent: Spans, catalog: &Catalog, meter: Arc<Meter>) -> Source {
         let (kafka, registry) = (catalog.kafka.clone(), catalog.registry.clone());
-        Ok(Source {
-            extent: topic::extent(&kafka, &table.topic).await?,
-            hint: Mutex::new(Hint::Nothing),
-            table,
-            kafka,
-            registry,
-            meter,
-        })
+        Source { extent, hint: Mutex::new(Hint::Nothing), table, kafka, registry, meter }
     }
 
     /// The offsets that can hold wanted rows, and for each partition the time that none of them is older than.

@@ -5,11 +5,11 @@ use crate::jobs::job::Wanted;
 use crate::query::Query;
 use crate::table::{Keeps, Options};
 use anyhow::{Result, anyhow, bail, ensure};
-use datafusion::sql::sqlparser::ast::{DataType, Value};
+use datafusion::sql::sqlparser::ast::{DataType, ExactNumberInfo, TimezoneInfo, Value};
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
-use rows::{Field, Kind};
+use rows::{Epoch, Field, Kind};
 
 /// How long a statement may be.
 pub(crate) const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -23,7 +23,7 @@ pub(crate) enum Statement {
     Show(Listing),
     Describe(String),
     Create(Creation),
-    Drop { name: String, may_be_missing: bool },
+    Drop { name: String, may_be_missing: bool, deletes_topic: bool },
     Want(String, Wanted),
 }
 
@@ -93,7 +93,12 @@ impl Words {
         } else if self.takes("DROP") {
             self.keeps()?;
             let may_be_missing = self.takes("IF") && self.expect("EXISTS")?;
-            Statement::Drop { may_be_missing, name: self.name()? }
+            let name = self.name()?;
+            Statement::Drop {
+                may_be_missing,
+                name,
+                deletes_topic: self.takes("DELETE") && self.expect("TOPIC")?,
+            }
         } else if self.takes("PAUSE") {
             Statement::Want(self.name()?, Wanted::Paused)
         } else if self.takes("RESUME") {
@@ -145,7 +150,7 @@ impl Words {
             let name = self.0.parse_identifier()?.value;
             ensure!(fields.iter().all(|it| it.name != name), "the column {name} is declared twice");
             ensure!(depth > 0 || !rows::OF_RECORD.contains(&&*name), "{name} is a built-in column; omit it");
-            fields.push(Field { name, kind: self.kind(depth)? });
+            fields.push(Field::new(&name, self.kind(depth)?));
             if !self.0.consume_token(&Token::Comma) {
                 return self.close(end).map(|()| fields);
             }
@@ -163,6 +168,13 @@ impl Words {
             let item = self.kind(depth + 1)?;
             return self.close(&Token::Gt).map(|()| Kind::Array(item.into()));
         }
+        if self.takes("MAP") {
+            self.0.expect_token(&Token::Lt)?;
+            ensure!(self.kind(depth + 1)? == Kind::Text, "the keys of a MAP must be TEXT");
+            self.0.expect_token(&Token::Comma)?;
+            let value = self.kind(depth + 1)?;
+            return self.close(&Token::Gt).map(|()| Kind::Map(value.into()));
+        }
         Ok(match self.0.parse_data_type()? {
             DataType::Boolean | DataType::Bool => Kind::Boolean,
             DataType::BigInt(_) | DataType::Int(_) | DataType::Integer(_) | DataType::SmallInt(_) => {
@@ -172,11 +184,42 @@ impl Words {
                 Kind::Double
             }
             DataType::Text | DataType::Varchar(_) | DataType::String(_) => Kind::Text,
-            DataType::Timestamp(..) => Kind::Timestamp,
+            DataType::Timestamp(_, zone) => Kind::Instant {
+                epoch: self.epoch()?,
+                zoned: matches!(zone, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone),
+            },
+            DataType::Date => Kind::Date,
+            DataType::JSON | DataType::JSONB => Kind::Json,
+            DataType::Decimal(size) | DataType::Numeric(size) => match size {
+                ExactNumberInfo::None => Kind::Decimal(38, 10),
+                ExactNumberInfo::Precision(precision @ 1..=38) => Kind::Decimal(precision as u8, 0),
+                ExactNumberInfo::PrecisionAndScale(precision @ 1..=38, scale @ 0..)
+                    if scale as u64 <= precision =>
+                {
+                    Kind::Decimal(precision as u8, scale as i8)
+                }
+                _ => bail!("DECIMAL needs a precision from 1 to 38, and a scale from 0 to the precision"),
+            },
             other => bail!(
-                "unknown type {other}; choose BOOLEAN, BIGINT, DOUBLE, TEXT, TIMESTAMP, ARRAY<...> or STRUCT<...>"
+                "unknown type {other}; choose BOOLEAN, BIGINT, DOUBLE, DECIMAL, TEXT, DATE, TIMESTAMP, TIMESTAMPTZ, JSON, ARRAY<...>, MAP<...> or STRUCT<...>"
             ),
         })
+    }
+
+    fn epoch(&mut self) -> Result<Epoch> {
+        if !self.takes("EPOCH") {
+            return Ok(Epoch::Milliseconds);
+        }
+        let units = [
+            ("SECONDS", Epoch::Seconds),
+            ("MILLISECONDS", Epoch::Milliseconds),
+            ("MICROSECONDS", Epoch::Microseconds),
+            ("NANOSECONDS", Epoch::Nanoseconds),
+        ];
+        let found = units.into_iter().find(|(word, _)| self.takes(word));
+        found
+            .map(|(_, unit)| unit)
+            .ok_or_else(|| self.expected("SECONDS, MILLISECONDS, MICROSECONDS or NANOSECONDS"))
     }
 
     /// Takes a closing bracket. Two angle brackets are one token, of which the second half stays.

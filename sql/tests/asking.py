@@ -166,7 +166,7 @@ class User:
     def read(self, topic: str) -> list[Any]:
         """What is committed in a topic, as a consumer that isn't ours sees it."""
         settings = {**self.settings, "group.id": fresh(), "enable.partition.eof": True, "enable.auto.commit": False}
-        consumer: Any = Consumer(settings)
+        consumer: Any = Consumer(settings | {"fetch.wait.max.ms": 10})
         left = set(consumer.list_topics(topic, PATIENCE).topics[topic].partitions)
         consumer.assign([TopicPartition(topic, partition, -2) for partition in left])
         messages = []
@@ -178,6 +178,23 @@ class User:
                 left.discard(message.partition())
         consumer.close()
         return messages
+
+    def values(self, topic: str) -> list[Row]:
+        """The committed values of a topic."""
+        return [json.loads(message.value()) for message in self.read(topic)]
+
+    def compacted(self, topic: str) -> dict[bytes, bytes]:
+        """The keys and values that compaction would leave."""
+        last = {message.key(): message.value() for message in self.read(topic)}
+        return {key: value for key, value in last.items() if value is not None}
+
+    def latest(self, topic: str) -> list[Row]:
+        """The rows of a table."""
+        return list(map(json.loads, self.compacted(topic).values()))
+
+    def state(self, job: str) -> dict[bytes, bytes]:
+        """The current state records of a job."""
+        return self.compacted(f"_sql-{job}-state")
 
     def job(self, name: str) -> Row:
         """The row of SHOW JOBS; an empty one while the cluster doesn't answer."""

@@ -5,6 +5,7 @@ import random
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from datetime import datetime
+from decimal import Decimal
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -84,9 +85,9 @@ def plain(value: Any) -> Any:
         case list():
             return tuple(map(plain, value))
         case datetime():
-            return value.isoformat(timespec="milliseconds" if value.microsecond else "seconds") + "Z"
-        case float():
-            return round(value, 6)
+            return value.isoformat(timespec="microseconds").removesuffix("000").removesuffix(".000") + "Z"
+        case float() | Decimal():
+            return round(float(value), 6)
         case _:
             return value
 

@@ -113,15 +113,46 @@ def first_rows(sql: User, topic: str, label: str) -> Iterator[Figure]:
         yield f"first row by {name}, {label}: median from the start", f"{1000 * statistics.median(took):.0f} ms", "50 ms"
 
 
+def job_seconds(node: Node, name: str) -> float:
+    """The CPU time of a job's process."""
+    worker = child(node.process.pid if node.process else None, "--attached")
+    fields = Path(f"/proc/{child(worker, f'--job={name}')}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def stateful(sql: User, node: Node, topic: str) -> Iterator[Figure]:
+    """The CPU time of a windowed count, and of a join with a large table that keeps changing."""
+    for size in ["1 minute", "10 seconds"]:
+        windows = f"TUMBLE({topic}, dateTime, INTERVAL '{size}')"
+        sql(f"CREATE STREAM counts AS SELECT window_start, bidder, count(*) AS n FROM {windows} GROUP BY 1, 2 EMIT FINAL")
+        sql.caught_up("counts")
+        yield (
+            f"job: count of 10,000 keys in windows of {size}",
+            f"{round(BIDS / job_seconds(node, 'counts'), -4):,.0f}",
+            "710,000",
+        )
+        sql("DROP STREAM counts DELETE TOPIC")
+    table, stream = sql.topic(Record({"n": n}, str(n)) for n in range(200_000)), sql.topic([Record({"id": "0"})])
+    sql(f"CREATE TABLE {table}")
+    sql(f"CREATE STREAM joined AS SELECT t.n FROM {stream} s JOIN {table} t ON s.id = t._key")
+    sql.caught_up("joined")
+    producer, before, begun = sql.producer(), job_seconds(node, "joined"), time.monotonic()
+    for number in range(50):
+        sql.write(table, [Record({"n": -number}, str(number))], producer)
+        sql.write(stream, [Record({"id": str(number)})], producer)
+        time.sleep(0.2)
+    share = (job_seconds(node, "joined") - before) / (time.monotonic() - begun)
+    yield "job: join with a table of 200,000 keys that changes five times a second", f"{share:.1%} of a core", "5%"
+    sql("DROP STREAM joined DELETE TOPIC")
+
+
 def nexmark(sql: User, node: Node, topic: str) -> Iterator[Figure]:
     """Bids for each second of processor time of the job's process, from its start until all is committed."""
     for name, query in NEXMARK.items():
         before = node.cpu_seconds()
         sql(f"CREATE STREAM {name} AS {query.format(topic)}")
         sql.caught_up(name)
-        worker = child(node.process.pid if node.process else None, "--attached")
-        fields = Path(f"/proc/{child(worker, f'--job={name}')}/stat").read_text().rpartition(")")[2].split()
-        own, of_node = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK"), node.cpu_seconds() - before
+        own, of_node = job_seconds(node, name), node.cpu_seconds() - before
         (written,) = sql(f"SELECT count(*) AS n FROM {name}")
         assert [written] == sql(f"SELECT count(*) AS n FROM ({query.format(topic)})")
         rates = f"{round(BIDS / own, -4):,.0f}; including the node's CPU time {round(BIDS / (own + of_node), -4):,.0f}"
@@ -180,6 +211,7 @@ def figures() -> Iterator[Figure]:
         yield from first_rows(sql, topic, "columns declared")
         yield from scans(sql, topic)
         yield from nexmark(sql, node, topic)
+        yield from stateful(sql, node, topic)
         yield from latencies(sql, node, topic)
 
 

@@ -186,7 +186,7 @@ def test_a_worker_with_a_login_runs_no_job_that_everybody_could_write(guarded):
     flags = ("--mechanism", "PLAIN,digest")
 
     def status():
-        return [(it["state"], it["lag"], it["waits_for"][:30]) for it in root("SHOW JOBS", *flags)]
+        return [(it["state"], it["lag"], it["waits_for"].split(",")[0]) for it in root("SHOW JOBS", *flags)]
 
     with root.start("sql", "--worker", "w", *flags) as worker:
         try:
@@ -257,7 +257,7 @@ def test_the_console_has_an_editor(sql, node):
 def test_every_command_of_the_manual_does_what_it_says(program):
     # The page names the default ports, so it gets a network in which nobody else has them.
     done = subprocess.run(
-        ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", "docs/using/sql.md"],
+        ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", "docs/using/sql.md", "docs/using/sql-jobs.md"],
         cwd=ROOT / "compat",
         env=os.environ | {"ZOOLOG_BIN": str(program)},
         stdin=subprocess.DEVNULL,

@@ -23,7 +23,7 @@ QUERIES = {
     "windows": (
         "STREAM",
         "SELECT window_start, status, count(*) AS n, sum(id) AS s FROM TUMBLE({}, _timestamp, INTERVAL '10 seconds') "
-        "WHERE id >= 0 GROUP BY window_start, status",
+        "GROUP BY window_start, status HAVING min(id) >= 0",
         "EMIT FINAL",
     ),
 }
@@ -66,11 +66,11 @@ class Load:
         self.ending.set()
         self.writer.join(PATIENCE)
         assert not self.failure and not self.writer.is_alive()
-        # This one passes no WHERE, and closes every window.
-        self.sql.write(self.topic, [Record({"id": -7}, partition=0, time=BEGIN + 10**9)])
+        # These close every other window, and are in no result.
+        self.sql.write(self.topic, [Record({"id": -7}, partition=it, time=BEGIN + 10**9) for it in range(6)])
         duckdb = Judge().load("orders", self.records)
         for name, (kind, query, emit) in QUERIES.items():
-            row = self.sql.until(name, state="running", lag=0, waits_for="new records")
+            row = self.sql.caught_up(name)
             assert (row["bad"], row["late"]) == (0, 0)
             messages = self.sql.read(name)
             if kind == "TABLE":

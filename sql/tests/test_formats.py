@@ -3,7 +3,7 @@
 import io
 import json
 import threading
-from datetime import UTC, datetime
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -25,23 +25,39 @@ OLD = {
         {"name": "extra", "type": {"type": "map", "values": "float"}},
         {"name": "at", "type": {"type": "long", "logicalType": "timestamp-micros"}},
         {"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}},
+        {"name": "day", "type": {"type": "int", "logicalType": "date"}},
         {"name": "hash", "type": {"type": "fixed", "name": "Hash", "size": 2}},
     ],
 }
-NEW = {**OLD, "fields": [{"name": "weight", "type": "double"}, *OLD["fields"]]}
+NEW = {**OLD, "fields": [{"name": "weight", "type": "double", "default": 0.25}, *OLD["fields"]]}
 ORDER = {
     "id": -(2**62),
     "note": "ä",
     "state": "SENT",
     "states": ["NEW", "SENT"],
     "ship": {"far": True},
-    "extra": {"a": 0.5},
-    "at": datetime(2026, 1, 2, 3, 4, 5, 6000, UTC),
+    "extra": {"a": 21.3},
+    "day": date(2026, 3, 1),
+    "at": datetime(2026, 1, 2, 3, 4, 5, 6007, UTC),
     "price": Decimal("-12.34"),
     "hash": b"\x01\xff",
 }
-ROW = ORDER | {"extra": '{"a":0.5}', "at": "2026-01-02T03:04:05.006Z", "price": -12.34, "hash": "01ff"}
+ROW = ORDER | {"day": "2026-03-01", "at": "2026-01-02T03:04:05.006007Z", "price": -12.34, "hash": "01ff"}
 FIELDS = ", ".join(f'"{name}"' for name in ORDER)
+
+
+PROTO = 'syntax = "proto3"; message Other { bool b = 1; } message Order { uint64 id = 1; string note = 2; }'
+JSON_SCHEMA = {"type": "object", "properties": {"id": {"type": "integer"}, "note": {"type": "string"}}}
+OUTER = {"type": "record", "name": "Outer", "fields": [{"name": "sale", "type": "shop.Order"}]}
+RESPONSES = {
+    "/schemas/ids/1": {"schema": json.dumps(OLD)},
+    "/schemas/ids/2": {"schema": json.dumps(NEW)},
+    "/schemas/ids/3": {"schema": PROTO, "schemaType": "PROTOBUF"},
+    "/schemas/ids/4": {"schema": json.dumps(JSON_SCHEMA), "schemaType": "JSON"},
+    "/schemas/ids/5": {"schema": json.dumps(OUTER), "references": [{"name": "shop.Order", "subject": "order", "version": 1}]},
+    "/schemas/ids/6": {"schema": '"long"'},
+    "/subjects/order/versions/1": {"schema": json.dumps(OLD)},
+}
 
 
 def framed(number, schema, datum):
@@ -54,8 +70,8 @@ def framed(number, schema, datum):
 def registry():
     class Registry(BaseHTTPRequestHandler):
         def do_GET(self):
-            schema = {"/schemas/ids/1": OLD, "/schemas/ids/2": NEW}.get(self.path)
-            body = json.dumps({"schema": json.dumps(schema)}).encode()
+            schema = RESPONSES.get(self.path.partition("?")[0])
+            body = json.dumps(schema).encode()
             self.send_response(200 if schema else 404)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
@@ -72,9 +88,26 @@ def test_avro_of_several_schemas_is_one_table(sql, registry):
         [framed(1, OLD, ORDER), framed(2, NEW, ORDER | {"weight": 1.5}), framed(9, OLD, ORDER), Record(b"\0\0\0\0\1\2")]
     )
     answer = sql.ask(f"SELECT weight, {FIELDS} FROM {topic}", "--schema-registry", registry)
-    assert answer.rows == [ROW | {"weight": None}, ROW | {"weight": 1.5}, *[dict.fromkeys(["weight", *ROW])] * 2]
+    assert answer.rows == [ROW | {"weight": 0.25}, ROW | {"weight": 1.5}, *[dict.fromkeys(["weight", *ROW])] * 2]
     assert answer.end["bad"] == 2 and f"{topic}-0@2: the registry has no schema 9" in answer.end["text"]
     assert {"column": "_value", "type": "BYTEA"} in sql(f"DESCRIBE {topic}")
+
+
+@pytest.mark.parametrize(
+    ("data", "column", "key", "kind", "value"),
+    [
+        (b"\0\0\0\0\3\2\2\x08" + b"\xff" * 9 + b"\1", "id", "_key.id", "DECIMAL(20, 0)", 2**64 - 1),
+        (b'\0\0\0\0\4{"id": 7}', "id", "_key.id", "BIGINT", 7),
+        (framed(5, OLD, ORDER).value, "sale.day", "_key.sale.day", "DATE", "2026-03-01"),
+        (framed(6, "long", 7).value, "value", "_key", "BIGINT", 7),
+    ],
+    ids=["protobuf", "json schema", "avro with a reference", "avro primitive"],
+)
+def test_keys_and_values_have_the_types_of_the_registry(sql, registry, data, column, key, kind, value):
+    query = f"SELECT {column} AS v, {key} AS k FROM {sql.topic([Record(data, data)])}"
+    events = list(map(json.loads, sql.run("sql", "-o", "events", "--schema-registry", registry, query).stdout.splitlines()))
+    assert {"columns": [{"name": name, "type": kind} for name in "vk"]} in events and {"row": {"v": value, "k": value}} in events
+    assert "seem to have schema IDs" in sql.refused(query.replace(f", {key} AS k", ""))
 
 
 def test_a_job_reads_avro_by_a_declared_schema(jobs):
@@ -107,6 +140,7 @@ def test_text_and_bytes_are_values_without_fields(sql):
 
 def test_what_does_not_fit_is_null_and_is_told(sql):
     topic = sql.topic([Record({"n": "many", "m": 0}), Record(b"{oops"), *[Record({"n": 1, "m": 1})] * 1000])
+    sql(f"CREATE STREAM {topic} (n BIGINT, m BIGINT)")
     answer = sql.ask(f"SELECT n, m FROM {topic} WHERE _offset < 3")
     assert answer.rows == [{"n": None, "m": 0}, {"n": None, "m": None}, {"n": 1, "m": 1}]
     assert answer.end["bad"] == 2 and f"{topic}-0@0: its field n is not of type BIGINT" in answer.end["text"]

@@ -12,15 +12,6 @@ from harness import java
 from harness.waiting import wait_until
 
 
-def values(sql, topic):
-    return [json.loads(message.value()) for message in sql.read(topic)]
-
-
-def latest(sql, topic):
-    last = {message.key(): message.value() for message in sql.read(topic)}
-    return [json.loads(value) for value in last.values() if value is not None]
-
-
 def numbers(*all_of):
     return [Record({"n": n}, partition=0) for n in all_of]
 
@@ -62,7 +53,7 @@ def test_a_job_writes_what_the_select_gives_and_duckdb(jobs, kind, query):
     jobs(f"RESUME {name}")
     jobs.caught_up(name)
     expected = Judge().load("orders", before + after)(query.format("orders"))
-    assert_same((values if kind == "STREAM" else latest)(jobs, name), expected, "the topic")
+    assert_same((jobs.values if kind == "STREAM" else jobs.latest)(name), expected, "the topic")
     assert_same(jobs(query.format(topic)), expected, "the SELECT")
     assert_same(jobs(f"SELECT {', '.join(expected[0])} FROM {name}"), expected, "the job's name")
 
@@ -105,14 +96,12 @@ def test_a_record_meets_the_table_as_it_was_written_before_it(jobs, join):
     jobs.caught_up(name)
     table = "(VALUES ('ann', 3), ('bob', 2)) AS p(_key, level)"
     expected = Judge().load("orders", records)(query.replace(topic, "orders").replace(f"{people} p", table))
-    assert_same(values(jobs, name), expected)
+    assert_same(jobs.values(name), expected)
     assert_same(jobs(query), expected)
     jobs.write(people, [Record({"level": 9}, "ann"), Record(None, "bob")])
     jobs.write(topic, [Record({"id": -1, "customer": "ann", "paid": True}), Record({"id": -2, "customer": "bob", "paid": True})])
     jobs.caught_up(name)
-    assert {it["id"]: it["level"] for it in values(jobs, name) if it["id"] < 0} == {-1: 9} | (
-        {} if join == "JOIN" else {-2: None}
-    )
+    assert {it["id"]: it["level"] for it in jobs.values(name) if it["id"] < 0} == {-1: 9} | ({} if join == "JOIN" else {-2: None})
 
 
 def test_a_window_is_written_once_when_it_closes_and_late_records_are_counted(jobs):
@@ -121,18 +110,18 @@ def test_a_window_is_written_once_when_it_closes_and_late_records_are_counted(jo
     topic = jobs.topic(records, 4)
     windows = f"TUMBLE({topic}, at_ms, INTERVAL '1 minute')"
     query = f"SELECT window_end, status, count(*) AS n FROM {windows} WHERE _partition <> 2 GROUP BY window_end, status"
-    jobs(f"CREATE STREAM {name} WITH (delay = '3 seconds') AS {query} EMIT FINAL")
+    jobs(f"CREATE STREAM {name} WITH (delay = '3 seconds', idle_timeout = '1 second') AS {query} EMIT FINAL")
     waiting = jobs.until(name, lag=0, waits_for="all partitions are idle")
     assert "2023-11-14T22:19:03Z" in waiting["waits_for"] and waiting["late"] == 0
     closed = jobs(f"{query} HAVING window_end < TIMESTAMP '2023-11-14 22:19:00'")
-    assert_same(values(jobs, name), closed)
+    assert_same(jobs.values(name), closed)
     everything = jobs(query)
     jobs(f"PAUSE {name}")
     jobs.until(name, state="paused")
     jobs.write(topic, [Record({"at_ms": BEGIN}, partition=0), Record({"at_ms": BEGIN + 3_600_000}, partition=1)])
     jobs(f"RESUME {name}")
     assert jobs.until(name, lag=0, waits_for="2023-11-14T23:14:03Z")["late"] == 1
-    assert_same(values(jobs, name), everything)
+    assert_same(jobs.values(name), everything)
 
 
 def test_a_bad_record_stops_a_job_right_before_it_until_somebody_decides(jobs):
@@ -141,10 +130,10 @@ def test_a_bad_record_stops_a_job_right_before_it_until_somebody_decides(jobs):
     jobs(f"CREATE STREAM {name} AS SELECT 12 / n AS m FROM {topic}")
     jobs.write(topic, numbers(3, "x", 4, 0, 6))
     jobs.until(name, state="failed", lag=4, waits_for=f"{topic}-0@3: its field n is not of type BIGINT")
-    assert [it["m"] for it in values(jobs, name)] == [12, 6, 4]
+    assert [it["m"] for it in jobs.values(name)] == [12, 6, 4]
     jobs(f"CREATE OR REPLACE STREAM {name} WITH (on_error = 'topic') AS SELECT 12 / n AS m FROM {topic}")
     assert jobs.caught_up(name)["bad"] == 2
-    assert [it["m"] for it in values(jobs, name)] == [12, 6, 4, 3, 2]
+    assert [it["m"] for it in jobs.values(name)] == [12, 6, 4, 3, 2]
     unfit, undivided = jobs.read(f"{name}-errors")
     assert (unfit.value(), undivided.value()) == (b'{"n": "x"}', b'{"n": 0}') and b"Divide by zero" in dict(undivided.headers())[
         "error"
@@ -156,7 +145,7 @@ def test_bad_records_are_skipped_or_null_and_counted(jobs, choice, written):
     topic, name = jobs.topic(numbers(1, "x", 3)), fresh()
     jobs(f"CREATE STREAM {topic} (n BIGINT)")
     jobs(f"CREATE STREAM {name} WITH (on_error = '{choice}') AS SELECT n FROM {topic}")
-    assert jobs.caught_up(name)["bad"] == 1 and [it["n"] for it in values(jobs, name)] == written
+    assert jobs.caught_up(name)["bad"] == 1 and [it["n"] for it in jobs.values(name)] == written
 
 
 def test_a_znode_is_a_job_whoever_writes_it(jobs):
@@ -167,7 +156,7 @@ def test_a_znode_is_a_job_whoever_writes_it(jobs):
     assert jobs.run("set", path, f"CREATE STREAM {name} AS SELECT n + 1 AS m FROM {topic}").returncode == 0
     jobs.caught_up(name)
     job = json.loads(jobs.run("get", path).stdout)
-    assert job["tables"][topic]["fields"] == [{"name": "n", "type": "bigint"}] and values(jobs, name) == [{"m": 2}, {"m": 3}]
+    assert job["tables"][topic]["fields"] == [{"name": "n", "type": "bigint"}] and jobs.values(name) == [{"m": 2}, {"m": 3}]
     assert jobs.run("set", path, json.dumps(job | {"state": "paused"})).returncode == 0
     jobs.until(name, state="paused")
 
@@ -190,7 +179,7 @@ def test_new_partitions_are_taken_up(jobs):
     jobs.admin.create_partitions([NewPartitions(topic, 2)])[topic].result(PATIENCE)
     jobs.write(topic, [Record({"n": 2}, partition=1)])
     jobs.caught_up(name)
-    assert latest(jobs, name) == [{"s": 3}]
+    assert jobs.latest(name) == [{"s": 3}]
 
 
 def test_a_job_that_is_created_anew_inherits_nothing_and_one_that_is_replaced_keeps_its_groups(jobs):
@@ -199,9 +188,9 @@ def test_a_job_that_is_created_anew_inherits_nothing_and_one_that_is_replaced_ke
     jobs.caught_up(name)
     assert "DROP and recreate it" in jobs.refused(f"CREATE OR REPLACE TABLE {name} AS SELECT max(n) AS s FROM {topic}")
     assert jobs.run("rm", f"/streams/jobs/{name}", "--yes").returncode == 0
-    jobs(f"CREATE TABLE {name} AS SELECT max(n) AS s FROM {topic}")
+    jobs(f"CREATE TABLE {name} WITH (append = true) AS SELECT max(n) AS s FROM {topic}")
     jobs.caught_up(name)
-    assert latest(jobs, name) == [{"s": 2}]
+    assert jobs.latest(name) == [{"s": 2}]
     jobs(f"DROP TABLE {name}")
     topics = [row["topic"] for row in jobs("SHOW TOPICS")]
     assert (
@@ -226,7 +215,7 @@ def test_a_job_passes_over_no_loss(jobs, lost):
         deleting.result(PATIENCE)
     jobs(f"RESUME {name}")
     jobs.until(name, state="failed", waits_for="are missing" if lost == "offsets" else "was deleted before the job read it")
-    assert values(jobs, name) == [{"n": 1}]
+    assert jobs.values(name) == [{"n": 1}]
 
 
 def test_a_job_that_takes_too_much_memory_harms_no_other(jobs, node):
@@ -243,15 +232,19 @@ def test_a_job_that_takes_too_much_memory_harms_no_other(jobs, node):
 @pytest.mark.parametrize(
     ("statement", "reason"),
     [
-        ("STREAM j AS SELECT id FROM {0} ORDER BY id", "cannot have ORDER BY"),
-        ("STREAM j AS SELECT DISTINCT id FROM {0}", "cannot have DISTINCT"),
-        ("STREAM j AS SELECT id FROM {0} WHERE _timestamp > now()", "now() is not deterministic"),
+        ("STREAM j AS SELECT id FROM {0} ORDER BY id", "does not support ORDER BY; use Flink"),
+        ("STREAM j AS SELECT id FROM {0} UNION ALL SELECT id FROM {0}", "UNION; use Flink"),
+        ("STREAM j AS SELECT id FROM {0} WHERE _timestamp > now()", "now(), which is not deterministic"),
         ("STREAM j AS SELECT id FROM {0} WHERE id IN (SELECT amount FROM {0})", "subquer"),
-        ("STREAM j AS SELECT a.id FROM {0} a JOIN {0} b ON a.id = b.id", "joins tables only"),
+        ("STREAM j AS SELECT a.id FROM {0} a JOIN {0} b ON a.id = b.id", "two streams without a bound"),
         ("STREAM j AS SELECT status, count(*) FROM {0} GROUP BY status", "use CREATE TABLE"),
         ("STREAM j AS SELECT status, count(*) FROM {0} GROUP BY status EMIT FINAL", "needs FROM TUMBLE"),
-        ("TABLE j AS SELECT count(DISTINCT id) FROM {0}", "DISTINCT"),
-        ("TABLE j AS SELECT median(id) FROM {0}", "does not support median"),
+        ("STREAM j AS SELECT sum(id) OVER (ORDER BY id) FROM {0}", "does not support OVER"),
+        ("STREAM j AS SELECT id FROM {0} QUALIFY row_number() OVER (ORDER BY id DESC) = 1", "keeping the last"),
+        ("TABLE j AS SELECT max(n) FROM (SELECT count(*) AS n FROM {0} GROUP BY id)", "regrouping aggregates"),
+        ("STREAM j AS SELECT window_end FROM SESSION({0}, at_ms, INTERVAL '1 hour')", "SESSION needs GROUP BY"),
+        ("STREAM j WITH (on_idle = 'close') AS SELECT id FROM {0}", "on_idle is for windows"),
+        ("TABLE j AS SELECT median(id) FROM {0}", "the aggregate median"),
         ("TABLE j AS SELECT id FROM {0}", "needs aggregates"),
         ("STREAM j AS SELECT id, _offset FROM {0}", "rename"),
         ("STREAM j WITH (topic = '{0}') AS SELECT id FROM {0}", "would read what it writes"),

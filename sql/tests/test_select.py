@@ -137,7 +137,7 @@ def test_a_query_that_follows_tells_new_records(sql, ends):
 @pytest.mark.parametrize(
     ("statement", "reason"),
     [
-        ("SELECT nope FROM {}", "CREATE STREAM declares"),
+        ("SELECT Amount FROM {}", "CREATE STREAM declares"),
         ("SELECT * FROM no_such_topic", "there is no topic no_such_topic"),
         ("SELECT * FROM a.b", "double quotes"),
         ("SELECT * FROM a-b", "double quotes"),
@@ -149,7 +149,7 @@ def test_a_query_that_follows_tells_new_records(sql, ends):
         ("SELECT * FROM './rows.csv'", "invalid name"),
         ("SELECT 1 AS a INTO t", "DDL not supported"),
         ("SELECT * FROM TUMBLE({}, _timestamp, INTERVAL '1 month')", "invalid interval"),
-        ("CREATE STREAM s (a DECIMAL) WITH (topic = '{}')", "unknown type"),
+        ("CREATE STREAM s (a UUID) WITH (topic = '{}')", "unknown type"),
         ("CREATE STREAM s WITH (topic = '{}', colour = 'red')", "colour is not valid"),
         ("DROP STREAM never_was", "there is no stream or table never_was"),
     ],

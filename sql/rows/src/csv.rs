@@ -22,6 +22,17 @@ pub(crate) fn split(line: &str, delimiter: u8) -> Option<Vec<Option<Cow<'_, str>
     }
 }
 
+/// Appends a comma-separated line that [`split`] reads back.
+pub(crate) fn write(fields: Vec<Option<String>>, out: &mut Vec<u8>) {
+    let quote = |text: String| match text.is_empty() || text.contains([',', '"', '\r', '\n']) {
+        true => format!("\"{}\"", text.replace('"', "\"\"")),
+        false => text,
+    };
+    out.extend(
+        fields.into_iter().map(|it| it.map(quote).unwrap_or_default()).collect::<Vec<_>>().join(",").bytes(),
+    );
+}
+
 /// What stands before the closing quote, and what follows that.
 fn quoted(text: &str) -> Option<(Cow<'_, str>, &str)> {
     let mut end = text.find('"')?;

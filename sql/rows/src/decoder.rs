@@ -3,8 +3,8 @@
 //! Invariants: each record within the offsets is one row; only the columns that were asked for are looked at, so a record is bad only for
 //! those; the value of a column doesn't depend on which others were asked for.
 use crate::column::Column;
-use crate::layout::{self, Field, Format, Layout};
-use crate::{avro, csv, json};
+use crate::layout::{self, Field, Format, KeyFormat, Layout};
+use crate::{Origin, Origins, Schemas, csv, framed, json};
 use arrow::array::{
     ArrayRef, BinaryBuilder, Int64Array, ListArray, RecordBatch, RecordBatchOptions, StringBuilder,
     StructArray, TimestampMillisecondArray,
@@ -13,18 +13,16 @@ use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{self, SchemaRef};
 use arrow::error::ArrowError;
 use log::{Batch, RecordView, Scratch};
+use schemas::{Part, Schema, SchemaId, Style};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
-
-/// Avro's schemas by their ids, or why one can't be had.
-pub type Schemas = HashMap<u32, Result<avro::Schema, String>>;
 
 /// Why nothing was decoded.
 #[derive(Debug)]
 pub enum Halt {
     /// The schema with this id is needed first.
-    Schema(u32),
+    Schema(SchemaId),
     /// A batch can't be read.
     Damaged(String),
 }
@@ -42,6 +40,21 @@ pub struct Fault {
     pub row: usize,
     /// What is wrong with it.
     pub reason: String,
+    /// The indices of the columns that are NULL as a result.
+    pub columns: Vec<usize>,
+    /// How much of the record is invalid.
+    pub scope: Scope,
+}
+
+/// How much of a record is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The key or some fields do not match their types.
+    Columns,
+    /// The value is not in the expected format, so it has no fields.
+    Value,
+    /// The value is empty or only white space.
+    Blank,
 }
 
 /// Rows of one partition.
@@ -49,8 +62,8 @@ pub struct Fault {
 pub struct Decoded {
     /// The rows.
     pub rows: RecordBatch,
-    /// The offset of each.
-    pub offsets: Vec<i64>,
+    /// The offset of each, and its other attributes if the decoder keeps them.
+    pub origins: Origins,
     /// Those in which something is NULL because it didn't fit, in order.
     pub faults: Vec<Fault>,
 }
@@ -63,14 +76,18 @@ pub struct Decoder {
     /// The wanted fields: their names, and their places in the layout.
     names: Vec<String>,
     places: Vec<usize>,
-    declared: Option<avro::Schema>,
+    declared: Option<Schema>,
+    /// The index of the hidden column for unknown fields in `names`.
+    rest: Option<usize>,
+    keeps_origins: bool,
 }
 
 /// The columns while they grow.
 struct Rows {
-    offsets: Vec<i64>,
+    origins: Origins,
     times: Vec<i64>,
     keys: Option<Blobs>,
+    typed_keys: Option<Column>,
     values: Option<Blobs>,
     headers: Option<Headers>,
     fields: Vec<Column>,
@@ -86,12 +103,26 @@ impl Decoder {
         let schema = Arc::new(layout.schema().project(columns)?);
         let is_wanted = |(_, field): &(usize, &Field)| schema.column_with_name(&field.name).is_some();
         let wanted = layout.fields.iter().enumerate().filter(is_wanted);
-        let (places, names) = wanted.map(|(place, field)| (place, field.name.clone())).unzip();
+        let (places, names): (_, Vec<_>) = wanted.map(|(place, field)| (place, field.name.clone())).unzip();
         let declared = match &layout.format {
-            Format::Avro(Some(text)) => Some(avro::Schema::parse(text).map_err(ArrowError::SchemaError)?),
+            Format::Avro(Some(text)) | Format::Framed { declared: Some(text), .. } => Some(
+                Schema::parse(schemas::Format::Avro, text, &[])
+                    .map_err(|it| ArrowError::SchemaError(it.to_string()))?,
+            ),
             _ => None,
         };
-        Ok(Decoder { layout: layout.clone(), schema, names, places, declared })
+        let rest = names.iter().position(|name| name == layout::REST);
+        Ok(Decoder { layout: layout.clone(), schema, names, places, declared, rest, keeps_origins: false })
+    }
+
+    /// Also keeps the timestamp, key and headers of each record.
+    pub fn with_origins(self) -> Decoder {
+        Decoder { keeps_origins: true, ..self }
+    }
+
+    /// The indices of the columns that come from fields of the value.
+    pub fn field_columns(&self) -> Vec<usize> {
+        self.names.iter().filter_map(|name| self.schema.index_of(name).ok()).collect()
     }
 
     /// The columns that it makes.
@@ -112,12 +143,19 @@ impl Decoder {
     ) -> Result<Decoded, Halt> {
         let has = |name| self.schema.column_with_name(name).is_some();
         let mut rows = Rows {
-            offsets: Vec::new(),
+            origins: Origins::default(),
             times: Vec::new(),
-            keys: has(layout::KEY).then(|| Blobs::new(self.layout.binary_keys)),
+            keys: (has(layout::KEY) && self.layout.key.is_none())
+                .then(|| Blobs::new(self.layout.binary_keys)),
+            typed_keys: self
+                .layout
+                .key
+                .as_ref()
+                .filter(|_| has(layout::KEY))
+                .map(|it| Column::new(layout::KEY, it.kind())),
             values: has(layout::VALUE).then(|| Blobs::new(self.layout.has_binary_values())),
             headers: has(layout::HEADERS).then(Headers::default),
-            fields: self.places.iter().map(|place| Column::new(&self.layout.fields[*place].kind)).collect(),
+            fields: self.places.iter().map(|place| Column::of(&self.layout.fields[*place])).collect(),
             faults: Vec::new(),
         };
         let mut json = Vec::new();
@@ -132,99 +170,137 @@ impl Decoder {
         schemas: &Schemas,
         json: &mut Vec<u8>,
     ) -> Result<(), Halt> {
-        let mut reason = None;
+        let fields = &mut rows.fields[..];
+        let mut fault = match (record.value.filter(|_| !fields.is_empty()), &self.layout.format) {
+            (Some(value), Format::Json) => self.push_json(fields, value),
+            (Some(value), Format::Csv(delimiter)) => self.push_csv(fields, value, *delimiter),
+            (Some(value), format @ (Format::Avro(_) | Format::Framed { .. })) => {
+                let style = if matches!(format, Format::Avro(_)) { Style::Columns } else { Style::Exact };
+                match framed::decode(record, Part::Value, style, self.declared.as_ref(), schemas, json)? {
+                    Ok(()) => self.push_json(fields, json),
+                    Err(reason) => self.push_invalid(fields, value, reason),
+                }
+            }
+            _ => {
+                fields.iter_mut().for_each(Column::push_null);
+                None
+            }
+        };
         if rows.keys.as_mut().is_some_and(|keys| !keys.push(record.key)) {
-            reason = Some("its key is not UTF-8 text; declare key_format = 'bytes'".to_owned());
+            self.add_fault(
+                &mut fault,
+                layout::KEY,
+                "its key is not UTF-8 text; declare its key_format".to_owned(),
+            );
+        }
+        if let (Some(keys), Some(format)) = (&mut rows.typed_keys, &self.layout.key)
+            && !push_key(keys, format, record, schemas, json)?
+        {
+            self.add_fault(
+                &mut fault,
+                layout::KEY,
+                format!("its key is not of type {}; check key_format", format.kind()),
+            );
         }
         if rows.values.as_mut().is_some_and(|values| !values.push(record.value)) {
-            reason = Some("its value is not UTF-8 text; declare format = 'bytes'".to_owned());
+            self.add_fault(
+                &mut fault,
+                layout::VALUE,
+                "its value is not UTF-8 text; declare format = 'bytes'".to_owned(),
+            );
         }
         if let Some(headers) = &mut rows.headers {
             headers.push(record);
         }
-        let fields = &mut rows.fields[..];
-        let pushed = match (record.value.filter(|_| !fields.is_empty()), &self.layout.format) {
-            (Some(value), Format::Json) => self.push_json(fields, value),
-            (Some(value), Format::Csv(delimiter)) => self.push_csv(fields, value, *delimiter),
-            (Some(value), Format::Avro(_)) => match self.avro_as_json(value, schemas, json)? {
-                Ok(()) => self.push_json(fields, json),
-                Err(reason) => nulls(fields, Err(reason)),
-            },
-            _ => nulls(fields, Ok(())),
-        };
-        if let Some(reason) = pushed.err().or(reason) {
-            rows.faults.push(Fault { row: rows.offsets.len(), reason });
+        if let Some(fault) = fault {
+            rows.faults.push(Fault { row: rows.times.len(), ..fault });
         }
-        rows.offsets.push(record.offset);
+        if self.keeps_origins {
+            rows.origins.push(&Origin::of(record));
+        }
+        rows.origins.offsets.push(record.offset);
         rows.times.push(record.timestamp);
         Ok(())
     }
 
-    fn push_json(&self, columns: &mut [Column], value: &[u8]) -> Result<(), String> {
-        // Most queries want few fields, whose slots need no allocation.
+    #[cold]
+    fn add_fault(&self, fault: &mut Option<Fault>, column: &str, reason: String) {
+        let fault = fault.get_or_insert(Fault { row: 0, reason, columns: Vec::new(), scope: Scope::Columns });
+        fault.columns.extend(self.schema.index_of(column));
+    }
+
+    #[cold]
+    fn push_invalid(&self, columns: &mut [Column], value: &[u8], reason: String) -> Option<Fault> {
+        columns.iter_mut().for_each(Column::push_null);
+        let scope = if value.trim_ascii().is_empty() { Scope::Blank } else { Scope::Value };
+        Some(Fault { row: 0, reason, columns: self.field_columns(), scope })
+    }
+
+    fn push_json(&self, columns: &mut [Column], value: &[u8]) -> Option<Fault> {
+        let text = json::without_bom(str::from_utf8(value).unwrap_or_default());
+        let rest = self.rest.and_then(|_| self.unknown_fields(text));
+        // Most queries read few fields, whose slots need no allocation.
         let (mut few, mut many) = ([None; 16], Vec::new());
         let slots = few.get_mut(..columns.len()).unwrap_or_else(|| {
             many.resize(columns.len(), None);
             &mut many
         });
-        if !str::from_utf8(value).is_ok_and(|text| json::fields(text, &self.names, slots)) {
-            return nulls(columns, Err("its value is not a JSON object".to_owned()));
+        if !json::fields(text, &self.names, slots) {
+            return self.push_invalid(columns, value, "its value is not a JSON object".to_owned());
+        }
+        if let Some(index) = self.rest {
+            slots[index] = rest.as_deref();
         }
         self.push_each(columns, |at, column| column.push_json(slots[at]))
     }
 
-    fn push_csv(&self, columns: &mut [Column], value: &[u8], delimiter: u8) -> Result<(), String> {
+    /// The members that have no column, as an object.
+    fn unknown_fields(&self, text: &str) -> Option<String> {
+        let unknown = json::members_except(text, |name| {
+            self.layout.fields.iter().any(|it| it.name.as_bytes() == name)
+        })?;
+        let members: Vec<_> =
+            unknown.into_iter().map(|(name, it)| format!("{}:{it}", serde_json::Value::from(name))).collect();
+        (!members.is_empty()).then(|| format!("{{{}}}", members.join(",")))
+    }
+
+    fn push_csv(&self, columns: &mut [Column], value: &[u8], delimiter: u8) -> Option<Fault> {
         let count = self.layout.fields.len();
-        match str::from_utf8(value).ok().and_then(|line| csv::split(line, delimiter)) {
+        match str::from_utf8(value).ok().and_then(|line| csv::split(json::without_bom(line), delimiter)) {
             Some(texts) if texts.len() == count => {
                 self.push_each(columns, |at, column| column.push_text(texts[self.places[at]].as_deref()))
             }
-            _ => nulls(columns, Err(format!("its value is not a CSV line with {count} fields"))),
-        }
-    }
-
-    fn push_each(
-        &self,
-        columns: &mut [Column],
-        push: impl Fn(usize, &mut Column) -> bool,
-    ) -> Result<(), String> {
-        let mut unfit = None;
-        for (at, column) in columns.iter_mut().enumerate() {
-            if !push(at, column) {
-                unfit = unfit.or(Some(&self.layout.fields[self.places[at]]));
+            _ => {
+                self.push_invalid(columns, value, format!("its value is not a CSV line with {count} fields"))
             }
         }
-        unfit.map_or(Ok(()), |field| Err(format!("its field {} is not of type {}", field.name, field.kind)))
     }
 
-    /// The inner error is the record's fault.
-    fn avro_as_json(
-        &self,
-        value: &[u8],
-        schemas: &Schemas,
-        json: &mut Vec<u8>,
-    ) -> Result<Result<(), String>, Halt> {
-        let Some((id, datum)) = avro::unframed(value) else {
-            return Ok(Err("its value does not start with a zero byte and an Avro schema ID".to_owned()));
-        };
-        let schema = match &self.declared {
-            Some(schema) => Ok(schema),
-            None => schemas.get(&id).ok_or(Halt::Schema(id))?.as_ref(),
-        };
-        Ok(schema.map_err(Clone::clone).and_then(|schema| {
-            schema
-                .write_json(datum, json)
-                .ok_or_else(|| format!("its value does not match the Avro schema {id}"))
-        }))
+    fn push_each(&self, columns: &mut [Column], push: impl Fn(usize, &mut Column) -> bool) -> Option<Fault> {
+        let mut fault = None;
+        for (at, column) in columns.iter_mut().enumerate() {
+            if !push(at, column) {
+                let Field { name, kind, .. } = &self.layout.fields[self.places[at]];
+                let advice = if self.layout.inferred {
+                    " (inferred; declare another type with CREATE STREAM)"
+                } else {
+                    ""
+                };
+                self.add_fault(&mut fault, name, format!("its field {name} is not of type {kind}{advice}"));
+            }
+        }
+        fault
     }
 
     fn finish(&self, partition: i32, rows: Rows) -> Result<Decoded, ArrowError> {
-        let Rows { offsets, times, keys, values, headers, fields, faults } = rows;
+        let Rows { origins, times, keys, typed_keys, values, headers, fields, faults } = rows;
+        let offsets = &origins.offsets;
         let mut made: HashMap<&str, ArrayRef> = HashMap::new();
         made.insert(layout::PARTITION, Arc::new(Int64Array::from_value(partition.into(), offsets.len())));
         made.insert(layout::OFFSET, Arc::new(Int64Array::from(offsets.clone())));
         made.insert(layout::TIMESTAMP, Arc::new(TimestampMillisecondArray::from(times)));
         made.extend(keys.map(|keys| (layout::KEY, keys.finish())));
+        made.extend(typed_keys.map(Column::finish).transpose()?.map(|keys| (layout::KEY, keys)));
         made.extend(values.map(|values| (layout::VALUE, values.finish())));
         made.extend(headers.map(Headers::finish).transpose()?.map(|headers| (layout::HEADERS, headers)));
         for (name, column) in self.names.iter().zip(fields) {
@@ -234,7 +310,7 @@ impl Decoder {
         let options = RecordBatchOptions::new().with_row_count(Some(offsets.len()));
         Ok(Decoded {
             rows: RecordBatch::try_new_with_options(self.schema.clone(), columns, &options)?,
-            offsets,
+            origins,
             faults,
         })
     }
@@ -260,9 +336,29 @@ pub(crate) fn each_record(
     Ok(())
 }
 
-fn nulls(columns: &mut [Column], outcome: Result<(), String>) -> Result<(), String> {
-    columns.iter_mut().for_each(Column::push_null);
-    outcome
+/// Adds a typed key. Returns false if it is invalid.
+fn push_key(
+    column: &mut Column,
+    format: &KeyFormat,
+    record: &RecordView<'_>,
+    schemas: &Schemas,
+    json: &mut Vec<u8>,
+) -> Result<bool, Halt> {
+    let Some(key) = record.key else { return Ok(column.push_text(None)) };
+    let bits = || key.iter().fold(i64::from(key[0] as i8), |bits, byte| bits << 8 | i64::from(*byte));
+    let text = match (format, key.len()) {
+        (KeyFormat::Integer, 2 | 4 | 8) => Some(bits().to_string()),
+        (KeyFormat::Double, 4) => Some(f32::from_bits(bits() as u32).to_string()),
+        (KeyFormat::Double, 8) => Some(f64::from_bits(bits() as u64).to_string()),
+        (KeyFormat::Json(_), _) => {
+            str::from_utf8(key).ok().filter(|it| json::is_valid(it)).map(|it| it.trim().to_owned())
+        }
+        (KeyFormat::Registry(_), _) => framed::decode(record, Part::Key, Style::Exact, None, schemas, json)?
+            .ok()
+            .map(|()| String::from_utf8_lossy(json).into_owned()),
+        _ => None,
+    };
+    Ok(column.push_json(text.as_deref()) && text.is_some())
 }
 
 /// Keys or whole values.

@@ -8,11 +8,40 @@ use std::borrow::Cow;
 /// Puts the value of each of `names` into its slot; of a name that repeats, the last. False, with empty slots, if the text is no object.
 pub(crate) fn fields<'a>(text: &'a str, names: &[String], slots: &mut [Option<&'a str>]) -> bool {
     slots.fill(None);
-    let is_object = object(text, names, slots).is_some();
+    let visit = |name: &[u8], value: &[u8], rest: &[u8]| {
+        if let Some(place) = place_of(name, names) {
+            slots[place] = between(text, value, rest);
+        }
+    };
+    let is_object = object(text, visit).is_some();
     if !is_object {
         slots.fill(None);
     }
     is_object
+}
+
+/// The names and values of an object, in order.
+pub(crate) fn members(text: &str) -> Option<Vec<(String, &str)>> {
+    members_except(text, |_| false)
+}
+
+/// The members of an object, without those whose name is excluded.
+pub(crate) fn members_except(text: &str, is_excluded: impl Fn(&[u8]) -> bool) -> Option<Vec<(String, &str)>> {
+    let mut members = Vec::new();
+    object(text, |name, value, rest| {
+        let value = between(text, value, rest).filter(|_| !is_excluded(name));
+        members.extend(value.map(|value| (String::from_utf8_lossy(name).into_owned(), value)));
+    })?;
+    Some(members)
+}
+
+pub(crate) fn is_valid(text: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+/// Removes the byte order mark that the first line of a file may have.
+pub(crate) fn without_bom(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 /// The items of an array.
@@ -31,21 +60,26 @@ pub(crate) fn unquoted(text: &str) -> Option<Cow<'_, str>> {
 
 /// Walks over one object; `None` if the text is none. Plain strings and whole numbers are passed here, which is most of the time of a
 /// scan. Every other value is left to serde_json.
-fn object<'a>(text: &'a str, names: &[String], slots: &mut [Option<&'a str>]) -> Option<()> {
+/// `visit` gets each name, the text from its value on, and the text after its value.
+#[inline(always)]
+fn object(text: &str, mut visit: impl FnMut(&[u8], &[u8], &[u8])) -> Option<()> {
     let mut rest = behind(b'{', text.as_bytes())?;
     if let Some(end) = behind(b'}', rest) {
         return spaceless(end).is_empty().then_some(());
     }
     loop {
         let name = spaceless(rest);
-        let place = match plain_string(name) {
+        let unescaped;
+        let name = match plain_string(name) {
             Some((plain, more)) => {
                 rest = more;
-                place_of(plain, names)
+                plain
             }
             None => {
                 rest = behind(b'"', name).and_then(|_| any_value(name))?;
-                unquoted(between(text, name, rest)?).and_then(|name| place_of(name.as_bytes(), names))
+                let written = between(text, name, rest)?;
+                unescaped = unquoted(written).unwrap_or(written.into());
+                unescaped.as_bytes()
             }
         };
         let value = spaceless(behind(b':', rest)?);
@@ -53,9 +87,7 @@ fn object<'a>(text: &'a str, names: &[String], slots: &mut [Option<&'a str>]) ->
             .map(|(_, more)| more)
             .or_else(|| whole_number(value))
             .or_else(|| any_value(value))?;
-        if let Some(place) = place {
-            slots[place] = between(text, value, rest);
-        }
+        visit(name, value, rest);
         match behind(b',', rest) {
             Some(more) => rest = more,
             None => return spaceless(behind(b'}', rest)?).is_empty().then_some(()),

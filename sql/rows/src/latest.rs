@@ -21,7 +21,10 @@ impl Latest {
         let records = self.0.entry(partition).or_default();
         each_record(batches, offsets, |record| {
             match (record.key, record.value) {
-                (None, _) => None,
+                (None, _) => {
+                    warn_of_missing_key();
+                    None
+                }
                 (Some(key), None) => records.remove(key),
                 (Some(key), Some(_)) => {
                     records.insert(key.into(), alone(record).map_err(|it| Halt::Damaged(it.to_string()))?)
@@ -51,6 +54,12 @@ impl Latest {
             })
         })
     }
+}
+
+pub(crate) fn warn_of_missing_key() {
+    crate::warnings::warn("key", "", || {
+        "a table ignores records without a key; use CREATE STREAM to read them".to_owned()
+    });
 }
 
 fn alone(record: &RecordView<'_>) -> Result<Batch, BuildError> {

@@ -20,6 +20,27 @@ pub const HEADERS: &str = "_headers";
 /// The columns that every record has. No field has one of these names.
 pub const OF_RECORD: [&str; 6] = [PARTITION, OFFSET, TIMESTAMP, KEY, VALUE, HEADERS];
 
+/// The hidden struct field that holds the original text of an inferred object.
+pub const ORIGINAL: &str = "$json";
+/// The hidden column that holds the fields for which an inferred schema has no column.
+pub const REST: &str = "$rest";
+/// The time zone of TIMESTAMPTZ values.
+pub const UTC: &str = "+00:00";
+
+/// The unit of a time that is written as a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Epoch {
+    /// Seconds since 1970.
+    Seconds,
+    /// Milliseconds since 1970.
+    Milliseconds,
+    /// Microseconds since 1970.
+    Microseconds,
+    /// Nanoseconds since 1970.
+    Nanoseconds,
+}
+
 /// The type of a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -32,8 +53,27 @@ pub enum Kind {
     Double,
     /// UTF-8. Any JSON fits, as it is written.
     Text,
-    /// Milliseconds since 1970, in UTC.
+    /// A time with millisecond precision: record timestamps, window bounds, and the columns of older declarations.
     Timestamp,
+    /// A time with microsecond precision.
+    Instant {
+        /// The unit of numeric input.
+        epoch: Epoch,
+        /// Whether it is TIMESTAMPTZ.
+        zoned: bool,
+    },
+    /// A date. Numeric input counts days since 1970.
+    Date,
+    /// An exact number with a precision and a scale.
+    Decimal(u8, i8),
+    /// Any JSON value.
+    Json,
+    /// A JSON value that is only copied, so it keeps its exact text.
+    Verbatim,
+    /// Text keys with values of one type.
+    Map(Box<Kind>),
+    /// An inferred struct. It also keeps its original text, and so the fields that are not listed.
+    Object(Vec<Field>),
     /// Values of one type.
     Array(Box<Kind>),
     /// Fields.
@@ -48,6 +88,33 @@ pub struct Field {
     /// Its type.
     #[serde(rename = "type")]
     pub kind: Kind,
+    /// The JSON value for records that lack the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default: Option<String>,
+}
+
+/// The encoding of a key that is neither text nor bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum KeyFormat {
+    /// A big-endian integer of 2, 4 or 8 bytes, as Kafka's serializers write it.
+    Integer,
+    /// A big-endian floating-point number of 4 or 8 bytes.
+    Double,
+    /// JSON text.
+    Json(Kind),
+    /// Encoded with a schema of the registry.
+    Registry(Kind),
+}
+
+impl KeyFormat {
+    pub(crate) fn kind(&self) -> &Kind {
+        match self {
+            KeyFormat::Integer => &Kind::Bigint,
+            KeyFormat::Double => &Kind::Double,
+            KeyFormat::Json(kind) | KeyFormat::Registry(kind) => kind,
+        }
+    }
 }
 
 /// How values are written.
@@ -58,8 +125,15 @@ pub enum Format {
     Json,
     /// One line of fields, with this byte between them.
     Csv(u8),
-    /// Avro behind a zero and the id of its schema. The schema is this one, or else the registry's.
+    /// Like `Framed`, in older declarations: times are milliseconds, dates are day counts, and floats are widened.
     Avro(Option<String>),
+    /// Avro, Protobuf or JSON Schema with a schema ID.
+    Framed {
+        /// The name of the format.
+        name: String,
+        /// The Avro schema of all records, instead of those in the registry.
+        declared: Option<String>,
+    },
     /// UTF-8 without fields.
     Text,
     /// Anything, without fields.
@@ -76,12 +150,23 @@ pub struct Layout {
     /// Whether keys are bytes, not text.
     #[serde(default)]
     pub binary_keys: bool,
+    /// How keys are decoded, if they have a type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<KeyFormat>,
+    /// Whether the fields come from a sample, so that records may have others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inferred: bool,
 }
 
 impl Layout {
+    /// A layout with text keys and exactly these fields.
+    pub fn new(format: Format, fields: Vec<Field>) -> Layout {
+        Layout { format, fields, binary_keys: false, key: None, inferred: false }
+    }
+
     /// Whether values are bytes, not text.
     pub fn has_binary_values(&self) -> bool {
-        matches!(self.format, Format::Avro(_) | Format::Bytes)
+        matches!(self.format, Format::Avro(_) | Format::Framed { .. } | Format::Bytes)
     }
 
     /// All columns: where the record is and its key, the fields, the whole value and the headers.
@@ -92,7 +177,7 @@ impl Layout {
             column(PARTITION, DataType::Int64, false),
             column(OFFSET, DataType::Int64, false),
             column(TIMESTAMP, Kind::Timestamp.data_type(), false),
-            column(KEY, blob(self.binary_keys), true),
+            column(KEY, self.key.as_ref().map_or(blob(self.binary_keys), |it| it.kind().data_type()), true),
         ];
         columns.extend(self.fields.iter().map(Field::column));
         columns.push(column(VALUE, blob(self.has_binary_values()), true));
@@ -113,14 +198,24 @@ pub(crate) fn header_fields() -> Fields {
 }
 
 impl Field {
+    /// A field without a default.
+    pub fn new(name: &str, kind: Kind) -> Field {
+        Field { name: name.to_owned(), kind, default: None }
+    }
+
     pub(crate) fn column(&self) -> datatypes::Field {
         datatypes::Field::new(&self.name, self.kind.data_type(), true)
     }
 
     /// The field that reads back what was written of a column as JSON.
     pub fn of(column: &datatypes::Field) -> Field {
-        Field { name: column.name().clone(), kind: Kind::of(column.data_type()) }
+        Field::new(column.name(), Kind::of(column.data_type()))
     }
+}
+
+pub(crate) fn map_entry(value: DataType) -> Fields {
+    vec![datatypes::Field::new("key", DataType::Utf8, false), datatypes::Field::new("value", value, true)]
+        .into()
 }
 
 impl Kind {
@@ -132,6 +227,19 @@ impl Kind {
             Kind::Double => DataType::Float64,
             Kind::Text => DataType::Utf8,
             Kind::Timestamp => DataType::Timestamp(TimeUnit::Millisecond, None),
+            Kind::Instant { zoned, .. } => {
+                DataType::Timestamp(TimeUnit::Microsecond, zoned.then(|| UTC.into()))
+            }
+            Kind::Date => DataType::Date32,
+            Kind::Decimal(precision, scale) => DataType::Decimal128(*precision, *scale),
+            Kind::Json | Kind::Verbatim => crate::variant::JSON,
+            Kind::Map(value) => DataType::Map(
+                datatypes::Field::new_struct("entries", map_entry(value.data_type()), false).into(),
+                false,
+            ),
+            Kind::Object(fields) => DataType::Struct(
+                fields.iter().chain([&Field::new(ORIGINAL, Kind::Verbatim)]).map(Field::column).collect(),
+            ),
             Kind::Array(item) => DataType::new_list(item.data_type(), true),
             Kind::Struct(fields) => DataType::Struct(fields.iter().map(Field::column).collect()),
         }
@@ -141,7 +249,20 @@ impl Kind {
     pub fn of(data_type: &DataType) -> Kind {
         match data_type {
             DataType::Boolean => Kind::Boolean,
-            DataType::Timestamp(..) => Kind::Timestamp,
+            DataType::Timestamp(TimeUnit::Millisecond, None) => Kind::Timestamp,
+            DataType::Timestamp(_, zone) => {
+                Kind::Instant { epoch: Epoch::Milliseconds, zoned: zone.is_some() }
+            }
+            DataType::Date32 => Kind::Date,
+            DataType::Decimal128(precision, scale) => Kind::Decimal(*precision, *scale),
+            DataType::LargeBinary | DataType::Decimal256(..) => Kind::Json,
+            DataType::Map(entry, _) => match entry.data_type() {
+                DataType::Struct(parts) => Kind::Map(Kind::of(parts[1].data_type()).into()),
+                _ => Kind::Json,
+            },
+            DataType::Struct(fields) if fields.find(ORIGINAL).is_some() => Kind::Object(
+                fields.iter().filter(|it| it.name() != ORIGINAL).map(|it| Field::of(it)).collect(),
+            ),
             DataType::List(item) | DataType::LargeList(item) => {
                 Kind::Array(Kind::of(item.data_type()).into())
             }
@@ -161,9 +282,14 @@ impl fmt::Display for Kind {
             Kind::Bigint => f.write_str("BIGINT"),
             Kind::Double => f.write_str("DOUBLE"),
             Kind::Text => f.write_str("TEXT"),
-            Kind::Timestamp => f.write_str("TIMESTAMP"),
+            Kind::Timestamp | Kind::Instant { zoned: false, .. } => f.write_str("TIMESTAMP"),
+            Kind::Instant { .. } => f.write_str("TIMESTAMPTZ"),
+            Kind::Date => f.write_str("DATE"),
+            Kind::Decimal(precision, scale) => write!(f, "DECIMAL({precision}, {scale})"),
+            Kind::Json | Kind::Verbatim => f.write_str("JSON"),
+            Kind::Map(value) => write!(f, "MAP<TEXT, {value}>"),
             Kind::Array(item) => write!(f, "ARRAY<{item}>"),
-            Kind::Struct(fields) => {
+            Kind::Struct(fields) | Kind::Object(fields) => {
                 let fields: Vec<_> = fields.iter().map(|it| format!("{} {}", it.name, it.kind)).collect();
                 write!(f, "STRUCT<{}>", fields.join(", "))
             }

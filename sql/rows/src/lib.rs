@@ -1,36 +1,42 @@
 //! Records to rows and back: every loop that runs once for each record of a query. It knows nothing of SQL or of the network, so it is
 //! small enough to be optimized in every build.
 //!
-//! In: [`Decoder`] makes columns of record batches, by a [`Layout`] that was declared or that [`guess()`] has found; `json`, `csv` and
-//! [`avro`] are the formats, `column` collects values. Kept: [`Latest`] record of each key, [`Groups`] of aggregates, the [`Index`] of a
-//! join, all made of [`Cell`]s. Out: [`Objects`] writes rows as JSON, [`Sink`] as records into an [`Outbox`].
+//! [`Decoder`] makes columns from record batches, using a declared or inferred [`Layout`]. [`variant`] implements the type JSON, and
+//! [`state`] the stateful operators. [`Objects`] writes rows as JSON, and [`Sink`] as records into an [`Outbox`].
 //!
 //! Invariant: what a record holds never ends a decoding. A value that doesn't fit its column is NULL, and a [`Fault`] says so.
-pub mod avro;
-mod cell;
+
 mod column;
 mod csv;
 mod decoder;
-mod groups;
+pub mod framed;
 mod guess;
-mod index;
 mod json;
 mod latest;
 mod layout;
+mod number;
 mod objects;
+mod origin;
 mod outbox;
 mod sink;
+pub mod state;
+pub mod variant;
+pub mod warnings;
 
-pub use cell::{Cell, is_kept};
-pub use decoder::{Decoded, Decoder, Fault, Halt, Schemas};
-pub use groups::{Changes, Function, Groups, Order, Window};
-pub use guess::{Sample, guess};
-pub use index::Index;
+pub use column::parse_time;
+pub use decoder::{Decoded, Decoder, Fault, Halt, Scope};
+pub use framed::Schemas;
+pub use guess::{Payloads, Sample, guess};
 pub use latest::Latest;
-pub use layout::{Field, Format, HEADERS, KEY, Kind, Layout, OF_RECORD, OFFSET, PARTITION, TIMESTAMP, VALUE};
+pub use layout::{
+    Epoch, Field, Format, HEADERS, KEY, KeyFormat, Kind, Layout, OF_RECORD, OFFSET, ORIGINAL, PARTITION,
+    REST, TIMESTAMP, UTC, VALUE,
+};
+pub use number::Number;
 pub use objects::Objects;
+pub use origin::{Origin, Origins, Rows};
 pub use outbox::Outbox;
-pub use sink::Sink;
+pub use sink::{Sink, SinkOptions};
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::Schema;

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// How large a batch of several records grows: well below what a topic takes by default.
 const BATCH_BYTES_MAX: usize = 512 << 10;
+/// An upper bound for the header of a batch plus the framing of one record.
+const FRAMING_BYTES: usize = 96;
 
 /// The records for one topic.
 #[derive(Debug)]
@@ -15,12 +17,14 @@ pub struct Outbox {
     partition_of: fn(&[u8], u32) -> u32,
     batches: BTreeMap<i32, VecDeque<BatchBuilder>>,
     bytes: usize,
+    /// The topic's `max.message.bytes`.
+    limit: usize,
 }
 
 impl Outbox {
-    /// For a topic of `count` partitions, of which `partition_of` chooses one for a key.
-    pub fn new(count: u32, partition_of: fn(&[u8], u32) -> u32) -> Outbox {
-        Outbox { count: count.max(1), partition_of, batches: BTreeMap::new(), bytes: 0 }
+    /// For a topic of `count` partitions, of which `partition_of` chooses one for a key. `limit` is its `max.message.bytes`.
+    pub fn new(count: u32, partition_of: fn(&[u8], u32) -> u32, limit: usize) -> Outbox {
+        Outbox { count: count.max(1), partition_of, batches: BTreeMap::new(), bytes: 0, limit }
     }
 
     /// About how many bytes wait.
@@ -43,10 +47,18 @@ impl Outbox {
         let partition =
             key.map_or(origin.unsigned_abs() % self.count, |key| (self.partition_of)(key, self.count));
         let size = |blob: Option<&[u8]>| blob.map_or(0, <[u8]>::len);
-        let bytes =
-            size(key) + size(value) + headers.iter().map(|it| it.key.len() + size(it.value)).sum::<usize>();
+        let bytes = size(key)
+            + size(value)
+            + headers.iter().map(|it| it.key.len() + size(it.value) + 6).sum::<usize>()
+            + FRAMING_BYTES;
+        if bytes > self.limit {
+            return Err(format!(
+                "a record of {bytes} bytes exceeds max.message.bytes ({}) of the topic that it is written to",
+                self.limit
+            ));
+        }
         let batches = self.batches.entry(partition as i32).or_default();
-        if batches.back().is_none_or(|last| last.size() + bytes > BATCH_BYTES_MAX) {
+        if batches.back().is_none_or(|last| last.size() + bytes > BATCH_BYTES_MAX.min(self.limit)) {
             batches.push_back(BatchBuilder::new(0));
         }
         let batch = batches.back_mut().expect("there is one now");

@@ -1,12 +1,28 @@
 //! Makes records of the rows of a job: `_key`, `_value`, `_timestamp` and `_headers` are those of the record, and the other columns are
-//! its value as JSON.
+//! its value. Without such a column, a record inherits the key, timestamp and headers of its origin.
 use crate::layout::{self, Field, Layout};
-use crate::{Objects, Outbox};
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, ListArray, RecordBatch};
-use arrow::compute::{CastOptions, cast_with_options};
+use crate::{Objects, Outbox, Rows, csv};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, ListArray};
+use arrow::compute::cast;
 use arrow::datatypes::{DataType, Schema, TimestampMillisecondType};
 use arrow::error::ArrowError;
 use log::RecordHeader;
+use schemas::Part;
+
+/// How a job's rows become records.
+#[derive(Clone, Debug, Default)]
+pub struct SinkOptions {
+    /// A column that is also the key.
+    pub key: Option<String>,
+    /// Whether the key of a row's origin takes precedence over the column `_key`.
+    pub prefers_origin_key: bool,
+    /// Whether a row of a tombstone is written as a tombstone.
+    pub keeps_tombstones: bool,
+    /// Whether values are CSV instead of JSON.
+    pub is_csv: bool,
+    /// Whether it is a version 1 job, whose records inherit nothing from the input.
+    pub is_legacy: bool,
+}
 
 /// Which column is which part of a record.
 #[derive(Clone, Debug)]
@@ -17,17 +33,20 @@ pub struct Sink {
     headers: Option<usize>,
     fields: Vec<(String, usize)>,
     layout: Layout,
+    options: SinkOptions,
 }
 
 impl Sink {
-    /// A sink of these columns. `key` names one that is the key, too.
+    /// A sink of these columns.
     ///
     /// # Errors
     /// They make no record.
-    pub fn new(schema: &Schema, key: Option<&str>) -> Result<Sink, String> {
+    pub fn new(schema: &Schema, options: SinkOptions) -> Result<Sink, String> {
         let place = |name: &str| schema.index_of(name).ok();
         let columns = || schema.fields().iter().enumerate();
-        if let Some((_, twice)) = columns().find(|(at, it)| place(it.name()) != Some(*at)) {
+        if let Some((_, twice)) =
+            columns().find(|(at, it)| place(it.name()) != Some(*at) && it.name() != layout::REST)
+        {
             return Err(format!("two columns have the name {}; rename one with AS", twice.name()));
         }
         if let Some(name) = [layout::PARTITION, layout::OFFSET].into_iter().find(|name| place(name).is_some())
@@ -45,22 +64,30 @@ impl Sink {
         if headers.is_some_and(|at| *schema.field(at).data_type() != Layout::headers_type()) {
             return Err("_headers must be the headers of a record".to_owned());
         }
-        let named =
-            key.map(|name| place(name).ok_or_else(|| format!("the key {name} is not a selected column")));
-        let key = named.transpose()?.or(place(layout::KEY));
-        let is_binary = |at: Option<usize>| at.is_some_and(|at| schema.field(at).data_type().is_binary());
+        let named = options
+            .key
+            .as_ref()
+            .map(|name| place(name).ok_or_else(|| format!("the key {name} is not a selected column")));
+        let key = named.transpose()?.or(place(layout::KEY).filter(|_| !options.prefers_origin_key));
+        let is_binary = |at: Option<usize>| at.is_some_and(|at| is_bytes(schema.field(at).data_type()));
         let format = match value {
+            None if options.is_csv => layout::Format::Csv(b','),
             None => layout::Format::Json,
             Some(_) if is_binary(value) => layout::Format::Bytes,
             Some(_) => layout::Format::Text,
         };
-        let layout = Layout {
-            format,
-            fields: fields.iter().map(|(_, it)| Field::of(it)).collect(),
-            binary_keys: is_binary(key),
-        };
+        let visible: Vec<_> = fields
+            .iter()
+            .filter(|(_, it)| !it.name().contains(layout::REST))
+            .map(|(_, it)| Field::of(it))
+            .collect();
+        let inferred = visible.len() < fields.len();
+        if inferred && options.is_csv {
+            return Err("CSV output needs fixed columns; list them instead of *".to_owned());
+        }
+        let layout = Layout { binary_keys: is_binary(key), inferred, ..Layout::new(format, visible) };
         let fields = fields.into_iter().map(|(at, it)| (it.name().clone(), at)).collect();
-        Ok(Sink { key, value, time: place(layout::TIMESTAMP), headers, fields, layout })
+        Ok(Sink { key, value, time: place(layout::TIMESTAMP), headers, fields, layout, options })
     }
 
     /// How its records are read again.
@@ -68,58 +95,105 @@ impl Sink {
         &self.layout
     }
 
-    /// Whether its records have keys.
+    /// Whether the key comes from a column.
     pub fn has_key(&self) -> bool {
         self.key.is_some()
     }
 
-    /// Puts rows from the partition `origin` into an outbox. `keys` count before a column; the time is `now` unless a column has one.
+    /// Writes rows that come from `partition` to an outbox. Returns the rows that cannot be written, with the reasons.
     ///
     /// # Errors
-    /// A column can't be what it is to be.
+    /// A column has a type that cannot be written.
     pub fn write(
         &self,
-        rows: &RecordBatch,
-        keys: Option<&BinaryArray>,
-        origin: i32,
+        rows: &Rows,
+        partition: i32,
         now: i64,
         outbox: &mut Outbox,
-    ) -> Result<(), ArrowError> {
-        let blobs = |at: Option<usize>| at.map(|at| bytes_of(rows.column(at))).transpose();
-        let (own_keys, values) = (blobs(self.key)?, blobs(self.value)?);
-        let keys = keys.or(own_keys.as_ref());
-        let times =
-            self.time.map(|at| cast(rows.column(at), &layout::Kind::Timestamp.data_type())).transpose()?;
+    ) -> Result<Vec<(usize, String)>, ArrowError> {
+        let (data, options) = (&rows.data, &self.options);
+        let blobs = |at: Option<usize>| at.map(|at| bytes_of(data.column(at))).transpose();
+        let (keys, values) = (blobs(self.key)?, blobs(self.value)?);
+        let times = self.time.map(|at| times_of(data.column(at))).transpose()?;
         let times = times.as_ref().map(|times| times.as_primitive::<TimestampMillisecondType>());
-        let headers = self.headers.map(|at| rows.column(at).as_list::<i32>());
-        let mut objects = Objects::new(self.fields.iter().map(|(name, at)| (name, rows.column(*at))))?;
-        let mut json = Vec::new();
-        for row in 0..rows.num_rows() {
+        let headers = self.headers.map(|at| data.column(at).as_list::<i32>());
+        let mut objects =
+            Objects::new(self.fields.iter().map(|(name, at)| (name, data.column(*at))), options.is_legacy)?;
+        let (mut buffer, mut failures) = (Vec::new(), Vec::new());
+        for (row, id) in rows.ids.values().iter().enumerate() {
+            let mut origin = rows.origins.get(*id);
+            if options.is_legacy {
+                (origin.timestamp, origin.key) =
+                    (now, origin.key.filter(|_| rows.origins.offsets.is_empty()));
+                origin.headers.clear();
+            }
+            let key = keys.as_ref().map_or(origin.key, |keys| blob_at(keys, row));
             let value = match &values {
+                _ if origin.is_tombstone && options.keeps_tombstones => None,
                 Some(values) => blob_at(values, row),
                 None => {
-                    json.clear();
-                    objects.write(row, &mut json);
-                    Some(&json[..])
+                    buffer.clear();
+                    if options.is_csv {
+                        csv::write(objects.texts(row), &mut buffer)
+                    } else {
+                        objects.write(row, &mut buffer)
+                    }
+                    Some(&buffer[..])
                 }
             };
-            let time = times.filter(|times| times.is_valid(row)).map_or(now, |times| times.value(row));
-            let headers = headers.map(|all| headers_at(all, row)).unwrap_or_default();
-            outbox
-                .put(origin, time, keys.and_then(|keys| blob_at(keys, row)), value, &headers)
-                .map_err(ArrowError::ComputeError)?;
+            if value.is_none() && key.is_none() && origin.key.is_some() {
+                crate::warnings::warn("tombstone", "", || {
+                    "tombstones are dropped because their output key is NULL".to_owned()
+                });
+                continue;
+            }
+            let time = match times.filter(|times| times.is_valid(row)) {
+                Some(times) => times.value(row),
+                None if self
+                    .time
+                    .is_some_and(|at| data.column(at).logical_nulls().is_none_or(|it| it.is_valid(row))) =>
+                {
+                    failures.push((row, "its _timestamp column is not a time".to_owned()));
+                    continue;
+                }
+                None => origin.timestamp,
+            };
+            let mut headers = headers.map_or_else(|| origin.record_headers(), |all| headers_at(all, row));
+            // A schema ID in a header does not describe a key or value that was written anew.
+            let is_stale = |name: &[u8]| {
+                (values.is_none() && name == Part::Value.header().as_bytes())
+                    || (keys.is_some() && name == Part::Key.header().as_bytes())
+            };
+            headers.retain(|it| options.is_legacy || !is_stale(it.key));
+            if let Err(reason) = outbox.put(partition, time, key, value, &headers) {
+                failures.push((row, reason));
+            }
         }
-        Ok(())
+        Ok(failures)
     }
 }
 
-fn cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef, ArrowError> {
-    cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })
+fn is_bytes(data_type: &DataType) -> bool {
+    data_type.is_binary() && *data_type != crate::variant::JSON
 }
 
-/// Bytes as they are, and anything else as text.
+/// Invalid times become NULL.
+fn times_of(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    match column.data_type() {
+        DataType::LargeBinary => {
+            Ok(crate::variant::to_column(column, layout::TIMESTAMP, &layout::Kind::Timestamp)?.0)
+        }
+        _ => cast(column, &layout::Kind::Timestamp.data_type()),
+    }
+}
+
+/// Bytes as they are, nested values as JSON, and anything else as text.
 fn bytes_of(column: &ArrayRef) -> Result<BinaryArray, ArrowError> {
-    let blobs = if column.data_type().is_binary() { column.clone() } else { cast(column, &DataType::Utf8)? };
+    if matches!(column.data_type(), DataType::LargeBinary | DataType::Struct(_) | DataType::Map(..)) {
+        let mut objects = Objects::new([(&String::new(), column)].into_iter(), false)?;
+        return Ok((0..column.len()).map(|row| objects.texts(row).pop().flatten()).collect());
+    }
+    let blobs = if is_bytes(column.data_type()) { column.clone() } else { cast(column, &DataType::Utf8)? };
     Ok(cast(&blobs, &DataType::Binary)?.as_binary().clone())
 }
 

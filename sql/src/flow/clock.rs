@@ -1,103 +1,167 @@
-//! The time of the records, by which windows close: the watermark.
+//! The watermark: the delay before the newest event time of the partition that is furthest behind.
 //!
-//! It is the delay before the newest time of the partition that is furthest behind. A partition that is read to its end and has been
-//! silent for a while holds nothing back. Invariants: the watermark never goes back, not after a restart either; a record is late only if
-//! one that is newer by more than the delay was written before it.
-use super::chain::Compiled;
-use super::feed::Feed;
-use anyhow::Result;
-use datafusion::arrow::array::{AsArray as _, RecordBatch};
-use datafusion::arrow::compute::{cast, max};
-use datafusion::arrow::datatypes::{DataType, Int64Type, Schema};
+//! A partition without rows for the idle timeout borrows the newest time of the others, but only after it has been read up to a high
+//! watermark that was fetched after that time was seen. So an open transaction or a backlog holds the watermark back.
+//! Invariant: the watermark never decreases, even across restarts.
+use super::Settings;
+use super::feed::{Feed, Partition};
+use datafusion::arrow::array::{ArrayRef, AsArray as _};
+use datafusion::arrow::datatypes::TimestampMillisecondType;
 use datafusion::arrow::temporal_conversions::timestamp_ms_to_datetime;
-use datafusion::common::DFSchema;
-use datafusion::execution::SessionState;
-use datafusion::functions::expr_fn::to_timestamp_millis;
-use datafusion::logical_expr::ident;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a partition may be silent before it is left out.
-const SILENCE: Duration = Duration::from_secs(5);
+/// How long no partition is idle after a leader or ISR change: the default `delivery.timeout.ms`, for which producers retry.
+const RECOVERY_MS: i64 = 120_000;
 
-/// What of the clock is state.
+/// The part of the clock that is in the state topic.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Hands {
+struct State {
     watermark: i64,
-    /// Of all partitions.
+    /// The newest event time of all partitions.
     newest: i64,
+    /// See [`Feed::leadership`]. It is stored because a failure often moves the job too.
+    #[serde(default)]
+    leadership: (usize, u32),
+    /// The wall-clock time until which producers may still be retrying.
+    #[serde(default)]
+    recovering_until: i64,
+}
+
+/// The progress of one scan in one partition.
+struct Progress {
+    newest: i64,
+    active: Instant,
+    /// While it is silent: a high watermark, and the time that it may borrow once it has been read that far.
+    probe: Option<(i64, i64)>,
+    borrowed: Option<i64>,
+}
+
+impl Progress {
+    fn time(&self) -> i64 {
+        self.borrowed.unwrap_or(self.newest)
+    }
+
+    fn wake(&mut self) {
+        (self.active, self.probe, self.borrowed) = (Instant::now(), None, None);
+    }
 }
 
 pub(super) struct Clock {
-    time: Compiled,
-    delay_ms: i64,
-    hands: Hands,
-    stored: Hands,
-    begun: Instant,
-    /// Of each partition that has had a record: its newest time, and when it had the last.
-    seen: BTreeMap<i32, (i64, Instant)>,
+    settings: Settings,
+    /// The input topic of each scan that has an event time.
+    scans: BTreeMap<usize, usize>,
+    state: State,
+    stored: State,
+    progress: BTreeMap<(Partition, usize), Progress>,
+}
+
+fn format(ms: i64) -> String {
+    timestamp_ms_to_datetime(ms).map_or_else(|| ms.to_string(), |it| format!("{it:?}Z"))
 }
 
 impl Clock {
-    /// A clock that goes by a column of rows with this schema.
-    pub(super) fn new(column: &str, schema: Schema, delay_ms: i64, state: &SessionState) -> Result<Clock> {
-        let time = state
-            .create_physical_expr(to_timestamp_millis(vec![ident(column)]), &DFSchema::try_from(schema)?)?;
-        let hands = Hands { watermark: i64::MIN, newest: i64::MIN };
-        Ok(Clock { time, delay_ms, hands, stored: hands, begun: Instant::now(), seen: BTreeMap::new() })
+    pub(super) fn new(settings: Settings, scans: BTreeMap<usize, usize>) -> Clock {
+        let state = State { watermark: i64::MIN, newest: i64::MIN, leadership: (0, 0), recovering_until: 0 };
+        Clock { settings, scans, state, stored: state, progress: BTreeMap::new() }
     }
 
-    pub(super) fn restore(&mut self, value: &[u8]) -> Result<(), String> {
-        self.hands = serde_json::from_slice(value).map_err(|error| format!("invalid watermark: {error}"))?;
-        self.stored = self.hands;
+    pub(super) fn restore(&mut self, value: &[u8]) -> Result<(), &'static str> {
+        self.state = serde_json::from_slice(value).map_err(|_| "the stored watermark is invalid")?;
+        self.stored = self.state;
         Ok(())
     }
 
     pub(super) fn watermark(&self) -> i64 {
-        self.hands.watermark
+        self.state.watermark
     }
 
-    pub(super) fn newest_of(&self, rows: &RecordBatch) -> Result<Option<i64>> {
-        let times = cast(&self.time.evaluate(rows)?.into_array(rows.num_rows())?, &DataType::Int64)?;
-        Ok(max(times.as_primitive::<Int64Type>()))
+    fn progress(&mut self, partition: Partition, scan: usize) -> &mut Progress {
+        let new = || Progress { newest: i64::MIN, active: Instant::now(), probe: None, borrowed: None };
+        self.progress.entry((partition, scan)).or_insert_with(new)
     }
 
-    pub(super) fn see(&mut self, partition: i32, time: i64) {
-        let newest = self.seen.get(&partition).map_or(time, |(newest, _)| time.max(*newest));
-        self.seen.insert(partition, (newest, Instant::now()));
-        self.hands.newest = self.hands.newest.max(time);
+    /// Records the event times of rows.
+    pub(super) fn observe(&mut self, partition: Partition, scan: usize, times: &ArrayRef, now: i64) {
+        let (times, limit) =
+            (times.as_primitive::<TimestampMillisecondType>(), now + self.settings.max_clock_skew_ms);
+        let mut newest = datafusion::arrow::compute::max(times);
+        if let Some(future) = newest.filter(|it| *it > limit) {
+            rows::warnings::warn("future", "", || {
+                format!(
+                    "event times beyond max_clock_skew, such as {}, do not advance the watermark",
+                    format(future)
+                )
+            });
+            newest = times.iter().flatten().filter(|it| *it <= limit).max();
+        }
+        let Some(newest) = newest else { return };
+        self.state.newest = self.state.newest.max(newest);
+        let progress = self.progress(partition, scan);
+        progress.newest = progress.newest.max(newest);
+        progress.wake();
     }
 
-    /// The partition that is furthest behind among those that count, with its newest time.
-    fn last(&self, feed: &Feed) -> Option<(i64, i32)> {
-        let each = feed.positions().keys().map(|partition| {
-            (*partition, self.seen.get(partition).copied().unwrap_or((i64::MIN, self.begun)))
-        });
-        let counting =
-            each.filter(|(partition, (_, heard))| heard.elapsed() < SILENCE || !feed.is_at_end(*partition));
-        counting.map(|(partition, (newest, _))| (newest, partition)).min()
+    /// Restarts the idle timeout of a partition.
+    pub(super) fn wake(&mut self, partition: Partition) {
+        self.progress.range_mut((partition, 0)..=(partition, usize::MAX)).for_each(|(_, it)| it.wake());
     }
 
-    /// Moves the watermark. Gives the record to restore from, if that has changed.
-    pub(super) fn advance(&mut self, feed: &Feed) -> Option<Vec<u8>> {
-        let time = self.last(feed).map_or(self.hands.newest, |(newest, _)| newest);
-        self.hands.watermark = self.hands.watermark.max(time.saturating_sub(self.delay_ms));
-        let has_changed = std::mem::replace(&mut self.stored, self.hands) != self.hands;
-        serde_json::to_vec(&self.hands).ok().filter(|_| has_changed)
+    /// Advances the watermark. `last_deadline` is the end of the last window that the wall clock has passed.
+    /// Returns the state record if it has changed.
+    pub(super) fn advance(&mut self, feed: &Feed, now: i64, last_deadline: Option<i64>) -> Option<Vec<u8>> {
+        let former = std::mem::replace(&mut self.state.leadership, feed.leadership());
+        if former.0 == feed.leadership().0 && former != feed.leadership() {
+            self.state.recovering_until = now + RECOVERY_MS;
+        }
+        let (newest, timeout, may_idle) =
+            (self.state.newest, self.settings.idle_timeout, now >= self.state.recovering_until);
+        let mut is_quiet = true;
+        for (scan, input) in self.scans.clone() {
+            for (&partition, &position) in feed.positions().iter().filter(|(it, _)| it.0 == input) {
+                let progress = self.progress(partition, scan);
+                if !feed.is_healthy() {
+                    progress.wake();
+                }
+                if may_idle && progress.active.elapsed() >= timeout {
+                    progress.probe.get_or_insert((feed.high_watermark(partition), newest));
+                }
+                let confirmed = progress.probe.take_if(|(end, _)| position >= *end);
+                progress.borrowed = confirmed.map(|(_, time)| time).or(progress.borrowed);
+                is_quiet &= confirmed.is_some();
+            }
+        }
+        let time = self.progress.values().map(Progress::time).min().unwrap_or(i64::MIN);
+        let forced = last_deadline.filter(|_| is_quiet && self.settings.closes_when_idle).unwrap_or(i64::MIN);
+        self.state.watermark =
+            self.state.watermark.max(time.saturating_sub(self.settings.delay_ms)).max(forced);
+        let has_changed = std::mem::replace(&mut self.stored, self.state) != self.state;
+        serde_json::to_vec(&self.state).ok().filter(|_| has_changed)
     }
 
-    /// What a window that ends at a time waits for.
-    pub(super) fn awaited(&self, end: i64, feed: &Feed) -> String {
-        let needed = end.saturating_add(self.delay_ms);
+    /// The partition that holds the watermark back, unless all are idle.
+    pub(super) fn slowest(&self) -> Option<Partition> {
+        let active = self.progress.iter().filter(|(_, it)| it.borrowed.is_none() || it.probe.is_some());
+        active.min_by_key(|(_, it)| it.time()).map(|((partition, _), _)| *partition)
+    }
+
+    /// What the job needs for its watermark to reach a deadline.
+    pub(super) fn awaited(&self, deadline: i64, feed: &Feed, now: i64) -> String {
         let needed =
-            timestamp_ms_to_datetime(needed).map_or_else(|| needed.to_string(), |it| format!("{it:?}Z"));
-        match self.last(feed) {
-            Some((_, partition)) => format!(
-                "a record at {needed} or later in partition {partition}, or its idle timeout, to close a window"
-            ),
-            None => format!("a record at {needed} or later to close a window; all partitions are idle"),
+            format!("a record at {} or later", format(deadline.saturating_add(self.settings.delay_ms)));
+        let Some(partition) = self.slowest() else {
+            return format!("{needed} to close a window; all partitions are idle");
+        };
+        let name = feed.name(partition);
+        if feed.positions()[&partition] < feed.high_watermark(partition) {
+            format!("an open transaction or unread records in {name}")
+        } else if !feed.is_healthy() || now < self.state.recovering_until {
+            format!(
+                "{needed} in {name}, whose producers may be retrying after a broker failure, to close a window"
+            )
+        } else {
+            format!("{needed} in {name}, or its idle timeout, to close a window")
         }
     }
 }

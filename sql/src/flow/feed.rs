@@ -1,10 +1,12 @@
 //! The records of some partitions as they come, in rounds.
 //!
 //! Invariant: it fetches only as fast as rounds are taken, so a slow query gets lag and not a queue.
-use crate::{CLIENT_ID, topic};
+use crate::CLIENT_ID;
 use anyhow::{Context as _, Result};
 use client::kafka::{Fetched, Isolation, Kafka, OffsetSpec, Reader, Span};
-use std::collections::BTreeMap;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -16,6 +18,13 @@ const ROUND: Duration = Duration::from_millis(100);
 const ROUND_BYTES: usize = 16 << 20;
 /// After how long a round ends without any record, and how old what is known of the topic may get.
 const IDLE: Duration = Duration::from_secs(1);
+/// A broker that takes longer to respond counts as unreachable.
+const SLOW: Duration = Duration::from_secs(3);
+/// How many unread offsets of a partition are a backlog.
+const BACKLOG: i64 = 10_000;
+
+/// The index of an input topic, and one of its partitions.
+pub(crate) type Partition = (usize, i32);
 
 /// The topic has more partitions than the feed was made for.
 #[derive(Debug)]
@@ -27,89 +36,180 @@ impl std::fmt::Display for Grown {
     }
 }
 
-pub(crate) struct Feed {
-    kafka: Kafka,
+struct Input {
     topic: String,
     /// How many partitions the topic has.
     count: usize,
     arriving: mpsc::Receiver<Result<Fetched, client::Error>>,
-    /// Reads on while a round is computed, and ends with the feed.
-    _reading: JoinSet<()>,
-    positions: BTreeMap<i32, i64>,
-    ends: BTreeMap<i32, i64>,
+}
+
+pub(crate) struct Feed {
+    kafka: Kafka,
+    inputs: Vec<Input>,
+    /// These tasks keep fetching while a round is computed, and end with the feed.
+    readers: JoinSet<()>,
+    positions: BTreeMap<Partition, i64>,
+    stable_offsets: BTreeMap<Partition, i64>,
+    high_watermarks: BTreeMap<Partition, i64>,
+    leadership: (usize, u32),
+    is_healthy: bool,
     gathered: Instant,
     looked: Option<Instant>,
 }
 
 impl Feed {
-    /// Begins to read at some positions of a topic with `count` partitions.
-    pub(crate) fn start(kafka: &Kafka, topic: &str, positions: BTreeMap<i32, i64>, count: usize) -> Feed {
-        let spans = positions.iter().map(|(partition, from)| (*partition, Span { from: *from, until: None }));
-        let mut reader = Reader::new(&kafka.apart(CLIENT_ID), topic, spans.collect(), Isolation::Committed);
-        let ((sender, arriving), mut reading) = (mpsc::channel(1), JoinSet::new());
-        reading.spawn(async move {
-            while let Some(next) = reader.next().await.transpose()
-                && sender.send(next).await.is_ok()
-            {}
-        });
-        let (kafka, topic) = (kafka.clone(), topic.to_owned());
+    pub(crate) fn new(kafka: &Kafka) -> Feed {
         Feed {
-            kafka,
-            topic,
-            count,
-            arriving,
-            _reading: reading,
-            positions,
-            ends: BTreeMap::new(),
+            kafka: kafka.clone(),
+            inputs: Vec::new(),
+            readers: JoinSet::new(),
+            positions: BTreeMap::new(),
+            stable_offsets: BTreeMap::new(),
+            high_watermarks: BTreeMap::new(),
+            leadership: (0, 0),
+            is_healthy: true,
             gathered: Instant::now(),
             looked: None,
         }
     }
 
-    /// The records of the next round.
-    pub(crate) async fn gather(&mut self) -> Result<Vec<Fetched>> {
+    /// Starts to read the next input, a topic with `count` partitions, at some positions.
+    pub(crate) fn add(&mut self, topic: &str, positions: &BTreeMap<i32, i64>, count: usize) {
+        let spans = positions.iter().map(|(partition, from)| (*partition, Span { from: *from, until: None }));
+        let mut reader =
+            Reader::new(&self.kafka.apart(CLIENT_ID), topic, spans.collect(), Isolation::Committed);
+        let (sender, arriving) = mpsc::channel(1);
+        self.readers.spawn(async move {
+            while let Some(next) = reader.next().await.transpose()
+                && sender.send(next).await.is_ok()
+            {}
+        });
+        self.positions
+            .extend(positions.iter().map(|(partition, offset)| ((self.inputs.len(), *partition), *offset)));
+        self.inputs.push(Input { topic: topic.to_owned(), count, arriving });
+    }
+
+    /// The records of the next round with their inputs, except the `paused` ones.
+    pub(super) async fn gather(&mut self, paused: &[usize]) -> Result<Vec<(usize, Fetched)>> {
         let (mut all, mut bytes) = (Vec::new(), 0);
-        let mut next = timeout(IDLE, self.arriving.recv()).await;
+        let mut next = timeout(IDLE, self.receive(paused, 0)).await;
         let until = (self.gathered + ROUND).max(Instant::now() + ROUND / 10);
-        while let Ok(fetched) = next {
-            let fetched = fetched.context("the reader has stopped")??;
+        while let Ok(received) = next {
+            let (input, fetched) = received?;
             bytes += fetched.batches.iter().map(log::Batch::size).sum::<usize>();
-            all.push(fetched);
+            all.push((input, fetched));
             if bytes >= ROUND_BYTES {
                 break;
             }
-            next = timeout_at(until, self.arriving.recv()).await;
+            next = timeout_at(until, self.receive(paused, input + 1)).await;
         }
         self.gathered = Instant::now();
         Ok(all)
     }
 
-    /// Asks where the partitions end: now, or if that is due.
-    pub(crate) async fn look(&mut self, is_urgent: bool) -> Result<()> {
+    /// Polls the inputs in turn, starting at `first`.
+    async fn receive(&mut self, paused: &[usize], first: usize) -> Result<(usize, Fetched)> {
+        let count = self.inputs.len();
+        let receiving = std::future::poll_fn(|context| {
+            let turn = (first..first + count).map(|it| it % count).filter(|it| !paused.contains(it));
+            let mut polls =
+                turn.map(|input| self.inputs[input].arriving.poll_recv(context).map(|it| (input, it)));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        });
+        let (input, fetched) = receiving.await;
+        Ok((input, fetched.context("the reader has stopped")??))
+    }
+
+    /// Refreshes the metadata and the last stable offsets if that is due. A flow with a watermark also needs the current high watermarks.
+    pub(crate) async fn look(&mut self, has_watermark: bool) -> Result<()> {
+        let started = Instant::now();
         if self.looked.is_none_or(|looked| looked.elapsed() >= IDLE) {
-            anyhow::ensure!(topic::partitions(&self.kafka, &self.topic).await?.len() <= self.count, Grown);
+            self.refresh_metadata(has_watermark).await?;
+            self.stable_offsets = self.ends(Isolation::Committed).await?;
             self.looked = Some(Instant::now());
-        } else if !is_urgent {
-            return Ok(());
         }
-        let partitions: Vec<i32> = self.positions.keys().copied().collect();
-        self.ends =
-            self.kafka.offsets(&self.topic, &partitions, OffsetSpec::End, Isolation::Committed).await?;
+        if has_watermark {
+            self.high_watermarks = self.ends(Isolation::Uncommitted).await?;
+        }
+        self.is_healthy &= started.elapsed() < SLOW;
         Ok(())
     }
 
-    /// Notes that the records before an offset are taken.
-    pub(crate) fn advance(&mut self, partition: i32, next: i64) {
+    async fn refresh_metadata(&mut self, checks_replicas: bool) -> Result<()> {
+        let cluster =
+            self.kafka.cluster_with(&self.inputs.iter().map(|it| &*it.topic).collect::<Vec<_>>()).await?;
+        let (mut count, mut hash, mut followers) = (0, 0_u32, BTreeSet::new());
+        for input in &self.inputs {
+            let partitions = &cluster.topic(&input.topic)?.partitions;
+            anyhow::ensure!(partitions.len() <= input.count, Grown);
+            count += partitions.len();
+            for it in partitions {
+                followers.extend(it.in_sync.iter().filter(|id| checks_replicas && **id != it.leader));
+                hash = [it.leader as u32, it.in_sync.len() as u32]
+                    .iter()
+                    .fold(hash, |hash, it| (hash ^ it).wrapping_mul(16_777_619));
+            }
+        }
+        // An unreachable follower in the ISR stops the high watermark, so that a busy partition looks idle.
+        let kafka = &self.kafka;
+        let checks = followers.into_iter().map(|id| cluster.address_of(id)).map(|address| async move {
+            timeout(SLOW, kafka.at(address?.clone()).cluster(Some(&[]))).await.ok()?.ok()
+        });
+        (self.leadership, self.is_healthy) =
+            ((count, hash), join_all(checks).await.iter().all(Option::is_some));
+        Ok(())
+    }
+
+    async fn ends(&self, isolation: Isolation) -> Result<BTreeMap<Partition, i64>> {
+        let mut ends = BTreeMap::new();
+        for (index, input) in self.inputs.iter().enumerate() {
+            let partitions: Vec<i32> =
+                self.positions.keys().filter(|it| it.0 == index).map(|it| it.1).collect();
+            let offsets = self.kafka.offsets(&input.topic, &partitions, OffsetSpec::End, isolation).await?;
+            ends.extend(offsets.into_iter().map(|(partition, end)| ((index, partition), end)));
+        }
+        Ok(ends)
+    }
+
+    /// Records that everything before an offset is processed.
+    pub(super) fn advance(&mut self, partition: Partition, next: i64) {
         self.positions.insert(partition, next);
     }
 
-    /// By partition, the first offset that is not taken.
-    pub(crate) fn positions(&self) -> &BTreeMap<i32, i64> {
+    /// The first unprocessed offset of each partition.
+    pub(crate) fn positions(&self) -> &BTreeMap<Partition, i64> {
         &self.positions
     }
 
-    /// Whether all was taken that a partition had at the last look.
-    pub(crate) fn is_at_end(&self, partition: i32) -> bool {
-        self.ends.get(&partition).is_some_and(|end| self.positions.get(&partition) >= Some(end))
+    /// Whether everything that was committed at the last refresh is processed.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.stable_offsets.iter().all(|(partition, end)| self.positions.get(partition) >= Some(end))
+    }
+
+    /// How many committed offsets of a partition are unprocessed.
+    pub(super) fn unread(&self, partition: Partition) -> i64 {
+        self.stable_offsets.get(&partition).map_or(0, |end| end - self.positions[&partition])
+    }
+
+    pub(super) fn has_backlog(&self, input: usize) -> bool {
+        self.positions.keys().any(|it| it.0 == input && self.unread(*it) > BACKLOG)
+    }
+
+    pub(super) fn high_watermark(&self, partition: Partition) -> i64 {
+        self.high_watermarks.get(&partition).copied().unwrap_or(i64::MAX)
+    }
+
+    /// The number of partitions, and a hash of their leaders and ISR sizes.
+    pub(super) fn leadership(&self) -> (usize, u32) {
+        self.leadership
+    }
+
+    /// Whether all leaders and in-sync replicas responded promptly.
+    pub(super) fn is_healthy(&self) -> bool {
+        self.is_healthy
+    }
+
+    pub(super) fn name(&self, (input, partition): Partition) -> String {
+        format!("partition {}-{partition}", self.inputs[input].topic)
     }
 }

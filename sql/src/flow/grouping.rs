@@ -1,83 +1,86 @@
-//! The GROUP BY of a plan as groups that go on.
-use super::Blueprint;
-use super::chain::{Compiled, Step};
-use crate::query::{Emit, WINDOW_END, WINDOW_START};
+//! Compiles GROUP BY.
+use super::compiler::{Branch, Compiler, Lineage, types};
+use super::node::Operator;
+use super::unsupported;
+use crate::dialect::relations::{WINDOW_END, WINDOW_START};
+use crate::query::Emit;
 use anyhow::{Result, bail, ensure};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, lit};
 use datafusion::sql::sqlparser::ast::NullTreatment as Written;
-use rows::{Function, Groups, Kind, Order, Window};
+use rows::Kind;
+use rows::state::{Function, Groups, Order, Sessions};
 
-/// Groups, and the steps that their rows pass.
-pub(crate) struct Grouping {
-    pub(super) groups: Groups,
-    pub(super) after: Vec<Step>,
-    window: Option<Window>,
-    /// The types of its keys and aggregates, as words.
-    pub(crate) types: String,
-    /// Whether it groups by `_key` and nothing else.
-    pub(crate) is_by_key: bool,
-}
-
-impl Grouping {
-    /// With the columns that [`Groups::add`] takes.
-    pub(super) fn new(aggregate: &Aggregate, blueprint: &Blueprint) -> Result<(Vec<Compiled>, Grouping)> {
-        let keys = &aggregate.group_expr;
+impl Compiler<'_> {
+    pub(super) fn aggregate(&mut self, plan: &Aggregate) -> Result<Branch> {
+        let (keys, schema, is_legacy) = (&plan.group_expr, plan.input.schema(), self.blueprint.is_legacy);
         ensure!(
             !keys.iter().any(|key| matches!(key, Expr::GroupingSet(_))),
-            "a continuous query does not support ROLLUP, CUBE or GROUPING SETS"
+            unsupported("ROLLUP, CUBE or GROUPING SETS")
         );
-        let (mut columns, mut functions) = (keys.clone(), Vec::new());
-        for expr in &aggregate.aggr_expr {
+        let (input, mut columns, mut functions) = (self.input(&plan.input)?, keys.clone(), Vec::new());
+        for expr in &plan.aggr_expr {
             let Expr::AggregateFunction(call) = expr.clone().unalias_nested().data else {
-                bail!("{expr} is not an aggregate")
+                bail!(unsupported(expr.schema_name()))
             };
+            ensure!(
+                call.func.name() != "avg" || expr.get_type(schema)?.is_floating(),
+                unsupported("avg of intervals")
+            );
             functions.push(function(call, &mut columns)?);
         }
-        for column in &columns {
-            let data_type = column.get_type(aggregate.input.schema())?;
-            ensure!(
-                rows::is_kept(&data_type),
-                "continuous aggregation supports BOOLEAN, BIGINT, DOUBLE, TEXT and TIMESTAMP, but {column} is {data_type}; CAST it"
-            );
+        let key_lineage =
+            |key: &Expr| match (key.try_as_col().map(|it| &*it.name), input.lineage_of(key, schema)) {
+                (Some(rows::KEY), _) if keys.len() == 1 => Lineage::Key,
+                (_, Lineage::Key | Lineage::Time(_)) => Lineage::Unknown,
+                // Version 1 jobs recognize windows by their column names.
+                (name, _) if is_legacy && !matches!(name, Some(WINDOW_START | WINDOW_END)) => {
+                    Lineage::Unknown
+                }
+                (_, lineage) => lineage,
+            };
+        let (mut lineage, types): (Vec<_>, _) = (keys.iter().map(key_lineage).collect(), types(&plan.schema));
+        let (mut edges, mut session) = ([None; 2], None);
+        for (index, key) in lineage.iter_mut().enumerate() {
+            if let Lineage::Session { gap_ms, is_end, offset_ms } = *key {
+                (edges[usize::from(is_end)], session) = (Some(index), Some((gap_ms, offset_ms)));
+                *key = if is_end { Lineage::Time(offset_ms) } else { Lineage::Unknown };
+            }
         }
-        let types: Vec<DataType> =
-            aggregate.schema.fields().iter().map(|field| field.data_type().clone()).collect();
-        let place = |name: &str| {
-            keys.iter().position(|key| matches!(key, Expr::Column(column) if column.name == name))
+        let (window, offset_ms) = self.window(&lineage).unzip();
+        let (operator, offset_ms) = match session {
+            Some((gap_ms, offset_ms)) => {
+                (Operator::Sessions(Sessions::new(functions, types.clone(), edges, gap_ms)), Some(offset_ms))
+            }
+            None => (Operator::Groups(Groups::new(functions, types.clone(), window, is_legacy)), offset_ms),
         };
-        let window = blueprint.query.tumbles.first().and_then(|tumble| {
-            let (key, rest_ms) = place(WINDOW_START)
-                .map(|key| (key, tumble.size_ms))
-                .or(place(WINDOW_END).map(|key| (key, 0)))?;
-            Some(Window { key, rest_ms, is_final: blueprint.query.emit == Emit::Final })
-                .filter(|_| types[key] == Kind::Timestamp.data_type())
-        });
-        let grouping = Grouping {
-            types: types.iter().map(|it| Kind::of(it).to_string()).collect::<Vec<_>>().join(", "),
-            is_by_key: keys.len() == 1 && place(rows::KEY).is_some(),
-            groups: Groups::new(functions, types, window),
-            after: Vec::new(),
-            window,
-        };
-        Ok((blueprint.compile(&columns, &aggregate.input)?, grouping))
+        let is_final = offset_ms.is_some() && self.blueprint.query.emit == Emit::Final;
+        ensure!(is_final || session.is_none(), unsupported("SESSION without EMIT FINAL"));
+        let node =
+            self.stateful(operator, vec![(input, self.stored(&columns, schema)?)], offset_ms, !is_final);
+        if is_legacy {
+            self.properties.state_types = vec![types.iter().map(legacy_name).collect::<Vec<_>>().join(", ")];
+        }
+        (self.properties.has_group_keys, self.properties.combines_records) = (true, true);
+        lineage.resize(types.len(), Lineage::Unknown);
+        Ok(Branch { node, lineage, scan: None })
     }
+}
 
-    pub(super) fn has_windows(&self) -> bool {
-        self.window.is_some()
+/// The name of a type in the state topic of a version 1 job.
+fn legacy_name(data_type: &DataType) -> String {
+    match Kind::of(data_type) {
+        Kind::Instant { .. } => Kind::Timestamp,
+        Kind::Date | Kind::Json => Kind::Text,
+        kind => kind,
     }
-
-    /// Whether each group has one row, when its window closes.
-    pub(crate) fn is_final(&self) -> bool {
-        self.window.is_some_and(|window| window.is_final)
-    }
+    .to_string()
 }
 
 /// The function of a call, whose columns are added to `columns`.
 fn function(call: AggregateFunction, columns: &mut Vec<Expr>) -> Result<Function> {
     let (name, given) = (call.func.name(), call.params);
-    ensure!(!given.distinct, "a continuous query does not support {name}(DISTINCT ...)");
     let order = |is_turned: bool| {
         ensure!(!given.order_by.is_empty(), "{name} needs an order, such as {name}(x ORDER BY _timestamp)");
         let each = given
@@ -90,18 +93,16 @@ fn function(call: AggregateFunction, columns: &mut Vec<Expr>) -> Result<Function
         "count" => Function::Count,
         "sum" => Function::Sum,
         "avg" => Function::Average,
-        "min" => Function::Min,
-        "max" => Function::Max,
+        "min" | "bool_and" => Function::Min,
+        "max" | "bool_or" => Function::Max,
         "last_value" => order(false)?,
         "first_value" => order(true)?,
-        _ => bail!(
-            "a continuous query does not support {name}; use count, sum, avg, min, max, first_value or last_value"
-        ),
+        _ => bail!(unsupported(format!("the aggregate {name}"))),
     };
     let value = match &given.args[..] {
         [] => lit(true),
         [value] => value.clone(),
-        _ => bail!("{name} takes one argument in a continuous query"),
+        _ => bail!(unsupported(format!("{name} with several arguments"))),
     };
     let mut condition = given.filter.map_or(lit(true), |condition| *condition);
     if given.null_treatment == Some(Written::IgnoreNulls.into()) {
@@ -111,5 +112,7 @@ fn function(call: AggregateFunction, columns: &mut Vec<Expr>) -> Result<Function
     if matches!(function, Function::Last(_)) {
         columns.extend(given.order_by.into_iter().map(|it| it.expr));
     }
-    Ok(function)
+    let is_distinct =
+        given.distinct && matches!(function, Function::Count | Function::Sum | Function::Average);
+    Ok(if is_distinct { Function::Distinct(function.into()) } else { function })
 }

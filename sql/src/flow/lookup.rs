@@ -1,107 +1,119 @@
-//! The join of a stream with a table. The whole table is in memory, so keys and partitions of the two need not agree.
+//! The join of a stream with a table. The whole table is in memory, so the two need not be co-partitioned.
 //!
-//! Invariant: the table is read to its end before the first row is joined, and again before each further round.
-use super::chain::{self, Chain, Compiled, Step};
-use super::{Blueprint, OnError};
+//! Invariants: the table is read to its end before each round; an invalid table record affects only the stream rows that match it.
+use super::steps::{self, Evaluated, Expression, Step};
 use crate::registry::Registry;
-use crate::table::Keeps;
 use crate::topic::{self, Spans};
-use anyhow::{Context as _, Result, bail, ensure};
-use client::kafka::Kafka;
-use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::compute::{concat_batches, take};
-use datafusion::logical_expr::{ExprSchemable as _, Join, JoinType};
-use rows::{Decoder, Index, Latest};
+use anyhow::{Result, bail};
+use client::kafka::{Fetched, Kafka};
+use datafusion::arrow::array::{Array as _, UInt32Array};
+use datafusion::arrow::compute::take;
+use datafusion::arrow::datatypes::DataType;
+use kafka_wire::Uuid;
+use rows::state::Index;
+use rows::{Decoded, Decoder, Rows, Scope};
 
 pub(super) struct Lookup {
-    topic: String,
-    decoder: Decoder,
-    steps: Vec<Step>,
-    /// What is compared, of the stream and of the table.
-    keys: (Vec<Compiled>, Vec<Compiled>),
-    keeps_all: bool,
-    latest: Latest,
-    /// How far the table was read.
-    read: Spans,
-    indexed: Option<(RecordBatch, Index)>,
+    pub(super) topic: String,
+    pub(super) decoder: Decoder,
+    /// The steps of the table's rows. They end with the join keys followed by the columns.
+    pub(super) steps: Vec<Step>,
+    /// The join keys of the stream's rows.
+    pub(super) keys: Vec<Expression>,
+    /// For a LEFT JOIN, the rest of its ON clause.
+    pub(super) outer: Option<Expression>,
+    /// Whether invalid values in the table are NULL.
+    pub(super) uses_nulls: bool,
+    pub(super) index: Index,
+    /// The topic's ID, and the offsets that were read last.
+    pub(super) progress: Option<(Uuid, Spans)>,
 }
 
 impl Lookup {
-    pub(super) fn new(join: &Join, right: Chain, blueprint: &Blueprint) -> Result<Lookup> {
-        let Chain { name, table, columns, steps, .. } = right;
-        ensure!(
-            table.keeps == Keeps::Table,
-            "{name} is a stream, but a continuous query joins tables only; declare one with CREATE TABLE {name}"
-        );
-        ensure!(
-            matches!(join.join_type, JoinType::Inner | JoinType::Left),
-            "a continuous query supports only JOIN and LEFT JOIN, with the stream first"
-        );
-        ensure!(!join.on.is_empty(), "a continuous join needs an = between its two sides in ON");
-        ensure!(
-            !steps.iter().any(|step| matches!(step, Step::Join(_))),
-            "join each table to the stream, not tables to each other"
-        );
-        for (key, _) in &join.on {
-            ensure!(
-                rows::is_kept(&key.get_type(join.left.schema())?),
-                "the join key {key} must be a number, text or timestamp in a continuous query"
-            );
-        }
-        let left = blueprint.compile(join.on.iter().map(|(left, _)| left), &join.left)?;
-        let right = blueprint.compile(join.on.iter().map(|(_, right)| right), &join.right)?;
-        Ok(Lookup {
-            decoder: Decoder::new(&table.layout, &columns)?,
-            topic: table.topic,
-            steps,
-            keys: (left, right),
-            keeps_all: join.join_type == JoinType::Left,
-            latest: Latest::default(),
-            read: Spans::new(),
-            indexed: None,
-        })
+    pub(super) fn types(&self) -> &[DataType] {
+        self.index.types()
     }
 
-    /// Reads what is new in the table, and indexes it anew if there is any.
-    pub(super) async fn refresh(
-        &mut self,
-        kafka: &Kafka,
-        registry: &Registry,
-        on_error: OnError,
-    ) -> Result<()> {
+    /// Whether the join condition reads one of these columns of the stream.
+    pub(super) fn reads(&self, columns: &[usize]) -> bool {
+        self.keys.iter().chain(&self.outer).any(|it| it.reads(columns))
+    }
+
+    /// Applies the table's new records. It starts again if the topic was re-created, or if unread records were deleted.
+    pub(super) async fn refresh(&mut self, kafka: &Kafka, registry: &Registry) -> Result<()> {
+        let id = kafka.cluster_with(&[&self.topic]).await?.topic(&self.topic)?.id;
         let mut unread = topic::extent(kafka, &self.topic).await?;
-        for (partition, span) in &mut unread {
-            span.start = self.read.get(partition).map_or(span.start, |read| read.end.max(span.start));
-            span.end = span.end.max(span.start);
-        }
-        if self.indexed.is_some() && topic::size(&unread) == 0 {
-            return Ok(());
-        }
-        topic::read_latest(kafka, &self.topic, &unread, &mut self.latest).await?;
-        (self.read, self.indexed) = (unread, None);
-        let mut parts = Vec::new();
-        for (partition, batches) in self.latest.partitions() {
-            let decoded =
-                registry.decode(&self.decoder, &self.topic, partition, &batches, &(0..i64::MAX)).await?;
-            if let Some(fault) = decoded.faults.first().filter(|_| on_error == OnError::Stop) {
-                let fault = topic::fault(&self.topic, partition, decoded.offsets[fault.row], &fault.reason);
-                bail!("{fault}; write that key again, or replace the job with on_error = 'null'");
+        let has_gap = |read: &Spans| {
+            read.iter().any(|(partition, it)| unread.get(partition).is_none_or(|now| now.start > it.end))
+        };
+        match self.progress.take().filter(|(former, read)| *former == id && !has_gap(read)) {
+            Some((_, read)) => {
+                for (partition, it) in read {
+                    unread.entry(partition).and_modify(|span| *span = it.end..span.end.max(it.end));
+                }
             }
-            parts.push(decoded.rows);
+            None => self.index = Index::new(self.types().to_vec()),
         }
-        let rows = chain::apply(&self.steps, concat_batches(self.decoder.schema(), &parts)?)?;
-        let index = Index::new(&chain::evaluate(&self.keys.1, &rows)?, rows.num_rows())?;
-        self.indexed = Some((rows, index));
+        let mut reader = topic::reader(kafka, &self.topic, &unread);
+        while let Some(Fetched { partition, offsets, batches }) = reader.next().await? {
+            let decoded = registry.decode(&self.decoder, &self.topic, partition, &batches, &offsets).await?;
+            self.update(partition, decoded)?;
+        }
+        self.progress = Some((id, unread));
         Ok(())
     }
 
-    /// Each row with each of its partners: the columns of the stream, then those of the table.
-    pub(super) fn join(&self, rows: &RecordBatch) -> Result<RecordBatch> {
-        let (table, index) = self.indexed.as_ref().context("the table is not loaded yet")?;
-        let (own, partners) =
-            index.pairs(&chain::evaluate(&self.keys.0, rows)?, rows.num_rows(), self.keeps_all)?;
-        let left = rows.columns().iter().map(|column| take(column, &own, None));
-        let right = table.columns().iter().map(|column| take(column, &partners, None));
-        Ok(rows::nameless(left.chain(right).collect::<Result<_, _>>()?, own.len())?)
+    fn update(&mut self, partition: i32, Decoded { rows, origins, mut faults }: Decoded) -> Result<()> {
+        let latest = self.index.replace(partition, &origins);
+        // A znode without data is a row of NULLs.
+        faults.retain(|it| it.scope != Scope::Blank);
+        let result =
+            Evaluated::new(&self.steps, &Rows::new(rows, origins).take(latest)?, &faults, self.uses_nulls)?;
+        result.rows.iter().try_for_each(|rows| self.index.insert(partition, rows, None))?;
+        for row in result.partial.iter().flat_map(|rows| (0..rows.count()).map(|it| rows.slice(it..it + 1))) {
+            let id = row.ids.value(0);
+            let Some(failure) = result.failures.get(&id).filter(|it| it.is_loss) else { continue };
+            let key = String::from_utf8_lossy(row.origins.get(id).key.unwrap_or_default());
+            let place =
+                topic::fault(&self.topic, partition, row.origins.offsets[id as usize], &failure.reason);
+            let reason = format!("the table row {key:.200} is invalid ({place})");
+            if row.data.columns()[..self.keys.len()].iter().any(|it| it.is_null(0)) {
+                rows::warnings::warn("table", &self.topic, || format!("{reason}, so it matches nothing"));
+            }
+            self.index.insert(partition, &row, Some(&reason))?;
+        }
+        Ok(())
+    }
+
+    /// Each row with each of its matches: the columns of the stream, then those of the table.
+    pub(super) fn join(&self, rows: &Rows) -> Result<Rows> {
+        let matches = self.index.matches(&steps::project(&self.keys, rows)?.data)?;
+        if let Some(reason) = matches.fault {
+            bail!("{reason}; write that key again");
+        }
+        let combine = |indices, table: &[_]| {
+            let stream = rows.take(indices)?;
+            stream.with_columns([stream.data.columns(), table].concat())
+        };
+        let joined = combine(matches.indices.clone(), &matches.columns)?;
+        let Some(condition) = &self.outer else { return Ok(joined) };
+        let mask = condition.mask(&joined)?;
+        let mut kept = matches
+            .indices
+            .into_iter()
+            .zip(0..)
+            .zip(&mask)
+            .filter(|it| it.1 == Some(true))
+            .map(|it| it.0)
+            .peekable();
+        let mut pairs: (Vec<u32>, Vec<Option<u32>>) = Default::default();
+        for row in 0..rows.count() as u32 {
+            pairs.extend(kept.peek().is_none_or(|it| it.0 != row).then_some((row, None)));
+            pairs.extend(std::iter::from_fn(|| kept.next_if(|it| it.0 == row)).map(|it| (row, Some(it.1))));
+        }
+        let partners = UInt32Array::from(pairs.1);
+        let table =
+            matches.columns.iter().map(|it| take(it, &partners, None)).collect::<Result<Vec<_>, _>>()?;
+        Ok(combine(pairs.0, &table)?)
     }
 }

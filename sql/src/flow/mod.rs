@@ -1,322 +1,337 @@
-//! A query that never ends, as jobs and EMIT CHANGES run it: DataFusion plans it and computes its expressions, and the state is ours.
+//! A continuous query, as jobs and EMIT CHANGES run it. DataFusion plans it and evaluates its expressions; the state is ours.
 //!
-//! `chain` turns a plan into steps, `lookup` is the step that joins a table, `grouping` the aggregates, `clock` says when windows close,
-//! and `feed` brings the records. Invariant: a [`Flow`] knows nothing of where its rows go, nor of transactions.
-mod chain;
+//! `compiler` turns a `blueprint` into a tree of `node`s with stateless `steps`. `feed` fetches the records, and `clock` keeps the
+//! watermark. Invariant: a [`Flow`] knows nothing about the destination of its rows, or about transactions.
+mod blueprint;
 mod clock;
+mod compiler;
 pub(crate) mod feed;
 mod grouping;
+mod joining;
 mod lookup;
+mod node;
+mod ranking;
+mod steps;
 
-use crate::catalog::Catalog;
-use crate::planner::Planner;
-use crate::query::{Emit, Query};
 use crate::registry::Registry;
-use crate::table::{Keeps, Table};
+use crate::table::Table;
 use crate::topic;
-use anyhow::{Result, ensure};
-use chain::{Chain, Step};
+use anyhow::{Result, anyhow, bail};
+use base::{Clock as _, SystemClock};
+pub(crate) use blueprint::Blueprint;
 use client::kafka::{Fetched, Kafka};
 use clock::Clock;
-use datafusion::arrow::array::{Array as _, AsArray as _, BinaryArray, RecordBatch};
-use datafusion::arrow::compute::filter;
-use datafusion::common::plan_err;
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
-use datafusion::datasource::empty::EmptyTable;
-use datafusion::execution::SessionState;
-use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
-use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
-use datafusion::optimizer::optimize_projections::OptimizeProjections;
-use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
+pub(crate) use compiler::Properties;
 use feed::Feed;
-use grouping::Grouping;
-use rows::{Decoded, Decoder};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-use std::sync::Arc;
+use node::{Node, Pass, Scan};
+use rows::state::Changelog;
+use rows::{Fault, Origins, Rows};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use steps::{Evaluated, Step};
 
-/// How long a window waits for records that are out of order, unless a job says otherwise.
-pub(crate) const DELAY_MS: i64 = 5000;
-/// The key of the clock's record in the state. Those of groups are JSON arrays.
+/// The key of the clock's record in the state topic.
 const CLOCK_KEY: &[u8] = b"clock";
+/// How many keys may wait for the watermark before inputs that are ahead of it are paused.
+const PENDING_KEYS_MAX: usize = 200_000;
+/// What a user can do about a row that stops a job.
+pub(crate) const SKIP_ADVICE: &str = "to skip such rows, replace the job with on_error = 'skip' or 'topic'";
 
-/// What becomes of a record that doesn't fit its columns, or for which an expression fails.
+/// The action for a record that does not match its columns, or a row for which an expression fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnError {
-    /// The flow goes up to it and no further.
+    /// The flow stops before it.
     Stop,
-    /// It is left out.
+    /// It is skipped.
     Skip,
-    /// It is left out, and its job copies it to a topic.
+    /// It is skipped, and its job copies it to a topic.
     Topic,
-    /// What doesn't fit is NULL, as in a query that is answered at once; an expression that fails stops the flow.
+    /// An invalid value is NULL, as in a one-time query. An expression that fails stops the flow.
     Null,
 }
 
-/// A query that is planned, from which flows are made.
-pub(crate) struct Blueprint {
-    pub(crate) plan: LogicalPlan,
-    pub(crate) query: Query,
-    tables: BTreeMap<String, Table>,
-    state: SessionState,
+/// The action for a record with a key and a null value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tombstones {
+    /// It is written as a tombstone, regardless of conditions on fields.
+    Keep,
+    Skip,
+    /// It is a row whose fields are NULL, as in a one-time query.
+    Row,
 }
 
-impl Blueprint {
-    /// `shape` chooses the columns. `tables` says what names stand for, and afterwards holds exactly those of the query.
-    pub(crate) async fn new(
-        query: &Query,
-        shape: impl FnOnce(LogicalPlan) -> Result<LogicalPlan>,
-        tables: &mut BTreeMap<String, Table>,
-        catalog: &mut Catalog,
-    ) -> Result<Blueprint> {
-        // The other rules would turn a plan into operators that a flow doesn't have.
-        let planner = Planner::new(Some(vec![
-            Arc::new(SimplifyExpressions::new()),
-            Arc::new(ExtractEquijoinPredicate::new()),
-            Arc::new(OptimizeProjections::new()),
-        ]))?;
-        let mut known = std::mem::take(tables);
-        for name in planner.names(query)? {
-            let table = match known.remove(&name) {
-                Some(table) => table,
-                None => catalog.table(&name).await?,
-            };
-            planner.register(&name, Arc::new(EmptyTable::new(table.layout.schema().into())))?;
-            tables.insert(name, table);
+/// The job options that affect processing. docs/using/sql-jobs.md describes them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    pub(crate) on_error: OnError,
+    pub(crate) tombstones: Tombstones,
+    /// Whether the destination is a table.
+    pub(crate) takes_updates: bool,
+    pub(crate) delay_ms: i64,
+    pub(crate) idle_timeout: Duration,
+    pub(crate) closes_when_idle: bool,
+    pub(crate) max_clock_skew_ms: i64,
+    pub(crate) state_ttl_ms: i64,
+}
+
+/// The settings of a query that follows a topic.
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            on_error: OnError::Null,
+            tombstones: Tombstones::Row,
+            takes_updates: true,
+            delay_ms: 5000,
+            // Twice the default request.timeout.ms of producers.
+            idle_timeout: Duration::from_secs(60),
+            closes_when_idle: false,
+            max_clock_skew_ms: 600_000,
+            state_ttl_ms: 7 * 86_400_000,
         }
-        let (plan, state) = (shape(planner.plan(query).await?)?, planner.context.state());
-        check_expressions(&plan)?;
-        Ok(Blueprint { plan: state.optimize(&plan)?, query: query.clone(), tables: tables.clone(), state })
     }
 }
 
-/// Refuses expressions whose values don't follow from their row alone.
-fn check_expressions(plan: &LogicalPlan) -> Result<()> {
-    let check = |part: &Expr| match part {
-        Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
-            plan_err!(
-                "{}() is not deterministic, so a continuous query cannot use it; use _timestamp",
-                call.name()
-            )
-        }
-        Expr::ScalarSubquery(_) | Expr::InSubquery(_) | Expr::Exists(_) | Expr::SetComparison(_) => {
-            plan_err!("a continuous query supports subqueries only in FROM; JOIN a table instead")
-        }
-        _ => Ok(TreeNodeRecursion::Continue),
-    };
-    Ok(plan.apply(|node| node.apply_expressions(|expr| expr.apply(check))).map(drop)?)
+fn unsupported(construct: impl std::fmt::Display) -> anyhow::Error {
+    anyhow!("a continuous query does not support {construct}; use Flink for this query")
 }
 
-/// What has come of some records.
+pub(crate) fn now_ms() -> i64 {
+    SystemClock::new().wall_ms()
+}
+
+/// Bad or late rows, with the reasons.
 #[derive(Default)]
-pub(crate) struct Taken {
-    /// Rows to be told; none where there are groups.
-    pub(crate) rows: Vec<RecordBatch>,
+pub(crate) struct Rejected {
+    /// Records of the current fetch, by offset.
+    pub(crate) records: BTreeMap<i64, String>,
+    /// Results of operators, with their keys.
+    pub(crate) results: Vec<(Option<Vec<u8>>, String)>,
+}
+
+impl Rejected {
+    fn add(&mut self, origins: &Origins, id: u32, reason: String) {
+        match origins.offsets.get(id as usize) {
+            Some(offset) => drop(self.records.insert(*offset, reason)),
+            None => self.results.push((origins.get(id).key.map(<[u8]>::to_vec), reason)),
+        }
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        (self.records.len() + self.results.len()) as u64
+    }
+}
+
+/// The result of a fetch or a flush.
+#[derive(Default)]
+pub(crate) struct Output {
+    pub(crate) rows: Vec<Rows>,
+    /// The keys of changed groups that have no row, because HAVING rejects it or it cannot be computed.
+    pub(crate) deleted: Vec<Vec<u8>>,
     pub(crate) records: u64,
-    /// The bad records by their offsets, each with its place and what is wrong.
-    pub(crate) bad: BTreeMap<i64, String>,
-    pub(crate) late: u64,
-    /// The offset to go on at.
-    pub(crate) next: i64,
-    /// Why the record there can't be passed.
+    pub(crate) bad: Rejected,
+    pub(crate) late: Rejected,
+    /// Why the flow cannot continue. Everything before the cause has been processed.
     pub(crate) halt: Option<String>,
 }
 
-/// What has changed in the groups.
-pub(crate) struct Changes {
-    pub(crate) rows: RecordBatch,
-    /// The key of each row's record.
-    pub(crate) keys: BinaryArray,
-    /// The keys of the groups that have changed and have no row, because HAVING leaves them out.
-    pub(crate) gone: Vec<Vec<u8>>,
-    /// Records that [`Flow::restore`] takes.
-    pub(crate) state: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+impl Output {
+    /// Counts a row as bad, or returns an error that names it.
+    pub(crate) fn fail(
+        &mut self,
+        origins: &Origins,
+        id: u32,
+        reason: String,
+        on_error: OnError,
+    ) -> Result<()> {
+        if matches!(on_error, OnError::Stop | OnError::Null) {
+            let key = origins.get(id).key.map_or("NULL".into(), String::from_utf8_lossy);
+            let offset =
+                origins.offsets.get(id as usize).map(|it| format!(" at offset {it}")).unwrap_or_default();
+            bail!("the row with the key {key:.200}{offset}: {reason}; {SKIP_ADVICE}");
+        }
+        self.bad.add(origins, id, reason);
+        Ok(())
+    }
 }
 
-/// The steps of a query with their state.
+/// The operators of a query with their state.
 pub(crate) struct Flow {
-    source: Table,
-    decoder: Decoder,
-    steps: Vec<Step>,
-    grouping: Option<Grouping>,
+    pub(crate) properties: Properties,
+    /// The streams that it reads, one for each topic. Output records inherit from the first.
+    pub(crate) inputs: Vec<Table>,
+    pub(crate) settings: Settings,
+    root: Node,
     clock: Option<Clock>,
-    on_error: OnError,
     registry: Registry,
-}
-
-/// The rows of a stretch of records, before any of them counts.
-#[derive(Default)]
-struct Computed {
-    rows: Vec<RecordBatch>,
-    newest: Option<i64>,
-    /// By row: why it can't be computed.
-    failures: BTreeMap<usize, String>,
+    is_legacy: bool,
 }
 
 impl Flow {
-    pub(crate) fn new(
-        blueprint: &Blueprint,
-        on_error: OnError,
-        delay_ms: i64,
-        registry: &Registry,
-    ) -> Result<Flow> {
-        let Chain { name, table: source, mut columns, mut steps, grouping } =
-            Chain::of(&blueprint.plan, blueprint)?;
-        ensure!(
-            source.keeps == Keeps::Stream,
-            "{name} is a table; a continuous query must read a stream, which it can JOIN with tables"
-        );
-        let has_windows = grouping.as_ref().is_some_and(Grouping::has_windows);
-        ensure!(
-            has_windows || blueprint.query.emit != Emit::Final,
-            "EMIT FINAL needs FROM TUMBLE(...) and GROUP BY window_start"
-        );
-        let mut clock = None;
-        if let Some(tumble) = blueprint.query.tumbles.first().filter(|_| has_windows) {
-            ensure!(
-                tumble.table == name && blueprint.query.tumbles.len() == 1,
-                "a continuous query supports only one TUMBLE, on its stream"
-            );
-            let (schema, count) = (source.layout.schema(), columns.len());
-            let time = schema.index_of(&tumble.column)?;
-            if !columns.contains(&time) {
-                columns.push(time);
-                steps.insert(0, Step::first_columns(count));
-            }
-            clock = Some(Clock::new(&tumble.column, schema.project(&columns)?, delay_ms, &blueprint.state)?);
+    pub(crate) fn new(blueprint: &Blueprint, mut settings: Settings, registry: &Registry) -> Result<Flow> {
+        let (mut root, properties) = compiler::compile(blueprint, &settings)?;
+        if properties.combines_records && settings.tombstones == Tombstones::Keep {
+            settings.tombstones = Tombstones::Row;
         }
-        let decoder = Decoder::new(&source.layout, &columns)?;
-        Ok(Flow { source, decoder, steps, grouping, clock, on_error, registry: registry.clone() })
+        let (mut inputs, mut timed) = (Vec::<Table>::new(), BTreeMap::new());
+        for scan in root.stages().into_iter().filter_map(|it| it.0) {
+            let input = inputs.iter().position(|it| it.topic == scan.table.topic).unwrap_or(inputs.len());
+            inputs.extend((input == inputs.len()).then(|| scan.table.clone()));
+            timed.extend(properties.timed_scans.contains(&scan.id).then_some((scan.id, input)));
+        }
+        let clock = (!timed.is_empty()).then(|| Clock::new(settings, timed));
+        Ok(Flow {
+            properties,
+            inputs,
+            settings,
+            root,
+            clock,
+            registry: registry.clone(),
+            is_legacy: blueprint.is_legacy,
+        })
     }
 
-    /// The stream that it reads.
-    pub(crate) fn source(&self) -> &Table {
-        &self.source
-    }
-
-    /// What is to be known of its groups, if it has any.
-    pub(crate) fn grouping(&self) -> Option<&Grouping> {
-        self.grouping.as_ref()
-    }
-
-    pub(crate) fn has_windows(&self) -> bool {
+    pub(crate) fn has_watermark(&self) -> bool {
         self.clock.is_some()
     }
 
-    /// Takes a record of [`Changes::state`].
-    pub(crate) fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        match (&mut self.clock, &mut self.grouping) {
-            (Some(clock), _) if key == CLOCK_KEY => clock.restore(value),
-            (_, Some(grouping)) => grouping.groups.restore(key, value),
-            (_, None) => Err("it contains aggregates, but the job has none".to_owned()),
+    /// Loads a record that [`Flow::flush`] has written.
+    pub(crate) fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
+        match &mut self.clock {
+            Some(clock) if key == CLOCK_KEY => clock.restore(value),
+            _ => self
+                .root
+                .restore(key, value)
+                .unwrap_or(Err("it contains state of an operator that the job does not have")),
         }
     }
 
-    /// Reads the joined tables to their ends if records wait for them. So a record meets all that was written to them before it.
+    /// Fetches the next round. With much state, a topic's backlog is read only if that advances the watermark, which bounds the state.
+    pub(crate) async fn gather(&self, feed: &mut Feed) -> Result<Vec<(usize, Fetched)>> {
+        let mut paused = Vec::new();
+        if let Some(clock) =
+            self.clock.as_ref().filter(|_| self.root.pending(i64::MIN).keys > PENDING_KEYS_MAX)
+            && let Some(slowest) = clock.slowest()
+        {
+            let is_needed = |input: usize| input == slowest.0 && feed.unread(slowest) > 0;
+            paused.extend((0..self.inputs.len()).filter(|it| feed.has_backlog(*it) && !is_needed(*it)));
+        }
+        feed.gather(&paused).await
+    }
+
+    /// Reads the joined tables to their ends, so that a row sees everything that was written to them before its record.
     pub(crate) async fn refresh_tables(&mut self, kafka: &Kafka, has_records: bool) -> Result<()> {
-        for step in self.steps.iter_mut().filter(|_| has_records) {
-            if let Step::Join(lookup) = step {
-                lookup.refresh(kafka, &self.registry, self.on_error).await?;
+        for (_, steps) in self.root.stages().into_iter().filter(|(scan, _)| has_records || scan.is_none()) {
+            for step in steps {
+                if let Step::Lookup(lookup) = step {
+                    lookup.refresh(kafka, &self.registry).await?;
+                }
             }
         }
         Ok(())
     }
 
-    /// Takes the next records of a partition, up to the first that stops it.
-    pub(crate) async fn take(&mut self, fetched: &Fetched) -> Result<Taken> {
-        let (mut taken, mut computed) = self.compute(fetched, &fetched.offsets).await?;
-        if taken.halt.is_some() {
-            let halt = taken.halt;
-            (taken, computed) = self.compute(fetched, &(fetched.offsets.start..taken.next)).await?;
-            taken.halt = halt;
-        }
-        if let Some((clock, newest)) = self.clock.as_mut().zip(computed.newest) {
-            clock.see(fetched.partition, newest);
-        }
-        let Some(grouping) = &mut self.grouping else { return Ok(Taken { rows: computed.rows, ..taken }) };
-        for rows in &computed.rows {
-            taken.late +=
-                grouping.groups.add(rows, self.clock.as_ref().map_or(i64::MIN, Clock::watermark))?;
-        }
-        Ok(taken)
-    }
-
-    async fn compute(&self, fetched: &Fetched, offsets: &Range<i64>) -> Result<(Taken, Computed)> {
-        let (name, partition) = (&self.source.topic, fetched.partition);
-        let Decoded { rows, offsets: places, faults } =
-            self.registry.decode(&self.decoder, name, partition, &fetched.batches, offsets).await?;
-        let mut computed = Computed::default();
-        let left_out = faults.iter().map(|fault| fault.row).filter(|_| self.on_error != OnError::Null);
-        let mut start = 0;
-        for end in left_out.chain([rows.num_rows()]) {
-            self.compute_rows(&rows, start..end, &mut computed);
-            start = end + 1;
-        }
-        let first_failure = computed.failures.keys().next().map(|row| places[*row]);
-        let reasons = faults
-            .into_iter()
-            .map(|fault| (fault.row, fault.reason))
-            .chain(std::mem::take(&mut computed.failures));
-        let bad: BTreeMap<_, _> = reasons
-            .map(|(row, reason)| (places[row], topic::fault(name, partition, places[row], &reason)))
-            .collect();
-        let stop = match self.on_error {
-            OnError::Stop => bad.keys().next().copied(),
-            OnError::Null => first_failure,
-            OnError::Skip | OnError::Topic => None,
+    /// Processes the next records of a partition, up to the first that stops the flow, and advances the feed.
+    pub(crate) async fn take(&mut self, input: usize, fetched: &Fetched, feed: &mut Feed) -> Result<Output> {
+        let (name, partition, settings) = (&self.inputs[input].topic, fetched.partition, &self.settings);
+        let (mut offsets, mut halt) = (fetched.offsets.clone(), None);
+        // The scans have no state, so they can run again on fewer records.
+        let (mut output, times) = loop {
+            let (mut output, mut times, end) = (Output::default(), Vec::new(), offsets.end);
+            for (scan, steps) in self.root.stages() {
+                let Some(scan) = scan.filter(|it| it.table.topic == *name) else { continue };
+                let decoded =
+                    self.registry.decode(&scan.decoder, name, partition, &fetched.batches, &offsets).await?;
+                let rows = Rows::new(decoded.rows, decoded.origins);
+                let result = evaluate(scan, steps, &rows, &decoded.faults, settings)?;
+                for (id, failure) in result.failures {
+                    let offset = rows.origins.offsets[id as usize];
+                    if failure.is_loss
+                        && offset < offsets.end
+                        && matches!(settings.on_error, OnError::Stop | OnError::Null)
+                    {
+                        (offsets.end, halt) =
+                            (offset, Some(topic::fault(name, partition, offset, &failure.reason)));
+                    }
+                    output.bad.add(&rows.origins, id, failure.reason);
+                }
+                // Version 1 jobs may rely on heartbeat records that WHERE rejects.
+                if let Some(time) = steps.iter().position(|it| self.is_legacy && matches!(it, Step::Time(_)))
+                {
+                    let unfiltered = evaluate(scan, &steps[..=time], &rows, &decoded.faults, settings)?.rows;
+                    times.extend(unfiltered.into_iter().filter_map(|it| Some((scan.id, it.times?))));
+                }
+                (scan.pending, output.records) = (result.rows, rows.count() as u64);
+            }
+            if offsets.end == end {
+                break (Output { halt, ..output }, times);
+            }
         };
-        let (next, halt) = (stop.unwrap_or(offsets.end), stop.and_then(|offset| bad.get(&offset).cloned()));
-        Ok((Taken { records: places.len() as u64, bad, next, halt, ..Taken::default() }, computed))
+        let (now, watermark) = (now_ms(), self.watermark());
+        let mut pass = Pass { settings, now, watermark, flush: None, times, output: &mut output };
+        pass.output.rows = self.root.pull(&mut pass)?;
+        if let Some(clock) = &mut self.clock {
+            pass.times.iter().for_each(|(scan, times)| clock.observe((input, partition), *scan, times, now));
+            // These are the records of an aborted transaction, which its producer is likely to send again.
+            if fetched.batches.is_empty() && offsets.end - offsets.start > 1 {
+                clock.wake((input, partition));
+            }
+        }
+        feed.advance((input, partition), offsets.end);
+        Ok(output)
     }
 
-    /// An expression fails for all rows at once; halving finds those that it fails for.
-    fn compute_rows(&self, all: &RecordBatch, span: Range<usize>, computed: &mut Computed) {
-        let stops = matches!(self.on_error, OnError::Stop | OnError::Null);
-        if span.is_empty() || (stops && !computed.failures.is_empty()) {
-            return;
-        }
-        let rows = all.slice(span.start, span.len());
-        let newest = self.clock.as_ref().map_or(Ok(None), |clock| clock.newest_of(&rows));
-        match newest.and_then(|newest| Ok((newest, chain::apply(&self.steps, rows)?))) {
-            Ok((newest, rows)) => {
-                computed.newest = computed.newest.max(newest);
-                computed.rows.push(rows);
-            }
-            Err(error) if span.len() == 1 => {
-                drop(computed.failures.insert(span.start, crate::sentence(&error)))
-            }
-            Err(_) => {
-                let middle = span.start + span.len() / 2;
-                self.compute_rows(all, span.start..middle, computed);
-                self.compute_rows(all, middle..span.end, computed);
-            }
-        }
+    fn watermark(&self) -> i64 {
+        self.clock.as_ref().map_or(i64::MIN, Clock::watermark)
     }
 
-    /// Moves the clock, and gives what has changed in the groups since the last call.
-    pub(crate) fn changes(&mut self, feed: &Feed) -> Result<Option<Changes>> {
-        let Some(grouping) = &mut self.grouping else { return Ok(None) };
-        let time = self.clock.as_mut().and_then(|clock| clock.advance(feed));
-        let rows::Changes { mut rows, keys: all, mut state } =
-            grouping.groups.changes(self.clock.as_ref().map_or(i64::MIN, Clock::watermark))?;
-        state.extend(time.map(|value| (CLOCK_KEY.to_vec(), Some(value))));
-        let mut keys = all.clone();
-        for step in &grouping.after {
-            if let Some(mask) = step.mask(&rows)? {
-                keys = filter(&keys, &mask)?.as_binary().clone();
-            }
-            rows = step.apply(rows)?;
+    /// Advances the watermark, writes the changed state, and returns the rows that the operators have held back.
+    pub(crate) fn flush(&mut self, feed: &Feed, changelog: &mut Changelog<'_>) -> Result<Output> {
+        let (now, watermark, mut output) = (now_ms(), self.watermark(), Output::default());
+        let limit = now - self.settings.delay_ms;
+        let last_deadline = self.root.pending(limit).deadlines.into_iter().filter(|it| *it <= limit).max();
+        if let Some(state) = self.clock.as_mut().and_then(|clock| clock.advance(feed, now, last_deadline)) {
+            changelog(CLOCK_KEY, Some(&state));
         }
-        let mut gone = Vec::new();
-        if keys.len() < all.len() && !grouping.is_final() {
-            let kept: BTreeSet<&[u8]> = keys.iter().flatten().collect();
-            gone.extend(all.iter().flatten().filter(|key| !kept.contains(key)).map(<[u8]>::to_vec));
-        }
-        Ok(Some(Changes { rows, keys, gone, state }))
+        let flush = Some((self.watermark(), changelog));
+        let mut pass =
+            Pass { settings: &self.settings, now, watermark, flush, times: Vec::new(), output: &mut output };
+        output.rows = self.root.pull(&mut pass)?;
+        Ok(output)
     }
 
     /// What its first open window waits for.
     pub(crate) fn awaited(&self, feed: &Feed) -> Option<String> {
-        Some(self.clock.as_ref()?.awaited(self.grouping.as_ref()?.groups.first_end()?, feed))
+        Some(self.clock.as_ref()?.awaited(
+            self.root.pending(i64::MIN).deadlines.into_iter().min()?,
+            feed,
+            now_ms(),
+        ))
     }
+}
+
+/// Applies the steps of a scan to decoded records.
+fn evaluate(
+    scan: &Scan,
+    steps: &[Step],
+    rows: &Rows,
+    faults: &[Fault],
+    settings: &Settings,
+) -> Result<Evaluated> {
+    let uses_nulls = settings.on_error == OnError::Null;
+    let tombstones =
+        if settings.tombstones == Tombstones::Row { Vec::new() } else { rows.origins.tombstones() };
+    if tombstones.is_empty() {
+        return Evaluated::new(steps, rows, faults, uses_nulls);
+    }
+    let mut result = Evaluated::new(
+        steps,
+        &steps::select(rows, |id| tombstones.binary_search(&id).is_err())?,
+        faults,
+        uses_nulls,
+    )?;
+    if settings.tombstones == Tombstones::Keep {
+        result.rows.extend(steps::apply_partly(steps, rows.take(tombstones)?, scan.decoder.field_columns())?);
+        result.rows = steps::merge(result.rows)?;
+    }
+    Ok(result)
 }

@@ -1,17 +1,17 @@
 //! A job: its znode, and the plan that comes of it.
 //!
 //! Invariant: what names stand for is frozen in the znode before the job runs, so that every worker and every restart reads records alike.
+use super::options::JobOptions;
 use crate::catalog::Catalog;
-use crate::flow::{Blueprint, DELAY_MS, Flow, OnError};
+use crate::flow::{Blueprint, Flow, Properties, Tombstones};
 use crate::planner::without;
-use crate::query::{Star, span_ms};
+use crate::query::Star;
 use crate::registry::Registry;
 use crate::statement::{self, Creation, Statement};
-use crate::table::{Keeps, Options, Table};
-use crate::tree;
+use crate::table::{Keeps, Table};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use datafusion::logical_expr::LogicalPlan;
-use rows::{OF_RECORD, OFFSET, PARTITION, Sink, TIMESTAMP, VALUE};
+use rows::{KEY, Layout, OF_RECORD, OFFSET, PARTITION, Sink, SinkOptions, TIMESTAMP, VALUE};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -36,10 +36,50 @@ pub(crate) struct Job {
     pub(crate) tables: BTreeMap<String, Table>,
     /// How what it writes is read.
     #[serde(default)]
-    pub(crate) output: Option<Table>,
+    output: Option<Output>,
+}
+
+/// The version of new jobs. A job keeps its version, and so the format of its output and state.
+const VERSION: u32 = 2;
+
+/// The output of a planned job. A worker that knows only version 1 cannot parse the versioned form, so it never runs such a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Output {
+    Versioned { version: u32, table: Table },
+    Legacy(Table),
 }
 
 impl Job {
+    /// How its output topic is read, once it has been planned.
+    pub(crate) fn output(&self) -> Option<&Table> {
+        self.output.as_ref().map(|(Output::Versioned { table, .. } | Output::Legacy(table))| table)
+    }
+
+    /// Prepares to replace another job. With an unchanged SELECT it keeps that job's version, and the inferred types on which its
+    /// output format or state depend.
+    pub(crate) async fn succeed(
+        &mut self,
+        former: &Job,
+        is_stateful: bool,
+        catalog: &mut Catalog,
+    ) -> Result<()> {
+        let wording = |job: &Job| match statement::parse(&job.sql) {
+            Ok(Statement::Create(Creation { query: Some(query), .. })) => Some(query.wording),
+            _ => None,
+        };
+        if wording(self) == wording(former)
+            && (is_stateful || matches!(former.output, Some(Output::Legacy(_))))
+        {
+            self.output.clone_from(&former.output);
+            for (name, table) in &former.tables {
+                self.tables
+                    .insert(name.clone(), catalog.declared(name).await?.unwrap_or_else(|| table.clone()));
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) fn new(sql: &str) -> Job {
         Job { sql: sql.trim().to_owned(), ..Job::default() }
     }
@@ -54,48 +94,20 @@ impl Job {
     }
 }
 
-/// What stands behind a job's WITH.
-pub(super) struct Settings {
-    topic: Option<String>,
-    key: Option<String>,
-    pub(super) partitions: Option<i32>,
-    pub(super) replicas: Option<i16>,
-    pub(super) on_error: OnError,
-    delay_ms: Option<i64>,
-}
-
-impl Settings {
-    fn of(mut options: Options) -> Result<Settings> {
-        let choices = [
-            ("stop", OnError::Stop),
-            ("skip", OnError::Skip),
-            ("topic", OnError::Topic),
-            ("null", OnError::Null),
-        ];
-        let settings = Settings {
-            topic: options.text("topic").map(|name| tree::name(&name)).transpose()?,
-            key: options.text("key"),
-            partitions: options.number("partitions")?,
-            replicas: options.number("replicas")?,
-            on_error: options.choice("on_error", &choices)?.unwrap_or(OnError::Stop),
-            delay_ms: options.text("delay").map(|text| span_ms(&text)).transpose()?,
-        };
-        options.refuse_rest("topic, key, partitions, replicas, on_error and delay").map(|()| settings)
-    }
-}
-
 /// A job that can run.
 pub(crate) struct Plan {
     pub(super) name: String,
-    pub(super) settings: Settings,
-    /// The topic that it reads.
-    pub(super) input: String,
-    pub(super) output: Table,
+    pub(super) options: JobOptions,
+    /// The topics of its streams. The consumer group assigns the partitions of the first.
+    pub(super) inputs: Vec<String>,
+    pub(crate) output: Table,
     pub(super) sink: Sink,
-    /// Whether it has groups, so that one worker reads all partitions.
-    pub(super) has_groups: bool,
+    /// Whether it has state, so that one worker reads all partitions.
+    pub(crate) is_stateful: bool,
+    /// Whether each output record corresponds to one input record and has its key.
+    pub(super) preserves_keys: bool,
     /// What its offsets and its state are of. A job with another one can't go on from them.
-    pub(super) identity: String,
+    pub(crate) identity: String,
     blueprint: Blueprint,
     registry: Registry,
 }
@@ -109,56 +121,75 @@ impl Plan {
             bail!("a job is CREATE STREAM {name} AS SELECT ..., or the same with TABLE");
         };
         ensure!(named == name, "the statement creates {named}, but its znode is {name}; use the same name");
-        let (settings, star) = (Settings::of(options)?, query.star());
-        let blueprint = Blueprint::new(&query, |plan| written(plan, star), &mut job.tables, catalog).await?;
-        let flow = Flow::new(&blueprint, settings.on_error, DELAY_MS, &catalog.registry)?;
-        let sink = Sink::new(blueprint.plan.schema().as_arrow(), settings.key.as_deref())
-            .map_err(|reason| anyhow!(reason))?;
-        check_kind(keeps, &flow, &sink, &settings)?;
-        let layout = if star == Star::Alone { &flow.source().layout } else { sink.layout() };
-        let output = Table { topic: settings.topic.clone().unwrap_or(named), keeps, layout: layout.clone() };
+        if let Some(Output::Versioned { version, .. }) = job.output {
+            ensure!(version == VERSION, "the job has version {version}; upgrade zoolog-sql");
+        }
+        let is_legacy = matches!(job.output, Some(Output::Legacy(_)));
+        let options = JobOptions::new(options, keeps, is_legacy)?;
+        let star = match query.star() {
+            Star::Alone
+                if options.is_csv || options.key.as_deref().is_some_and(|it| !OF_RECORD.contains(&it)) =>
+            {
+                Star::Among
+            }
+            star => star,
+        };
+        let inherits = !is_legacy && options.key.is_none();
+        let blueprint =
+            Blueprint::new(&query, |plan| written(plan, star, inherits), &mut job.tables, is_legacy, catalog)
+                .await?;
+        let flow = Flow::new(&blueprint, options.flow, &catalog.registry)?;
+        let properties = &flow.properties;
+        let sink_options = SinkOptions {
+            key: options.key.clone(),
+            prefers_origin_key: properties.selects_own_key && (properties.is_updating || !is_legacy),
+            keeps_tombstones: flow.settings.tombstones == Tombstones::Keep,
+            is_csv: options.is_csv,
+            is_legacy,
+        };
+        let sink = Sink::new(blueprint.schema.as_arrow(), sink_options).map_err(|reason| anyhow!(reason))?;
+        options.check(&flow)?;
+        check_kind(keeps, &flow, &sink)?;
+        let inherits_key = !sink.has_key() && !properties.has_group_keys;
+        let layout = match &job.output {
+            Some(Output::Legacy(table)) if !options.is_csv => table.layout.clone(),
+            _ => output_layout(job, &flow.inputs[0].layout, &sink, star, inherits_key),
+        };
+        let output = Table { topic: options.topic.clone().unwrap_or(named), keeps, layout };
         ensure!(
             job.tables.values().all(|it| it.topic != output.topic),
             "the job would read what it writes to {}; choose another topic",
             output.topic
         );
-        job.output = Some(output.clone());
-        let input = flow.source().topic.clone();
-        let identity =
-            flow.grouping().map_or(input.clone(), |it| format!("{input}: {} ({})", query.wording, it.types));
-        let (has_groups, registry) = (flow.grouping().is_some(), catalog.registry.clone());
+        let table = output.clone();
+        job.output = Some(if is_legacy {
+            Output::Legacy(table)
+        } else {
+            Output::Versioned { version: VERSION, table }
+        });
+        let inputs: Vec<_> = flow.inputs.iter().map(|it| it.topic.clone()).collect();
+        let is_stateful = !properties.state_types.is_empty();
+        let state = format!(": {} ({})", query.wording, properties.state_types.join("; "));
         Ok(Plan {
             name: name.to_owned(),
-            settings,
-            input,
+            identity: inputs.join(", ") + if is_stateful { &state } else { "" },
+            preserves_keys: inherits_key && !is_legacy && !properties.combines_records && !properties.unnests,
+            registry: catalog.registry.clone(),
+            options,
+            inputs,
             output,
             sink,
-            has_groups,
-            identity,
+            is_stateful,
             blueprint,
-            registry,
         })
     }
 
-    /// Its steps, with nothing in memory.
+    /// Its operators, without state.
     pub(super) fn flow(&self) -> Result<Flow> {
-        Flow::new(
-            &self.blueprint,
-            self.settings.on_error,
-            self.settings.delay_ms.unwrap_or(DELAY_MS),
-            &self.registry,
-        )
+        Flow::new(&self.blueprint, self.options.flow, &self.registry)
     }
 
-    /// Fails if it can't go on where the job of this znode has come to. One that can't be planned is in nobody's way here.
-    pub(crate) async fn check_succession(&self, former: &str, catalog: &mut Catalog) -> Result<()> {
-        let Ok(mut former) = Job::read(former) else { return Ok(()) };
-        Plan::new(&self.name, &mut former, catalog)
-            .await
-            .map_or(Ok(()), |former| self.check_identity(&former.identity))
-    }
-
-    pub(super) fn check_identity(&self, former: &str) -> Result<()> {
+    pub(crate) fn check_identity(&self, former: &str) -> Result<()> {
         ensure!(
             former == self.identity,
             "the offsets and state of {} belong to a different stream or aggregation; DROP and recreate it",
@@ -169,37 +200,41 @@ impl Plan {
 }
 
 /// The columns that are written. `*` alone copies records as they are; among other columns it stands for the fields, the key, the time and
-/// the headers.
-fn written(plan: LogicalPlan, star: Star) -> Result<LogicalPlan> {
+/// the headers. With `inherits`, the sink copies the attributes of the record by itself.
+fn written(plan: LogicalPlan, star: Star, inherits: bool) -> Result<LogicalPlan> {
     without(plan, |name| match star {
         Star::Absent => false,
+        Star::Alone if inherits => name != VALUE,
         Star::Alone => [PARTITION, OFFSET].contains(&name) || !OF_RECORD.contains(&name),
         Star::Among => [PARTITION, OFFSET, VALUE].contains(&name),
     })
 }
 
-fn check_kind(keeps: Keeps, flow: &Flow, sink: &Sink, settings: &Settings) -> Result<()> {
-    ensure!(
-        settings.delay_ms.is_none() || flow.has_windows(),
-        "delay is for windows: FROM TUMBLE(...) with GROUP BY window_start"
-    );
-    match flow.grouping() {
-        None => ensure!(
-            keeps == Keeps::Stream,
-            "a job's table needs aggregates; use CREATE STREAM, or last_value(x ORDER BY {TIMESTAMP}) with GROUP BY"
+fn output_layout(job: &Job, input: &Layout, sink: &Sink, star: Star, inherits_key: bool) -> Layout {
+    let values =
+        job.tables.values().next().filter(|_| star == Star::Alone).map_or(sink.layout(), |it| &it.layout);
+    let keys = if inherits_key { input } else { sink.layout() };
+    // Copied values may later differ from their inferred types.
+    let inferred = values.inferred
+        || (values.format == rows::Format::Json && job.tables.values().any(|it| it.layout.inferred));
+    Layout { binary_keys: keys.binary_keys, key: keys.key.clone(), inferred, ..values.clone() }
+}
+
+fn check_kind(keeps: Keeps, flow: &Flow, sink: &Sink) -> Result<()> {
+    let Properties { is_updating, has_group_keys, .. } = flow.properties;
+    match keeps {
+        Keeps::Table => ensure!(
+            has_group_keys,
+            "a job's table needs aggregates or row_number(); use CREATE STREAM, or last_value(x ORDER BY {TIMESTAMP}) with GROUP BY"
         ),
-        Some(grouping) if grouping.is_final() => {}
-        Some(grouping) => {
-            ensure!(
-                keeps == Keeps::Table,
-                "aggregate rows are updated, but a stream is append-only; use CREATE TABLE, or windows with EMIT FINAL"
-            );
-            let is_free = settings.key.is_none() && (!sink.has_key() || grouping.is_by_key);
-            ensure!(
-                is_free,
-                "a table is keyed by its GROUP BY columns; omit the key option, and rename _key with AS"
-            );
-        }
+        Keeps::Stream => ensure!(
+            !is_updating,
+            "aggregate rows are updated, but a stream is append-only; use CREATE TABLE, or windows with EMIT FINAL"
+        ),
     }
+    ensure!(
+        !(is_updating && sink.has_key()),
+        "a table is keyed by its GROUP BY columns; omit the key option, and rename {KEY} with AS"
+    );
     Ok(())
 }

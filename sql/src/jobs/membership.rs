@@ -79,7 +79,7 @@ impl Membership {
             }
         };
         let (_, assignment) = decode_prefixed::<ConsumerProtocolAssignment>(assignment).unwrap_or_default();
-        let count = crate::topic::partitions(&self.kafka, &plan.input).await?.len();
+        let count = crate::topic::partitions(&self.kafka, &plan.inputs[0]).await?.len();
         let fits = assignment.user_data == Some(purpose(plan, count));
         if !fits {
             self.leave().await;
@@ -93,8 +93,10 @@ impl Membership {
     async fn try_to_join(&mut self, plan: &Plan) -> Result<Bytes> {
         let (kafka, Identity { group, worker, .. }) = (&self.kafka, self.identity.clone());
         let subject = &format!("group {group}");
-        let subscription =
-            ConsumerProtocolSubscription { topics: vec![(&plan.input).into()], ..Default::default() };
+        let subscription = ConsumerProtocolSubscription {
+            topics: plan.inputs.iter().map(Into::into).collect(),
+            ..Default::default()
+        };
         let request = JoinGroupRequest {
             group_id: (&group).into(),
             session_timeout_ms: SESSION_MS,
@@ -173,7 +175,7 @@ impl Membership {
 
 /// What shares are made for.
 fn purpose(plan: &Plan, count: usize) -> Bytes {
-    format!("{} {count} {}", plan.input, plan.has_groups).into()
+    format!("{} {count} {}", plan.inputs[0], plan.is_stateful).into()
 }
 
 async fn assignments(
@@ -181,16 +183,16 @@ async fn assignments(
     plan: &Plan,
     joined: &JoinGroupResponse,
 ) -> Result<Vec<SyncGroupRequestAssignment>> {
-    let cluster = kafka.cluster_with(&[&plan.input]).await?;
-    let partitions = &cluster.topic(&plan.input)?.partitions;
+    let cluster = kafka.cluster_with(&[&plan.inputs[0]]).await?;
+    let partitions = &cluster.topic(&plan.inputs[0])?.partitions;
     let mut members: Vec<_> = joined.members.iter().collect();
     members.sort_unstable_by_key(|member| member.group_instance_id.as_deref());
     let nodes: Vec<Option<i32>> =
         members.iter().map(|it| it.group_instance_id.as_deref()?.parse().ok()).collect();
-    let shares = share_out(partitions, &nodes, plan.has_groups).context("the group has no members")?;
+    let shares = share_out(partitions, &nodes, plan.is_stateful).context("the group has no members")?;
     let assignment = |share| ConsumerProtocolAssignment {
         assigned_partitions: vec![ConsumerProtocolAssignmentTopicPartition {
-            topic: (&plan.input).into(),
+            topic: (&plan.inputs[0]).into(),
             partitions: share,
         }],
         user_data: Some(purpose(plan, partitions.len())),

@@ -8,6 +8,7 @@
 //! memory, and goes on from what is committed.
 pub(crate) mod job;
 mod membership;
+mod options;
 pub(crate) mod overview;
 pub(crate) mod resources;
 pub(crate) mod runner;

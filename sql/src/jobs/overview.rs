@@ -10,8 +10,9 @@ use client::kafka::Kafka;
 use client::zookeeper::child_of;
 use rows::Kind::{self, Bigint, Text};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
-pub(crate) const COLUMNS: [(&str, Kind); 7] = [
+pub(crate) const COLUMNS: [(&str, Kind); 8] = [
     ("job", Text),
     ("state", Text),
     ("workers", Text),
@@ -19,10 +20,11 @@ pub(crate) const COLUMNS: [(&str, Kind); 7] = [
     ("bad", Bigint),
     ("late", Bigint),
     ("waits_for", Text),
+    ("warnings", Text),
 ];
 /// What a job waits for where there is no worker.
 pub(crate) const NO_WORKER: &str =
-    "a worker: restart a node that has zoolog-sql installed, or run zoolog sql --worker NAME";
+    "a worker: install zoolog-sql on an unsecured node, or run zoolog sql --worker NAME";
 
 pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
     catalog.tree.demand()?;
@@ -53,6 +55,8 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
             };
         // A job whose topic is gone or forbidden is still listed.
         let (lag, counts) = progress(&catalog.kafka, &name, &job).await.ok().flatten().unzip();
+        let warnings: BTreeSet<&str> =
+            said.iter().flat_map(|(_, it)| &it.warnings).map(String::as_str).collect();
         rows.push(json!([
             name,
             state,
@@ -60,7 +64,8 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
             lag,
             counts.map(|it| it.bad),
             counts.map(|it| it.late),
-            waits_for
+            waits_for,
+            Vec::from_iter(warnings).join("; ")
         ]));
     }
     Ok(rows)
@@ -68,17 +73,23 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
 
 /// The offsets that a job has yet to read, and its counts.
 async fn progress(kafka: &Kafka, name: &str, job: &Job) -> Result<Option<(i64, Counts)>> {
-    let Some(input) = job.tables.values().find(|table| table.keeps == Keeps::Stream) else { return Ok(None) };
+    let inputs: BTreeSet<_> =
+        job.tables.values().filter(|it| it.keeps == Keeps::Stream).map(|it| &it.topic).collect();
     let committed = kafka
         .committed(&resources::group(name))
         .await
         .or_else(|error| if error.is_missing() { Ok(Default::default()) } else { Err(error) })?;
     let (mut lag, mut sum) = (0, Counts::default());
-    for (partition, span) in topic::extent(kafka, &input.topic).await? {
-        let committed = committed.get(&(input.topic.clone(), partition));
-        let counts = committed.map(|it| Counts::read(&it.metadata)).unwrap_or_default();
-        lag += (span.end - committed.map_or(span.start, |it| it.offset)).max(0);
-        sum = Counts { bad: sum.bad.saturating_add(counts.bad), late: sum.late.saturating_add(counts.late) };
+    for &input in &inputs {
+        for (partition, span) in topic::extent(kafka, input).await? {
+            let committed = committed.get(&(input.clone(), partition));
+            let counts = committed.map(|it| Counts::read(&it.metadata)).unwrap_or_default();
+            lag += (span.end - committed.map_or(span.start, |it| it.offset)).max(0);
+            sum = Counts {
+                bad: sum.bad.saturating_add(counts.bad),
+                late: sum.late.saturating_add(counts.late),
+            };
+        }
     }
-    Ok(Some((lag, sum)))
+    Ok((!inputs.is_empty()).then_some((lag, sum)))
 }

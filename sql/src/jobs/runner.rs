@@ -79,6 +79,9 @@ async fn load(name: &str, entrances: &ClusterConnections, registry: Registry) ->
         let written = Job::read(&znode.text)?;
         let mut job = written.clone();
         let plan = Plan::new(name, &mut job, &mut catalog).await?;
+        if written.output().is_none() && !resources::has_offsets(&catalog.kafka, name).await? {
+            resources::check_output(&catalog.kafka, &plan).await?;
+        }
         if job != written {
             catalog.tree.set(&path, &serde_json::to_string(&job)?, znode.version).await?;
         }

@@ -28,11 +28,13 @@ pub(super) enum State {
 pub(super) struct Status {
     pub(super) state: State,
     pub(super) waits_for: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
 }
 
 impl Status {
     pub(super) fn new(state: State, waits_for: impl Into<String>) -> Status {
-        Status { state, waits_for: waits_for.into() }
+        Status { state, waits_for: waits_for.into(), warnings: rows::warnings::all() }
     }
 }
 

@@ -31,6 +31,9 @@ type Place = (String, i32);
 /// Batches that wait, by where they go.
 pub(super) type Load = BTreeMap<Place, VecDeque<BatchBuilder>>;
 
+/// Offsets by topic and partition.
+pub(super) type Offsets = BTreeMap<String, BTreeMap<i32, Committed>>;
+
 /// Who is asked.
 #[derive(Clone, Copy)]
 enum Coordinator<'a> {
@@ -142,15 +145,14 @@ impl Producer {
         &mut self,
         mut load: Load,
         member: &Identity,
-        topic: &str,
-        offsets: &BTreeMap<i32, Committed>,
+        offsets: &Offsets,
     ) -> Result<()> {
         self.add_partitions(&load).await?;
         while !load.is_empty() {
             let wave = self.next_batches(&mut load)?;
             self.produce(wave).await?;
         }
-        self.add_offsets(member, topic, offsets).await?;
+        self.add_offsets(member, offsets).await?;
         let request = EndTxnRequest {
             transactional_id: self.name.clone(),
             producer_id: self.id,
@@ -277,12 +279,7 @@ impl Producer {
         outcome
     }
 
-    async fn add_offsets(
-        &self,
-        member: &Identity,
-        topic: &str,
-        offsets: &BTreeMap<i32, Committed>,
-    ) -> Result<()> {
+    async fn add_offsets(&self, member: &Identity, offsets: &Offsets) -> Result<()> {
         let (transactional_id, group_id, producer_id, producer_epoch) =
             (self.name.clone(), Str::from(&member.group), self.id, self.epoch);
         let request = AddOffsetsToTxnRequest {
@@ -295,11 +292,15 @@ impl Producer {
             vec![it.error_code]
         })
         .await?;
-        let partitions = offsets.iter().map(|(partition, committed)| TxnOffsetCommitRequestPartition {
+        let partition = |(partition, committed): (&i32, &Committed)| TxnOffsetCommitRequestPartition {
             partition_index: *partition,
             committed_offset: committed.offset,
             committed_metadata: Some((&committed.metadata).into()),
             ..Default::default()
+        };
+        let topics = offsets.iter().map(|(name, it)| TxnOffsetCommitRequestTopic {
+            name: name.into(),
+            partitions: it.iter().map(partition).collect(),
         });
         let request = TxnOffsetCommitRequest {
             transactional_id,
@@ -309,10 +310,7 @@ impl Producer {
             generation_id: member.generation,
             member_id: member.member.clone(),
             group_instance_id: Some((&member.worker).into()),
-            topics: vec![TxnOffsetCommitRequestTopic {
-                name: topic.into(),
-                partitions: partitions.collect(),
-            }],
+            topics: topics.collect(),
         };
         let asking = ask(&self.kafka, Coordinator::OfGroup(&member.group), &request, Sent::Once, |answer| {
             answer.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()

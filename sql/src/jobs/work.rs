@@ -6,14 +6,14 @@ use super::job::Plan;
 use super::membership::Share;
 use super::resources;
 use super::status::{Board, Counts, State};
-use super::transaction::{Load, Producer, stable_offsets};
-use crate::flow::Flow;
-use crate::flow::feed::Feed;
+use super::transaction::{Load, Offsets, Producer, stable_offsets};
+use crate::flow::feed::{Feed, Partition};
+use crate::flow::{Flow, Output, Rejected, SKIP_ADVICE, now_ms};
 use crate::topic;
 use anyhow::{Context as _, Result, anyhow, bail};
-use base::{Clock as _, SystemClock};
-use client::kafka::{Committed, Fetched, Isolation, Kafka, OffsetSpec, partition_of};
+use client::kafka::{Committed, Isolation, Kafka, OffsetSpec, partition_of};
 use kafka_wire::ErrorCode;
+use log::{Batch, RecordHeader};
 use rows::{Latest, Outbox};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,11 +29,43 @@ struct Destination(String, Outbox);
 impl Destination {
     async fn open(kafka: &Kafka, name: String) -> Result<Destination> {
         let count = topic::partitions(kafka, &name).await?.len().try_into()?;
-        Ok(Destination(name, Outbox::new(count, partition_of)))
+        let limit = resources::record_limit(kafka, &name).await.unwrap_or(usize::MAX);
+        Ok(Destination(name, Outbox::new(count, partition_of, limit)))
     }
 
-    fn put(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
-        self.1.put(0, now_ms(), Some(key), value, &[]).map_err(|reason| anyhow!("topic {}: {reason}", self.0))
+    async fn open_optional(kafka: &Kafka, name: Option<String>) -> Result<Option<Destination>> {
+        let Some(name) = name else { return Ok(None) };
+        Destination::open(kafka, name).await.map(Some)
+    }
+
+    /// Copies rejected records with the reason in the header `error`. A rejected result has only its key and that header.
+    fn put_rejected(
+        &mut self,
+        rejected: Rejected,
+        input: &str,
+        partition: i32,
+        batches: &[Batch],
+    ) -> Result<()> {
+        if !rejected.records.is_empty() {
+            let reasons = rejected
+                .records
+                .iter()
+                .map(|(offset, it)| (*offset, topic::fault(input, partition, *offset, it)))
+                .collect();
+            self.1
+                .put_rejected(partition, now_ms(), batches, &reasons)
+                .map_err(|halt| topic::damaged(&self.0, halt))?;
+        }
+        rejected.results.iter().try_for_each(|(key, reason)| {
+            let header = RecordHeader { key: b"error", value: Some(reason.as_bytes()) };
+            self.1
+                .put(0, now_ms(), key.as_deref(), None, &[header])
+                .map_err(|reason| anyhow!("topic {}: {reason}", self.0))
+        })
+    }
+
+    fn put(&mut self, now: i64, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+        self.1.put(0, now, Some(key), value, &[]).map_err(|reason| anyhow!("topic {}: {reason}", self.0))
     }
 }
 
@@ -45,11 +77,12 @@ struct Work<'a> {
     producer: Producer,
     flow: Flow,
     feed: Feed,
-    counts: BTreeMap<i32, Counts>,
-    committed: BTreeMap<i32, i64>,
+    counts: BTreeMap<Partition, Counts>,
+    committed: BTreeMap<Partition, i64>,
     output: Destination,
     state: Destination,
     errors: Option<Destination>,
+    late: Option<Destination>,
 }
 
 /// Works until something fails.
@@ -66,10 +99,6 @@ pub(super) async fn run(kafka: &Kafka, plan: &Plan, share: &Share, board: &Board
     }
 }
 
-fn now_ms() -> i64 {
-    SystemClock::new().wall_ms()
-}
-
 impl<'a> Work<'a> {
     async fn begin(
         kafka: &'a Kafka,
@@ -78,17 +107,33 @@ impl<'a> Work<'a> {
         board: &'a Board,
         producer: Producer,
     ) -> Result<Work<'a>> {
-        let (group, input) = (&share.identity.group, &plan.input);
+        let (group, input) = (&share.identity.group, &plan.inputs[0]);
         board.during("its topics", resources::ensure(kafka, plan)).await?;
-        let asking = stable_offsets(kafka, group, input, &share.partitions);
-        let offsets = board.during("the previous worker's last transaction to complete", asking).await?;
+        let (mut offsets, mut starts) = (BTreeMap::new(), Vec::new());
+        for (index, name) in plan.inputs.iter().enumerate() {
+            // A job with several inputs has state, so the member that is assigned the first reads all of them.
+            let partitions =
+                if index == 0 { share.partitions.clone() } else { topic::partitions(kafka, name).await? };
+            let asking = stable_offsets(kafka, group, name, &partitions);
+            let stable = board.during("the previous worker's last transaction to complete", asking).await?;
+            if index > 0 && stable.is_empty() != offsets.is_empty() {
+                bail!(
+                    "the offsets of the group {group} are missing for one of its topics; DROP and recreate the job"
+                );
+            }
+            let mut positions =
+                kafka.offsets(name, &partitions, OffsetSpec::Start, Isolation::Committed).await?;
+            positions.extend(stable.iter().map(|(partition, it)| (*partition, it.offset)));
+            starts.push((name, positions, if index == 0 { share.count } else { partitions.len() }));
+            offsets.extend(stable.into_iter().map(|(partition, it)| ((index, partition), it)));
+        }
         let (mut flow, mut state) =
             (plan.flow()?, Destination::open(kafka, resources::state_topic(&plan.name)).await?);
         let has_run = board
             .during(format!("its state to be read from {}", state.0), restore(kafka, plan, &mut flow))
             .await?;
         if !has_run {
-            state.put(IDENTITY_KEY, Some(plan.identity.as_bytes()))?;
+            state.put(now_ms(), IDENTITY_KEY, Some(plan.identity.as_bytes()))?;
         } else if offsets.is_empty()
             && stable_offsets(kafka, group, input, &topic::partitions(kafka, input).await?).await?.is_empty()
         {
@@ -96,21 +141,16 @@ impl<'a> Work<'a> {
                 "the offsets of the group {group} are missing; PAUSE the job and set them, or DROP and recreate it"
             );
         }
-        if !has_run && plan.has_groups && !offsets.is_empty() {
+        if !has_run && plan.is_stateful && !offsets.is_empty() {
             bail!("the state in {} is missing; DROP and recreate the job", state.0);
         }
-        let committed: BTreeMap<i32, i64> =
-            offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
-        let mut positions =
-            kafka.offsets(input, &share.partitions, OffsetSpec::Start, Isolation::Committed).await?;
-        positions.extend(&committed);
-        let errors = match resources::errors_topic(plan) {
-            Some(name) => Some(Destination::open(kafka, name).await?),
-            None => None,
-        };
+        let committed = offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
+        let mut feed = Feed::new(kafka);
+        starts.iter().for_each(|(name, positions, count)| feed.add(name, positions, *count));
         Ok(Work {
             output: Destination::open(kafka, plan.output.topic.clone()).await?,
-            feed: Feed::start(kafka, input, positions, share.count),
+            errors: Destination::open_optional(kafka, resources::errors_topic(plan)).await?,
+            late: Destination::open_optional(kafka, resources::late_topic(plan)).await?,
             counts: offsets.iter().map(|(partition, it)| (*partition, Counts::read(&it.metadata))).collect(),
             kafka,
             plan,
@@ -120,67 +160,67 @@ impl<'a> Work<'a> {
             flow,
             committed,
             state,
-            errors,
+            feed,
         })
     }
 
     async fn round(&mut self) -> Result<()> {
-        let arrived = self.feed.gather().await.map_err(advised)?;
-        let (board, input) = (self.board, &self.plan.input);
-        board.during(format!("the leaders of {input}"), self.feed.look(self.flow.has_windows())).await?;
+        let arrived = self.flow.gather(&mut self.feed).await.map_err(advised)?;
+        let (board, input) = (self.board, self.plan.inputs.join(", "));
+        board.during(format!("the leaders of {input}"), self.feed.look(self.flow.has_watermark())).await?;
         board
             .during("its tables to be loaded", self.flow.refresh_tables(self.kafka, !arrived.is_empty()))
             .await?;
-        for fetched in &arrived {
-            let halt = self.take(fetched).await?;
+        for (input, fetched) in &arrived {
+            let mut output = self.flow.take(*input, fetched, &mut self.feed).await?;
+            let halt = output.halt.take();
+            self.put(output, (*input, fetched.partition), &fetched.batches)?;
             if halt.is_some() || self.output.1.bytes() >= OUTPUT_BYTES_MAX {
                 self.commit().await?;
             }
             if let Some(reason) = halt {
-                bail!("{reason}; to continue, replace the job with on_error = 'skip' or 'topic'");
+                bail!("{reason}; {SKIP_ADVICE}");
             }
         }
         self.commit().await?;
-        if self.share.partitions.iter().all(|partition| self.feed.is_at_end(*partition)) {
+        if self.feed.is_at_end() {
             board.say(
                 State::Running,
                 self.flow.awaited(&self.feed).unwrap_or_else(|| format!("new records in {input}")),
             );
         } else if !arrived.is_empty() {
             board.say(State::Running, "nothing: it is catching up");
+        } else if let Some(awaited) = self.flow.awaited(&self.feed) {
+            board.say(State::Running, awaited);
         }
         Ok(())
     }
 
-    /// Gives why it can't go on, if it can't.
-    async fn take(&mut self, fetched: &Fetched) -> Result<Option<String>> {
-        let (taken, partition) = (self.flow.take(fetched).await?, fetched.partition);
-        for rows in &taken.rows {
-            self.plan.sink.write(rows, None, partition, now_ms(), &mut self.output.1)?;
+    /// Queues the output of a flow, and counts its bad and late rows for a partition.
+    fn put(&mut self, mut output: Output, (input, partition): Partition, batches: &[Batch]) -> Result<()> {
+        let now = now_ms();
+        for rows in std::mem::take(&mut output.rows) {
+            for (row, reason) in self.plan.sink.write(&rows, partition, now, &mut self.output.1)? {
+                output.fail(&rows.origins, rows.ids.value(row), reason, self.flow.settings.on_error)?;
+            }
         }
-        if let Some(Destination(name, outbox)) = self.errors.as_mut().filter(|_| !taken.bad.is_empty()) {
-            outbox
-                .put_rejected(partition, now_ms(), &fetched.batches, &taken.bad)
-                .map_err(|halt| topic::damaged(name, halt))?;
+        output.deleted.iter().try_for_each(|key| self.output.put(now, key, None))?;
+        let counts = self.counts.entry((input, partition)).or_default();
+        *counts = Counts { bad: counts.bad + output.bad.count(), late: counts.late + output.late.count() };
+        for (destination, rejected) in [(&mut self.errors, output.bad), (&mut self.late, output.late)] {
+            if let Some(destination) = destination {
+                destination.put_rejected(rejected, &self.plan.inputs[input], partition, batches)?;
+            }
         }
-        let counts = self.counts.entry(partition).or_default();
-        *counts = Counts { bad: counts.bad + taken.bad.len() as u64, late: counts.late + taken.late };
-        self.feed.advance(partition, taken.next);
-        Ok(taken.halt)
+        Ok(())
     }
 
     fn put_changes(&mut self) -> Result<()> {
-        let Some(changes) = self.flow.changes(&self.feed)? else { return Ok(()) };
-        let has_own_key = self.plan.sink.has_key() && self.flow.grouping().is_some_and(|it| it.is_final());
-        self.plan.sink.write(
-            &changes.rows,
-            Some(&changes.keys).filter(|_| !has_own_key),
-            0,
-            now_ms(),
-            &mut self.output.1,
-        )?;
-        changes.gone.iter().try_for_each(|key| self.output.put(key, None))?;
-        changes.state.iter().try_for_each(|(key, value)| self.state.put(key, value.as_deref()))
+        let (now, mut failure) = (now_ms(), None);
+        let output = self.flow.flush(&self.feed, &mut |key, value| {
+            failure = failure.take().or(self.state.put(now, key, value).err())
+        })?;
+        failure.map_or_else(|| self.put(output, (0, self.share.partitions[0]), &[]), Err)
     }
 
     /// Commits what has come of the records so far, unless that is nothing.
@@ -188,7 +228,7 @@ impl<'a> Work<'a> {
         self.put_changes()?;
         let mut load = Load::new();
         for Destination(name, outbox) in
-            [&mut self.output, &mut self.state].into_iter().chain(&mut self.errors)
+            [&mut self.output, &mut self.state].into_iter().chain(&mut self.errors).chain(&mut self.late)
         {
             for (partition, batches) in outbox.take() {
                 load.entry((name.clone(), partition)).or_default().extend(batches);
@@ -197,12 +237,13 @@ impl<'a> Work<'a> {
         if load.is_empty() && *self.feed.positions() == self.committed {
             return Ok(());
         }
-        let mut offsets = BTreeMap::new();
+        let mut offsets = Offsets::new();
         for (partition, offset) in self.feed.positions() {
             let metadata = serde_json::to_string(&self.counts.get(partition).copied().unwrap_or_default())?;
-            offsets.insert(*partition, Committed { offset: *offset, metadata });
+            let of_topic = offsets.entry(self.plan.inputs[partition.0].clone()).or_default();
+            of_topic.insert(partition.1, Committed { offset: *offset, metadata });
         }
-        let committing = self.producer.commit(load, &self.share.identity, &self.plan.input, &offsets);
+        let committing = self.producer.commit(load, &self.share.identity, &offsets);
         self.board
             .during(format!("its transaction to {} to be committed", self.output.0), committing)
             .await?;
@@ -230,7 +271,7 @@ async fn restore(kafka: &Kafka, plan: &Plan, flow: &mut Flow) -> Result<bool> {
     restored.map_err(|halt| topic::damaged(&name, halt))?;
     identity.as_ref().map_or(Ok(()), |former| plan.check_identity(former))?;
     let restored =
-        latest.each(|key, value| if key == IDENTITY_KEY { Ok(()) } else { flow.restore(key, value) });
+        latest.each(|key, value| if key == IDENTITY_KEY { Ok(()) } else { Ok(flow.restore(key, value)?) });
     restored
         .map_err(|halt| topic::damaged(&name, halt))
         .context("the state cannot be restored; DROP and recreate the job")?;

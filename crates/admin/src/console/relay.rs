@@ -104,7 +104,7 @@ impl Relay {
                 request.allow_auto_topic_creation = false;
                 self.own
             }
-            Request::FindCoordinator(_) => self.own,
+            Request::FindCoordinator(_) | Request::DescribeConfigs(_) => self.own,
             Request::Fetch(_)
             | Request::ListOffsets(_)
             | Request::ListGroups(_)

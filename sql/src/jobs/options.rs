@@ -1,0 +1,90 @@
+//! The options in a job's WITH clause.
+use crate::flow::{Flow, OnError, Settings, Tombstones};
+use crate::query::span_ms;
+use crate::table::{Keeps, Options};
+use crate::tree;
+use anyhow::{Result, bail, ensure};
+use std::time::Duration;
+
+pub(super) struct JobOptions {
+    pub(super) topic: Option<String>,
+    pub(super) key: Option<String>,
+    pub(super) partitions: Option<i32>,
+    pub(super) replicas: Option<i16>,
+    pub(super) is_csv: bool,
+    /// Whether the output topic may already contain records.
+    pub(super) appends: bool,
+    /// Whether late records are copied to a topic.
+    pub(super) keeps_late: bool,
+    pub(super) flow: Settings,
+    written: Options,
+}
+
+impl JobOptions {
+    pub(super) fn new(mut options: Options, keeps: Keeps, is_legacy: bool) -> Result<JobOptions> {
+        let (written, defaults) = (options.clone(), Settings::default());
+        let on_error = [
+            ("stop", OnError::Stop),
+            ("skip", OnError::Skip),
+            ("topic", OnError::Topic),
+            ("null", OnError::Null),
+        ];
+        let tombstones = [("keep", Tombstones::Keep), ("skip", Tombstones::Skip), ("row", Tombstones::Row)];
+        let mut span = |key| options.text(key).map(|text| span_ms(&text)).transpose();
+        let flow = Settings {
+            delay_ms: span("delay")?.unwrap_or(defaults.delay_ms),
+            idle_timeout: span("idle_timeout")?
+                .map_or(defaults.idle_timeout, |ms| Duration::from_millis(ms.unsigned_abs())),
+            max_clock_skew_ms: span("max_clock_skew")?.unwrap_or(defaults.max_clock_skew_ms),
+            state_ttl_ms: span("state_ttl")?.unwrap_or(defaults.state_ttl_ms),
+            on_error: options.choice("on_error", &on_error)?.unwrap_or(OnError::Stop),
+            tombstones: options.choice("tombstones", &tombstones)?.unwrap_or(if is_legacy {
+                Tombstones::Row
+            } else {
+                Tombstones::Keep
+            }),
+            closes_when_idle: options
+                .choice("on_idle", &[("wait", false), ("close", true)])?
+                .unwrap_or(false),
+            takes_updates: keeps == Keeps::Table,
+        };
+        ensure!(
+            !flow.idle_timeout.is_zero() && flow.state_ttl_ms > 0,
+            "idle_timeout and state_ttl must be positive"
+        );
+        let parsed = JobOptions {
+            topic: options.text("topic").map(|name| tree::name(&name)).transpose()?,
+            key: options.text("key"),
+            partitions: options.number("partitions")?,
+            replicas: options.number("replicas")?,
+            is_csv: options.choice("format", &[("json", false), ("csv", true)])?.unwrap_or(false),
+            appends: options.choice("append", &[("false", false), ("true", true)])?.unwrap_or(false),
+            keeps_late: options.choice("on_late", &[("skip", false), ("topic", true)])?.unwrap_or(false),
+            flow,
+            written,
+        };
+        let known = "topic, key, partitions, replicas, format, append, tombstones, on_error, on_late, on_idle, delay, idle_timeout, \
+                     max_clock_skew and state_ttl";
+        options.refuse_rest(known).map(|()| parsed)
+    }
+
+    /// Refuses the options that would have no effect on a flow.
+    pub(super) fn check(&self, flow: &Flow) -> Result<()> {
+        for key in self.written.0.keys() {
+            match &**key {
+                "on_late" | "state_ttl" if flow.properties.deduplicates => {}
+                "delay" | "idle_timeout" | "on_idle" | "on_late" | "max_clock_skew"
+                    if !flow.has_watermark() =>
+                {
+                    bail!("{key} is for windows with GROUP BY window_start, and for joins of two streams")
+                }
+                "state_ttl" => bail!("state_ttl is for DISTINCT and deduplication"),
+                "tombstones" if flow.settings.tombstones != self.flow.tombstones => {
+                    bail!("a job that combines records cannot keep tombstones; choose skip or row")
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
