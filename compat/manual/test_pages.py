@@ -16,7 +16,10 @@ PAGES = [
     "docs/operating/monitoring.md docs/operating/troubleshooting.md docs/operating/backup-and-restore.md",
     "docs/operating/quotas.md",
 ]
-LONG_PAGES = ["docs/using/zookeeper.md", "docs/using/kafka.md", "docs/using/znodes-topic.md"]
+LONG_PAGES = [
+    "docs/operating/cluster-setup.md docs/operating/scaling.md",
+    "docs/using/zookeeper.md", "docs/using/kafka.md", "docs/using/znodes-topic.md",
+]
 
 
 @pytest.mark.timeout(600)

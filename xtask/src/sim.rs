@@ -10,7 +10,7 @@ use anyhow::Result;
 use crate::{debug, process, toolbox};
 
 /// How many seeds of whole nodes `cargo xtask test` runs; always the same ones.
-const SLICE_SEEDS: u64 = 8;
+const SLICE_SEEDS: u64 = 9;
 
 /// The arguments of `cargo xtask sim`.
 #[derive(clap::Args, Default)]

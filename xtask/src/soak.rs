@@ -77,7 +77,10 @@ impl Part {
         let one = |command: String| vec![command];
         match self {
             Part::Storms => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
-            Part::Nodes => one(format!("cargo xtask sim --nodes --seeds 200 --seed {seed}")),
+            Part::Nodes => vec![
+                format!("cargo xtask sim --nodes --seeds 200 --seed {seed}"),
+                format!("cargo xtask sim --nodes --scenario balancing --count 30 --seeds 2 --seed {seed}"),
+            ],
             Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Upgrade => one("cargo xtask upgrade".to_owned()),

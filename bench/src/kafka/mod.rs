@@ -8,6 +8,7 @@ mod consumer;
 mod consumer_group;
 mod coordinator;
 mod cursor;
+mod drain;
 mod footprint;
 mod group;
 mod isolation;
@@ -101,6 +102,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     workloads.extend((!quick).then(over_tls).into_iter().flatten());
     workloads.extend(isolation::workloads(quick));
     workloads.extend(alone(quick));
+    workloads.extend((!quick).then(drain::workload));
     workloads.extend((!quick).then(outage::workloads).into_iter().flatten());
     workloads
 }

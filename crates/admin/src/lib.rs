@@ -18,6 +18,7 @@ mod http;
 mod metrics;
 mod rejoin;
 mod routes;
+mod safe_to_stop;
 mod service;
 mod state;
 

@@ -5,7 +5,7 @@ use crate::console::{self, Console};
 use crate::http::{ConnectionInfo, HTML, JSON, Page, Response, TEXT, page, pretty, with};
 use crate::rejoin::Rejoin;
 use crate::state::AdminState;
-use crate::{health, metrics};
+use crate::{health, metrics, safe_to_stop};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, LOCATION, WWW_AUTHENTICATE};
@@ -27,6 +27,7 @@ enum Route<'a> {
     Readiness,
     IsrReadiness,
     Metrics,
+    SafeToStop,
     Sql,
     ConsoleRedirect,
     ConsoleFile(&'a str),
@@ -42,6 +43,7 @@ const FIXED: &[(&str, Route<'static>)] = &[
     ("/readyz", Route::Readiness),
     ("/readyz/isr", Route::IsrReadiness),
     ("/metrics", Route::Metrics),
+    ("/safe-to-stop", Route::SafeToStop),
     ("/sql", Route::Sql),
     ("/", Route::ConsoleRedirect),
     ("/console", Route::ConsoleRedirect),
@@ -65,6 +67,8 @@ pub(crate) struct Router {
     backups: LastStarted,
     /// Limits the concurrent responses whose cost grows with the cluster.
     workers: Semaphore,
+    /// The same for safe-to-stop checks, which can wait for the quorum leader.
+    stop_checks: Semaphore,
     /// The same for scrapes, which must not keep `/commands/ruok` waiting.
     scrapes: Semaphore,
     collectors: metrics::Collectors,
@@ -78,6 +82,7 @@ impl Router {
             console: Console::default(),
             backups: LastStarted::default(),
             workers: Semaphore::new(WORKERS),
+            stop_checks: Semaphore::new(WORKERS),
             scrapes: Semaphore::new(WORKERS),
             collectors: metrics::Collectors::default(),
             rejoin: base::Mutex::default(),
@@ -146,6 +151,10 @@ impl Router {
                 let with_names = visitor.may_see_metric_names(shown, &head.headers).await;
                 let _turn = self.scrapes.acquire().await;
                 page(StatusCode::OK, METRICS, metrics::text(shown, &self.collectors, with_names).await)
+            }
+            Some(Route::SafeToStop) => {
+                let _turn = self.stop_checks.acquire().await;
+                safe_to_stop::respond(shown).await
             }
             Some(Route::ConsoleRedirect) => with(page(StatusCode::FOUND, TEXT, ""), LOCATION, "console/"),
             Some(Route::ConsoleFile(name)) => console::file(name).unwrap_or_else(nothing),

@@ -22,6 +22,8 @@ pub struct Sources {
     pub internal_connector: Option<kafka::InternalConnector>,
     /// How other brokers are asked, if there are any.
     pub peers: Option<Peers>,
+    /// The transport to the quorum leader, if there are other nodes.
+    pub quorum_peers: Option<Peers>,
     /// The names by which clients know this node.
     pub hosts: Vec<String>,
 }

@@ -1,5 +1,6 @@
 // The frame around the pages: which one is shown, who is logged in, the keys, and light or dark.
 import { call, me, setToken } from "./api.js";
+import { balancingPage } from "./balancing.js";
 import { changesPage } from "./changes.js";
 import { details, dialog, field, form } from "./dialogs.js";
 import { h, link, show } from "./dom.js";
@@ -28,6 +29,7 @@ const PAGES = [
   ["locks", "Locks", "l", "ZooKeeper", "zookeeper", locksPage],
   ["sessions", "Sessions", "s", "ZooKeeper", "zookeeper", sessionsPage],
   ["nodes", "Nodes", "n", "Cluster", null, nodesPage],
+  ["balancing", "Balancing", "b", "Cluster", "kafka", balancingPage],
   ["settings", "Settings", ",", "Cluster", "kafka", settingsPage],
 ].map(([name, title, key, section, door, make]) => ({ name, title, key, section, door, make }));
 const THEME = "zoolog-theme";

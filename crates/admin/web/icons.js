@@ -11,6 +11,7 @@ const PATHS = {
   history: "M9 14 4 9l5-5M4 9h10.5a5.5 5.5 0 0 1 0 11H11",
   locks: "M5 11h14v9H5ZM8 11V8a4 4 0 0 1 8 0v3",
   sessions: "M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0ZM12 17v4",
+  balancing: "M4 8h15m-4-4 4 4-4 4M20 16H5m4-4-4 4 4 4",
   nodes: "M4 4h16v6H4ZM4 14h16v6H4ZM8 7h.01M8 17h.01",
   settings: "M4 7h9M17 7h3M4 17h3M11 17h9M15 9a2 2 0 1 0 0-4 2 2 0 0 0 0 4ZM9 19a2 2 0 1 0 0-4 2 2 0 0 0 0 4Z",
   search: "M11 17a6 6 0 1 0 0-12 6 6 0 0 0 0 12ZM20 20l-4.5-4.5",

@@ -7,6 +7,7 @@
 //! cannot inject terminal escapes. Nothing is deleted without confirmation.
 mod acl;
 mod arguments;
+mod balance;
 mod completions;
 mod config;
 mod consume;
@@ -21,6 +22,7 @@ mod lines;
 mod lock;
 mod members;
 mod node;
+mod node_state;
 mod output;
 mod partition;
 mod position;

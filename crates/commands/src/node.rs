@@ -1,5 +1,6 @@
 //! `node`: who belongs to the cluster, and who votes.
 use crate::failure::Failure;
+use crate::node_state::NodeStateCommand;
 use crate::output::Output;
 use crate::target::Context;
 use crate::terminal::Confirmation;
@@ -35,6 +36,8 @@ enum Deed {
         #[command(flatten)]
         consent: Confirmation,
     },
+    #[command(flatten)]
+    State(NodeStateCommand),
 }
 
 impl Nodes {
@@ -42,6 +45,7 @@ impl Nodes {
         let kafka = context.kafka()?;
         match self.deed {
             Deed::List => out.show(&list(&kafka).await?),
+            Deed::State(command) => command.run(&kafka, out).await,
             Deed::Add { id, address } => {
                 add(&kafka, id, address).await?;
                 out.done(&format!("Node {id} is a voter."), &json!({"node": id, "votes": true}))

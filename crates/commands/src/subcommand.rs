@@ -1,4 +1,5 @@
 //! The subcommands, and the dispatch to their modules.
+use crate::balance::Balance;
 use crate::failure::Failure;
 use crate::output::{Format, Output};
 use crate::target::{Context, Target};
@@ -57,7 +58,9 @@ pub(crate) enum Known {
     Restore(WithTarget<crate::history::Restore>),
     /// Reverts the znode changes of one session
     Undo(WithTarget<crate::history::Undo>),
-    /// Lists nodes, and adds and removes voters
+    /// Spreads replicas over the nodes, and shows the progress of moves
+    Balance(WithTarget<Balance>),
+    /// Lists, drains and removes nodes, and changes the voters
     Node(WithTarget<node::Nodes>),
     /// Shows and changes the settings of nodes, and checks files
     Config(WithTarget<config::Configs>),
@@ -128,6 +131,7 @@ impl ClientCommand {
             Known::Restore(it) => it.common(),
             Known::Undo(it) => it.common(),
             Known::Watch(it) => it.common(),
+            Known::Balance(it) => it.common(),
             Known::Node(it) => it.common(),
             Known::Config(it) => it.common(),
             Known::Partition(it) => it.common(),
@@ -188,6 +192,7 @@ impl ClientCommand {
             Known::Restore(it) => it.what.run(context, out).await,
             Known::Undo(it) => it.what.run(context, out).await,
             Known::Watch(it) => it.what.run(context, out).await,
+            Known::Balance(it) => it.what.run(context, out).await,
             Known::Node(it) => it.what.run(context, out).await,
             Known::Config(it) => it.what.run(context, out).await,
             Known::Partition(it) => it.what.run(context, out).await,

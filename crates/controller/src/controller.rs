@@ -3,6 +3,7 @@
 //!
 //! Invariants: acts only by writing znodes; what others see of the cluster is the published [`ClusterView`] and nothing else; when
 //! the coordination session is lost, everything starts over with a new one.
+use crate::balancer::BalancerShared;
 use crate::config::{BrokerConfig, Listener};
 use crate::event_loop::Command;
 use crate::incarnation::Incarnation;
@@ -74,6 +75,7 @@ pub(crate) struct Shared {
     /// This process's last registration.
     pub(crate) incarnation: Mutex<Option<Incarnation>>,
     pub(crate) lease: watch::Sender<Lease>,
+    pub(crate) balancer: BalancerShared,
     /// Becomes true when the node stops.
     stopping: watch::Sender<bool>,
     /// Becomes true when nothing acts for this broker any more.
@@ -108,6 +110,7 @@ impl Controller {
             brokers_expected: AtomicUsize::new(1),
             offline: watch::Sender::default(),
             probed: watch::Sender::default(),
+            balancer: BalancerShared::default(),
             stopping: watch::Sender::new(false),
             stopped: watch::Sender::new(false),
         });

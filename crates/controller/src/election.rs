@@ -162,9 +162,16 @@ impl ElectionContext<'_> {
         Some(self.unproven(partition, leader, vec![leader], true))
     }
 
-    /// The first of `ids` that stays, else the first.
+    /// Whether the leader is draining or in maintenance, and one of `members` can replace it.
+    fn should_transfer(&self, partition: &PartitionView, members: &[i32]) -> bool {
+        let can_lead = |id: &i32| !self.leaving.contains(id) && !self.view.avoids_leadership(*id);
+        self.view.avoids_leadership(partition.leader)
+            && members.iter().any(|id| can_lead(id) && partition.replicas.contains(id))
+    }
+
+    /// The first of `ids`, preferring brokers that are not stopping, and then those that are not draining or in maintenance.
     fn pick(&self, ids: &[i32]) -> Option<i32> {
-        ids.iter().find(|id| !self.leaving.contains(id)).or(ids.first()).copied()
+        ids.iter().copied().min_by_key(|id| (self.leaving.contains(id), self.view.avoids_leadership(*id)))
     }
 
     /// The members of the in-sync set that can stay in it, in its order.
@@ -226,7 +233,7 @@ impl ElectionContext<'_> {
         if leads_on && members.is_empty() {
             members.push(partition.leader);
         }
-        if leads_on && members.contains(&partition.leader) {
+        if leads_on && members.contains(&partition.leader) && !self.should_transfer(partition, &members) {
             return Some(self.successor(
                 topic,
                 partition,
@@ -258,12 +265,16 @@ impl ElectionContext<'_> {
     fn next_state_of_znodes(&self, partition: &PartitionView) -> Option<PartitionState> {
         let here = |id: &&i32| self.is_live(**id, partition) && !self.leaving.contains(id);
         let live: Vec<i32> = partition.replicas.iter().filter(here).copied().collect();
-        if self.is_steady(partition.leader, partition) && live.contains(&partition.leader) {
+        if self.is_steady(partition.leader, partition)
+            && live.contains(&partition.leader)
+            && !self.should_transfer(partition, &live)
+        {
             let differs = live != partition.isr;
             return differs.then(|| self.state(partition.leader, partition.leader_epoch, live, false));
         }
-        let steady = live.iter().find(|id| self.is_steady(**id, partition));
-        let leader = *steady.or(live.first())?;
+        let leader = *live
+            .iter()
+            .min_by_key(|id| (self.view.avoids_leadership(**id), !self.is_steady(**id, partition)))?;
         Some(self.state(leader, partition.leader_epoch.saturating_add(1), live, false))
     }
 
@@ -282,7 +293,8 @@ impl ElectionContext<'_> {
         let may_lead = partition.partition_epoch >= 0
             && members.contains(&preferred)
             && self.is_steady(preferred, partition)
-            && !self.leaving.contains(&preferred);
+            && !self.leaving.contains(&preferred)
+            && !self.view.avoids_leadership(preferred);
         if !may_lead {
             return Err(NoElection::NoCandidate);
         }

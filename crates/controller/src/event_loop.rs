@@ -8,7 +8,7 @@ use crate::admin::{AdminError, close_users, remove_expired};
 use crate::config::ConfigValue;
 use crate::controller::Shared;
 use crate::election::ElectionContext;
-use crate::executor::Executor;
+use crate::executor::{Executor, delete};
 use crate::fenced_writes::{Done, FencedSession};
 use crate::layout::{self, OfflineReplicas};
 use crate::reconcile::{Action, Scope, duties};
@@ -26,6 +26,8 @@ use tokio::time::Instant;
 
 /// The pause before a session that is out of reach is tried again.
 const RETRY_MS: u64 = 50;
+/// The pause before a pending controller election or resignation is attempted.
+const ELECTION_CHECK_MS: u64 = 500;
 /// The first check for imbalance follows the election by this time, as Kafka has it.
 const FIRST_BALANCE_CHECK_MS: u64 = 5_000;
 /// How often a controlled shutdown is judged anew before what is left is reported.
@@ -66,6 +68,8 @@ struct EventLoop<'a> {
     scope: Scope,
     /// Brokers that are about to stop, with the epochs in which they are.
     leaving: BTreeMap<i32, i64>,
+    /// The nodes that were draining or in maintenance in the last turn.
+    inactive: Vec<i32>,
     /// Whether pictures are published. The first ones still have leaders of earlier sessions.
     publishes: bool,
     next_balance_check: Instant,
@@ -146,6 +150,7 @@ impl<'a> EventLoop<'a> {
             elected: None,
             scope: Scope::All,
             leaving: BTreeMap::new(),
+            inactive: Vec::new(),
             publishes: false,
             next_balance_check: Instant::now(),
             next_token_check: Instant::now(),
@@ -177,6 +182,9 @@ impl<'a> EventLoop<'a> {
         if self.work_off().await? == Done::Deposed {
             return Ok(true);
         }
+        let is_vacant = self.follower.picture().controller.is_none();
+        let is_misplaced = if self.should_yield() { self.elected.is_some() } else { is_vacant };
+        self.note_resumed_nodes();
         let balances = self.elected.is_some()
             && self.follower.picture().broker_config.replication.auto_leader_rebalance_enable;
         let has_tokens = self.elected.is_some() && self.follower.picture().access.tokens().next().is_some();
@@ -184,6 +192,8 @@ impl<'a> EventLoop<'a> {
             followed = self.follower.follow() => return followed,
             // The sender lives in `shared`, so waiting can't fail; the next turn tells the others.
             _ = self.offline.changed() => {}
+            // The event that requires an election or a resignation may have been consumed during this turn.
+            () = tokio::time::sleep(Duration::from_millis(ELECTION_CHECK_MS)), if is_misplaced => {}
             Some(command) = commands.recv() => self.obey(command).await?,
             () = tokio::time::sleep_until(self.next_balance_check), if balances => self.balance().await?,
             () = tokio::time::sleep_until(self.next_token_check), if has_tokens => self.check_tokens().await?,
@@ -213,6 +223,11 @@ impl<'a> EventLoop<'a> {
                 }
             }
             Some(_) if self.elected.is_some() => {}
+            None if self.should_yield() => {
+                if self.elected.is_some() {
+                    self.be_elected(None);
+                }
+            }
             // Nobody is, or this node is and does not know it: the answer to its election was lost.
             _ => {
                 let elected = self.shared.stand_for_election(&*self.coordinator).await?;
@@ -222,7 +237,29 @@ impl<'a> EventLoop<'a> {
                 self.follower.catch_up().await?;
             }
         }
+        if let Some(executor) = self.executor().filter(|_| self.should_yield()) {
+            tracing::info!("resigning as controller: this node is draining or in maintenance");
+            executor.guarded.together(vec![delete(layout::CONTROLLER.to_owned())]).await?;
+            // The next turn sees the deletion, and stands for election if the other brokers have left by then.
+            self.be_elected(None);
+        }
         Ok(())
+    }
+
+    /// Whether this node is draining or in maintenance, and another broker can be the controller.
+    fn should_yield(&self) -> bool {
+        let view = self.follower.picture();
+        view.avoids_leadership(self.node_id()) && view.brokers.keys().any(|id| !view.avoids_leadership(*id))
+    }
+
+    /// Returns leaderships to a resumed node without waiting for the periodic check.
+    fn note_resumed_nodes(&mut self) {
+        let view = self.follower.picture();
+        if self.inactive.iter().any(|id| !view.avoids_leadership(*id)) {
+            self.next_balance_check = Instant::now();
+        }
+        self.inactive =
+            view.placement.states.keys().copied().filter(|id| view.avoids_leadership(*id)).collect();
     }
 
     fn be_elected(&mut self, elected: Option<i32>) {

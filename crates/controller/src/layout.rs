@@ -5,6 +5,7 @@
 use crate::config::ConfigMap;
 use crate::evidence::Evidence;
 use crate::level::ClusterLevel;
+use crate::placement::MoveReason;
 use log::id::{format_id, parse_id};
 use security::authorizer::{PatternType, ResourcePattern, ResourceType};
 use serde::de::DeserializeOwned;
@@ -98,6 +99,10 @@ pub const DELETE_TOPICS: &str = "/admin/delete_topics";
 pub const PREFERRED_ELECTION: &str = "/admin/preferred_replica_election";
 /// A request to move partitions; the controller removes it when all of them have moved.
 pub const REASSIGN_PARTITIONS: &str = "/admin/reassign_partitions";
+/// Parent of the desired states of nodes.
+pub const NODE_STATES: &str = "/admin/node_states";
+/// A request for a single balancing run; the controller removes it when no move is left.
+pub const BALANCE_REQUEST: &str = "/admin/balance";
 /// The ephemeral node of the controller.
 pub const CONTROLLER: &str = "/controller";
 /// The controller's generation, decimal text.
@@ -129,6 +134,11 @@ pub fn broker_path(id: i32) -> String {
 /// The path of the record of a broker's last registration.
 pub fn incarnation_path(id: i32) -> String {
     format!("{INCARNATIONS}/{id}")
+}
+
+/// The path of a node's desired state.
+pub fn node_state_path(id: i32) -> String {
+    format!("{NODE_STATES}/{id}")
 }
 
 /// The path of a topic's assignment.
@@ -335,6 +345,9 @@ pub struct TopicAssignment {
     /// The topic's id, base64 without padding; a topic written by hand may lack it.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub topic_id: Option<String>,
+    /// The reassignments that the balancer started. Kafka's tools ignore this field.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
+    pub balancer_moves: BTreeMap<i32, MoveReason>,
 }
 
 impl TopicAssignment {
@@ -346,7 +359,15 @@ impl TopicAssignment {
             adding_replicas: BTreeMap::new(),
             removing_replicas: BTreeMap::new(),
             topic_id: Some(format_id(id)),
+            balancer_moves: BTreeMap::new(),
         }
+    }
+
+    /// Why the balancer is moving a partition; `None` if it is not.
+    pub fn move_reason(&self, partition: i32) -> Option<MoveReason> {
+        let has_one = |map: &BTreeMap<i32, Vec<i32>>| map.get(&partition).is_some_and(|ids| ids.len() == 1);
+        let reason = self.balancer_moves.get(&partition).copied();
+        reason.filter(|_| has_one(&self.adding_replicas) && has_one(&self.removing_replicas))
     }
 
     /// The topic's id, if it has a valid one.

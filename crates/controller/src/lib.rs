@@ -8,6 +8,8 @@
 //! - `registration` registers the broker, and `event_loop` runs one session. `isr` has the ISR changes of
 //!   partition leaders.
 //! - `admin` implements the administrative requests, and `level` the cluster level.
+//! - `placement` plans where replicas belong, and `balancer` moves them. `stop_check` decides whether a node
+//!   can stop safely.
 //! - After all ISR members were offline, `recovery` elects by the `evidence` in the partition state and the
 //!   brokers' `log_reports`. `incarnation` detects clean shutdowns.
 //! - `lease` limits how long a broker may trust its view, and `warnings` reports conditions that need an
@@ -17,6 +19,7 @@
 //! [`ensemble::Coordinator`].
 pub mod access;
 pub mod admin;
+pub mod balancer;
 mod controller;
 mod election;
 mod event_loop;
@@ -31,12 +34,14 @@ mod lease;
 pub mod level;
 mod listed;
 mod log_reports;
+pub mod placement;
 pub mod quotas;
 mod reassignment;
 mod reconcile;
 mod recovery;
 mod registration;
 mod shared_map;
+pub mod stop_check;
 pub mod tokens;
 mod unclean_elections;
 pub mod view;

@@ -69,6 +69,8 @@ impl Assignment {
                 map.insert(partition, ids);
             }
         };
+        // Any change ends the move that the balancer started.
+        topic.balancer_moves.remove(&partition);
         put(&mut topic.partitions, self.replicas);
         put(&mut topic.adding_replicas, self.adding);
         put(&mut topic.removing_replicas, self.removing);

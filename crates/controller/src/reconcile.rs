@@ -33,7 +33,7 @@ pub(crate) enum Action {
         /// The topic.
         topic: Arc<str>,
     },
-    /// Brokers have registered that the znode log is not assigned to yet.
+    /// The replicas of the znode log change, because a broker has registered or is drained.
     AssignZnodes {
         /// All who have it.
         replicas: Vec<i32>,
@@ -130,12 +130,16 @@ fn of_topic(electorate: &ElectionContext<'_>, topic: &TopicView, duties: &mut Ve
     }
 }
 
-/// The znode log is assigned to every broker that ever registered.
+/// The znode log is assigned to every broker that ever registered, except drained ones, which tools must see as empty.
 fn assign_znodes(view: &ClusterView, duties: &mut Vec<Action>) {
     let Some(partition) = view.partition(ensemble::ZNODES_TOPIC, 0) else { return };
-    let new: Vec<i32> = view.brokers.keys().filter(|id| !partition.replicas.contains(id)).copied().collect();
-    if !new.is_empty() {
-        let replicas = partition.replicas.iter().copied().chain(new).collect();
+    let new = view.brokers.keys().filter(|id| !partition.replicas.contains(id));
+    let mut replicas: Vec<i32> = partition.replicas.iter().chain(new).copied().collect();
+    // The topic needs a running broker as its leader.
+    if view.brokers.keys().any(|id| !view.is_drained(*id)) {
+        replicas.retain(|id| !view.is_drained(*id));
+    }
+    if replicas != partition.replicas {
         duties.push(Action::AssignZnodes { replicas });
     }
 }

@@ -5,6 +5,7 @@ use crate::evidence::Evidence;
 use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
 use crate::level::{ClusterLevel, MemberLevels};
+use crate::placement::{MoveReason, NodeState, PlacementView};
 use crate::quotas::QuotaView;
 use crate::shared_map::SharedMap;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +45,8 @@ pub struct ClusterView {
     pub preferred_election: Option<Arc<[NamedPartition]>>,
     /// What `/admin/reassign_partitions` asks for, if it is there.
     pub reassignment_request: Option<Arc<[WantedReplicas]>>,
+    /// Node states, the balance request and replica counts.
+    pub placement: Arc<PlacementView>,
     /// Subscriptions to clients' metrics by name; none is without settings.
     pub client_metrics: Arc<BTreeMap<String, Arc<ConfigMap>>>,
     /// Dynamic broker settings by entity: a broker's id or `<default>`.
@@ -80,16 +83,19 @@ impl ClusterView {
         self.groups.get(&*layout::group_entity(id)).map(|group| group.overrides.clone()).unwrap_or_default()
     }
 
-    /// Whether a broker has ever registered and was not taken out since: each of them has the znode log.
+    /// Whether a broker has ever registered and has not been unregistered. Each is a replica of `__znodes` until it is drained.
     pub fn knows_broker(&self, id: i32) -> bool {
         let known = self.partition(ensemble::ZNODES_TOPIC, 0);
-        self.brokers.contains_key(&id) || known.is_some_and(|znodes| znodes.replicas.contains(&id))
+        self.brokers.contains_key(&id)
+            || known.is_some_and(|znodes| znodes.replicas.contains(&id))
+            || self.placement.states.get(&id) == Some(&NodeState::Draining)
     }
 
     /// Whether no other broker than the one that is registered belongs to the cluster.
     pub fn has_one_broker(&self) -> bool {
         let known = self.partition(ensemble::ZNODES_TOPIC, 0);
         known.is_some_and(|znodes| self.brokers.len() == 1 && self.brokers.keys().eq(&znodes.replicas))
+            && self.placement.states.keys().all(|id| self.brokers.contains_key(id))
     }
 
     /// One partition of a topic.
@@ -184,6 +190,8 @@ pub struct PartitionView {
     pub adding: Vec<i32>,
     /// Replicas that a reassignment removes.
     pub removing: Vec<i32>,
+    /// Why the balancer started the reassignment; `None` if there is none or it is manual.
+    pub move_reason: Option<MoveReason>,
     /// The leading broker, or -1 while there is none.
     pub leader: i32,
     /// The leader's epoch, or -1 before the first election.
@@ -211,6 +219,7 @@ impl PartitionView {
             replicas,
             adding: Vec::new(),
             removing: Vec::new(),
+            move_reason: None,
             leader: -1,
             leader_epoch: -1,
             isr: Vec::new(),

@@ -61,6 +61,7 @@ enum Dirty {
     Features,
     PreferredElection,
     ReassignmentRequest,
+    Placement,
 }
 
 /// The picture in the making.
@@ -108,6 +109,7 @@ impl ViewBuilder {
             Dirty::PreferredElection,
             Dirty::ReassignmentRequest,
             Dirty::Users,
+            Dirty::Placement,
         ]);
         let changed = Scope::All;
         let created = BTreeMap::new();
@@ -312,6 +314,9 @@ impl ViewBuilder {
                 let request = self.read::<ReassignmentRequest>("reassignment request", path).await?;
                 self.view.reassignment_request = request.map(|(request, _)| request.partitions.into());
             }
+            Dirty::Placement => {
+                Arc::make_mut(&mut self.view.placement).read_requests(&*self.coordinator).await?
+            }
             Dirty::Features => self.refresh_features().await?,
             Dirty::ClusterLevel => {
                 let found = self.coordinator.get(layout::CLUSTER_LEVEL).await?;
@@ -357,6 +362,7 @@ impl ViewBuilder {
             | Dirty::Broker(_)
             | Dirty::BrokerConfig(_)
             | Dirty::Controller
+            | Dirty::Placement
             | Dirty::ControllerEpoch => {
                 self.changed = Scope::All;
             }
@@ -426,6 +432,7 @@ impl ViewBuilder {
             self.view.unreadable.remove(name);
             if let Some(topic) = self.view.topics.remove(name) {
                 self.view.topic_names.remove(&topic.id);
+                Arc::make_mut(&mut self.view.placement).count_topic(&topic, -1);
                 self.view.without_id.remove(name);
                 self.created.remove(name);
             }
@@ -459,6 +466,7 @@ impl ViewBuilder {
         let name: Arc<str> = name.into();
         if let Some(before) = self.view.topics.get(&name) {
             self.view.topic_names.remove(&before.id);
+            Arc::make_mut(&mut self.view.placement).count_topic(before, -1);
         }
         if !id.is_nil() {
             self.view.topic_names.insert(id, name.clone());
@@ -470,6 +478,7 @@ impl ViewBuilder {
         }
         self.created.insert(name.clone(), stat.czxid.0);
         let topic = TopicView { name: name.clone(), id, partitions, overrides, config };
+        Arc::make_mut(&mut self.view.placement).count_topic(&topic, 1);
         self.view.topics.insert(name, Arc::new(topic));
         Ok(())
     }
@@ -489,6 +498,7 @@ impl ViewBuilder {
         };
         partition.adding = assignment.adding_replicas.get(&index).cloned().unwrap_or_default();
         partition.removing = assignment.removing_replicas.get(&index).cloned().unwrap_or_default();
+        partition.move_reason = assignment.move_reason(index);
         partition.offline = offline_at(&self.view.brokers, topic, index);
         self.read_state(topic, index, &mut partition).await?;
         Ok(partition)
@@ -701,6 +711,7 @@ fn dirty_of(path: &str) -> Option<Dirty> {
         ("admin", Some("delete_topics"), Some(topic)) => Dirty::DeleteTopic(topic.to_owned()),
         ("admin", Some("preferred_replica_election"), None) => Dirty::PreferredElection,
         ("admin", Some("reassign_partitions"), None) => Dirty::ReassignmentRequest,
+        ("admin", Some("node_states" | "balance"), _) => Dirty::Placement,
         ("controller", None, None) => Dirty::Controller,
         ("controller_epoch", None, None) => Dirty::ControllerEpoch,
         ("feature", None, None) => Dirty::Features,

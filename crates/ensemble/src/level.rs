@@ -18,6 +18,8 @@ impl ClusterLevel {
     pub const TRANSACTIONS: ClusterLevel = ClusterLevel(2);
     /// Version 0.2.0: eligible leader replicas. From this level on, nodes report their level.
     pub const ELIGIBLE_LEADERS: ClusterLevel = ClusterLevel(3);
+    /// Version 0.2.0: node states and the balancer.
+    pub const BALANCER: ClusterLevel = ClusterLevel(3);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::ELIGIBLE_LEADERS;
 

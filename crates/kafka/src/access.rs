@@ -41,13 +41,14 @@ impl<'a> Permissions<'a> {
         Permissions { claims_broker: self.are_limited() && id.as_deref().is_some_and(is_of_broker), ..self }
     }
 
-    /// Brokers also send each other some client APIs, to compute lag and to end hanging transactions. ClusterAction covers those too.
-    fn may_as_broker(&self, resource_type: ResourceType, name: &str) -> bool {
+    /// Brokers also send each other some client APIs, to compute lag, to measure disk use and to end hanging transactions. ClusterAction covers those too.
+    fn may_as_broker(&self, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
         let is_between_brokers = match self.api {
             ApiKey::ListOffsets
             | ApiKey::ListTransactions
             | ApiKey::DescribeTransactions
             | ApiKey::InitProducerId => resource_type != ResourceType::Cluster,
+            ApiKey::DescribeLogDirs => operation == AclOperation::Describe,
             ApiKey::Fetch => name == controller::view::TRANSACTIONS_TOPIC,
             _ => false,
         };
@@ -134,7 +135,7 @@ impl<'a> Permissions<'a> {
         let Some(access) = &self.access else { return true };
         let Peer { subject, remote, .. } = self.peer;
         let is_allowed = access.authorizer.is_allowed(subject, remote.ip(), operation, resource_type, name)
-            || self.may_as_broker(resource_type, name);
+            || self.may_as_broker(operation, resource_type, name);
         let decision = Decision { rights: self, is_allowed, operation, resource_type, name };
         if is_allowed {
             tracing::debug!(target: "kafka.authorizer.logger", "{decision}");

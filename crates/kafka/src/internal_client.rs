@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The size in front of a frame.
 const SIZE_BYTES: usize = 4;
 /// What a guest asks of another node: what only the leader of a partition, the coordinator of a group or a broker itself can answer.
-const CARRIED: [ApiKey; 12] = [
+const CARRIED: [ApiKey; 13] = [
     ApiKey::Produce,
     ApiKey::Fetch,
     ApiKey::ListOffsets,
@@ -40,6 +40,7 @@ const CARRIED: [ApiKey; 12] = [
     ApiKey::DescribeConfigs,
     ApiKey::IncrementalAlterConfigs,
     ApiKey::DescribeLogDirs,
+    ApiKey::ListPartitionReassignments,
 ];
 
 /// Where guests come in.

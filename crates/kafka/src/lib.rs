@@ -41,6 +41,7 @@ mod quorum;
 mod quotas;
 mod rejections;
 mod software;
+pub mod stop_check;
 pub mod telemetry;
 mod tls;
 mod tokens;

@@ -7,6 +7,7 @@
 //!
 //! Invariant: this crate reads no configuration file or command line, and knows nothing of signals or exit
 //! codes.
+mod balancing;
 mod bind_retry;
 mod check;
 mod cluster_id_check;

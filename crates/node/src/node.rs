@@ -131,6 +131,7 @@ pub struct Node {
     admin: Vec<RunningAdmin>,
     controller: Option<(Controller, JoinHandle<()>)>,
     levels: Option<LevelTasks>,
+    balancing: Option<tokio::task::JoinSet<()>>,
     broker: Option<Arc<Broker>>,
     coordinators: Option<Arc<Coordinators>>,
     fence: Arc<Fence>,
@@ -247,6 +248,7 @@ impl Node {
             kafka: kafka.numbers(),
             internal_connector: settings.is_broker.then(|| kafka.internal_connector(&listeners)),
             peers: ways.as_ref().map(|ways| ways.to_brokers.clone()),
+            quorum_peers: ways.as_ref().map(|ways| ways.to_quorum.clone()),
             hosts: settings.hosts(),
         };
         let admin = ports.admin.into_iter().map(|port| {
@@ -268,6 +270,7 @@ impl Node {
             admin,
             controller: None,
             levels: None,
+            balancing: None,
             broker: None,
             coordinators: None,
             fence,
@@ -359,6 +362,7 @@ impl Node {
         broker.require_lease(controller.lease());
         self.broker = Some(broker.clone());
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
+        self.balancing = Some(crate::balancing::start(&controller, &broker, self.ensemble(), peers.clone()));
         let metadata = Arc::new(controller.clone());
         let coordinators = Coordinators::start(&broker, metadata.clone(), metadata, peers).await;
         self.coordinators = Some(coordinators.clone());
@@ -483,6 +487,7 @@ impl Node {
 
     async fn stop_in_order(mut self) -> Result<usize, String> {
         self.levels = None;
+        self.balancing = None;
         if let (Some(controller), Some(ways), Some(broker)) = (self.controller(), &self.ways, &self.broker) {
             controlled_shutdown::hand_over_partitions(controller, broker, &ways.to_brokers).await;
         }

@@ -87,6 +87,8 @@ pub enum Event {
     },
     /// Give up leadership, if held, and go on as a voter.
     Resign,
+    /// Like [`Event::Resign`], but the voters with these IDs campaign first.
+    TransferLeadership(Vec<i32>),
     /// The process is about to stop: give up leadership and take part in no election any more.
     Shutdown,
 }

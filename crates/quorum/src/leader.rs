@@ -547,11 +547,18 @@ impl Quorum {
 
     /// Gives up leadership of this epoch; does nothing on a replica that doesn't lead.
     pub(crate) fn resign(&mut self, step: &mut Step<'_>) {
+        self.resign_for(&[], step);
+    }
+
+    /// Resigns, and names the `preferred` voters as the first successors.
+    pub(crate) fn resign_for(&mut self, preferred: &[i32], step: &mut Step<'_>) {
         let Role::Leader(leader) = &self.role else { return };
         let others = self.voters().iter().map(|voter| voter.replica);
         let mut successors: Vec<ReplicaId> =
             others.filter(|voter| voter.id != self.config.local.id).collect();
-        successors.sort_by_key(|voter| std::cmp::Reverse(leader.progress(*voter).end_offset));
+        successors.sort_by_key(|voter| {
+            std::cmp::Reverse((preferred.contains(&voter.id), leader.progress(*voter).end_offset))
+        });
         let timeout = self.config.election_timeout_ms;
         let deadline = step.now.plus(timeout + self.jitter(timeout));
         let untold = successors.iter().map(|voter| voter.id).collect();

@@ -289,6 +289,7 @@ impl Quorum {
                 }
             }
             Event::Resign => self.resign(step),
+            Event::TransferLeadership(preferred) => self.resign_for(&preferred, step),
             Event::Shutdown => {
                 self.stopping = true;
                 self.resign(step);

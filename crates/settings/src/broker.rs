@@ -9,8 +9,9 @@ use super::bounds::{GroupLayers, check_group_bounds};
 use super::def::UpdateMode;
 use super::error::ConfigError;
 use super::fields::{
-    GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings, QuotaSettings,
-    ReplicationSettings, ShareSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
+    BalancerSettings, GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings,
+    QuorumSettings, QuotaSettings, ReplicationSettings, ShareSettings, TopicSettings, TransactionSettings,
+    ZooKeeperSettings,
 };
 use super::layers::{ConfigMap, Layers};
 use super::listener::{
@@ -58,6 +59,8 @@ pub struct BrokerConfig {
     pub log: LogSettings,
     /// Replication between brokers.
     pub replication: ReplicationSettings,
+    /// Drains and automatic balancing.
+    pub balancer: BalancerSettings,
     /// Groups.
     pub groups: GroupSettings,
     /// The settings of a group that has none of its own.
@@ -205,6 +208,7 @@ impl BrokerConfig {
             topics: TopicSettings::read(&layers),
             log: LogSettings::read(&layers),
             replication: ReplicationSettings::read(&layers),
+            balancer: BalancerSettings::read(&layers),
             groups: GroupSettings::read(&layers),
             group_defaults: GroupConfig::read(&GroupLayers { broker: &layers, own: &ConfigMap::new() }),
             offsets: OffsetsSettings::read(&layers),

@@ -90,6 +90,18 @@ settings! {
 }
 
 settings! {
+    /// Drains and automatic balancing.
+    BalancerSettings {
+        enable: bool = "balancer.enable",
+        disk_threshold_percent: i32 = "balancer.disk.threshold.percent",
+        interval_ms: i32 = "balancer.interval.ms",
+        max_moves_per_node: i32 = "balancer.max.moves.per.node",
+        node_timeout_ms: i64 = "balancer.node.timeout.ms",
+        throttle_bytes_per_second: i64 = "balancer.throttle.bytes.per.second",
+    }
+}
+
+settings! {
     /// Replication between brokers.
     ReplicationSettings {
         lag_time_max_ms: i64 = "replica.lag.time.max.ms",

@@ -41,8 +41,8 @@ pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, DescribedResource, 
 pub use effect::Effect;
 pub use error::ConfigError;
 pub use fields::{
-    GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings,
-    ReplicationSettings, ServerSettings, ShareSettings, TopicSettings, TransactionSettings,
+    BalancerSettings, GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings,
+    QuorumSettings, ReplicationSettings, ServerSettings, ShareSettings, TopicSettings, TransactionSettings,
     ZooKeeperSettings,
 };
 pub use layers::ConfigMap;

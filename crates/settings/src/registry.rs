@@ -4,10 +4,10 @@ use std::sync::LazyLock;
 use super::def::{ConfigDef, Origin};
 use super::tables::{self, Section};
 
-/// Topics take only the keys of Kafka 4.
+/// Topics take the keys of Kafka 4 and Zoolog's own.
 static TOPIC: LazyLock<Vec<ConfigDef>> = LazyLock::new(|| {
     let mut rows = sorted(tables::TOPIC_SECTIONS);
-    rows.retain(|row| row.origin == Origin::Kafka);
+    rows.retain(|row| row.origin != Origin::OlderKafka);
     rows
 });
 static GROUP: LazyLock<Vec<ConfigDef>> = LazyLock::new(|| sorted(tables::GROUP_SECTIONS));

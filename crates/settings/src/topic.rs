@@ -65,6 +65,8 @@ impl ThrottledReplicas {
 /// The effective settings of one topic. Sizes are in bytes and times in milliseconds unless the name says otherwise.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
+    /// `balancer.pinned`
+    pub balancer_pinned: bool,
     /// `cleanup.policy`
     pub cleanup_policy: CleanupPolicy,
     /// `compression.type` with the level of the codec.
@@ -191,6 +193,7 @@ impl TopicConfig {
                 .unwrap_or_else(|| values.get("segment.bytes")),
             segment_index_bytes: values.get("segment.index.bytes"),
             segment_jitter_ms: values.get("segment.jitter.ms"),
+            balancer_pinned: values.get("balancer.pinned"),
             segment_ms: values.get("segment.ms"),
             unclean_leader_election_enable: values.get("unclean.leader.election.enable"),
         }

@@ -28,6 +28,8 @@ calls! {
     at_once "logout" => logins::log_out;
     read "overview" => nodes::overview;
     read "nodes" => nodes::list;
+    read "balancer" => super::balancer::report;
+    change "balancer/alter" => super::balancer::alter;
     read "topics" => topics::list;
     read "topic" => topics::show;
     change "topic/create" => topics::create;

@@ -13,6 +13,7 @@ macro_rules! files {
 
 const FILES: &[(&str, &str)] = files! {
     "index.html" "console.css" "logo.svg" "history.js"
+    "balancing.js"
     "api.js" "app.js" "changes.js" "dialogs.js" "dom.js" "format.js" "groups.js" "icons.js" "locks.js" "nodes.js" "overview.js" "records.js"
     "sessions.js" "settings.js" "sql.js" "topics.js" "tree.js" "widgets.js" "znodes.js"
 };

@@ -4,6 +4,7 @@
 //!
 //! Invariants: a call gets at data only through the guests of its [`Asker`]; a change needs somebody at this machine or a password that a door knows;
 //! every list is a page; what users wrote goes out as JSON strings and nothing else.
+mod balancer;
 mod blob;
 mod brokers;
 mod calls;

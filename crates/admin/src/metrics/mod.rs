@@ -2,6 +2,7 @@
 //!
 //! Invariants: boards add up what the nodes say, so that each thing is said by one node: a partition by its leader, a group by its coordinator, the
 //! cluster by its controller; counters of topics have no total beside them.
+mod balancer;
 mod clients;
 mod cluster;
 mod collector;
@@ -71,6 +72,7 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
         is_complete = partitions.is_some() && groups.is_some();
         let (partitions, numbers) = partitions.unwrap_or_default();
         out.append(partitions);
+        balancer::put(&mut out, &controller);
         consistency::put(&mut out, &coordinators);
         if with_names {
             clients::put(&mut out, &telemetry.numbers());

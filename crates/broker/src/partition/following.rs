@@ -3,6 +3,7 @@
 //! Everything here names the leader epoch that it comes from and is ignored in any other; the role's lock is held until it is done,
 //! so that a replica that begins to lead never changes under its own feet. Follows Kafka's `ReplicaFetcherThread`.
 use super::{Partition, blocking};
+use crate::replication::ThrottleKind;
 use base::reserve::Priority;
 use controller::view::is_coordinator_topic;
 use log::{Batch, LogError};
@@ -50,10 +51,12 @@ impl Partition {
         follows.then_some(Upstream { leader: role.leader, leader_epoch: role.leader_epoch })
     }
 
-    /// Whether what this replica copies is throttled: it is listed, and not in sync.
-    pub(crate) fn copies_throttled(&self) -> bool {
+    /// The limit on this replica's fetches. None applies while it is in the ISR.
+    pub(crate) fn copy_throttle(&self) -> Option<ThrottleKind> {
         let leadership = self.leadership.read();
-        leadership.terms.copies_throttled && !leadership.role.isr.contains(&self.peer_brokers.node_id())
+        let (terms, own) = (&leadership.terms, self.peer_brokers.node_id());
+        ThrottleKind::of(terms.move_target == Some(own), terms.copies_throttled)
+            .filter(|_| !leadership.role.isr.contains(&own))
     }
 
     /// Where this replica stands. A corrupt one claims only what it is going to keep.

@@ -57,11 +57,13 @@ pub(crate) struct ReplicaSettings {
     pub(crate) sends_throttled: bool,
     /// Whether what it copies as follower is throttled (`follower.replication.throttled.replicas`).
     pub(crate) copies_throttled: bool,
+    /// The replica that the balancer is adding.
+    pub(crate) move_target: Option<i32>,
 }
 
 impl Default for ReplicaSettings {
     fn default() -> ReplicaSettings {
-        ReplicaSettings { min_insync: 1, sends_throttled: false, copies_throttled: false }
+        ReplicaSettings { min_insync: 1, sends_throttled: false, copies_throttled: false, move_target: None }
     }
 }
 

@@ -3,6 +3,7 @@
 //! Consumers read what is committed, replicas up to the log's end. Nothing here changes the log.
 use super::{FollowerFetch, Partition};
 use crate::ErrorCode;
+use crate::replication::ThrottleKind;
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset, Replica};
 use base::page_cache;
 use kafka_wire::{BatchFile, FileRange, Records};
@@ -242,14 +243,18 @@ impl Partition {
             // The leader may have it; whether it is out of range is not for a follower to say.
             return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
         }
-        let throttled = match reader {
+        let throttle = match reader {
             Reader::Replica(replica) => {
-                leadership.terms.sends_throttled && !leadership.role.isr.contains(&replica.id)
+                // The high watermark waits for a replica that has caught up, so throttling it would delay producers.
+                let is_moving = leadership.terms.move_target == Some(replica.id)
+                    && request.fetch_offset < read.high_watermark;
+                ThrottleKind::of(is_moving, leadership.terms.sends_throttled)
+                    .filter(|_| !leadership.role.isr.contains(&replica.id))
             }
-            Reader::Consumer { .. } => false,
+            Reader::Consumer { .. } => None,
         };
         // What is held back is there all the same, so an offset outside of the log is still found out.
-        let held_back = throttled && self.peer_brokers.may_not_send();
+        let held_back = throttle.is_some_and(|kind| self.peer_brokers.may_not_send(kind));
         let ReadOptions { max_bytes, at_least_one, takes_files, may_block } = portion;
         let (max_bytes, at_least_one) = if held_back { (0, false) } else { (max_bytes, at_least_one) };
         let limits = ReadLimits { max_bytes, at_least_one, until };
@@ -266,8 +271,8 @@ impl Partition {
         let Some(size) = size else { return Ok((read.missed(max_bytes > 0 || at_least_one), log_end)) };
         match size {
             Ok(size) => {
-                if throttled {
-                    self.peer_brokers.note_sent(size);
+                if let Some(kind) = throttle {
+                    self.peer_brokers.note_sent(kind, size);
                 }
                 Ok((read, log_end))
             }

@@ -380,6 +380,7 @@ impl Partitions {
             };
             let terms = ReplicaSettings {
                 min_insync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
+                move_target: state.move_reason.and(state.adding.first().copied()),
                 sends_throttled: topic.config.leader_throttled_replicas.contains(index, node_id),
                 copies_throttled: topic.config.follower_throttled_replicas.contains(index, node_id),
             };

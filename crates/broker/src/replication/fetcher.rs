@@ -6,6 +6,7 @@
 //! refuses, are asked again after a pause that doubles up to `replica.fetch.backoff.ms`; a new role of the partition ends the pause. A leader
 //! that isn't at the first place where it may be is looked for at the next one.
 //! Throttled partitions pause, too. Until a leader that failed has answered again, it is asked for a few partitions only.
+use super::ThrottleKind;
 use super::fetch_timeout::FetchTimeout;
 use super::peer_brokers::PeerBrokers;
 use super::session::{FollowerSession, Key, Replaced, SessionPartition};
@@ -39,6 +40,9 @@ const REFUSALS_MAX: u32 = 5;
 const PROBED_MAX: usize = 100;
 /// How long a throttled partition pauses before the limit is looked at again.
 const THROTTLED_PAUSE_MS: u64 = 100;
+/// Into how many fetches one second of the balancer's throttle is divided, and their smallest size.
+const MOVE_FETCHES_PER_SECOND: i64 = 256;
+const MOVE_FETCH_BYTES_MIN: i32 = 16 << 10;
 /// How much a partition fetches while the disk is full: enough for transaction markers and the log start offset.
 const FULL_DISK_BYTES: i32 = 4096;
 
@@ -74,21 +78,34 @@ struct Followed {
     failures: u32,
     /// When it may be asked for again, if it failed.
     resume_ms: Option<u64>,
+    /// The high watermark in the last throttled response.
+    leader_high_watermark: i64,
 }
 
 impl State {
-    /// Lets a throttled partition pause while the limit is used up.
-    fn hold_back(&mut self, key: Key, now: u64, peer_brokers: &PeerBrokers) {
-        let Some(followed) = self.followed.get_mut(&key).filter(|followed| followed.resume_ms.is_none())
-        else {
-            return;
-        };
-        if followed.partition.copies_throttled() && peer_brokers.may_not_copy() {
+    /// Pauses a throttled partition while the limit is used up. Returns the limit that applies to it.
+    fn hold_back(&mut self, key: Key, now: u64, peer_brokers: &PeerBrokers) -> Option<ThrottleKind> {
+        let followed = self.followed.get_mut(&key).filter(|followed| followed.resume_ms.is_none())?;
+        let kind = followed.partition.copy_throttle()?;
+        // The high watermark waits for a replica that has caught up, so pausing it would delay producers.
+        if kind == ThrottleKind::Balancer
+            && followed.partition.position().log_end >= followed.leader_high_watermark
+        {
+            return None;
+        }
+        if peer_brokers.may_not_copy(kind) {
             let at = now + THROTTLED_PAUSE_MS;
             followed.resume_ms = Some(at);
             self.pausing.insert((at, key));
         }
+        Some(kind)
     }
+}
+
+/// The fetch size of a replica that the balancer adds. It shares responses with in-sync replicas, which large reads would delay.
+fn move_fetch_bytes(view: &ClusterView) -> i32 {
+    let bytes = view.broker_config.balancer.throttle_bytes_per_second / MOVE_FETCHES_PER_SECOND;
+    i32::try_from(bytes).unwrap_or(i32::MAX).max(MOVE_FETCH_BYTES_MIN)
 }
 
 impl Fetcher {
@@ -129,7 +146,16 @@ impl Fetcher {
         if let Some(at) = before.and_then(|before| before.resume_ms) {
             state.pausing.remove(&(at, key));
         }
-        state.followed.insert(key, Followed { partition, leader_epoch, failures: 0, resume_ms: None });
+        state.followed.insert(
+            key,
+            Followed {
+                partition,
+                leader_epoch,
+                failures: 0,
+                resume_ms: None,
+                leader_high_watermark: i64::MAX,
+            },
+        );
         state.touched.insert(key);
         state.is_urgent = true;
         drop(state);
@@ -327,7 +353,7 @@ impl FetchLoop {
         while room > 0
             && let Some(key) = state.touched.pop_first()
         {
-            state.hold_back(key, now, &self.peer_brokers);
+            let throttle = state.hold_back(key, now, &self.peer_brokers);
             // A replica whose disk failed, or whose role has changed since, asks for nothing.
             let follows = |followed: &&Followed| {
                 followed.resume_ms.is_none()
@@ -344,6 +370,8 @@ impl FetchLoop {
                     log_start: position.log_start,
                     max_bytes: if followed.partition.lacks_space_to_copy() {
                         FULL_DISK_BYTES
+                    } else if throttle == Some(ThrottleKind::Balancer) {
+                        max_bytes.min(move_fetch_bytes(view))
                     } else {
                         max_bytes
                     },
@@ -415,8 +443,13 @@ impl FetchLoop {
                     followed.map(|followed| followed.partition.clone())
                 };
                 let Some(partition) = followed else { continue };
-                if partition.copies_throttled() {
-                    self.peer_brokers.note_copied(data.records.as_ref().map_or(0, Records::len));
+                if let Some(kind) = partition.copy_throttle() {
+                    if let Some(followed) = self.shared.state.lock().followed.get_mut(&key)
+                        && data.high_watermark >= 0
+                    {
+                        followed.leader_high_watermark = data.high_watermark;
+                    }
+                    self.peer_brokers.note_copied(kind, data.records.as_ref().map_or(0, Records::len));
                 }
                 let outcome = take_data(&partition, asked, data);
                 self.note(key, asked, outcome);

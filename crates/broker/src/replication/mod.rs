@@ -15,4 +15,4 @@ pub(crate) use fetchers::Fetchers;
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 pub(crate) use isr::{carry_proposals, watch_lag};
 pub use peer_brokers::PeerBrokers;
-pub(crate) use throttle::Throttle;
+pub(crate) use throttle::{Throttle, ThrottleKind};

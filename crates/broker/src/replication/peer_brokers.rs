@@ -2,7 +2,7 @@
 //! replica lag.
 //!
 //! Invariant: the view is the newest one that the broker has started to apply. Partitions never wait for it.
-use super::throttle::Throttle;
+use super::throttle::{Throttle, ThrottleKind};
 use crate::ErrorCode;
 use crate::partition::FollowerState;
 use crate::partitions::Queue;
@@ -51,9 +51,9 @@ pub struct PeerBrokers {
     gone: Mutex<BTreeMap<i32, u64>>,
     /// The brokers that the last pictures showed and the newest doesn't, with the time when that was seen.
     departed: Mutex<BTreeMap<i32, (Arc<BrokerView>, u64)>>,
-    /// What this node may send to replicas that are not in sync, and what it may copy as one.
-    sending: Throttle,
-    copying: Throttle,
+    /// What this node may send to replicas that are not in sync, and what it may copy as one, by [`ThrottleKind`].
+    sending: [Throttle; 2],
+    copying: [Throttle; 2],
     /// Topic, partition and offset of records that a follower has asked for twice; the scrub verifies them first.
     pub(crate) suspect_offsets: Queue<(Arc<str>, i32, i64)>,
     /// Signalled when a follower has truncated flushed records, so that the checkpoints claim too much.
@@ -77,8 +77,8 @@ impl PeerBrokers {
             fetched: Mutex::new(BTreeMap::new()),
             gone: Mutex::new(BTreeMap::new()),
             departed: Mutex::new(BTreeMap::new()),
-            sending: Throttle::default(),
-            copying: Throttle::default(),
+            sending: Default::default(),
+            copying: Default::default(),
             suspect_offsets: Queue::default(),
             recovery_point_lowered: Notify::new(),
         })
@@ -184,26 +184,34 @@ impl PeerBrokers {
         self.now_ms().saturating_sub(since) < GONE_MS
     }
 
-    /// Whether `leader.replication.throttled.rate` is used up.
-    pub(crate) fn may_not_send(&self) -> bool {
-        let rate = self.view.load().broker_config.replication.leader_throttled_bytes_per_second;
-        self.sending.is_exhausted(rate, self.now_ms())
+    /// Whether this node has reached a limit as leader.
+    pub(crate) fn may_not_send(&self, kind: ThrottleKind) -> bool {
+        let config = &self.view.load().broker_config;
+        let rate = match kind {
+            ThrottleKind::Listed => config.replication.leader_throttled_bytes_per_second,
+            ThrottleKind::Balancer => config.balancer.throttle_bytes_per_second,
+        };
+        self.sending[kind as usize].is_exhausted(rate, self.now_ms())
     }
 
     /// Throttled bytes were sent.
-    pub(crate) fn note_sent(&self, bytes: usize) {
-        self.sending.record(bytes);
+    pub(crate) fn note_sent(&self, kind: ThrottleKind, bytes: usize) {
+        self.sending[kind as usize].record(bytes);
     }
 
-    /// Whether `follower.replication.throttled.rate` is used up.
-    pub(crate) fn may_not_copy(&self) -> bool {
-        let rate = self.view.load().broker_config.replication.follower_throttled_bytes_per_second;
-        self.copying.is_exhausted(rate, self.now_ms())
+    /// Whether this node has reached a limit as follower.
+    pub(crate) fn may_not_copy(&self, kind: ThrottleKind) -> bool {
+        let config = &self.view.load().broker_config;
+        let rate = match kind {
+            ThrottleKind::Listed => config.replication.follower_throttled_bytes_per_second,
+            ThrottleKind::Balancer => config.balancer.throttle_bytes_per_second,
+        };
+        self.copying[kind as usize].is_exhausted(rate, self.now_ms())
     }
 
     /// Throttled bytes were copied.
-    pub(crate) fn note_copied(&self, bytes: usize) {
-        self.copying.record(bytes);
+    pub(crate) fn note_copied(&self, kind: ThrottleKind, bytes: usize) {
+        self.copying[kind as usize].record(bytes);
     }
 
     pub(crate) fn is_alive(&self, id: i32) -> bool {

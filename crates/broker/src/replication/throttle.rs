@@ -1,11 +1,27 @@
 //! A limit on the bytes per second of replication that is not to get in the way of everything else (KIP-73).
 //!
-//! Only partitions that are listed count, and only replicas that are not in sync are held back. The limit holds on average: a read
+//! Only listed partitions and moves of the balancer count, and only replicas that are not in sync are held back. The limit holds on average: a read
 //! may overdraw it, and what follows waits until that is made up for.
 use base::Mutex;
 
 /// How many milliseconds' worth of bytes may be saved up.
 const BURST_MS: u64 = 1_000;
+
+/// Which limit applies to a replica outside the ISR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ThrottleKind {
+    /// The topic's `*.replication.throttled.replicas` lists it.
+    Listed,
+    /// The balancer is adding it. This follows from the assignment, so it cannot be lost or left behind.
+    Balancer,
+}
+
+impl ThrottleKind {
+    #[inline]
+    pub(crate) fn of(is_move_target: bool, is_listed: bool) -> Option<ThrottleKind> {
+        if is_move_target { Some(ThrottleKind::Balancer) } else { is_listed.then_some(ThrottleKind::Listed) }
+    }
+}
 
 /// What is left of the limit.
 #[derive(Debug, Default)]
@@ -24,6 +40,8 @@ impl Throttle {
     /// Whether nothing more may go at the moment.
     pub(crate) fn is_exhausted(&self, rate: i64, now_ms: u64) -> bool {
         if rate == i64::MAX {
+            // Bytes that were sent without a limit do not count against a later one.
+            self.inner.lock().filled_ms = None;
             return false;
         }
         let rate = i128::from(rate.max(1));

@@ -228,6 +228,7 @@ impl Cluster {
     /// Creates or replaces a topic that this node leads.
     pub fn put(&self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
         let led = PartitionView {
+            move_reason: None,
             evidence: Default::default(),
             replicas: vec![NODE],
             adding: Vec::new(),

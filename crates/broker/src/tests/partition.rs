@@ -99,6 +99,7 @@ async fn kafka_2_8_log_append_time_is_the_brokers() {
 async fn unknown_and_foreign_partitions_have_their_codes() {
     let node = Node::with_topic(&[]).await;
     let elsewhere = PartitionView {
+        move_reason: None,
         evidence: Default::default(),
         replicas: vec![7],
         adding: Vec::new(),
@@ -210,6 +211,7 @@ impl MapErrors for Vec<ListedOffset> {
 
 fn led(leader: i32, leader_epoch: i32, isr: &[i32], replicas: &[i32]) -> PartitionView {
     PartitionView {
+        move_reason: None,
         evidence: Default::default(),
         replicas: replicas.to_vec(),
         adding: Vec::new(),

@@ -4,6 +4,7 @@
 //! `configs` and `quorum` are what administrators do. Invariants: a connection carries one call at a time, and is kept only after a whole
 //! answer; a cluster that has never answered is not waited for.
 mod acls;
+mod balancer;
 mod broker_client;
 mod cluster;
 mod configs;
@@ -23,6 +24,7 @@ mod transport;
 mod users;
 mod writer;
 
+pub use balancer::{BalancerAction, BalancerQuery};
 pub use broker_client::BrokerClient;
 pub use cluster::{Broker, Cluster, Partition, Topic};
 pub use configs::{Resource, Setting, Source};

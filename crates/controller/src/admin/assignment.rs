@@ -1,76 +1,52 @@
-//! Which brokers get the replicas of new partitions: spread evenly, over racks where the brokers name theirs (KIP-36).
+//! The assignment of new partitions: requested from the planner, or given by the client and validated.
 use super::AdminError;
-use crate::view::{BrokerView, ClusterView};
+use crate::controller::Controller;
+use crate::placement::{self, NewPartitions, PlacementView};
+use crate::view::ClusterView;
+use base::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::ops::Range;
 
-/// Assigns `count` partitions from number `first` on. `start` picks the first broker, so that topics do not all begin with the same.
-pub(crate) fn assign(
-    brokers: &BTreeMap<i32, Arc<BrokerView>>,
-    first: i32,
-    count: i32,
-    replication_factor: i16,
-    start: u64,
-) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
-    if replication_factor < 1 {
-        return Err(AdminError::InvalidReplicationFactor(
-            "Replication factor must be larger than 0.".to_owned(),
-        ));
-    }
-    let factor = replication_factor as usize;
-    if factor > brokers.len() {
-        return Err(AdminError::InvalidReplicationFactor(format!(
-            "Unable to replicate the partition {replication_factor} time(s): only {} broker(s) are registered.",
-            brokers.len()
-        )));
-    }
-    let order = spread_over_racks(brokers);
-    let start = (start % order.len() as u64) as usize;
-    let assigned = (first..first.saturating_add(count)).map(|index| {
-        let lead = start + index as usize;
-        // The followers are shifted once more per round, so that a lost broker's load goes to all others.
-        let shift = lead / order.len();
-        (index, replicas(&order, brokers, lead, shift, factor))
-    });
-    Ok(assigned.collect())
+/// Counts an assignment until it is dropped, so that concurrent requests do not all choose the same brokers.
+pub(super) struct PendingAssignment<'a> {
+    pending: &'a Mutex<PlacementView>,
+    partitions: Vec<Vec<i32>>,
 }
 
-fn replicas(
-    order: &[i32],
-    brokers: &BTreeMap<i32, Arc<BrokerView>>,
-    lead: usize,
-    shift: usize,
-    factor: usize,
-) -> Vec<i32> {
-    let count = order.len();
-    let leader = order[lead % count];
-    let mut chosen = vec![leader];
-    let others: Vec<i32> =
-        (0..count - 1).map(|step| order[(lead + 1 + (shift + step) % (count - 1).max(1)) % count]).collect();
-    let rack_of = |id: &i32| brokers.get(id).and_then(|broker| broker.rack.as_deref());
-    let mut racks = BTreeSet::from_iter(rack_of(&leader));
-    // First one replica in every rack, then whoever is left.
-    for id in &others {
-        if chosen.len() < factor && rack_of(id).is_none_or(|rack| racks.insert(rack)) {
-            chosen.push(*id);
-        }
+impl PendingAssignment<'_> {
+    fn count(&self, sign: i32) {
+        let mut pending = self.pending.lock();
+        self.partitions.iter().for_each(|replicas| pending.count_replicas(replicas, sign));
     }
-    for id in others {
-        if chosen.len() < factor && !chosen.contains(&id) {
-            chosen.push(id);
-        }
-    }
-    chosen
 }
 
-/// Brokers in turns of racks.
-fn spread_over_racks(brokers: &BTreeMap<i32, Arc<BrokerView>>) -> Vec<i32> {
-    let mut racks: BTreeMap<Option<&str>, Vec<i32>> = BTreeMap::new();
-    for broker in brokers.values() {
-        racks.entry(broker.rack.as_deref()).or_default().push(broker.id);
+impl Drop for PendingAssignment<'_> {
+    fn drop(&mut self) {
+        self.count(-1);
     }
-    let longest = racks.values().map(Vec::len).max().unwrap_or(0);
-    (0..longest).flat_map(|turn| racks.values().filter_map(move |ids| ids.get(turn).copied())).collect()
+}
+
+impl Controller {
+    /// Chooses the replicas of new partitions.
+    pub(super) fn assign(
+        &self,
+        view: &ClusterView,
+        topic: &str,
+        indexes: Range<i32>,
+        replication_factor: i16,
+    ) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
+        let disks = self.shared.balancer.disks.lock().clone();
+        let pending = self.shared.balancer.pending.lock().clone();
+        let seed = self.shared.options.world.random.u64();
+        placement::assign(view, &disks, &pending, &NewPartitions { topic, indexes, replication_factor, seed })
+    }
+
+    pub(super) fn count_pending(&self, partitions: &BTreeMap<i32, Vec<i32>>) -> PendingAssignment<'_> {
+        let partitions = partitions.values().cloned().collect();
+        let assignment = PendingAssignment { pending: &self.shared.balancer.pending, partitions };
+        assignment.count(1);
+        assignment
+    }
 }
 
 /// Checks an assignment that a client gave: partitions from `first` on without gaps, known and different brokers, equal counts. One broker of
@@ -127,6 +103,20 @@ pub(crate) fn check(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::view::BrokerView;
+    use std::sync::Arc;
+
+    fn assign(
+        brokers: &BTreeMap<i32, Arc<BrokerView>>,
+        first: i32,
+        count: i32,
+        replication_factor: i16,
+        seed: u64,
+    ) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
+        let view = ClusterView { brokers: brokers.clone(), ..ClusterView::default() };
+        let new = NewPartitions { topic: "t", indexes: first..first + count, replication_factor, seed };
+        placement::assign(&view, &BTreeMap::new(), &PlacementView::default(), &new)
+    }
 
     fn brokers(racks: &[Option<&str>]) -> BTreeMap<i32, Arc<BrokerView>> {
         let broker = |(id, rack): (i32, &Option<&str>)| {

@@ -3,7 +3,9 @@ use super::{AdminError, WantedReassignment};
 use crate::controller::Controller;
 use crate::election::{ElectionContext, NextState};
 use crate::fenced_writes::{Done, FencedSession};
-use crate::view::{BrokerView, ClusterView, PartitionView};
+use crate::layout;
+use crate::placement::{DiskUsage, Goal, Move, PlanInput, Usage, plan};
+use crate::view::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -58,8 +60,9 @@ impl Controller {
     /// Replaces a broker where other replicas have its partitions, and takes it out of the assignment of the znode log.
     pub(super) async fn forget_broker(&self, id: i32, timeout_ms: u64) -> Result<(), AdminError> {
         self.check_gone(id)?;
-        let heirs = heirs(&self.view(), id);
-        for moved in self.alter_partition_reassignments(heirs, false, timeout_ms).await? {
+        let disks = self.shared.balancer.disks.lock().clone();
+        let wanted = replacements(self.view(), disks, id);
+        for moved in self.alter_partition_reassignments(wanted, false, timeout_ms).await? {
             moved.result?;
         }
         let coordinator = self.coordinator()?;
@@ -77,6 +80,8 @@ impl Controller {
                 })
                 .await?;
             if done == Done::Settled {
+                // A new node with this ID must not inherit the state.
+                self.write_request(layout::node_state_path(id), None).await?;
                 return self.wait_until(timeout_ms, |view| !view.knows_broker(id)).await;
             }
             coordinator.sync().await?;
@@ -107,39 +112,25 @@ fn states_without(view: &ClusterView, gone: i32) -> Vec<NextState> {
     states
 }
 
-/// Who takes the place of a broker that is gone: for each of its partitions one that has few of them and, if possible, a rack that the others lack. A partition
-/// stays as it is while nobody else has all of it, or while there is no other broker.
-fn heirs(view: &ClusterView, gone: i32) -> Vec<WantedReassignment> {
-    let topics = || {
-        let is_kept = |name: &Arc<str>| &**name != ensemble::ZNODES_TOPIC && !view.deleting.contains(name);
-        view.topics.values().filter(move |topic| is_kept(&topic.name))
+/// The reassignments that replace a broker. A partition is left unchanged if it has no other in-sync replica or no spare broker.
+fn replacements(
+    view: Arc<ClusterView>,
+    disks: BTreeMap<i32, DiskUsage>,
+    gone: i32,
+) -> Vec<WantedReassignment> {
+    let mut usage = Usage::default();
+    usage.disks = disks;
+    let input = PlanInput {
+        view,
+        usage,
+        goal: Goal::Unregister(gone),
+        lost: BTreeSet::new(),
+        cooldowns: BTreeMap::new(),
     };
-    let mut load: BTreeMap<i32, usize> = BTreeMap::new();
-    for partition in topics().flat_map(|topic| &topic.partitions) {
-        partition.target_replicas().into_iter().for_each(|id| *load.entry(id).or_default() += 1);
-    }
-    let has_copy = |partition: &PartitionView| partition.isr.iter().any(|id| *id != gone);
-    let mut heirs = Vec::new();
-    for topic in topics() {
-        for (index, partition) in (0..).zip(&topic.partitions).filter(|(_, partition)| has_copy(partition)) {
-            let mut replicas = partition.target_replicas();
-            let Some(place) = replicas.iter().position(|id| *id == gone) else { continue };
-            let racks: Vec<&String> =
-                replicas.iter().filter_map(|id| view.brokers.get(id)?.rack.as_ref()).collect();
-            let rank = |broker: &&Arc<BrokerView>| {
-                let shares_rack = broker.rack.as_ref().is_some_and(|rack| racks.contains(&rack));
-                (shares_rack, load.get(&broker.id).copied().unwrap_or(0), broker.id)
-            };
-            let others = view.brokers.values().filter(|broker| !replicas.contains(&broker.id));
-            let Some(heir) = others.min_by_key(rank).map(|broker| broker.id) else { continue };
-            *load.entry(heir).or_default() += 1;
-            replicas[place] = heir;
-            heirs.push(WantedReassignment {
-                topic: topic.name.clone(),
-                partition: index,
-                replicas: Some(replicas),
-            });
-        }
-    }
-    heirs
+    let reassignment = |next: Move| {
+        let (topic, partition) = next.partition.clone();
+        let replicas = next.applied_to(&input.view.partition(&topic, partition)?.target_replicas());
+        Some(WantedReassignment { topic, partition, replicas: Some(replicas) })
+    };
+    plan(&input).moves.into_iter().filter_map(reassignment).collect()
 }

@@ -10,6 +10,7 @@ mod elections;
 mod features;
 mod names;
 mod node_id_change;
+mod node_states;
 mod producer_ids;
 mod quotas;
 mod reassignments;

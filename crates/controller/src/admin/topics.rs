@@ -1,6 +1,6 @@
 //! Creating, deleting and growing topics.
 use super::AdminError;
-use super::assignment::{assign, check};
+use super::assignment::check;
 use super::configs::tell_of_idle;
 use super::names::{collide, validate_topic_name};
 use crate::config::{AlteredResource, ConfigMap, validate_topic_config};
@@ -10,7 +10,7 @@ use crate::reconcile::{assignment_data, create};
 use crate::view::{ClusterView, is_internal_topic};
 use ensemble::{Coordinator, CoordinatorError, Write};
 use log::id::random_id;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tree::TreeError;
@@ -77,6 +77,7 @@ impl Controller {
         if validate_only {
             return Ok(created);
         }
+        let _pending = self.count_pending(&partitions);
         let config = layout::encode(&ConfigEntity { version: 1, config: (*created.overrides).clone() });
         let config_path = layout::config_path(&format!("topics/{}", topic.name));
         let coordinator = self.coordinator()?;
@@ -169,7 +170,7 @@ impl Controller {
         }
         let factor = topic.partitions.first().map_or(1, |partition| partition.target_replicas().len());
         let added = match assignments {
-            None => place(&view, present, count - present, factor as i16, self.random())?,
+            None => self.assign(&view, name, present..count, factor as i16)?,
             Some(given) if given.len() as i32 != count - present => {
                 return Err(AdminError::InvalidReplicaAssignment(format!(
                     "Attempted to add {} additional partition(s), but only {} assignment(s) were specified.",
@@ -185,6 +186,7 @@ impl Controller {
         if validate_only {
             return Ok(());
         }
+        let _pending = self.count_pending(&added);
         self.add_partitions(name, added).await?;
         self.wait_until(timeout_ms, |view| {
             view.topic(name).is_none_or(|topic| {
@@ -245,12 +247,11 @@ impl Controller {
             -1 => i16::try_from(defaults.replication_factor).unwrap_or(i16::MAX),
             wanted => wanted,
         };
-        if is_internal_topic(&topic.name) {
-            // The brokers that they need are waited for.
-            let factor = self.factor_of_internal_topic(view, &topic.name, factor)?;
-            return assign(&view.brokers, 0, count, factor, self.random());
-        }
-        place(view, 0, count, factor, self.random())
+        let factor = match is_internal_topic(&topic.name) {
+            true => self.factor_of_internal_topic(view, &topic.name, factor)?,
+            false => factor,
+        };
+        self.assign(view, &topic.name, 0..count, factor)
     }
 
     /// The replication factor of an internal topic. One that the configuration sets is never lowered (KIP-115). The default is lowered to the
@@ -278,10 +279,6 @@ impl Controller {
         Ok(wanted.clamp(1, i16::try_from(known).unwrap_or(i16::MAX)))
     }
 
-    fn random(&self) -> u64 {
-        self.shared.options.world.random.u64()
-    }
-
     pub(crate) fn coordinator(&self) -> Result<Arc<dyn Coordinator>, AdminError> {
         let none =
             || AdminError::Unavailable("the broker has no coordination session at the moment".to_owned());
@@ -298,44 +295,6 @@ impl Controller {
         let waited = tokio::time::timeout(Duration::from_millis(timeout_ms), views.wait_for(wanted)).await;
         waited.map(|_| ()).map_err(|_| AdminError::RequestTimedOut(timeout_ms))
     }
-}
-
-/// Assigns new partitions. If fewer brokers are alive than replicas are wanted, those that are away get the rest and copy the partition once
-/// they are back: one of three brokers may restart, and clients can still create topics of three replicas.
-fn place(
-    view: &ClusterView,
-    first: i32,
-    count: i32,
-    replication_factor: i16,
-    start: u64,
-) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
-    let alive = i16::try_from(view.brokers.len()).unwrap_or(i16::MAX);
-    let missing = usize::try_from(replication_factor.saturating_sub(alive)).unwrap_or(0);
-    let away = if missing == 0 { Vec::new() } else { away(view) };
-    if alive == 0 || missing == 0 || away.len() < missing {
-        return assign(&view.brokers, first, count, replication_factor, start);
-    }
-    let mut assigned = assign(&view.brokers, first, count, alive, start)?;
-    for replicas in assigned.values_mut() {
-        replicas.extend(&away[..missing]);
-    }
-    Ok(assigned)
-}
-
-/// Brokers that are known and not alive, those first that hold partitions: one without any may have left for good.
-fn away(view: &ClusterView) -> Vec<i32> {
-    let topics = view.topics.values().filter(|topic| &*topic.name != ensemble::ZNODES_TOPIC);
-    let holders: HashSet<i32> = topics
-        .flat_map(|topic| &topic.partitions)
-        .flat_map(|partition| &partition.replicas)
-        .copied()
-        .collect();
-    // The znode log is assigned to every broker that ever registered.
-    let known = view.partition(ensemble::ZNODES_TOPIC, 0).map(|znodes| znodes.replicas.clone());
-    let mut away: Vec<i32> =
-        known.into_iter().flatten().filter(|id| !view.brokers.contains_key(id)).collect();
-    away.sort_by_key(|id| !holders.contains(id));
-    away
 }
 
 /// Adds partitions behind those that there are. False if these have changed since the new ones were assigned: replicas that hold records would

@@ -1,13 +1,29 @@
-//! AlterPartitionReassignments, key 45: the tables of its request and its response.
+//! AlterPartitionReassignments, key 45: the tables of its request and its response. The tags from 10000 on are Zoolog's own.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};
+
+/// The values of `balancer_action`. A server that ignores the tag does not set `is_action_applied`.
+pub mod balancer_action {
+    /// Drains the node `node_id`.
+    pub const DRAIN: i8 = 1;
+    /// Puts it into maintenance.
+    pub const MAINTAIN: i8 = 2;
+    /// Ends its drain or maintenance.
+    pub const RESUME: i8 = 3;
+    /// Starts a single balancing run.
+    pub const BALANCE: i8 = 4;
+    /// Cancels that run.
+    pub const CANCEL_BALANCE: i8 = 5;
+}
 
 messages! {
     AlterPartitionReassignmentsRequest [0-1] flexible [0+] {
         timeout_ms: i32 [0+] = 60000;
         allow_replication_factor_change: bool [1+] = true;
         topics: Vec<ReassignableTopic> [0+];
+        balancer_action: i8 [0+] tag 10000 [0+];
+        node_id: i32 [0+] tag 10001 [0+];
     }
 
     ReassignableTopic {
@@ -26,6 +42,7 @@ messages! {
         error_code: ErrorCode [0+];
         error_message: Option<Str> [0+] null[0+];
         responses: Vec<ReassignableTopicResponse> [0+];
+        is_action_applied: bool [0+] tag 10000 [0+];
     }
 
     ReassignableTopicResponse {

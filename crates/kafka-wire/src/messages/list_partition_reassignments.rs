@@ -1,12 +1,24 @@
-//! ListPartitionReassignments, key 46: the tables of its request and its response.
+//! ListPartitionReassignments, key 46: the tables of its request and its response. The tags from 10000 on are Zoolog's own.
 
 use crate::table::messages;
-use crate::{ErrorCode, Str};
+use crate::{Bytes, ErrorCode, Str};
+
+/// The values of `balancer_query`. The response to such a request has `report_json` instead of `topics`.
+pub mod balancer_query {
+    /// The running and planned moves. Only the controller responds.
+    pub const STATUS: i8 = 1;
+    /// What a balancing run would do. Only the controller responds.
+    pub const DRY_RUN: i8 = 2;
+    /// Whether the node `node_id` can stop safely.
+    pub const SAFE_TO_STOP: i8 = 3;
+}
 
 messages! {
     ListPartitionReassignmentsRequest [0] flexible [0+] {
         timeout_ms: i32 [0+] = 60000;
         topics: Option<Vec<ListPartitionReassignmentsTopics>> [0+] null[0+];
+        balancer_query: i8 [0+] tag 10000 [0+];
+        node_id: i32 [0+] tag 10001 [0+];
     }
 
     ListPartitionReassignmentsTopics {
@@ -19,6 +31,7 @@ messages! {
         error_code: ErrorCode [0+];
         error_message: Option<Str> [0+] null[0+];
         topics: Vec<OngoingTopicReassignment> [0+];
+        report_json: Bytes [0+] tag 10000 [0+];
     }
 
     OngoingTopicReassignment {

@@ -14,6 +14,12 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    if request.balancer_action != 0 {
+        return match super::balancer::apply(call, &request).await {
+            Ok(()) => AlterPartitionReassignmentsResponse { is_action_applied: true, ..Default::default() },
+            Err(failure) => refused(call, request, failure),
+        };
+    }
     let view = call.view();
     let wanted = request.topics.iter().flat_map(|topic| {
         let name = topics::name(&view, &topic.name);

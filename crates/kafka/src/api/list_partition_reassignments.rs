@@ -13,6 +13,12 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
+    if request.balancer_query != 0 {
+        return match super::balancer::query(call, &request).await {
+            Ok(report_json) => ListPartitionReassignmentsResponse { report_json, ..Default::default() },
+            Err(failure) => refused(call, request, failure),
+        };
+    }
     let view = call.view();
     let wanted: Option<Vec<(Arc<str>, Vec<i32>)>> = request.topics.map(|wanted| {
         let topics = wanted.into_iter();

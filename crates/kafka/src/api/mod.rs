@@ -14,6 +14,7 @@ mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
+mod balancer;
 mod broker_loggers;
 mod config_resources;
 mod consumer_group_describe;

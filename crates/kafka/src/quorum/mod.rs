@@ -5,7 +5,7 @@
 pub(crate) mod bootstrap;
 mod tools;
 
-pub(crate) use tools::dismiss;
+pub(crate) use tools::{describe_znode_log, dismiss};
 
 use ensemble::Ensemble;
 use kafka_wire::messages::FetchRequest;

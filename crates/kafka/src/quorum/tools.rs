@@ -154,6 +154,16 @@ pub(crate) async fn dismiss(ensemble: &Ensemble, peers: Option<&Peers>, id: i32)
     }
 }
 
+/// The leader's description of the quorum, if it responds.
+pub(crate) async fn describe_znode_log(
+    ensemble: &Ensemble,
+    peers: Option<&Peers>,
+) -> Option<DescribeQuorumResponsePartitionData> {
+    let request = DescribeQuorumRequest { topics: vec![znode_log()] };
+    let mut response = describe(ensemble, peers, request, DESCRIBE_VERSION).await;
+    response.topics.pop()?.partitions.pop().filter(|partition| partition.error_code == ErrorCode::NONE)
+}
+
 fn znode_log() -> DescribeQuorumRequestTopicData {
     let partition = DescribeQuorumRequestPartitionData { partition_index: 0 };
     DescribeQuorumRequestTopicData { topic_name: Str::from_static(ZNODES_TOPIC), partitions: vec![partition] }

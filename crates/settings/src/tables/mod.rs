@@ -2,6 +2,7 @@
 //!
 //! Invariants, held by tests: names, types, defaults, ranges and flags are those of a running Kafka 4.3.1, except for
 //! [`DEFAULTS_OF_OUR_OWN`]; every default passes its own validator; no key is in two tables of one kind.
+mod balancer;
 mod client_metrics;
 mod coordinator;
 mod group;
@@ -166,7 +167,7 @@ impl Section {
 
 /// The topic keys.
 pub const TOPIC_SECTIONS: &[Section] = &[
-    Section::new("Topics", &[topic::TOPIC, topic::TOPIC_INTERNAL]),
+    Section::new("Topics", &[topic::TOPIC, topic::TOPIC_INTERNAL, balancer::BALANCER_TOPIC]),
     Section::new("Topic keys of Kafka before 4.0", &[topic::TOPIC_OLDER]),
 ];
 
@@ -182,6 +183,7 @@ pub const BROKER_SECTIONS: &[Section] = &[
     Section::new("Listeners, connections and requests", &[network::NETWORK]),
     Section::new("Topics and logs", &[log::LOG, log::LOG_INTERNAL]),
     Section::new("Replicas and leaders", &[replication::REPLICATION, replication::REPLICATION_INTERNAL]),
+    Section::new("Balancing", &[balancer::BALANCER]),
     Section::new("The quorum and its metadata", &[quorum::QUORUM, quorum::QUORUM_INTERNAL]),
     Section::new(
         "Groups and committed offsets",
@@ -210,6 +212,7 @@ pub(super) fn rows(sections: &'static [Section]) -> impl Iterator<Item = &'stati
 
 /// Whether Kafka 4.3's own set of broker keys lacks the key: it is dynamic-only, of ZooKeeper mode, its authorizer's, or this server's own.
 pub(super) fn is_outside_kafka_config(name: &str) -> bool {
-    let outside = [legacy::LEGACY, quota::QUOTA_DYNAMIC_ONLY, sasl::AUTHORIZER, zoolog::ZOOLOG];
+    let outside =
+        [legacy::LEGACY, quota::QUOTA_DYNAMIC_ONLY, sasl::AUTHORIZER, zoolog::ZOOLOG, balancer::BALANCER];
     outside.into_iter().flatten().any(|def| def.name == name)
 }

@@ -163,9 +163,24 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("group.share.max.delivery.count.limit", "25"),
         ("unclean.leader.election.enable", "false"),
     ];
-    let read = BrokerConfig::from_file(pairs);
+    let throttle = parts.settings.balancer_throttle.map(|rate| rate.to_string());
+    let balancer = throttle.iter().flat_map(|rate| {
+        let keys = [
+            ("balancer.enable", "true"),
+            ("balancer.interval.ms", "300"),
+            ("balancer.node.timeout.ms", "2000"),
+            ("balancer.throttle.bytes.per.second", rate.as_str()),
+        ];
+        keys.into_iter().chain(rack(node, nodes).map(|rack| ("broker.rack", rack)))
+    });
+    let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer));
     let (config, _warnings) = read.expect("the simulator's settings are right");
     config
+}
+
+/// The rack of a node in a run with the balancer. Racks are used if each gets at least two nodes.
+pub(super) fn rack(node: usize, nodes: usize) -> Option<&'static str> {
+    (nodes >= 6).then_some(["a", "b", "c"][node % 3])
 }
 
 fn ensemble_config(node: usize, nodes: usize, settings: &Settings) -> EnsembleConfig {

@@ -49,6 +49,8 @@ pub(super) struct Settings {
     pub(super) flushes_topic: bool,
     /// Whether the broker has a runtime of its own, as in production.
     pub(super) separates_broker: bool,
+    /// The balancer's throttle in bytes per second, if continuous balancing is on.
+    pub(super) balancer_throttle: Option<u64>,
 }
 
 /// What can go wrong.
@@ -147,6 +149,7 @@ impl Plan {
             durable: false,
             flushes_topic: false,
             separates_broker: false,
+            balancer_throttle: None,
         };
         let (clients, agents, faults) = (2, Some((1, 1)), Vec::new());
         Plan {
@@ -200,6 +203,7 @@ impl Plan {
             durable,
             flushes_topic: durable,
             separates_broker: false,
+            balancer_throttle: None,
             wall_skew_ms: (0..nodes).map(|_| if skews { signed(dice, 100_000) } else { 0 }).collect(),
         };
         Plan {

@@ -22,10 +22,12 @@ pub enum Scenario {
     SlowDisks,
     /// All nodes lose their unflushed pages at once
     PowerOutage,
+    /// A node is added, drained and lost, and a disk fills up, while nodes fail during the moves
+    Balancing,
 }
 
 impl Scenario {
-    /// Consecutive seeds take turns. Seeds 0 to 7 cover every scenario.
+    /// Consecutive seeds take turns. Seeds 0 to 8 cover every scenario.
     pub(super) fn of_seed(seed: u64) -> Scenario {
         match seed % 16 {
             1 | 9 => Scenario::FullStop,
@@ -35,6 +37,7 @@ impl Scenario {
             5 => Scenario::Upgrade,
             6 => Scenario::SlowDisks,
             7 => Scenario::PowerOutage,
+            8 => Scenario::Balancing,
             _ => Scenario::Mixed,
         }
     }
@@ -50,10 +53,24 @@ impl Scenario {
             Scenario::Upgrade => (&[Fault::Upgrade, Fault::Upgrade, Fault::Kill, Fault::FullStop], 3_000),
             Scenario::SlowDisks => (&[Fault::DiskStalls], 2_000),
             Scenario::PowerOutage => (&[Fault::PowerOutage], 3_000),
+            Scenario::Balancing => (
+                &[
+                    Fault::Kill,
+                    Fault::Power,
+                    Fault::DieWriting,
+                    Fault::Stop,
+                    Fault::Pause,
+                    Fault::CutOneWay,
+                    Fault::Isolate,
+                ],
+                1_000,
+            ),
         };
         let sizes: &[usize] =
             if self == Scenario::PowerOutage { &[1, 1, 3] } else { &[3, 3, 3, 3, 3, 3, 4, 5] };
         let nodes = nodes.unwrap_or_else(|| *dice.pick(sizes));
+        // The last node of `balancing` starts later.
+        let nodes = if self == Scenario::Balancing { nodes.max(3) + 1 } else { nodes };
         let mut plan = Plan {
             scenario: self,
             clients: 1,
@@ -77,6 +94,10 @@ impl Scenario {
                 plan.settings.election_ms = 300;
             }
             Scenario::PowerOutage => plan.settings.flushes_topic = dice.chance(500),
+            Scenario::Balancing => {
+                plan.settings.voters = if nodes > 5 { 5 } else { 3 };
+                plan.settings.balancer_throttle = Some(*dice.pick(&[20_000, 50_000, 1_000_000]));
+            }
             _ => {}
         }
         plan

@@ -73,6 +73,7 @@ impl Growing {
             adding_replicas: lists(|partition| &partition.adding),
             removing_replicas: lists(|partition| &partition.removing),
             topic_id: topic.id.map(format_id),
+            balancer_moves: Default::default(),
         };
         self.put_json(&layout::topic_path(name), &assignment)?;
         for (index, partition) in &topic.partitions {

@@ -79,7 +79,10 @@ const ROWS: &[(&str, &[Probe])] = &[
     ("Snapshot", &[Http(COMMANDS, "snapshot", "")]),
     ("Restore of open znodes", &[Http(COMMANDS, "restore", "")]),
     ("Topics: Kafka port", &[Fetch("orders"), Produce("orders")]),
-    ("Topics, groups, settings: console", &[Http(CONSOLE, KAFKA_CALLS, "orders")]),
+    (
+        "Topics, groups, settings: console",
+        &[Http(CONSOLE, KAFKA_CALLS, "orders"), Http(CONSOLE, "balancer balancer/alter", "")],
+    ),
     ("`/sql`, with the access of the console", &[Http("/", "sql", "")]),
     ("Cluster overview: console", &[Http(CONSOLE, "overview nodes", "")]),
     ("Quorum requests and voter changes on a client listener", &[Quorum]),
@@ -91,6 +94,7 @@ const ROWS: &[(&str, &[Probe])] = &[
             Http("", "/ /console /console/ /commands /livez /readyz /readyz/isr", ""),
             Http(COMMANDS, PUBLIC_COMMANDS, ""),
             Http(CONSOLE, "me login logout", ""),
+            Http("/", "safe-to-stop", ""),
         ],
     ),
 ];
@@ -260,6 +264,7 @@ impl Target<'_> {
         };
         // Each call ignores the fields of the others.
         let fields = json!({
+            "balancer_action": "cancel",
             "name": name, "password": "ann", "path": subject, "topic": subject, "of": { "topic": subject },
             "partition": 0, "offset": 0, "to": "oldest", "key": { "text": "/missing" }, "version": -1,
             "acl": ["world:anyone:r"], "znodes": [{ "path": "/a" }], "id": "0x1", "sql": "SELECT 1",

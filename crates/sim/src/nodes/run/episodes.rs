@@ -32,7 +32,7 @@ impl Simulation {
     }
 
     /// Steps for at most this long, until `is_done`; whether it is.
-    fn wait(&mut self, ms: u64, is_done: impl Fn(&Simulation) -> bool) -> Result<bool, String> {
+    pub(super) fn wait(&mut self, ms: u64, is_done: impl Fn(&Simulation) -> bool) -> Result<bool, String> {
         let end_ms = self.now_ms + ms;
         while self.now_ms < end_ms && !is_done(self) {
             self.step()?;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: time moves in steps of [`STEP_MS`]; within a step parcels are delivered, then nodes run one after another, then clients
 //! act. Nothing that one of them does in a step reaches another one in the same step, so that their order decides nothing.
+mod balancing;
 mod data_loss;
 mod episodes;
 mod faults;
@@ -167,7 +168,10 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let network = Network::new(dice.fork(), plan.foul.clone(), options.mutant, Trace::new(options.loud));
     network.note(format_args!("{plan:?}"));
     let mut simulation = Simulation::new(plan, options.mutant, dice, network.clone());
-    simulation.trouble()?;
+    match simulation.plan.scenario {
+        Scenario::Balancing => simulation.run_balancing()?,
+        _ => simulation.trouble()?,
+    }
     simulation.peace()?;
     simulation.judge()?;
     let (trace, events) = network.trace();
@@ -215,11 +219,7 @@ impl Simulation {
     /// Faults, until their time is over.
     fn trouble(&mut self) -> Result<(), String> {
         if self.plan.scenario != Scenario::Mixed {
-            self.next_fault_ms = u64::MAX;
-            let level = self.lowest_level();
-            self.until(0, "all clients have begun", |simulation| {
-                simulation.agents.iter().all(|agent| agent.level() > level || agent.progress() > 0)
-            })?;
+            self.until_clients_have_begun()?;
             (0..self.machines.len()).for_each(|node| self.take_backup(node));
             self.schedule_fault();
         }
@@ -233,6 +233,15 @@ impl Simulation {
             }
         }
         Ok(())
+    }
+
+    /// Suspends the faults and waits until every Kafka client has made progress.
+    fn until_clients_have_begun(&mut self) -> Result<(), String> {
+        self.next_fault_ms = u64::MAX;
+        let level = self.lowest_level();
+        self.until(0, "all clients have begun", |simulation| {
+            simulation.agents.iter().all(|agent| agent.level() > level || agent.progress() > 0)
+        })
     }
 
     fn schedule_fault(&mut self) {

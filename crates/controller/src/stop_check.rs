@@ -1,0 +1,100 @@
+//! Decides whether a node can stop without making a partition or the quorum unavailable.
+//!
+//! Invariants: the check is pure. Missing information makes a stop unsafe. The reasons name no topic, so they
+//! can be shown without authentication.
+use crate::election::ElectionContext;
+use crate::view::ClusterView;
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+/// The most partitions that a result lists.
+const LISTED_MAX: usize = 100;
+
+/// The state of the quorum according to its leader.
+#[derive(Clone, Debug, Default)]
+pub struct QuorumHealth {
+    /// The voters.
+    pub voters: BTreeSet<i32>,
+    /// The observers.
+    pub observers: BTreeSet<i32>,
+    /// The voters and observers that have not caught up recently.
+    pub lagging: BTreeSet<i32>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct PartitionAtRisk {
+    topic: String,
+    partition: i32,
+    isr: Vec<i32>,
+    min_isr: usize,
+}
+
+/// The result of the check. The field names are the JSON that clients receive.
+#[derive(Clone, Debug, Serialize)]
+pub struct StopCheck {
+    node: i32,
+    /// Whether the node can stop now.
+    pub safe: bool,
+    /// Why it cannot.
+    pub reasons: Vec<String>,
+    partitions: Vec<PartitionAtRisk>,
+}
+
+impl StopCheck {
+    /// The result when the state of the cluster is unknown.
+    pub fn unknown(node: i32, reason: &str) -> StopCheck {
+        StopCheck { node, safe: false, reasons: vec![reason.to_owned()], partitions: Vec::new() }
+    }
+
+    /// Checks a node. `view` is `None` for a node without a broker.
+    pub fn new(node: i32, view: Option<&ClusterView>, quorum: &QuorumHealth) -> StopCheck {
+        let mut check = StopCheck { node, safe: false, reasons: Vec::new(), partitions: Vec::new() };
+        let voters = quorum.voters.len();
+        let remaining = quorum.voters.difference(&quorum.lagging).filter(|id| **id != node).count();
+        if quorum.voters.contains(&node) && remaining <= voters / 2 {
+            check.reasons.push(format!(
+                "the quorum would lose its majority: {remaining} of {voters} voters would remain"
+            ));
+        }
+        if let Some(view) = view.filter(|view| view.brokers.contains_key(&node)) {
+            check.add_partitions(view, &quorum.lagging);
+        }
+        check.safe = check.reasons.is_empty();
+        check
+    }
+
+    fn add_partitions(&mut self, view: &ClusterView, lagging: &BTreeSet<i32>) {
+        let (node, context) = (self.node, ElectionContext { view, leaving: &BTreeSet::new() });
+        let (mut offline, mut below_min_isr) = (0, 0);
+        for topic in view.reassignable_topics() {
+            let min_isr = topic.config.min_insync_replicas.unsigned_abs() as usize;
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let is_needed_for_election = partition.leader < 0 && partition.evidence.elr.contains(&node);
+                if !partition.isr.contains(&node) && !is_needed_for_election {
+                    continue;
+                }
+                // A crashed broker stays in the ISR until its session expires. The quorum notices it sooner.
+                match context
+                    .members(partition)
+                    .iter()
+                    .filter(|id| **id != node && !lagging.contains(id))
+                    .count()
+                {
+                    0 => offline += 1,
+                    remaining if remaining < min_isr => below_min_isr += 1,
+                    _ => continue,
+                }
+                if self.partitions.len() < LISTED_MAX {
+                    let (topic, isr) = (topic.name.to_string(), partition.isr.clone());
+                    self.partitions.push(PartitionAtRisk { topic, partition: index, isr, min_isr });
+                }
+            }
+        }
+        if offline > 0 {
+            self.reasons.push(format!("{offline} partition(s) would lose their only in-sync replica"));
+        }
+        if below_min_isr > 0 {
+            self.reasons.push(format!("{below_min_isr} partition(s) would be below min.insync.replicas"));
+        }
+    }
+}

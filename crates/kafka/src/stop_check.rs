@@ -1,0 +1,54 @@
+//! Collects the inputs of the safe-to-stop check, for the Kafka API and the HTTP route.
+use crate::frontend::Node;
+use crate::quorum;
+use controller::stop_check::{QuorumHealth, StopCheck};
+use ensemble::Ensemble;
+use net::Peers;
+
+/// A replica lags if it was last caught up longer ago than this. A follower fetches at least twice a second.
+const CAUGHT_UP_WITHIN_MS: i64 = 2_000;
+
+/// The state of the quorum, or `None` if its leader does not respond. Without `peers`, only the leader gets a result.
+pub async fn quorum_health(ensemble: &Ensemble, peers: Option<&Peers>) -> Option<QuorumHealth> {
+    let quorum = quorum::describe_znode_log(ensemble, peers).await?;
+    // The leader is caught up at the time of the response, by its own clock.
+    let now_ms = quorum.current_voters.iter().map(|voter| voter.last_caught_up_timestamp).max()?;
+    let is_current = |at_ms: i64| at_ms >= 0 && now_ms - at_ms <= CAUGHT_UP_WITHIN_MS;
+    let mut health = QuorumHealth::default();
+    for voter in &quorum.current_voters {
+        health.voters.insert(voter.replica_id);
+        if voter.replica_id != quorum.leader_id && !is_current(voter.last_caught_up_timestamp) {
+            health.lagging.insert(voter.replica_id);
+        }
+    }
+    // After a disk replacement, a node is listed with both its old and its new directory.
+    for id in quorum.observers.iter().map(|it| it.replica_id).filter(|id| !health.voters.contains(id)) {
+        health.observers.insert(id);
+        if !quorum.observers.iter().any(|it| it.replica_id == id && is_current(it.last_caught_up_timestamp)) {
+            health.lagging.insert(id);
+        }
+    }
+    Some(health)
+}
+
+/// Checks whether node `id` can stop; `None` if there is no such node. `local` is this node's broker, if it has one.
+pub async fn check_stop(
+    ensemble: &Ensemble,
+    peers: Option<&Peers>,
+    local: Option<&Node>,
+    id: i32,
+) -> Option<StopCheck> {
+    let Some(quorum) = quorum_health(ensemble, peers).await else {
+        return Some(StopCheck::unknown(id, "the quorum has no reachable leader"));
+    };
+    let own = ensemble.config().node_id;
+    if local.is_some_and(|node| !node.broker.has_lease() || quorum.lagging.contains(&own)) {
+        return Some(StopCheck::unknown(id, &format!("the metadata of node {own} is not up to date")));
+    }
+    let view = local.map(|node| node.controller.view());
+    let is_known = id == own
+        || quorum.voters.contains(&id)
+        || quorum.observers.contains(&id)
+        || view.as_ref().is_some_and(|view| view.knows_broker(id));
+    is_known.then(|| StopCheck::new(id, view.as_deref(), &quorum))
+}

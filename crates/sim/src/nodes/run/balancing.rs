@@ -1,0 +1,248 @@
+//! The scenario `balancing`: a node is added, one is drained, one is lost and a disk fills up, each under faults.
+//!
+//! In every stage the controller, the source or the target of a running move is killed. When the faults end, the
+//! stage's goal must be reached. No partition's replication factor may change at any step.
+use super::super::kafka::TOPIC;
+use super::super::node::rack;
+use super::super::process::Process;
+use super::{Simulation, TIMEOUT_MS};
+use controller::admin::NewTopic;
+use controller::placement::NodeState;
+use controller::view::{PartitionView, TopicView};
+use controller::{ClusterView, Controller};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const REPLICATION_FACTOR: usize = 3;
+/// An empty topic that gives every node some replicas.
+const WIDE: &str = "wide";
+/// The free space of a disk that is about 85 % full.
+const FULL_DISK_USABLE: u64 = 150 << 30;
+/// How often goals are checked, and how often an operator's request is repeated.
+const CHECK_MS: u64 = 10;
+const RETRY_MS: u64 = 500;
+
+impl Simulation {
+    pub(super) fn run_balancing(&mut self) -> Result<(), String> {
+        let added = self.machines.len() - 1;
+        self.machines[added].stays_down = true;
+        self.until_clients_have_begun()?;
+        let partitions = 2 * added as i32;
+        self.request(
+            "the wide topic exists",
+            |view| view.topic(WIDE).is_some(),
+            move |controller| async move {
+                let topic = NewTopic {
+                    name: WIDE.to_owned(),
+                    partitions,
+                    replication_factor: REPLICATION_FACTOR as i16,
+                    ..NewTopic::default()
+                };
+                controller.create_topic(&topic, false, TIMEOUT_MS).await
+            },
+        )?;
+
+        self.machines[added].stays_down = false;
+        self.stage("the added node has its share", Simulation::is_balanced)?;
+
+        let drained = self.node_with_records()?;
+        self.set_state(drained, NodeState::Draining)?;
+        self.stage("the drained node holds and leads nothing", |it, view| {
+            let mut partitions = view.topics.values().flat_map(|topic| &topic.partitions);
+            let leads_quorum = it.reigns.last().is_some_and(|(_, leader)| *leader == Some(drained as usize));
+            partitions.all(|it| !it.replicas.contains(&drained))
+                && view.controller != Some(drained)
+                && !leads_quorum
+        })?;
+        self.set_state(drained, NodeState::Active)?;
+        self.settle("the resumed node has its share", Simulation::is_balanced)?;
+
+        self.lose_node()?;
+
+        let full = self.node_with_records()?;
+        self.machines[full as usize].medium.lock().set_usable(Some(FULL_DISK_USABLE));
+        self.stage("the full disk has no records", |_, view| {
+            view.topic(TOPIC).is_some_and(|topic| count(topic, full) == 0)
+        })?;
+        self.machines[full as usize].medium.lock().set_usable(None);
+        self.require_stable_balance()
+    }
+
+    fn lose_node(&mut self) -> Result<(), String> {
+        let lost = self.node_with_records()?;
+        self.machines[lost as usize].stays_down = true;
+        self.end(lost as usize, false);
+        self.degrade(lost as usize);
+        // If all members of an ISR crash, the election waits for each of them.
+        self.until_view("the lost node has left every ISR", |_, view| {
+            partitions(view).all(|it| !it.isr.contains(&lost))
+        })?;
+        self.stage("the replicas of the lost node are replaced", |_, view| {
+            partitions(view).all(|it| !it.replicas.contains(&lost))
+        })?;
+        self.machines[lost as usize].stays_down = false;
+        self.settle("the returned node has its share", Simulation::is_balanced)
+    }
+
+    /// Requests a run, which ends the cooldown of the partitions that left the full disk. Afterwards nothing may move.
+    fn require_stable_balance(&mut self) -> Result<(), String> {
+        let is_requested = |view: &ClusterView| view.placement.is_balance_requested();
+        self.request("a run is requested", is_requested, |controller| async move {
+            controller.request_balance(true, TIMEOUT_MS).await
+        })?;
+        self.settle("the run is finished", |it, view| !is_requested(view) && it.is_balanced(view))?;
+        let assignment =
+            |view: &ClusterView| partitions(view).map(|it| it.replicas.clone()).collect::<Vec<_>>();
+        let before = self.controller_view().map(|view| assignment(&view));
+        match self
+            .wait(1_000, |it| it.controller_view().is_some_and(|view| Some(assignment(&view)) != before))?
+        {
+            true => Err("a balanced cluster changed an assignment".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    /// Interrupts a move, injects random faults, and then requires the goal.
+    fn stage(
+        &mut self,
+        goal: &str,
+        is_reached: impl Fn(&Simulation, &ClusterView) -> bool,
+    ) -> Result<(), String> {
+        let participants = |view: &ClusterView| {
+            let moving = partitions(view).find(|it| it.move_reason.is_some())?;
+            Some([view.controller?, moving.removing[0], moving.adding[0]])
+        };
+        self.until_view("a move is running", |it, view| {
+            participants(view).is_some() || is_reached(it, view)
+        })?;
+        if let Some(nodes) = self.controller_view().and_then(|view| participants(&view)) {
+            let (victim, loses_power) = (*self.dice.pick(&nodes), self.dice.chance(300));
+            self.network.note(format_args!("node {victim} is killed during a move"));
+            self.end(victim as usize, loses_power);
+        }
+        self.schedule_fault();
+        let end_ms = self.now_ms + self.plan.trouble_ms;
+        while self.now_ms < end_ms {
+            self.checked_step()?;
+        }
+        self.next_fault_ms = u64::MAX;
+        self.machines.iter().for_each(|machine| machine.medium.lock().trouble().dies_after = None);
+        self.settle(goal, is_reached)
+    }
+
+    /// Waits for a goal, with no fault in effect, no move running and every replica in the ISR.
+    fn settle(
+        &mut self,
+        goal: &str,
+        is_reached: impl Fn(&Simulation, &ClusterView) -> bool,
+    ) -> Result<(), String> {
+        self.until_view(goal, |it, view| {
+            let mut running = it.machines.iter().enumerate().filter(|(_, machine)| !machine.stays_down);
+            it.cuts.is_empty()
+                && partitions(view).all(|it| !it.is_reassigning())
+                && is_reached(it, view)
+                && running.all(|(node, machine)| {
+                    machine.paused_until_ms.is_none()
+                        && machine.degraded_in_run.is_none()
+                        && it.is_in_sync(node)
+                })
+        })
+    }
+
+    fn until_view(
+        &mut self,
+        goal: &str,
+        is_reached: impl Fn(&Simulation, &ClusterView) -> bool,
+    ) -> Result<(), String> {
+        let deadline_ms = self.now_ms + TIMEOUT_MS;
+        while !self.controller_view().is_some_and(|view| is_reached(self, &view)) {
+            if self.now_ms > deadline_ms {
+                let progress =
+                    self.active_controller().map(|it| (it.balance_progress(), it.view().placement.clone()));
+                return Err(format!("timed out waiting until {goal}: {progress:?}; {}", self.state()));
+            }
+            self.checked_step()?;
+        }
+        self.network.note(format_args!("{goal}"));
+        Ok(())
+    }
+
+    fn checked_step(&mut self) -> Result<(), String> {
+        self.wait(CHECK_MS, |_| false)?;
+        let Some(view) = self.controller_view() else { return Ok(()) };
+        let changed =
+            partitions(&view).find(|it| it.replicas.len() - it.removing.len() != REPLICATION_FACTOR);
+        changed.map_or(Ok(()), |it| Err(format!("the replication factor has changed: {it:?}")))
+    }
+
+    /// Sends an operator's request to the controller until it has taken effect.
+    fn request<F: Future<Output: Send> + Send + 'static>(
+        &mut self,
+        goal: &str,
+        is_reached: impl Fn(&ClusterView) -> bool,
+        send: impl Fn(Controller) -> F,
+    ) -> Result<(), String> {
+        for _ in 0..TIMEOUT_MS / RETRY_MS {
+            if let Some(controller) = self.active_controller()
+                && let Some(process) = &self.machines[controller.node_id() as usize].process
+            {
+                process.look(|| drop(tokio::spawn(send(controller))));
+            }
+            if self.wait(RETRY_MS, |it| it.controller_view().is_some_and(|view| is_reached(&view)))? {
+                return Ok(());
+            }
+        }
+        Err(format!("timed out waiting until {goal}: {}", self.state()))
+    }
+
+    fn set_state(&mut self, id: i32, state: NodeState) -> Result<(), String> {
+        self.network.note(format_args!("node {id} is set to {state:?}"));
+        self.request(
+            "the state is set",
+            |view| view.node_state(id) == state,
+            |controller| async move { controller.set_node_state(id, state, TIMEOUT_MS).await },
+        )
+    }
+
+    fn active_controller(&self) -> Option<Controller> {
+        let controllers =
+            self.machines.iter().filter_map(|machine| machine.process.as_ref().and_then(Process::controller));
+        controllers.filter(Controller::is_active).max_by_key(|controller| controller.view().controller_epoch)
+    }
+
+    fn controller_view(&self) -> Option<Arc<ClusterView>> {
+        self.active_controller().map(|controller| controller.view())
+    }
+
+    fn node_with_records(&mut self) -> Result<i32, String> {
+        let view = self.controller_view().ok_or("there is no controller")?;
+        Ok(*self.dice.pick(&view.partition(TOPIC, 0).ok_or("the topic is missing")?.replicas))
+    }
+
+    /// Whether no replicas share a rack, and the counts of any two nodes of a rack differ by at most one.
+    fn is_balanced(&self, view: &ClusterView) -> bool {
+        let nodes = self.machines.len();
+        let rack = |id: i32| rack(id as usize, nodes);
+        let is_even = |count: &dyn Fn(i32) -> usize| {
+            let counts: Vec<_> = (0..nodes as i32).map(|id| (rack(id), count(id))).collect();
+            counts.iter().all(|high| counts.iter().all(|low| high.0 != low.0 || high.1 <= low.1 + 1))
+        };
+        let racks =
+            |it: &PartitionView| it.replicas.iter().filter_map(|id| rack(*id)).collect::<BTreeSet<_>>().len();
+        is_even(&|id| topics(view).map(|topic| count(topic, id)).sum())
+            && topics(view).all(|topic| is_even(&|id| count(topic, id)))
+            && partitions(view).all(|it| matches!(racks(it), 0 | REPLICATION_FACTOR))
+    }
+}
+
+fn topics(view: &ClusterView) -> impl Iterator<Item = &Arc<TopicView>> {
+    view.topics.values().filter(|topic| &*topic.name != ensemble::ZNODES_TOPIC)
+}
+
+fn partitions(view: &ClusterView) -> impl Iterator<Item = &PartitionView> {
+    topics(view).flat_map(|topic| &topic.partitions)
+}
+
+fn count(topic: &TopicView, id: i32) -> usize {
+    topic.partitions.iter().filter(|it| it.replicas.contains(&id)).count()
+}
