@@ -21,7 +21,7 @@ use crate::tokens::token_secret;
 use base::{Mutex, RwLock, World};
 use controller::config::BrokerConfig;
 use ensemble::Ensemble;
-use kafka_wire::ApiKey;
+use kafka_wire::{ApiKey, RequestHeader};
 use net::{Peers, Stream};
 use security::{NoRuleFits, Subject, SubjectRules, TokenSecret};
 use std::sync::Arc;
@@ -158,6 +158,14 @@ impl Acceptor {
     /// Whether requests of the quorum are accepted from `peer`.
     pub(crate) fn takes_for_node(&self, peer: &Peer) -> bool {
         peer.can_be_node && (peer.is_on_quorum_listener || self.carries_quorum(&peer.listener))
+    }
+
+    /// Like [`Acceptor::refusal`], but a node that may fetch the quorum's log needs no ACL to describe the quorum.
+    pub(crate) fn refusal_of(&self, peer: &Peer, header: &RequestHeader) -> Option<Refusal> {
+        let is_forwarded = header.api == ApiKey::DescribeQuorum
+            && quorum::has_node_client_id(header)
+            && !self.refuses(peer, ApiKey::Fetch);
+        if is_forwarded { None } else { self.refusal(peer, header.api) }
     }
 
     /// Why a request to the ensemble is refused, if it is.

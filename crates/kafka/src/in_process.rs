@@ -103,7 +103,7 @@ impl InProcessConnection {
     async fn answer(&self, inbound: Inbound, is_for_ensemble: bool) -> Option<Vec<Bytes>> {
         let api = inbound.header.api;
         let answered = if is_for_ensemble {
-            let refusal = self.acceptor.refusal(&self.peer, api);
+            let refusal = self.acceptor.refusal_of(&self.peer, &inbound.header);
             exchange::with_ensemble(self.acceptor.clone(), inbound, refusal, None).await.map(Some)
         } else {
             let frontend = self.acceptor.served().await;

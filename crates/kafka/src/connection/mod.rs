@@ -26,7 +26,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, join};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
-use kafka_wire::{ApiKey, BadSize, EncodeError, Frames, Piece};
+use kafka_wire::{ApiKey, BadSize, EncodeError, Frames, Piece, RequestHeader};
 use net::Stream;
 use std::io;
 use std::net::SocketAddr;
@@ -398,7 +398,7 @@ impl Connection {
         }
         let acceptor = self.acceptor.clone();
         let start = |connection: &mut Connection, Arrived { inbound, share }: Arrived| {
-            let refusal = connection.turns_away(inbound.header.api);
+            let refusal = connection.turns_away(&inbound.header);
             Box::pin(exchange::with_ensemble(acceptor.clone(), inbound, refusal, share))
         };
         let mut under_way = FuturesOrdered::new();
@@ -443,8 +443,8 @@ impl Connection {
     }
 
     /// Why the peer may not ask the ensemble this, if it may not.
-    fn turns_away(&mut self, api: ApiKey) -> Option<Refusal> {
-        let refusal = self.acceptor.refusal(&self.peer, api);
+    fn turns_away(&mut self, header: &RequestHeader) -> Option<Refusal> {
+        let (api, refusal) = (header.api, self.acceptor.refusal_of(&self.peer, header));
         if refusal == Some(Refusal::WrongListener) && !std::mem::replace(&mut self.is_turned_away, true) {
             let Peer { remote, listener, subject, .. } = &self.peer;
             tracing::info!(%remote, user = %subject.principal(), %listener, %api, "rejected an inter-node request on a client listener");

@@ -5,7 +5,7 @@
 pub(crate) mod bootstrap;
 mod tools;
 
-pub(crate) use tools::{describe_znode_log, dismiss};
+pub(crate) use tools::{describe_znode_log, dismiss, has_node_client_id};
 
 use ensemble::Ensemble;
 use kafka_wire::messages::FetchRequest;

@@ -26,6 +26,11 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the leader may take to change the voters: `request.timeout.ms` of Kafka's clients is not shorter.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Whether a request claims to come from a node. The client ID proves nothing.
+pub(crate) fn has_node_client_id(header: &RequestHeader) -> bool {
+    header.client_id.as_ref().is_some_and(|name| name.starts_with(NODE_CLIENT_ID))
+}
+
 /// Answers a request of a tool.
 pub(super) async fn answer(
     ensemble: &Ensemble,
@@ -33,7 +38,7 @@ pub(super) async fn answer(
     header: &RequestHeader,
     request: Request,
 ) -> Response {
-    let is_of_node = header.client_id.as_ref().is_some_and(|name| name.starts_with(NODE_CLIENT_ID));
+    let is_of_node = has_node_client_id(header);
     let peers = peers.filter(|_| !is_of_node);
     match request {
         Request::DescribeQuorum(request) if !is_of_node => {

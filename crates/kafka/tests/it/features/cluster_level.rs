@@ -6,6 +6,8 @@ use crate::rights::{AUTHORIZER, Person};
 use crate::transactions::Writer;
 use controller::{ClusterLevel, layout};
 use ensemble::{Coordinator, Write};
+use kafka_wire::messages::alter_partition_reassignments::balancer_action;
+use kafka_wire::messages::list_partition_reassignments::balancer_query;
 use kafka_wire::messages::*;
 use kafka_wire::{ApiKey, ErrorCode};
 use testkit::TIMEOUT;
@@ -115,6 +117,39 @@ async fn metadata_that_level_1_ignores_is_not_written() {
     ] {
         assert_eq!(admin.errors(version, about(api, "t")).await, [ErrorCode::UNSUPPORTED_VERSION], "{api}");
     }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_old_broker_suspends_node_states_but_not_the_stop_check() {
+    let node = Node::start().await;
+    let mut client = node.client().await;
+    let alter = |balancer_action| AlterPartitionReassignmentsRequest {
+        balancer_action,
+        node_id: node.id,
+        ..Default::default()
+    };
+    // The only broker cannot be drained.
+    for invalid in [balancer_action::DRAIN, i8::MAX] {
+        assert_eq!(
+            ask!(client, AlterPartitionReassignments 0, alter(invalid)).error_code,
+            ErrorCode::INVALID_REQUEST
+        );
+    }
+    assert!(ask!(client, AlterPartitionReassignments 0, alter(balancer_action::MAINTAIN)).is_action_applied);
+    client.create_topic("t", 1).await;
+    assert!(node.controller.view().avoids_leadership(node.id));
+    add_old_broker(&node).await;
+    assert!(!node.controller.view().avoids_leadership(node.id));
+    let rejected = ask!(client, AlterPartitionReassignments 0, alter(balancer_action::DRAIN));
+    assert_eq!(rejected.error_code, ErrorCode::UNSUPPORTED_VERSION);
+    let check = ListPartitionReassignmentsRequest {
+        balancer_query: balancer_query::SAFE_TO_STOP,
+        node_id: node.id,
+        ..Default::default()
+    };
+    let report = ask!(client, ListPartitionReassignments 0, check).report_json;
+    assert!(String::from_utf8_lossy(&report).contains("0 of 1 voters"), "{report:?}");
     node.stop().await;
 }
 

@@ -146,7 +146,10 @@ impl Client {
                     self.exchange(node.places().admin[0], &[head.as_bytes(), body].concat()).await;
                 let end = response.windows(4).position(|it| it == b"\r\n\r\n").expect("a response head");
                 match String::from_utf8_lossy(&response[9..12]).parse().expect("a status") {
-                    503 => tokio::time::sleep(Duration::from_millis(20)).await,
+                    // `/safe-to-stop` permanently responds with 503 on a node that has the only replica of a partition.
+                    503 if !response.ends_with(b"only in-sync replica\n") => {
+                        tokio::time::sleep(Duration::from_millis(20)).await
+                    }
                     status => return (status, response.split_off(end + 4)),
                 }
             }
