@@ -75,7 +75,8 @@ def secured() -> Iterator[RollingCluster]:
         cluster.first_port = ports.block(4 * len(PROTOCOLS))
         security = AUTHORIZER | plain("SASL", "broker", "broker", "guest") | {"super.users": "User:ANONYMOUS"}
         cluster.begin(cluster.listeners(brokers="SASL", quorum="CONTROLLER") | security | SETTINGS)
-        admin, acl = cluster.admin(), AclBinding("BROKER", "kafka-cluster", "LITERAL", "User:broker", "*", "CLUSTER_ACTION", "ALLOW")
+        admin = cluster.admin()
+        acl = AclBinding("BROKER", "kafka-cluster", "LITERAL", "User:broker", "*", "CLUSTER_ACTION", "ALLOW")
         admin.create_acls([acl])[acl].result(WAIT)
         yield cluster
         print(cluster.said())
@@ -83,7 +84,8 @@ def secured() -> Iterator[RollingCluster]:
 
 def add_fourth_node(cluster: RollingCluster) -> None:
     """Starts node 4 as an observer."""
-    listeners = f"PLAINTEXT://127.0.0.1:{ports.block(1)}," + ",".join(f"{it}://{cluster.endpoint(4, it)}" for it in ["SASL", "CONTROLLER"])
+    internal = [f"{name}://{cluster.endpoint(4, name)}" for name in ["SASL", "CONTROLLER"]]
+    listeners = ",".join([f"PLAINTEXT://127.0.0.1:{ports.block(1)}", *internal])
     cluster.nodes[4] = Node(cluster.nodes[1].settings | {"node.id": 4, "listeners": listeners}, cluster.folder / "node4")
     cluster.start_node(4)
 

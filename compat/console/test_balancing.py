@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
+from cluster.test_scaling import SETTINGS, controller, create_bulk
 from playwright.sync_api import Page, expect
 
-from cluster.test_scaling import SETTINGS, controller, create_bulk
 from harness.cluster import Cluster
 from harness.command import Zoolog
 from harness.node import Node
@@ -24,7 +24,6 @@ def test_a_drain_shows_its_moves_and_its_stuck_replicas(visit: Callable[[Node, s
         change_state("Drain")
         expect(page.get_by_role("row", name="bulk-0")).to_contain_text("running")
         expect(page.get_by_role("row", name="everywhere-0")).to_contain_text("add a node")
-        page.screenshot(path="/tmp/bal/page.png", full_page=True)
         change_state("Resume")
         expect(page.get_by_text("No replica moves")).to_be_visible()
         page.get_by_role("button", name="Dry run").click()

@@ -11,6 +11,16 @@ image:
 replicas: 3
 voters: 3
 
+scaling:
+  # How long a stopping pod waits until that is safe for the partitions and the quorum. 0 disables the check.
+  safeToStopSeconds: 120
+  # Whether lowering `replicas` first drains the pods that are removed, and unregisters them afterwards.
+  drain: true
+  # The value of `replicas` before a scale-down. Required with `helm template` and Argo CD, which cannot look it up.
+  previousReplicas: 0
+  # Flags for the `zoolog` commands of these hooks, such as [--command-config, /etc/zoolog/secrets/admin.properties].
+  cliArgs: []
+
 # Keys of zoo.cfg and server.properties, such as `num.partitions: 3`. They override the chart's defaults.
 # Nested keys are joined with dots, and lists with commas.
 settings: {}

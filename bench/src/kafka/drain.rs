@@ -13,12 +13,16 @@ use crate::workload::{Baseline, Plan, State, Workload};
 use anyhow::{Context as _, Result, bail, ensure};
 use kafka_wire::ApiKey;
 use kafka_wire::messages::alter_partition_reassignments::balancer_action;
+use kafka_wire::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use kafka_wire::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 const ROW: &str = "produce p99 during a drain";
 const USUAL: Baseline = Baseline { name: "before the drain", figure: "p99 us before the drain" };
+const BROKER_RESOURCE: i8 = 4;
 const NODES: usize = 4;
 const REPLICATION_FACTOR: usize = 3;
 /// Each topic has one partition, filled with 128 MiB.
@@ -41,6 +45,7 @@ pub(super) fn workload() -> Workload {
 fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
     let cluster = &*cluster;
     let mut client = Client::open(first(cluster)?)?;
+    disable_disk_limits(&mut client)?;
     let topics: Vec<String> = (0..TOPICS).map(|index| format!("drain{index}")).collect();
     for topic in &topics {
         request_creation(&mut client, REPLICATION_FACTOR, topic, 1)?;
@@ -59,6 +64,24 @@ fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
         Figure::lower(USUAL.figure, usual),
         Figure::lower(TOOK_MS, took_ms),
     ])
+}
+
+/// The nodes share the host's disk, which may be too full for the default limits.
+fn disable_disk_limits(client: &mut Client) -> Result<()> {
+    let config = AlterableConfig {
+        name: "balancer.disk.threshold.percent".into(),
+        value: Some("100".into()),
+        ..Default::default()
+    };
+    let resource =
+        AlterConfigsResource { resource_type: BROKER_RESOURCE, configs: vec![config], ..Default::default() };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let response: IncrementalAlterConfigsResponse = client.ask(ApiKey::IncrementalAlterConfigs, &request)?;
+    ensure!(
+        response.responses.iter().all(|it| !it.error_code.is_error()),
+        "the setting was rejected: {response:?}"
+    );
+    Ok(())
 }
 
 /// Drains the leader of the first topic and waits until it holds no replica.
@@ -80,10 +103,7 @@ fn drain(cluster: &Cluster, client: &mut Client, topics: &[String]) -> Result<()
     let deadline_us = crate::now_us(cluster.clock()) + TIMEOUT_US;
     for topic in topics {
         while describe(client, topic)?.topic.partitions.iter().any(|it| it.replica_nodes.contains(&node_id)) {
-            ensure!(
-                crate::now_us(cluster.clock()) < deadline_us,
-                "{topic} did not move; is the disk more than 90 % full?"
-            );
+            ensure!(crate::now_us(cluster.clock()) < deadline_us, "{topic} did not move");
             std::thread::sleep(POLL);
         }
     }

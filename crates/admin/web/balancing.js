@@ -34,7 +34,7 @@ export function balancingPage(signal) {
       ["Replicas", (row) => number(row.replicas), "number"],
       ["Leaders", (row) => number(row.leaders), "number"],
       ["Disk use in %", (row) => number(row.disk_percent), "number"],
-      ["Actions", (row) => h("div.actions", (row.state === "active" ? ["maintain", "drain"] : ["resume"]).map((name) => change(name, row.node))), "tight"],
+      ["Actions", (row) => h("div.actions", (row.state === "active" ? ["maintain", "drain"] : ["resume"]).map((name) => change(name, row.node)))],
     ], report.nodes, (row) => ({ "data-key": `${row.node} ${row.state}` }))),
     progress(report),
   ];

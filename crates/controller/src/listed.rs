@@ -1,6 +1,6 @@
 //! What tools are shown of the znode log's replicas and of stopped brokers.
 //!
-//! The stored assignment of `__znodes` lists every broker, because it is also the record of the cluster's members. Tools take a listed
+//! The stored assignment of `__znodes` lists every broker that is not drained, because it is also the record of the cluster's members. Tools take a listed
 //! replica for one that must be moved before its broker is removed, which is true only of voters.
 use crate::view::{ClusterView, PartitionView};
 use ensemble::ZNODES_TOPIC;
@@ -13,8 +13,7 @@ impl ClusterView {
 
     /// The brokers that are down and have not been unregistered. Kafka calls them fenced.
     pub fn fenced_brokers(&self) -> impl Iterator<Item = i32> {
-        let members = self.partition(ZNODES_TOPIC, 0).into_iter().flat_map(|stored| &stored.replicas);
-        members.copied().filter(|id| !self.brokers.contains_key(id))
+        self.broker_ids().into_iter().filter(|id| self.knows_broker(*id) && !self.brokers.contains_key(id))
     }
 }
 

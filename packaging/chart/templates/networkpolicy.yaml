@@ -31,6 +31,12 @@ spec:
         {{- end }}
       {{- end }}
     {{- end }}
+    {{- if .Values.scaling.drain }}
+    - from:
+        - podSelector:
+            matchLabels: {{- include "zoolog.jobLabels" . | nindent 14 }}
+      ports: [{port: 9092}]
+    {{- end }}
     {{- range .Values.networkPolicy.extraIngress }}
     - {{ toJson . }}
     {{- end }}

@@ -21,8 +21,10 @@ spec:
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- /* With fewer than three voters, a voter can never stop safely. */}}
+      {{- $wait := ge (min .Values.replicas .Values.voters) 3 | ternary (int .Values.scaling.safeToStopSeconds) 0 }}
       # A clean stop takes 30 s at most.
-      terminationGracePeriodSeconds: 40
+      terminationGracePeriodSeconds: {{ add 40 $wait }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
@@ -86,6 +88,12 @@ spec:
           startupProbe: {httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}, periodSeconds: 2, failureThreshold: 1800}
           livenessProbe: {httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz/isr, port: http, scheme: {{ $scheme }}}, periodSeconds: 2, timeoutSeconds: 2}
+          {{- if $wait }}
+          lifecycle:
+            preStop:
+              exec:
+                command: {{ concat (list "timeout" (toString $wait) "sh" "-c" (include "zoolog.preStop" .) "sh") .Values.scaling.cliArgs | toJson }}
+          {{- end }}
           resources: {{ .Values.resources | default (dict "requests" (dict "cpu" "250m" "memory" "512Mi")) | toJson }}
           securityContext:
             allowPrivilegeEscalation: false

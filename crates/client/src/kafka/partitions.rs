@@ -15,7 +15,11 @@ impl BrokerClient<'_> {
     pub async fn reassignments(
         &self,
     ) -> Result<BTreeMap<(String, i32), OngoingPartitionReassignment>, Error> {
-        let request = ListPartitionReassignmentsRequest { timeout_ms: self.kafka.timeout_ms(), topics: None };
+        let request = ListPartitionReassignmentsRequest {
+            timeout_ms: self.kafka.timeout_ms(),
+            topics: None,
+            ..Default::default()
+        };
         let response = self.call(&request).await?;
         check(response.error_code, response.error_message.as_ref(), "reassignments")?;
         let all = response.topics.into_iter().flat_map(|topic| {

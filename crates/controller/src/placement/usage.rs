@@ -46,7 +46,8 @@ pub(crate) struct DiskLimits {
 impl ClusterView {
     pub(crate) fn disk_limits(&self) -> DiskLimits {
         let threshold = u64::from(self.broker_config.balancer.disk_threshold_percent.unsigned_abs());
-        let fill = threshold.saturating_sub(HYSTERESIS_PERCENT);
+        // At 100 no replica ever moves for disk space, so none can move back.
+        let fill = if threshold < 100 { threshold.saturating_sub(HYSTERESIS_PERCENT) } else { threshold };
         DiskLimits { fill, threshold, repair: threshold.max(REPAIR_PERCENT) }
     }
 }

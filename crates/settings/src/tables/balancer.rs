@@ -4,7 +4,7 @@ use super::{derived_rows, server_rows};
 server_rows! { BALANCER, Zoolog, WhenSet, Acts;
     "balancer.disk.threshold.percent", Int, Some("80"), Between(20, 100), ClusterWide,
         "The disk use above which balancing moves replicas off a node and new partitions avoid it. Balancing fills a \
-         node to 10 points below this.";
+         node to 10 points below this. 100 disables both limits.";
     "balancer.enable", Boolean, Some("false"), Any, ClusterWide,
         "Whether the controller continuously fills new nodes, replaces the replicas of lost nodes, repairs rack \
          violations and relieves full disks. Drains work without it.";

@@ -1,0 +1,55 @@
+{{- $name := include "zoolog.name" . }}
+{{- $replicas := int .Values.replicas }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 }}
+{{- $previous := int (max $installed .Values.scaling.previousReplicas) }}
+{{- /* Scaling to 0 suspends the cluster and keeps its data. */}}
+{{- if and .Values.scaling.drain (gt $replicas 0) (gt $previous $replicas) }}
+{{- range $job, $hook := dict "drain" "pre-upgrade" "remove" "post-upgrade" }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-{{ $job }}
+  labels: {{- include "zoolog.allLabels" $ | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ $hook }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  # A retry would repeat a drain that an operator has ended with `zoolog node resume`.
+  backoffLimit: 0
+  {{- if eq $job "remove" }}
+  activeDeadlineSeconds: {{ add 600 $.Values.scaling.safeToStopSeconds }}
+  {{- end }}
+  template:
+    metadata:
+      labels: {{ merge (include "zoolog.jobLabels" $ | fromYaml) $.Values.commonLabels | toJson }}
+    spec:
+      restartPolicy: Never
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
+      nodeSelector: {{ toJson $.Values.nodeSelector }}
+      tolerations: {{ toJson $.Values.tolerations }}
+      {{- with $.Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      securityContext: {{ toJson $.Values.podSecurityContext }}
+      containers:
+        - name: {{ $job }}
+          image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          command: {{ concat (list "sh" "-c" (include (print "zoolog.job." $job) $) "sh") $.Values.scaling.cliArgs | toJson }}
+          env:
+            - {name: ZOOLOG_KAFKA, value: "{{ $name }}:9092"}
+            - {name: NODE_IDS, value: {{ untilStep $replicas $previous 1 | join " " | quote }}}
+          resources: {requests: {cpu: 10m, memory: 32Mi}}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          {{- with $.Values.secretName }}
+          volumeMounts: [{name: secrets, mountPath: /etc/zoolog/secrets, readOnly: true}]
+      volumes: [{name: secrets, secret: {secretName: {{ quote . }}}}]
+          {{- end }}
+{{- end }}
+{{- end }}
