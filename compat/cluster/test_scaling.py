@@ -59,12 +59,12 @@ def replicas(cluster: Cluster) -> dict[str, list[list[int]]]:
     return {name: [it.replicas for _, it in sorted(topic.partitions.items())] for name, topic in topics.items()}
 
 
-def create_bulk(cluster: Cluster, zoolog: Zoolog, assignment: list[int]) -> None:
-    """Creates the topic `bulk`, whose one partition cannot finish moving until the throttle is raised."""
+def create_bulk(cluster: Cluster, zoolog: Zoolog, assignment: list[int], name: str = "bulk") -> None:
+    """Creates a topic whose one partition cannot finish moving until the throttle is raised."""
     admin = AdminClient({"bootstrap.servers": cluster.kafka, "log_level": 0})
-    admin.create_topics([NewTopic("bulk", 1, replica_assignment=[assignment])])["bulk"].result(WAIT)
+    admin.create_topics([NewTopic(name, 1, replica_assignment=[assignment])])[name].result(WAIT)
     for _ in range(4):
-        zoolog("write", "bulk", stdin=RECORDS)
+        zoolog("write", name, stdin=RECORDS)
     zoolog("config", "set", f"{THROTTLE}=1000")
 
 
@@ -185,3 +185,36 @@ def test_apaches_tool_lists_and_cancels_a_move(tmp_path: Path) -> None:
         zoolog("config", "set", f"{THROTTLE}=100000000")
         zoolog("node", "drain", 3, "--wait", WAIT)
         wait_until(lambda: all(3 not in it for topic in replicas(cluster).values() for it in topic), WAIT)
+
+
+@pytest.mark.long
+def test_dynamic_settings_limit_moves_and_replace_a_lost_node() -> None:
+    with Cluster(4, SETTINGS | {"balancer.interval.ms": "3600000", "balancer.disk.threshold.percent": "20"}) as cluster:
+        zoolog = Zoolog(ZOOLOG_KAFKA=cluster.kafka)
+
+        def configure(settings: dict[str, object]) -> None:
+            zoolog("config", "set", *(f"{key}={value}" for key, value in settings.items()))
+
+        def wait_for_moves(running: int, pending: int) -> None:
+            wait_until(lambda: ((it := status(zoolog))["running_moves"], it["pending_moves"]) == (running, pending), WAIT)
+
+        report = zoolog.json("balance", "--dry-run")
+        assert report["warnings"] or report["nodes"][0]["disk_percent"] <= 10
+        configure({"balancer.disk.threshold.percent": 100, "balancer.max.moves.per.node": 1})
+        assert zoolog.json("balance", "--dry-run")["warnings"] == []
+
+        for name in ["first", "second"]:
+            create_bulk(cluster, zoolog, [4, 1], name)
+        zoolog("node", "drain", 4)
+        wait_for_moves(1, 1)
+        configure({"balancer.max.moves.per.node": 2})
+        wait_for_moves(2, 0)
+        zoolog("node", "resume", 4)
+        wait_for_moves(0, 0)
+
+        zoolog("topic", "set", "second", "balancer.pinned=true")
+        cluster.kill(4)
+        configure({"balancer.enable": "true", "balancer.interval.ms": 200, "balancer.node.timeout.ms": 2000, THROTTLE: 10**8})
+        wait_until(lambda: 4 not in replicas(cluster)["first"][0], WAIT)
+        assert [(it["topic"], it["node"]) for it in status(zoolog)["stuck"]] == [("second", 4)]
+        assert zoolog("read", "first").encode() == RECORDS * 4
