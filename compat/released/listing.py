@@ -16,7 +16,7 @@ from released import contents, folders
 # Znodes that say who runs and leads at the moment, and news that the controller takes away after a quarter of an hour.
 MOMENTARY = (
     "/brokers/ids", "/brokers/seqid", "/brokers/topics", "/cluster/incarnations", "/cluster/level", "/config/changes",
-    "/controller", "/controller_epoch", "/zookeeper/config",
+    "/controller", "/controller_epoch", "/zookeeper/config", "/zookeeper/levels",
 )
 # A topic also shows what was set for the broker that answers, which is any of them.
 DYNAMIC = {
@@ -40,7 +40,7 @@ def znodes(zk: KazooClient) -> dict[str, Any]:
         data, stat = zk.get(path)
         acl = [f"{entry.id.scheme}:{entry.id.id}:{entry.perms}" for entry in zk.get_acls(path)[0]]
         # What stands beside a momentary znode counts its changes.
-        known = list(stat) if path not in {"/", "/brokers", "/cluster"} else stat.version
+        known = list(stat) if path not in {"/", "/brokers", "/cluster", "/zookeeper"} else stat.version
         found[path] = [_text(data), known, acl]
     return dict(sorted(found.items()))
 
@@ -110,10 +110,11 @@ def read(zk_address: str, kafka_address: str) -> dict[str, Any]:
 def load(archive: Path) -> dict[str, Any]:
     """What was read from a packed folder when it was made."""
     found = json.loads(folders.listing_of(archive).read_text(encoding="utf-8"))
-    # Listings from before `/cluster/level` have the whole stat of its parent.
-    parent = found.get("znodes", {}).get("/cluster")
-    if parent and isinstance(parent[1], list):
-        parent[1] = ZnodeStat(*parent[1]).version
+    # Listings from before `/cluster/level` and `/zookeeper/levels` have the whole stats of their parents.
+    for path in "/cluster", "/zookeeper":
+        parent = found.get("znodes", {}).get(path)
+        if parent and isinstance(parent[1], list):
+            parent[1] = ZnodeStat(*parent[1]).version
     return found
 
 

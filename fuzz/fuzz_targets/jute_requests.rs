@@ -15,6 +15,8 @@ fn connect(mut input: Bytes) {
 
 fn request(mut input: Bytes) {
     let Ok(header) = RequestHeader::decode(&mut input) else { return };
+    let mut parts = input.clone();
+    while let Ok(Some(_)) = jute::keeper::KeeperOp::decode_next(&mut parts) {}
     let Ok(request) = Request::decode(header.op, &mut input) else { return };
     assert_eq!(request.op_code().code(), header.op);
     let mut out = BytesMut::new();

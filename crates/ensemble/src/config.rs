@@ -1,5 +1,6 @@
 //! What an ensemble node is told at start. Defaults are ZooKeeper's, under ZooKeeper's names.
 use crate::client_policy::ClientPolicy;
+use crate::level::ClusterLevel;
 use crate::members::Membership;
 use std::path::PathBuf;
 
@@ -54,6 +55,8 @@ pub struct EnsembleConfig {
     pub cluster: ClusterConfig,
     /// What ZooKeeper's clients are told about the members; `None` leaves `/zookeeper/config` alone.
     pub membership: Option<Membership>,
+    /// The level that this node reports. Tests lower it to imitate an older release.
+    pub supported_level: ClusterLevel,
 }
 
 /// The limits of the znode history.
@@ -176,6 +179,7 @@ impl EnsembleConfig {
             shortcuts: true,
             cluster: ClusterConfig::alone(),
             membership: None,
+            supported_level: ClusterLevel::LATEST,
         }
     }
 

@@ -12,6 +12,7 @@
 //! taken under an earlier one, never the other way round.
 use crate::config::EnsembleConfig;
 use crate::log::{SnapshotReceiver, ZnodeLog};
+use crate::member_levels::MemberLevels;
 use crate::members::ReconfigState;
 use crate::metrics::Metrics;
 use crate::order::{Halt, Order};
@@ -43,6 +44,7 @@ pub(crate) struct Core {
     pub(crate) history_status: Mutex<Option<crate::HistoryStatus>>,
     /// Held while history is deleted.
     pub(crate) enforcing_retention: Mutex<()>,
+    pub(crate) levels: MemberLevels,
     /// Held while a snapshot is written or installed.
     snapshotting: Mutex<()>,
     /// A snapshot takes the place of the tree; writing one of the old tree is given up.
@@ -74,6 +76,7 @@ impl Core {
             changing: ReconfigState::default(),
             history_status: Mutex::default(),
             enforcing_retention: Mutex::default(),
+            levels: MemberLevels::new(),
             snapshotting: Mutex::new(()),
             installing: AtomicBool::new(false),
             stopping: watch::Sender::new(false),

@@ -431,7 +431,7 @@ impl Ensemble {
 
 /// Whether a request needs a session that the log knows.
 fn creates_ephemeral(request: &Request) -> bool {
-    let is_ephemeral = |op: &Op| matches!(op, Op::Create(create) if create.mode.is_ephemeral());
+    let is_ephemeral = |op: &Op| op.as_create().is_some_and(|create| create.mode.is_ephemeral());
     match request {
         Request::Op(op) => is_ephemeral(op),
         Request::Multi(ops) => ops.iter().any(is_ephemeral),

@@ -1,6 +1,6 @@
 //! The cluster level: what all nodes of a cluster can read, write and serve.
 //!
-//! The controller computes it. The node passes it on to the ensemble, whose record kinds and forwarded operations depend on it.
+//! The controller computes it for the brokers, and `member_levels` for the voters and observers.
 use crate::ensemble::Ensemble;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -20,6 +20,8 @@ impl ClusterLevel {
     pub const ELIGIBLE_LEADERS: ClusterLevel = ClusterLevel(3);
     /// Version 0.2.0: node states and the balancer.
     pub const BALANCER: ClusterLevel = ClusterLevel(3);
+    /// Version 0.2.0: the operations of ClickHouse Keeper.
+    pub const KEEPER_EXTENSIONS: ClusterLevel = ClusterLevel(3);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::ELIGIBLE_LEADERS;
 
@@ -51,10 +53,9 @@ impl fmt::Display for ClusterLevel {
 }
 
 impl Ensemble {
-    /// The level that the ensemble may use. On a node without a broker it stays [`ClusterLevel::TRANSACTIONS`], the first level that has
-    /// such nodes.
+    /// The lower of [`Ensemble::ensemble_level`] and, on a node with a broker, the level of the brokers. Takes the tree's read lock.
     pub fn cluster_level(&self) -> ClusterLevel {
-        *self.core.state.cluster_level.lock()
+        self.ensemble_level().min(*self.core.state.cluster_level.lock())
     }
 
     /// Sets the nodes that are known to support only [`ClusterLevel::BASE`]. Such a leader makes a follower a voter only on its request.
@@ -66,7 +67,7 @@ impl Ensemble {
         }
     }
 
-    /// Sets the level that the ensemble may use.
+    /// Sets the level of the brokers.
     pub fn set_cluster_level(&self, level: ClusterLevel) {
         *self.core.state.cluster_level.lock() = level;
     }

@@ -32,6 +32,7 @@ mod follower_counts;
 mod forced_quorum;
 mod level;
 mod log;
+mod member_levels;
 mod members;
 mod metrics;
 mod offline;
@@ -46,6 +47,7 @@ mod tasks;
 mod topic;
 mod voters;
 mod wakeups;
+mod wire_stat;
 
 pub use crate::log::ZNODES_TOPIC;
 pub use chroot::Chroot;
@@ -58,6 +60,7 @@ pub use ensemble::{ConnectError, ConnectParams, Connected, Ensemble, Mode, Sessi
 pub use follower_counts::FollowerCounts;
 pub use forced_quorum::{DataSummary, ForcedQuorum};
 pub use level::ClusterLevel;
+pub use member_levels::LEVELS_ZNODE;
 pub use members::{Member, MemberList, Members, Membership, MembershipWatch, ReconfigError, Role};
 pub use metrics::Metrics;
 pub use offline::{Head, stored_tree};
@@ -71,3 +74,4 @@ pub use state::{
 };
 pub use topic::{ZnodeProduceError, ZnodeProduced, ZnodeRead, ZnodeReadError, ZnodeTopic};
 pub use voters::ReplicaProgress;
+pub use wire_stat::stat_from_wire;

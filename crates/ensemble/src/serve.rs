@@ -119,12 +119,14 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
     if !until_leading(core, epoch).await {
         return refuse(ErrorCode::NOT_CONTROLLER);
     }
+    core.levels.report(forwarded.node_id, forwarded.supported_level, epoch, core.world.clock.monotonic_ms());
     let message = match forwarded.reconfigs.pop() {
         Some(reconfig) => members::serve(core, epoch, reconfig).await,
         None => match judge_surely(core, forwarded).await {
             Ok(verdicts) => ForwardedResults {
                 error_code: ErrorCode::NONE,
                 verdicts: verdicts.iter().map(encode_verdict).collect(),
+                supported_level: core.config.supported_level.0,
             },
             Err(error) => return refuse(error),
         },

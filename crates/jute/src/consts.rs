@@ -108,6 +108,22 @@ codes! {
         History = 9000,
         /// A failed op in the results of a multi.
         Error = -1,
+        /// ClickHouse Keeper: the persistent or the ephemeral children.
+        FilteredList = 500,
+        /// ClickHouse Keeper: check that a znode is absent.
+        CheckNotExists = 501,
+        /// ClickHouse Keeper: create a znode unless it exists.
+        CreateIfNotExists = 502,
+        /// ClickHouse Keeper: delete a subtree.
+        RemoveRecursive = 503,
+        /// ClickHouse Keeper: check the fields of a stat.
+        CheckStat = 504,
+        /// ClickHouse Keeper: delete a znode if possible.
+        TryRemove = 505,
+        /// ClickHouse Keeper: the children with their stats and data.
+        ListWithStatsAndData = 506,
+        /// ClickHouse Keeper: the paths of all descendants.
+        ListRecursive = 507,
     }
 }
 

@@ -11,6 +11,7 @@
 mod connect;
 mod consts;
 pub mod history;
+pub mod keeper;
 mod multi;
 mod records;
 mod request;

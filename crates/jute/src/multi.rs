@@ -56,7 +56,8 @@ impl MultiOp {
         matches!(self, MultiOp::GetChildren(_) | MultiOp::GetData(_))
     }
 
-    fn decode(op: i32, input: &mut Bytes) -> Result<MultiOp, DecodeError> {
+    #[inline]
+    pub(crate) fn decode(op: i32, input: &mut Bytes) -> Result<MultiOp, DecodeError> {
         Ok(match OpCode::from_code(op) {
             Some(OpCode::Create) => MultiOp::Create(known_flag(Wire::decode(input)?)?),
             Some(OpCode::Create2) => MultiOp::Create2(known_flag(Wire::decode(input)?)?),

@@ -98,6 +98,19 @@ impl Wire for i64 {
     }
 }
 
+impl Wire for u8 {
+    const SIZE_MIN: usize = 1;
+
+    fn decode(input: &mut Bytes) -> Result<u8, DecodeError> {
+        need(input, 1)?;
+        Ok(input.get_u8())
+    }
+
+    fn encode(&self, out: &mut BytesMut) {
+        out.put_u8(*self);
+    }
+}
+
 /// One byte; whatever is not 0 is true, as in Java's `DataInput`.
 impl Wire for bool {
     const SIZE_MIN: usize = 1;

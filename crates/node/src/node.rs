@@ -208,6 +208,7 @@ impl Node {
         let new_cluster_id = settings.ensemble.cluster.cluster_id.take();
         settings.ensemble.cluster.cluster_id = folders.identity.cluster_id().map(str::to_owned);
         advertise(&settings.for_peers, node_id, &mut settings.ensemble.cluster);
+        settings.ensemble.supported_level = settings.supported_level;
         settings.ensemble.tree.protection = Some(crate::protected_znodes::is_protected);
         if let Some(config) = &settings.zookeeper {
             settings.ensemble.client_policy = config.client_policy(ports.zookeeper.as_ref());
@@ -304,6 +305,7 @@ impl Node {
         }
         self.ensemble().until_membership_applied().await;
         if let Some(frontend) = &self.zookeeper {
+            self.ensemble().until_levels_recorded().await;
             frontend.serve();
         }
         Ok(())

@@ -37,6 +37,7 @@ fn is_candidate(name: &str) -> bool {
             | "kafka-acl-extended"
             | "kafka-acl-extended-changes"
             | "latest_producer_id_block"
+            | "levels"
             | "log_dir_event_notification"
             | "users"
             | QUOTA_LIMITS
@@ -47,6 +48,9 @@ fn is_candidate(name: &str) -> bool {
 #[cold]
 #[inline(never)]
 fn is_protected_path(tree: &Tree, path: &str) -> bool {
+    if path == ensemble::LEVELS_ZNODE {
+        return true;
+    }
     let Ok(Some(chroot)) = kafka_place(tree) else { return false };
     let is_restricted = |path: &str| {
         let znode = tree.get(&chroot.full(path));

@@ -42,9 +42,11 @@ pub use ids::{SessionId, Zxid};
 pub use owner::{CreateMode, Owner, TTL_MS_MAX};
 pub use path::{CONFIG, is_valid as is_valid_path};
 pub use pending::Pending;
-pub use prepare::{CONFIG_VERSION, prepare};
+pub use prepare::{CONFIG_VERSION, REMOVED_ZNODES_MAX, prepare};
 pub use quota::{NamespaceQuota, Usage, quotas_by_namespace};
-pub use request::{ANY_VERSION, Context, Create, Op, Options, Plan, Planned, Prepared, Protection, Request};
+pub use request::{
+    ANY_VERSION, Context, Create, ExtensionOp, Op, Options, Plan, Planned, Prepared, Protection, Request,
+};
 pub use snapshot::{Image, NodeImage, NodeView, SessionImage, Snapshot, View};
 pub use stat::{RawStat, Stat, next_version};
 pub use tree::{NodeRef, Session, Tree};

@@ -13,6 +13,7 @@ use crate::acl::AclList;
 use crate::ids::{SessionId, Zxid};
 use crate::owner::Owner;
 use crate::path;
+use crate::stat::{RawStat, Stat};
 use crate::tree::{NodeRef, Tree};
 use crate::znode_path::ZnodePath;
 
@@ -27,6 +28,9 @@ pub(crate) struct NodeState {
     pub(crate) children: usize,
     pub(crate) mtime_ms: i64,
     pub(crate) mzxid: Zxid,
+    pub(crate) ctime_ms: i64,
+    pub(crate) czxid: Zxid,
+    pub(crate) pzxid: Zxid,
     pub(crate) data: DataState,
 }
 
@@ -51,8 +55,18 @@ impl NodeState {
             children: node.child_count(),
             mtime_ms: stat.mtime_ms,
             mzxid: stat.mzxid,
+            ctime_ms: stat.ctime_ms,
+            czxid: stat.czxid,
+            pzxid: stat.pzxid,
             data: DataState::Applied(node.data().map_or(0, <[u8]>::len)),
         }
+    }
+
+    /// The stat that clients will see.
+    pub(crate) fn stat(&self) -> Stat {
+        let NodeState { czxid, mzxid, pzxid, ctime_ms, mtime_ms, version, cversion, aversion, .. } = *self;
+        let raw = RawStat { czxid, mzxid, pzxid, ctime_ms, mtime_ms, version, cversion, aversion };
+        raw.for_client(self.owner, self.data_length(), self.children)
     }
 
     pub(crate) fn data_length(&self) -> usize {

@@ -2,6 +2,10 @@
 //! `PrepRequestProcessor`. Invariant: a refused request leaves no trace in `Pending`; an accepted one leaves exactly the
 //! effects that applying its transaction will have.
 
+mod extensions;
+
+pub use extensions::REMOVED_ZNODES_MAX;
+
 use bytes::Bytes;
 
 use crate::acl::{AclList, Perms};
@@ -44,6 +48,7 @@ pub fn prepare(
         usage: Vec::new(),
         acl_room: auth::GROWTH_BYTES_MAX,
         is_session_over,
+        removals: None,
     };
     match draft.request(request) {
         Ok(()) => {
@@ -74,6 +79,7 @@ struct Draft<'a> {
     /// By how many bytes its ACLs may still grow.
     acl_room: usize,
     is_session_over: bool,
+    removals: Option<Box<extensions::Removals>>,
 }
 
 impl Draft<'_> {
@@ -128,6 +134,7 @@ impl Draft<'_> {
                 self.raise_counters(path, *version, *cversion)?
             }
             Op::Put { path, data } => self.put(path, data)?,
+            Op::Extension(extension) => self.extension(op.path(), extension)?,
         };
         self.plan.push(planned);
         Ok(())
@@ -197,6 +204,7 @@ impl Draft<'_> {
             self.usage.retain(|(counted, _)| **counted != *top);
         }
         parent.children += 1;
+        parent.pzxid = zxid;
         parent.cversion = parent.cversion.wrapping_add(1);
         self.pending.put_node(zxid, parent_path.into(), Some(parent));
         let state = NodeState {
@@ -208,6 +216,9 @@ impl Draft<'_> {
             children: 0,
             mtime_ms: self.context.time_ms,
             mzxid: zxid,
+            ctime_ms: self.context.time_ms,
+            czxid: zxid,
+            pzxid: zxid,
             data: DataState::InFlight(data.clone()),
         };
         self.pending.put_node(zxid, path.clone(), Some(state));
@@ -248,6 +259,7 @@ impl Draft<'_> {
         let zxid = self.context.zxid;
         self.add_usage(&path, Usage { bytes: -(node.data_length() as i64), count: -1 });
         parent.children = parent.children.saturating_sub(1);
+        parent.pzxid = zxid;
         self.pending.put_node(zxid, parent_path.into(), Some(parent));
         self.pending.put_node(zxid, path.clone(), None);
         self.note_if_private(&node.acl);
@@ -309,6 +321,9 @@ impl Draft<'_> {
             children: node.children,
             mtime_ms: self.context.time_ms,
             mzxid: self.context.zxid,
+            ctime_ms: node.ctime_ms,
+            czxid: node.czxid,
+            pzxid: node.pzxid,
             data: DataState::InFlight(data.clone()),
         };
         Ok((set, usage))

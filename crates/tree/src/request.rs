@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use crate::acl::{AclList, AuthId};
 use crate::ids::{SessionId, Zxid};
 use crate::owner::CreateMode;
+use crate::stat::Stat;
 use crate::tree::Tree;
 use crate::txn::{PasswordDigest, Txn};
 use crate::znode_path::ZnodePath;
@@ -181,9 +182,91 @@ pub enum Op {
         /// Its path.
         path: ZnodePath,
     },
+    /// An operation of ClickHouse Keeper.
+    Extension(Box<ExtensionOp>),
+}
+
+/// A write operation that ClickHouse Keeper adds to ZooKeeper's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExtensionOp {
+    /// Creates a znode unless it exists.
+    CreateIfNotExists(Create),
+    /// Fails if the znode exists with this version.
+    CheckNotExists {
+        /// Its path.
+        path: ZnodePath,
+        /// The expected data version, or [`ANY_VERSION`].
+        version: i32,
+    },
+    /// Fails unless the znode has this version and stat.
+    CheckStat {
+        /// Its path.
+        path: ZnodePath,
+        /// The expected data version, or [`ANY_VERSION`].
+        version: i32,
+        /// The expected stat. Fields that are -1 are not compared.
+        stat: Stat,
+    },
+    /// Deletes a znode if it exists, has this version and has no children.
+    TryRemove {
+        /// Its path.
+        path: ZnodePath,
+        /// The expected data version, or [`ANY_VERSION`].
+        version: i32,
+    },
+    /// Deletes a znode and its descendants, if it exists.
+    RemoveRecursive {
+        /// Its path.
+        path: ZnodePath,
+        /// The maximum size of the subtree, including its root.
+        limit: u32,
+    },
+}
+
+impl ExtensionOp {
+    fn path(&self) -> &ZnodePath {
+        match self {
+            ExtensionOp::CreateIfNotExists(Create { path, .. })
+            | ExtensionOp::CheckNotExists { path, .. }
+            | ExtensionOp::CheckStat { path, .. }
+            | ExtensionOp::TryRemove { path, .. }
+            | ExtensionOp::RemoveRecursive { path, .. } => path,
+        }
+    }
+}
+
+impl From<ExtensionOp> for Op {
+    fn from(op: ExtensionOp) -> Op {
+        Op::Extension(Box::new(op))
+    }
+}
+
+impl Request {
+    /// Whether it contains an [`ExtensionOp`].
+    #[inline]
+    pub fn has_extensions(&self) -> bool {
+        match self {
+            Request::Op(op) => matches!(op, Op::Extension(_)),
+            Request::Multi(ops) => ops.iter().any(|op| matches!(op, Op::Extension(_))),
+            _ => false,
+        }
+    }
 }
 
 impl Op {
+    /// The arguments of a create or createIfNotExists.
+    #[inline]
+    pub fn as_create(&self) -> Option<&Create> {
+        match self {
+            Op::Create(create) => Some(create),
+            Op::Extension(op) => match &**op {
+                ExtensionOp::CreateIfNotExists(create) => Some(create),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
     /// The znode that it is about; of a sequential one, without the suffix.
     pub fn path(&self) -> &ZnodePath {
         match self {
@@ -196,6 +279,7 @@ impl Op {
             | Op::RaiseCounters { path, .. }
             | Op::Put { path, .. }
             | Op::Remove { path } => path,
+            Op::Extension(op) => op.path(),
         }
     }
 
@@ -204,10 +288,9 @@ impl Op {
         let of_acl = |acl: &AclList| acl.entries().iter().map(|entry| entry.id.size()).sum::<usize>();
         let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
         let content = match self {
-            Op::Create(create) => of_data(&create.data) + of_acl(&create.acl),
             Op::SetData { data, .. } | Op::Put { data, .. } => of_data(data),
             Op::SetAcl { acl, .. } => of_acl(acl),
-            _ => 0,
+            _ => self.as_create().map_or(0, |create| of_data(&create.data) + of_acl(&create.acl)),
         };
         self.path().len() + content
     }
@@ -240,6 +323,6 @@ pub enum Planned {
     SetAcl(usize),
     /// `Delete`, `DeleteContainer`, `Remove`, `Reap`.
     Delete(usize),
-    /// `Check`.
+    /// `Check`, or an extension that changes nothing.
     Check,
 }

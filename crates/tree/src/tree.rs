@@ -447,6 +447,17 @@ impl<'a> NodeRef<'a> {
         self.node.children().iter().map(move |&id| tree.slab.name(id))
     }
 
+    /// The children in no particular order.
+    pub fn child_nodes(&self) -> impl Iterator<Item = NodeRef<'a>> + use<'a> {
+        let tree = self.tree;
+        self.node.children().iter().map(move |&id| tree.node_ref(id))
+    }
+
+    /// The last segment of the path.
+    pub fn name(&self) -> &'a str {
+        self.tree.slab.name(self.id)
+    }
+
     /// Number of children.
     pub fn child_count(&self) -> usize {
         self.node.children().len()

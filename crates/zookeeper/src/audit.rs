@@ -6,7 +6,7 @@ use crate::auth::user_of;
 use crate::connection::Connection;
 use ensemble::{Completion, Ensemble, Identities, OpResult, Refusal};
 use std::net::IpAddr;
-use tree::{AclList, CreateMode, Op, Request, ZnodePath};
+use tree::{AclList, CreateMode, ExtensionOp, Op, Request, ZnodePath};
 
 /// What became of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,6 +170,8 @@ impl AuditedWrite {
         {
             let path = match results.get(index) {
                 Some(OpResult::Created(path, _)) => path,
+                // A conditional operation that changed nothing.
+                Some(OpResult::Checked) => continue,
                 _ => &change.path,
             };
             let event = Event {
@@ -197,6 +199,14 @@ impl Change {
             Op::SetAcl { path, acl, .. } => ("setAcl", path, None, Some(acl_text(acl))),
             Op::RaiseCounters { path, .. } => ("restore", path, None, None),
             Op::Check { path, .. } => (CHECK, path, None, None),
+            Op::Extension(extension) => match &**extension {
+                ExtensionOp::CreateIfNotExists(it) => ("create", &it.path, Some(type_name(it.mode)), None),
+                ExtensionOp::TryRemove { path, .. } => ("delete", path, None, None),
+                ExtensionOp::RemoveRecursive { path, .. } => ("removeRecursive", path, None, None),
+                ExtensionOp::CheckNotExists { path, .. } | ExtensionOp::CheckStat { path, .. } => {
+                    (CHECK, path, None, None)
+                }
+            },
         };
         Change { operation, path: path.clone(), znode_type, acl }
     }

@@ -119,6 +119,10 @@ pub(crate) struct Connection {
     busy: AtomicBool,
     /// Whether it has begun with TLS.
     pub(crate) secure: AtomicBool,
+    /// Whether the client has read the feature flags of ClickHouse Keeper.
+    pub(crate) uses_keeper: AtomicBool,
+    /// Whether the handshake has selected 64-bit xids.
+    pub(crate) has_long_xids: AtomicBool,
     outbox: Mutex<Outbox>,
 }
 
@@ -138,6 +142,8 @@ impl Connection {
             last_heard_ms: AtomicU64::new(frontend.now_ms()),
             busy: AtomicBool::new(false),
             secure: AtomicBool::new(false),
+            uses_keeper: AtomicBool::new(false),
+            has_long_xids: AtomicBool::new(false),
             outbox: Mutex::new(Outbox {
                 work: None,
                 stage: Stage::Opening,
@@ -552,7 +558,7 @@ impl Connection {
             return;
         }
         let before = work.buffer.len();
-        reply::put_reply(&mut work.buffer, asked.xid, zxid, err, body);
+        reply::put_reply(&mut work.buffer, self.has_long_xids.load(Relaxed), asked.xid, zxid, err, body);
         let size = (work.buffer.len() - before) as u64;
         outbox.stats.sent += 1;
         outbox.stats.answered(&answered);
@@ -641,7 +647,7 @@ impl Subscriber for Connection {
         }
         let work = outbox.work();
         let before = work.buffer.len();
-        reply::put_event(&mut work.buffer, event);
+        reply::put_event(&mut work.buffer, self.has_long_xids.load(Relaxed), event);
         let size = work.buffer.len() - before;
         outbox.stats.sent += 1;
         if outbox.unwritten() > OUTPUT_BYTES_MAX {

@@ -88,6 +88,11 @@ impl Frames {
         Ok(Some(frame))
     }
 
+    /// Removes the first `count` bytes regardless of framing, if they have arrived.
+    pub(crate) fn take(&mut self, count: usize) -> Option<Bytes> {
+        (self.buffer.len() >= count).then(|| self.buffer.split_to(count).freeze())
+    }
+
     /// Bytes that arrived and are not yet part of a returned frame.
     pub(crate) fn buffered(&self) -> &[u8] {
         &self.buffer

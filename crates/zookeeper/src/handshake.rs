@@ -21,6 +21,13 @@ use tree::{AuthId, SessionId, Zxid};
 /// The longest connect request; Apache's have 45 bytes.
 const CONNECT_BYTES_MAX: u32 = 4096;
 
+/// The protocol version with which ClickHouse requests 64-bit xids.
+const LONG_XID_VERSION: u8 = 11;
+/// The length and version of such a connect request. A compression flag follows, which the length does not count.
+const LONG_XID_PREFIX: [u8; 8] = [0, 0, 0, 45, 0, 0, 0, LONG_XID_VERSION];
+/// Its size, including the length and the flag.
+const LONG_XID_REQUEST_BYTES: usize = 4 + 45 + 1;
+
 /// What the first bytes were.
 enum First {
     Word(Word, u64),
@@ -126,6 +133,19 @@ async fn first(connection: &Connection, stream: &Stream, frames: &mut Frames) ->
                 connection.received();
                 return Ok(First::Word(word, u64::from_be_bytes(*mask)));
             }
+        } else if frames.buffered().starts_with(&LONG_XID_PREFIX) {
+            if let Some(request) = frames.take(LONG_XID_REQUEST_BYTES) {
+                connection.received();
+                let (prefix, [0, fields @ ..]) = request.split_at(LONG_XID_PREFIX.len()) else {
+                    // ClickHouse then reconnects without it.
+                    return Err(invalid(&"compression is not supported"));
+                };
+                connection.has_long_xids.store(true, Relaxed);
+                let mut frame = Bytes::from([&prefix[4..], fields].concat());
+                return ConnectRequest::decode(&mut frame)
+                    .map(First::Connect)
+                    .map_err(|error| invalid(&error));
+            }
         } else if let Some(mut frame) = frames.next_frame().map_err(|error| invalid(&error))? {
             connection.received();
             return ConnectRequest::decode(&mut frame).map(First::Connect).map_err(|error| invalid(&error));
@@ -149,6 +169,7 @@ async fn connect(connection: &Arc<Connection>, request: ConnectRequest) -> Optio
         return None;
     }
     let read_only = request.read_only.map(|_| reads_only);
+    let protocol_version = if connection.has_long_xids.load(Relaxed) { LONG_XID_VERSION.into() } else { 0 };
     let again = request.session_id != 0;
     if !frontend.throttle.admits(!again, frontend.now_ms(), &*frontend.world.random) {
         tracing::debug!(remote = %connection.remote(), "session creation is throttled (connection_throttle_tokens)");
@@ -173,7 +194,7 @@ async fn connect(connection: &Arc<Connection>, request: ConnectRequest) -> Optio
             }
             connection.set_session(SessionInfo { id: session.id(), timeout_ms, watcher: session.watcher() });
             let response = ConnectResponse {
-                protocol_version: 0,
+                protocol_version,
                 timeout_ms,
                 session_id: session.id().0,
                 password: Some(Bytes::copy_from_slice(&password)),
@@ -183,7 +204,7 @@ async fn connect(connection: &Arc<Connection>, request: ConnectRequest) -> Optio
             Some(session)
         }
         Err(ConnectError::Expired) => {
-            let response = ConnectResponse::expired(read_only);
+            let response = ConnectResponse { protocol_version, ..ConnectResponse::expired(read_only) };
             connection.put_raw(|out| put_frame(out, |out| response.encode(out)));
             None
         }

@@ -5,7 +5,7 @@
 //! with responses and watch events in zxid order, and a task (`serving`) unless it is `idle`.
 //! `authentication` admits a request and `request` decodes it; `reads` and `writes` build the responses.
 //! `frontend` holds the listener and its limits, `four_letter` the commands, `audit` the audit log and
-//! `internal_client` in-process clients.
+//! `internal_client` in-process clients. `keeper` has ClickHouse Keeper's extensions.
 //!
 //! This crate knows nothing of topics, offsets or the log. A comment such as `(reference 3.6)` refers to
 //! docs/compatibility/zookeeper.md.
@@ -23,6 +23,7 @@ mod handshake;
 mod history_request;
 mod idle;
 mod internal_client;
+mod keeper;
 mod namespaces;
 mod opcode;
 mod ports;

@@ -6,17 +6,25 @@ use jute::OpCode;
 /// The name that `cons` shows as `lop`.
 pub(crate) fn short_name(op: OpCode) -> &'static str {
     match op {
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => "CREA",
-        OpCode::Delete | OpCode::DeleteContainer => "DELE",
+        OpCode::Create
+        | OpCode::Create2
+        | OpCode::CreateContainer
+        | OpCode::CreateTtl
+        | OpCode::CreateIfNotExists => "CREA",
+        OpCode::Delete | OpCode::DeleteContainer | OpCode::TryRemove | OpCode::RemoveRecursive => "DELE",
         OpCode::Exists => "EXIS",
         OpCode::GetData => "GETD",
         OpCode::SetData => "SETD",
         OpCode::GetAcl => "GETA",
         OpCode::SetAcl => "SETA",
-        OpCode::GetChildren | OpCode::GetChildren2 => "GETC",
+        OpCode::GetChildren
+        | OpCode::GetChildren2
+        | OpCode::FilteredList
+        | OpCode::ListWithStatsAndData
+        | OpCode::ListRecursive => "GETC",
         OpCode::Sync => "SYNC",
         OpCode::Ping => "PING",
-        OpCode::Check => "CHEC",
+        OpCode::Check | OpCode::CheckNotExists | OpCode::CheckStat => "CHEC",
         OpCode::Multi => "MULT",
         OpCode::MultiRead => "MLTR",
         OpCode::Reconfig => "RECO",
@@ -38,17 +46,25 @@ pub(crate) fn short_name(op: OpCode) -> &'static str {
 /// The name in the keys `zk_op_count_<name>` of `mntr`; several operations share one.
 pub(crate) fn metric_name(op: OpCode) -> Option<&'static str> {
     Some(match op {
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => "create",
-        OpCode::Delete | OpCode::DeleteContainer => "delete",
+        OpCode::Create
+        | OpCode::Create2
+        | OpCode::CreateContainer
+        | OpCode::CreateTtl
+        | OpCode::CreateIfNotExists => "create",
+        OpCode::Delete | OpCode::DeleteContainer | OpCode::TryRemove | OpCode::RemoveRecursive => "delete",
         OpCode::Exists => "exists",
         OpCode::GetData => "get_data",
         OpCode::SetData => "set_data",
         OpCode::GetAcl => "get_acl",
         OpCode::SetAcl => "set_acl",
-        OpCode::GetChildren | OpCode::GetChildren2 => "get_children",
+        OpCode::GetChildren
+        | OpCode::GetChildren2
+        | OpCode::FilteredList
+        | OpCode::ListWithStatsAndData
+        | OpCode::ListRecursive => "get_children",
         OpCode::Sync => "sync",
         OpCode::Ping => "ping",
-        OpCode::Check => "check",
+        OpCode::Check | OpCode::CheckNotExists | OpCode::CheckStat => "check",
         OpCode::Multi => "multi",
         OpCode::MultiRead => "multi_read",
         OpCode::Reconfig => "reconfig",
@@ -76,6 +92,9 @@ pub(crate) fn is_write(op: OpCode) -> bool {
             | OpCode::CreateTtl
             | OpCode::Delete
             | OpCode::DeleteContainer
+            | OpCode::CreateIfNotExists
+            | OpCode::TryRemove
+            | OpCode::RemoveRecursive
             | OpCode::SetData
             | OpCode::SetAcl
             | OpCode::Multi

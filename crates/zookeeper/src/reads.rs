@@ -4,20 +4,21 @@
 //! moment; a watch is registered before its answer is in the outbox, and nothing can fire in between.
 use crate::auth::user_of;
 use crate::connection::Connection;
+use crate::keeper;
 use crate::namespaces::STAT_BYTES;
 use crate::reply::{put_multi_end, put_multi_error, put_multi_header, put_stat};
 use crate::request::{Read, Refused, RequestInfo};
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use ensemble::{Identities, ReadView, Subscriber, WatchEvent, WatchKind, WatcherId};
 use jute::{ErrorCode, MultiOp, OpCode, put_buffer, put_count, put_text};
 use std::cell::Cell;
-use tree::{Acl, AuthId, EventKind, NodeRef, Options, Perms, SessionId, Tree, Zxid};
+use tree::{Acl, AuthId, EventKind, NodeRef, Options, Perms, SessionId, Stat, Tree, Zxid};
 
 /// The longest answer; a request for more ends its connection. Clients refuse far shorter ones (`jute.maxbuffer`).
 const REPLY_BYTES_MAX: usize = 256 << 20;
 /// The longest answer to a multiRead, as in ZooKeeper since 3.9.7 (`zookeeper.multiRead.maxResponseBytes`): a short request can name a long
 /// znode many times.
-const MULTI_READ_BYTES_MAX: usize = 64 << 20;
+pub(crate) const MULTI_READ_BYTES_MAX: usize = 64 << 20;
 
 /// One connection's reads at one moment.
 pub(crate) struct Reader<'a> {
@@ -64,6 +65,11 @@ impl<'a> Reader<'a> {
                 self.get_ephemerals(asked, prefix.as_deref().unwrap_or_default())
             }
             Read::Multi(ops) => self.multi(asked, &ops),
+            Read::Keeper(op, body) => self.keeper(asked, op, body),
+            Read::VirtualZnode(data) => self.put(asked, |out| {
+                put_buffer(Some(&data), out);
+                put_stat(out, &Stat { data_length: data.len() as i32, ..Stat::default() });
+            }),
             Read::SetWatches(request) => self.set_watches(asked, &request),
             Read::AddWatch { path, kind } => {
                 self.view.watch(self.watcher, &path, kind);
@@ -270,6 +276,15 @@ impl<'a> Reader<'a> {
         }
         put_multi_end(&mut results);
         self.put(asked, |out| out.put_slice(&results))
+    }
+
+    #[inline(never)]
+    fn keeper(&self, asked: &RequestInfo, op: OpCode, body: Bytes) -> Result<(), ErrorCode> {
+        let response = keeper::reads::execute(self.view.tree(), &self.identities, self.options, op, body)?;
+        for (path, kind) in &response.watches {
+            self.view.watch(self.watcher, path, *kind);
+        }
+        self.put(asked, |out| out.put_slice(&response.body))
     }
 
     /// Sets watches again after a reconnect, or tells what they would have told meanwhile (reference 3.13).

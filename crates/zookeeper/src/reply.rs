@@ -3,23 +3,35 @@
 //! Invariant: what the tree has at hand as slices is written straight into the connection's buffer, without a record between.
 use bytes::{BufMut, BytesMut};
 use ensemble::{OpResult, WatchEvent};
-use jute::{
-    MultiHeader, OpCode, ReplyHeader, STATE_SYNC_CONNECTED, Wire, ZXID_NONE, put_frame, put_text, xid,
-};
+use jute::{ErrorCode, MultiHeader, OpCode, STATE_SYNC_CONNECTED, Wire, ZXID_NONE, put_frame, put_text, xid};
+use std::cmp::Ordering;
 use tree::Stat;
 
 /// Appends an answer. `body` is written in any case: an error's body is empty but for a few (reference 3.2).
-pub(crate) fn put_reply(out: &mut BytesMut, xid: i32, zxid: i64, err: i32, body: impl FnOnce(&mut BytesMut)) {
+pub(crate) fn put_reply(
+    out: &mut BytesMut,
+    has_long_xids: bool,
+    xid: i64,
+    zxid: i64,
+    err: i32,
+    body: impl FnOnce(&mut BytesMut),
+) {
     put_frame(out, |out| {
-        ReplyHeader { xid, zxid, err }.encode(out);
+        if has_long_xids {
+            out.put_i64(xid);
+        } else {
+            out.put_i32(xid as i32);
+        }
+        out.put_i64(zxid);
+        out.put_i32(err);
         body(out);
     });
 }
 
 /// Appends a watch event (reference 3.8): its header has the transaction's zxid, or -1 for a catch-up of setWatches.
-pub(crate) fn put_event(out: &mut BytesMut, event: &WatchEvent) {
+pub(crate) fn put_event(out: &mut BytesMut, has_long_xids: bool, event: &WatchEvent) {
     let zxid = event.zxid.map_or(ZXID_NONE, |zxid| zxid.0);
-    put_reply(out, xid::WATCH_EVENT, zxid, 0, |out| {
+    put_reply(out, has_long_xids, xid::WATCH_EVENT.into(), zxid, 0, |out| {
         out.put_i32(event.kind as i32);
         out.put_i32(STATE_SYNC_CONNECTED);
         put_text(&event.path, out);
@@ -55,10 +67,12 @@ pub(crate) enum Shape {
     Stat,
     /// Nothing but the header (delete, closeSession).
     Header,
-    /// The path that was asked for (sync).
+    /// The path that was asked for (sync, createIfNotExists).
     Echo(jute::Text),
     /// One result per operation (multi), each in the shape of its opcode.
     Multi(Vec<OpCode>),
+    /// The same for a client of ClickHouse Keeper.
+    KeeperMulti(Vec<(OpCode, Shape)>),
 }
 
 impl Shape {
@@ -84,8 +98,19 @@ impl Shape {
                 }
             }
             Shape::Multi(ops) => put_multi_success(out, ops, results),
+            Shape::KeeperMulti(ops) => put_keeper_multi_success(out, ops, results),
         }
     }
+}
+
+#[inline(never)]
+fn put_keeper_multi_success(out: &mut BytesMut, ops: &[(OpCode, Shape)], results: &[OpResult]) {
+    for ((op, shape), result) in ops.iter().zip(results) {
+        let op = if *shape == Shape::PathStat { OpCode::Create2 } else { *op };
+        put_multi_header(out, op.code(), 0);
+        shape.put_success(out, std::slice::from_ref(result));
+    }
+    put_multi_end(out);
 }
 
 fn put_multi_success(out: &mut BytesMut, ops: &[OpCode], results: &[OpResult]) {
@@ -111,6 +136,21 @@ fn put_multi_success(out: &mut BytesMut, ops: &[OpCode], results: &[OpResult]) {
     put_multi_end(out);
 }
 
+/// Appends the results of a multi whose operation at index `failed` was rejected with `err`.
+pub(crate) fn put_multi_failure(out: &mut BytesMut, count: usize, failed: usize, err: i32) {
+    for index in 0..count {
+        put_multi_error(
+            out,
+            match index.cmp(&failed) {
+                Ordering::Less => ErrorCode::Ok.code(),
+                Ordering::Equal => err,
+                Ordering::Greater => ErrorCode::RuntimeInconsistency.code(),
+            },
+        );
+    }
+    put_multi_end(out);
+}
+
 /// Appends what precedes one result of a multi.
 pub(crate) fn put_multi_header(out: &mut BytesMut, op: i32, err: i32) {
     MultiHeader { op, done: false, err }.encode(out);
@@ -131,7 +171,7 @@ pub(crate) fn put_multi_end(out: &mut BytesMut) {
 mod tests {
     use super::*;
     use bytes::{Buf, Bytes};
-    use jute::{MultiResponse, MultiResult, Response};
+    use jute::{MultiResponse, MultiResult, ReplyHeader, Response};
     use tree::{EventKind, Zxid};
 
     fn frame(mut out: BytesMut) -> (ReplyHeader, Bytes) {
@@ -179,7 +219,7 @@ mod tests {
     fn zk_3_8_events_carry_the_zxid_of_their_transaction() {
         for (zxid, shown) in [(Some(Zxid(0x42)), 0x42), (None, -1)] {
             let mut out = BytesMut::new();
-            put_event(&mut out, &WatchEvent { kind: EventKind::DataChanged, path: "/a".into(), zxid });
+            put_event(&mut out, false, &WatchEvent { kind: EventKind::DataChanged, path: "/a".into(), zxid });
             let (header, mut body) = frame(out);
             assert_eq!(header, ReplyHeader { xid: -1, zxid: shown, err: 0 });
             let event = jute::WatcherEvent::decode(&mut body).expect("an event");
@@ -200,7 +240,7 @@ mod tests {
             OpResult::Checked,
         ];
         let mut out = BytesMut::new();
-        put_reply(&mut out, 7, 9, 0, |out| Shape::Multi(ops).put_success(out, &results));
+        put_reply(&mut out, false, 7, 9, 0, |out| Shape::Multi(ops).put_success(out, &results));
         let (_, mut body) = frame(out);
         let Ok(Response::Multi(MultiResponse { results })) =
             Response::decode(OpCode::Multi.code(), &mut body)

@@ -2,22 +2,23 @@
 //!
 //! Invariants: a request that can't be read is still answered in its place, with ZooKeeper's error; nothing here looks at the tree.
 use crate::authentication::Authentication;
-use crate::frontend::Frontend;
-use crate::reply::{Shape, put_multi_end};
+use crate::connection::Connection;
+use crate::keeper;
+use crate::reply::{Shape, put_multi_end, put_multi_failure};
 use bytes::{Bytes, BytesMut};
 use ensemble::{WatchKind, WatcherType};
 use jute::{
-    AddWatchMode, CreateRequest, ErrorCode, MultiOp, OpCode, ReconfigRequest, RequestHeader, Text, Wire,
-    ZXID_NONE, put_buffer, xid,
+    AddWatchMode, CreateRequest, ErrorCode, MultiOp, OpCode, ReconfigRequest, Text, Wire, ZXID_NONE,
+    put_buffer, xid,
 };
-use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use tree::{Acl, AclList, AuthId, Create, CreateMode, Op, Perms, Request, ZnodePath};
 
 /// The head of a request, which its answer needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RequestInfo {
     /// The xid of the answer.
-    pub(crate) xid: i32,
+    pub(crate) xid: i64,
     /// The operation; `None` for an unknown one.
     pub(crate) op: Option<OpCode>,
     /// Monotonic milliseconds of its arrival.
@@ -84,6 +85,10 @@ pub(crate) enum Read {
         prefix: Option<Text>,
     },
     Multi(Vec<MultiOp>),
+    /// A read of ClickHouse Keeper, with its encoded body.
+    Keeper(OpCode, Bytes),
+    /// The data of a znode that is not in the tree.
+    VirtualZnode(Bytes),
     SetWatches(jute::SetWatches2Request),
     AddWatch {
         path: Text,
@@ -116,6 +121,8 @@ pub(crate) enum Body {
     None,
     /// An empty multi response (reference 3.2).
     EmptyMulti,
+    /// The results of a multi of this many operations that exceeds `jute.maxbuffer`.
+    OversizedMulti(usize),
     /// What a login by SASL says to the client; a failed one says null.
     Token(Option<Bytes>),
 }
@@ -126,6 +133,7 @@ impl Body {
         match self {
             Body::None => {}
             Body::EmptyMulti => put_multi_end(out),
+            Body::OversizedMulti(count) => put_multi_failure(out, *count, 0, ErrorCode::BadArguments.code()),
             Body::Token(token) => put_buffer(token.as_deref(), out),
         }
     }
@@ -194,25 +202,35 @@ pub(crate) struct NoHeader(usize);
 pub(crate) fn parse(
     mut frame: Bytes,
     gate: &mut Authentication,
-    remote: SocketAddr,
-    frontend: &Frontend,
+    connection: &Connection,
     now_ms: u64,
 ) -> Result<Call, NoHeader> {
     let bytes = frame.len();
-    let header = RequestHeader::decode(&mut frame).map_err(|_| NoHeader(bytes))?;
-    let op = OpCode::from_code(header.op).filter(|op| is_for_clients(*op));
+    let xid = match connection.has_long_xids.load(Relaxed) {
+        true => i64::decode(&mut frame),
+        false => i32::decode(&mut frame).map(i64::from),
+    };
+    let xid = xid.map_err(|_| NoHeader(bytes))?;
+    let op = OpCode::from_code(i32::decode(&mut frame).map_err(|_| NoHeader(bytes))?);
+    let uses_keeper = connection.uses_keeper.load(Relaxed);
+    let is_extended = uses_keeper && op.is_some_and(keeper::extends);
+    let op = op.filter(|op| is_extended || (is_for_clients(*op) && !op.is_keeper_extension()));
     // A ping is answered with its special xid, whatever the client sent.
-    let xid = if op == Some(OpCode::Ping) { xid::PING } else { header.xid };
+    let xid = if op == Some(OpCode::Ping) { xid::PING.into() } else { xid };
     let asked = RequestInfo { xid, op, arrived_ms: now_ms, bytes };
     if let Some(refused) = gate.refusal(op) {
         return Ok(Call { asked, action: Action::Read(refused) });
     }
     let action = match op {
         None => Action::Read(Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE)),
+        Some(op) if uses_keeper && keeper::is_oversized(connection, op, bytes) => {
+            Action::Read(keeper::reject_oversized(connection, op, frame))
+        }
+        Some(op) if is_extended => keeper::action(connection, op, frame),
         Some(op) => match jute::Request::decode(op.code(), &mut frame) {
-            Ok(request) => action(request, gate, remote, frontend),
+            Ok(request) => action(request, gate, connection),
             Err(error) => {
-                tracing::debug!(%remote, op = op.name(), %error, "a request can't be read");
+                tracing::debug!(remote = %connection.remote(), op = op.name(), %error, "a request can't be read");
                 Action::Read(match op {
                     OpCode::Auth => Refused::and_close(ErrorCode::AuthFailed, 0),
                     _ => Refused::with(ErrorCode::MarshallingError),
@@ -233,12 +251,7 @@ pub fn served_requests() -> impl Iterator<Item = (i32, &'static str)> {
     OpCode::ALL.iter().filter(|op| is_for_clients(**op)).map(|op| (op.code(), op.name()))
 }
 
-fn action(
-    request: jute::Request,
-    gate: &mut Authentication,
-    remote: SocketAddr,
-    frontend: &Frontend,
-) -> Action {
+fn action(request: jute::Request, gate: &mut Authentication, connection: &Connection) -> Action {
     use jute::Request as Asks;
     let read = match request {
         Asks::Create(request) => return create(request, None, CreateKind::Flags, Shape::Path),
@@ -273,6 +286,10 @@ fn action(
         Asks::CloseSession => return Action::Write(Write::Close),
         Asks::Ping => Read::Ping,
         Asks::Exists(request) => Read::Exists { path: request.path, watch: request.watch },
+        Asks::GetData(request) if request.path.starts_with(keeper::PATH_PREFIX) => {
+            keeper::discover(connection, &request.path)
+                .unwrap_or(Read::GetData { path: request.path, watch: request.watch })
+        }
         Asks::GetData(request) => Read::GetData { path: request.path, watch: request.watch },
         Asks::GetAcl(request) => Read::GetAcl { path: request.path },
         Asks::GetChildren(request) => {
@@ -310,8 +327,10 @@ fn action(
             None => Refused::with(ErrorCode::MarshallingError),
         },
         Asks::WhoAmI => Read::WhoAmI,
-        Asks::Auth(packet) => gate.prove(&packet, remote, frontend),
-        Asks::Sasl(message) => gate.log_in(message.token.as_deref(), remote, frontend),
+        Asks::Auth(packet) => gate.prove(&packet, connection.remote(), connection.frontend()),
+        Asks::Sasl(message) => {
+            gate.log_in(message.token.as_deref(), connection.remote(), connection.frontend())
+        }
         Asks::Reconfig(request) => return Action::Write(Write::Reconfig(request)),
         Asks::Check(_) => Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE),
     };
@@ -365,23 +384,27 @@ fn multi(ops: Vec<MultiOp>) -> Result<Action, ErrorCode> {
     let codes = ops.iter().map(MultiOp::op_code).collect();
     let mut asked = Vec::with_capacity(ops.len());
     for op in ops {
-        asked.push(match op {
-            MultiOp::Create(request) | MultiOp::Create2(request) => {
-                create_op(request, None, CreateKind::Flags)?
-            }
-            MultiOp::CreateContainer(request) => create_op(request, None, CreateKind::Container)?,
-            MultiOp::CreateTtl(request) => {
-                let jute::CreateTtlRequest { path, data, acl, flags, ttl } = request;
-                create_op(CreateRequest { path, data, acl, flags }, Some(ttl), CreateKind::Flags)
-                    .map_err(|_| ErrorCode::MarshallingError)?
-            }
-            MultiOp::Delete(request) => delete(&request),
-            MultiOp::SetData(request) => set_data(request),
-            MultiOp::Check(request) => Op::Check { path: path_of(&request.path), version: request.version },
-            MultiOp::GetChildren(_) | MultiOp::GetData(_) => return Err(ErrorCode::MarshallingError),
-        });
+        asked.push(multi_op(op)?);
     }
     Ok(Action::Write(Write::Change(Request::Multi(asked), Shape::Multi(codes))))
+}
+
+/// Converts one operation of a multi.
+#[inline]
+pub(crate) fn multi_op(op: MultiOp) -> Result<Op, ErrorCode> {
+    Ok(match op {
+        MultiOp::Create(request) | MultiOp::Create2(request) => create_op(request, None, CreateKind::Flags)?,
+        MultiOp::CreateContainer(request) => create_op(request, None, CreateKind::Container)?,
+        MultiOp::CreateTtl(request) => {
+            let jute::CreateTtlRequest { path, data, acl, flags, ttl } = request;
+            create_op(CreateRequest { path, data, acl, flags }, Some(ttl), CreateKind::Flags)
+                .map_err(|_| ErrorCode::MarshallingError)?
+        }
+        MultiOp::Delete(request) => delete(&request),
+        MultiOp::SetData(request) => set_data(request),
+        MultiOp::Check(request) => Op::Check { path: path_of(&request.path), version: request.version },
+        MultiOp::GetChildren(_) | MultiOp::GetData(_) => return Err(ErrorCode::MarshallingError),
+    })
 }
 
 /// A multiRead; one of writes is refused with a body (reference 3.2). A mix was refused when it was decoded.

@@ -7,6 +7,7 @@ use crate::authentication::Authentication;
 use crate::connection::{Connection, Ending};
 use crate::frames::Frames;
 use crate::handshake;
+use crate::keeper;
 use crate::reads::{self, Reader};
 use crate::reconfig;
 use crate::reply::Shape;
@@ -124,7 +125,6 @@ async fn serve(
     mut frames: Frames,
     mut gate: Authentication,
 ) -> Served {
-    frames.set_max(connection.frontend().config.jute_max_buffer);
     loop {
         let mut serving = Serving::new(connection.clone(), session, stream, frames, gate);
         let outcome = serving.serve().await;
@@ -393,9 +393,9 @@ impl Serving {
     fn parse_calls(&mut self) -> io::Result<()> {
         let (frontend, calls, bytes) = (self.connection.frontend(), self.calls.len(), self.call_bytes);
         let now_ms = frontend.now_ms();
+        self.frames.set_max(keeper::frame_limit(&self.connection));
         while let Some(frame) = self.frames.next_frame().map_err(invalid)? {
-            let call = request::parse(frame, &mut self.gate, self.connection.remote(), frontend, now_ms)
-                .map_err(invalid)?;
+            let call = request::parse(frame, &mut self.gate, &self.connection, now_ms).map_err(invalid)?;
             self.call_bytes += call.asked.bytes;
             let call = if self.reads_only { call.without_writes() } else { call };
             self.said_last = call.ends_connection();

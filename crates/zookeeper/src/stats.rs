@@ -18,7 +18,7 @@ pub(crate) struct Answered {
     /// The operation; `None` for one that the server doesn't know.
     pub(crate) operation: Option<OpCode>,
     /// The request's xid.
-    pub(crate) xid: i32,
+    pub(crate) xid: i64,
     /// The reply's zxid.
     pub(crate) zxid: i64,
     /// Monotonic milliseconds at which the request arrived.
@@ -34,7 +34,7 @@ pub(crate) struct ConnectionStats {
     pub(crate) sent: u64,
     last_operation: Option<OpCode>,
     /// -1 before the first.
-    pub(crate) last_cxid: i32,
+    pub(crate) last_cxid: i64,
     pub(crate) last_zxid: i64,
     pub(crate) last_response_ms: u64,
     pub(crate) last_latency: u32,
@@ -209,7 +209,7 @@ impl ServerStats {
 mod tests {
     use super::*;
 
-    fn answered(xid: i32, latency: u64) -> Answered {
+    fn answered(xid: i64, latency: u64) -> Answered {
         Answered { operation: Some(OpCode::GetData), xid, zxid: 7, arrived_ms: 100, now_ms: 100 + latency }
     }
 

@@ -6,11 +6,9 @@ use crate::audit::{AuditedWrite, Requester};
 use crate::connection::Connection;
 use crate::namespaces;
 use crate::reads;
-use crate::reply::{Shape, put_multi_end, put_multi_error};
+use crate::reply::{Shape, put_multi_failure};
 use crate::request::RequestInfo;
 use ensemble::{Completion, Identities, Outcome, ReadView, Refusal};
-use jute::ErrorCode;
-use std::cmp::Ordering;
 use std::sync::Arc;
 use tree::{Op, Refused, Request, TreeError, ZnodePath};
 
@@ -101,20 +99,10 @@ fn answer(
 
 /// A refusal is a header, or for a multi the result of each operation (reference 3.2).
 fn refuse(connection: &Connection, asked: &RequestInfo, shape: &Shape, zxid: i64, err: i32, failed: usize) {
-    let Shape::Multi(ops) = shape else {
-        return connection.answer(asked, zxid, err, |_| {});
+    let count = match shape {
+        Shape::Multi(ops) => ops.len(),
+        Shape::KeeperMulti(ops) => ops.len(),
+        _ => return connection.answer(asked, zxid, err, |_| {}),
     };
-    connection.answer(asked, zxid, 0, |out| {
-        for index in 0..ops.len() {
-            put_multi_error(
-                out,
-                match index.cmp(&failed) {
-                    Ordering::Less => ErrorCode::Ok.code(),
-                    Ordering::Equal => err,
-                    Ordering::Greater => ErrorCode::RuntimeInconsistency.code(),
-                },
-            );
-        }
-        put_multi_end(out);
-    });
+    connection.answer(asked, zxid, 0, |out| put_multi_failure(out, count, failed, err));
 }

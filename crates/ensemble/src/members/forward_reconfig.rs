@@ -87,6 +87,7 @@ async fn ask_leader(
         incarnation: own.incarnation,
         leader_epoch,
         reconfigs: vec![encode(auth, asked)],
+        supported_level: core.config.supported_level.0,
         ..Default::default()
     };
     let request_data = kafka_wire::encode_prefixed(&message, VERSION).map_err(|_| ReconfigError::Unknown)?;

@@ -3,15 +3,17 @@
 //! Invariants: both are encoded losslessly. A message that cannot be decoded is rejected as a whole, so a
 //! decision always matches its request.
 use crate::state::{Identities, OpResult, Refusal};
+use crate::wire_stat::{stat_from_wire, stat_to_wire};
 use bytes::{Bytes, BytesMut};
+use jute::Wire;
 use kafka_wire::Few;
 use kafka_wire::messages::forwarded::{
     ForwardedAcl, ForwardedId, ForwardedOp, ForwardedPlan, ForwardedResult, ForwardedWrite,
 };
 use std::sync::Arc;
 use tree::{
-    Acl, AclList, AuthId, Create, CreateMode, Op, PasswordDigest, Perms, Plan, Planned, Refused, Request,
-    SessionId, TreeError, ZnodePath, Zxid,
+    Acl, AclList, AuthId, Create, CreateMode, ExtensionOp, Op, PasswordDigest, Perms, Plan, Planned, Refused,
+    Request, SessionId, TreeError, ZnodePath, Zxid,
 };
 
 /// What a session, or the server itself, wants of the leader.
@@ -58,6 +60,7 @@ impl LeaderRequest {
                     | Op::Check { path, .. }
                     | Op::RaiseCounters { path, .. }
                     | Op::Remove { path } => path.len(),
+                    Op::Extension(_) => FIXED + op.size() + op.as_create().map_or(0, |it| acl(&it.acl)),
                 }
         };
         let LeaderRequest::Write { auth, request, .. } = self else { return FIXED };
@@ -111,6 +114,11 @@ const CHECK: i8 = 5;
 const PUT: i8 = 6;
 const REMOVE: i8 = 7;
 const RAISE_COUNTERS: i8 = 8;
+const CREATE_IF_NOT_EXISTS: i8 = 9;
+const CHECK_NOT_EXISTS: i8 = 10;
+const CHECK_STAT: i8 = 11;
+const TRY_REMOVE: i8 = 12;
+const REMOVE_RECURSIVE: i8 = 13;
 
 const SEQUENCED: i8 = 0;
 const ANSWER: i8 = 1;
@@ -192,9 +200,22 @@ fn encode_ask(ask: &LeaderRequest, texts: &mut BytesMut) -> ForwardedWrite {
                     wire.session = id.0;
                 }
             }
+            if request.has_extensions() {
+                wrap_extensions(&mut wire);
+            }
             wire
         }
     }
+}
+
+/// Encodes a request with extensions as a single check, followed by its real operations.
+///
+/// A queued request can reach a leader below level 3 after an election. Such a leader rejects a whole Envelope that
+/// has an unknown operation, which would block all forwarding. In this form it decodes only the check, and fails
+/// that one request with `Unimplemented`.
+fn wrap_extensions(wire: &mut ForwardedWrite) {
+    let mode = std::mem::replace(&mut wire.kind, WRITE_OP).into();
+    wire.ops.insert(0, ForwardedOp { kind: CHECK, mode, ..Default::default() });
 }
 
 /// Reads asks; `None` if one makes no sense.
@@ -220,6 +241,10 @@ fn are_the_same(wire: &[ForwardedId], ids: &[AuthId]) -> bool {
 fn decode_ask(wire: &mut ForwardedWrite, auth: &Identities) -> Option<LeaderRequest> {
     let session = (wire.session != NO_SESSION).then_some(SessionId(wire.session));
     let digest = |bytes: &Bytes| PasswordDigest::try_from(&bytes[..]).ok();
+    if wire.kind == WRITE_OP && wire.ops.len() > 1 {
+        // See `wrap_extensions`.
+        wire.kind = wire.ops.remove(0).mode.try_into().ok()?;
+    }
     let (session, request) = match wire.kind {
         SYNC => return Some(LeaderRequest::Sync),
         ATTACH => {
@@ -286,20 +311,46 @@ fn encode_op(op: &Op, texts: &mut BytesMut) -> ForwardedOp {
         Op::RaiseCounters { version, cversion, .. } => {
             ForwardedOp { kind: RAISE_COUNTERS, version: *version, cversion: *cversion, ..wire }
         }
+        Op::Extension(op) => encode_extension(op, wire, texts),
     }
+}
+
+#[inline(never)]
+fn encode_extension(op: &ExtensionOp, wire: ForwardedOp, texts: &mut BytesMut) -> ForwardedOp {
+    match op {
+        ExtensionOp::CreateIfNotExists(create) => {
+            ForwardedOp { kind: CREATE_IF_NOT_EXISTS, ..encode_op(&Op::Create(create.clone()), texts) }
+        }
+        ExtensionOp::CheckNotExists { version, .. } => {
+            ForwardedOp { kind: CHECK_NOT_EXISTS, version: *version, ..wire }
+        }
+        ExtensionOp::CheckStat { version, stat, .. } => {
+            stat_to_wire(stat).encode(texts);
+            ForwardedOp { kind: CHECK_STAT, version: *version, data: Some(texts.split().freeze()), ..wire }
+        }
+        ExtensionOp::TryRemove { version, .. } => ForwardedOp { kind: TRY_REMOVE, version: *version, ..wire },
+        ExtensionOp::RemoveRecursive { limit, .. } => {
+            ForwardedOp { kind: REMOVE_RECURSIVE, version: limit.cast_signed(), ..wire }
+        }
+    }
+}
+
+#[inline]
+fn decode_create(path: ZnodePath, wire: &mut ForwardedOp) -> Option<Create> {
+    Some(Create {
+        path,
+        data: wire.data.take(),
+        acl: decode_acl(&wire.acl)?,
+        mode: CreateMode::from_flag(wire.mode)?,
+        ttl_ms: wire.has_ttl.then_some(wire.ttl_ms),
+    })
 }
 
 fn decode_op(wire: &mut ForwardedOp) -> Option<Op> {
     let path = ZnodePath::from(text(&wire.path)?);
     let version = wire.version;
     Some(match wire.kind {
-        CREATE => Op::Create(Create {
-            path,
-            data: wire.data.take(),
-            acl: decode_acl(&wire.acl)?,
-            mode: CreateMode::from_flag(wire.mode)?,
-            ttl_ms: wire.has_ttl.then_some(wire.ttl_ms),
-        }),
+        CREATE => Op::Create(decode_create(path, wire)?),
         DELETE => Op::Delete { path, version },
         DELETE_CONTAINER => Op::DeleteContainer { path },
         SET_DATA => Op::SetData { path, data: wire.data.take(), version },
@@ -308,6 +359,14 @@ fn decode_op(wire: &mut ForwardedOp) -> Option<Op> {
         PUT => Op::Put { path, data: wire.data.take() },
         REMOVE => Op::Remove { path },
         RAISE_COUNTERS => Op::RaiseCounters { path, version, cversion: wire.cversion },
+        CREATE_IF_NOT_EXISTS => ExtensionOp::CreateIfNotExists(decode_create(path, wire)?).into(),
+        CHECK_NOT_EXISTS => ExtensionOp::CheckNotExists { path, version }.into(),
+        CHECK_STAT => {
+            let stat = stat_from_wire(&Wire::decode(wire.data.as_mut()?).ok()?);
+            ExtensionOp::CheckStat { path, version, stat }.into()
+        }
+        TRY_REMOVE => ExtensionOp::TryRemove { path, version }.into(),
+        REMOVE_RECURSIVE => ExtensionOp::RemoveRecursive { path, limit: version.cast_unsigned() }.into(),
         _ => return None,
     })
 }
@@ -461,6 +520,25 @@ mod tests {
             write(session, Request::CloseSession { id: SessionId(77) }),
         ];
         assert_eq!(over_the_wire(&asks), asks);
+    }
+
+    #[test]
+    fn extensions_round_trip_and_are_a_single_check_to_an_old_leader() {
+        let path = || ZnodePath::from("/a");
+        let stat = tree::Stat { pzxid: Zxid(7), num_children: -1, ..Default::default() };
+        let extensions = [
+            ExtensionOp::CreateIfNotExists(op(0).as_create().unwrap().clone()),
+            ExtensionOp::CheckNotExists { path: path(), version: 1 },
+            ExtensionOp::CheckStat { path: path(), version: 2, stat },
+            ExtensionOp::TryRemove { path: path(), version: 3 },
+            ExtensionOp::RemoveRecursive { path: path(), limit: u32::MAX },
+        ];
+        for extension in extensions.map(Op::from) {
+            let requests = [Request::Multi(vec![op(1), extension.clone()]), Request::Op(extension)]
+                .map(|request| LeaderRequest::Write { session: None, auth: Identities::default(), request });
+            assert_eq!(over_the_wire(&requests), requests);
+            assert!(encode_asks(&requests).iter().all(|it| (it.kind, it.ops[0].kind) == (WRITE_OP, CHECK)));
+        }
     }
 
     #[test]

@@ -109,7 +109,7 @@ pub(crate) struct State {
     clock: Arc<dyn Clock>,
     options: tree::Options,
     pub(crate) keeps_sessions: bool,
-    /// The cluster level as the node has read it from the tree.
+    /// The level of the brokers, on a node that has one.
     pub(crate) cluster_level: Mutex<ClusterLevel>,
     shared: RwLock<Shared>,
     watches: Mutex<Watches>,
@@ -155,7 +155,7 @@ impl State {
             clock,
             options: rules.options,
             keeps_sessions: rules.keeps_sessions,
-            cluster_level: Mutex::new(ClusterLevel::TRANSACTIONS),
+            cluster_level: Mutex::new(ClusterLevel::LATEST),
             shared: RwLock::new(shared),
             watches: Mutex::new(Watches::default()),
             sessions: Mutex::new(sessions),

@@ -156,6 +156,7 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
         after_seq: after,
         asks,
         reconfigs: Vec::new(),
+        supported_level: core.config.supported_level.0,
     };
     let count = message.asks.len();
     let data = match kafka_wire::encode_prefixed(&message, VERSION) {
@@ -173,6 +174,9 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
 
 /// Takes an envelope's answer; false if there is none.
 fn settle(core: &Arc<Core>, flight: &Flight, answer: Option<ForwardedResults>) -> bool {
+    if let Some(response) = &answer {
+        core.levels.report_leader(response.supported_level);
+    }
     let verdicts: Option<Vec<LeaderDecision>> =
         answer.and_then(|answer| answer.verdicts.iter().map(decode_verdict).collect());
     let Some(verdicts) = verdicts else {

@@ -99,7 +99,7 @@ fn zk_3_34_null_is_not_empty() {
 
 #[test]
 fn zk_1_codes_are_closed_sets() {
-    assert_eq!(OpCode::ALL.len(), 34);
+    assert_eq!(OpCode::ALL.len(), 42);
     for op in OpCode::ALL {
         assert_eq!(OpCode::from_code(op.code()), Some(*op));
     }

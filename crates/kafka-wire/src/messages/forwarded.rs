@@ -16,6 +16,7 @@ messages! {
         asks: Vec<ForwardedWrite> [0+];
         after_seq: i64 [0+] tag 0 [0+];
         reconfigs: Vec<ForwardedReconfig> [0+] tag 1 [0+];
+        supported_level: i16 [0+] tag 2 [0+];
     }
 
     ForwardedReconfig {
@@ -61,6 +62,7 @@ messages! {
     ForwardedResults [0] flexible [0+] {
         error_code: ErrorCode [0+];
         verdicts: Vec<ForwardedResult> [0+];
+        supported_level: i16 [0+] tag 0 [0+];
     }
 
     ForwardedResult {

@@ -3,6 +3,7 @@ mod access;
 mod client_ports;
 mod console;
 mod copied_directories;
+mod ensemble_level;
 mod foreign_brokers;
 mod history;
 mod http;

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tree::{
-    AclList, CreateMode, EventKind, Image, NodeImage, Op, Owner, Perms, RawStat, Request, SessionId,
-    SessionImage, TreeError, Zxid,
+    AclList, CreateMode, EventKind, ExtensionOp, Image, NodeImage, Op, Owner, Perms, RawStat, Request,
+    SessionId, SessionImage, Stat, TreeError, Zxid,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -168,6 +168,7 @@ impl Model {
                 self.create(asker, path, create.data.clone(), create.acl.clone(), owner);
             }
             Op::Delete { path, version } => self.delete(asker, path, *version, false)?,
+            Op::Extension(op) => self.extension(asker, op)?,
             Op::Remove { path } => self.delete(asker, path, -1, false)?,
             Op::DeleteContainer { path } => self.delete(asker, path, -1, true)?,
             Op::SetData { path, data, version } => self.set(asker, path, data, *version)?,
@@ -212,6 +213,60 @@ impl Model {
             }
         }
         Ok(())
+    }
+
+    fn extension(&mut self, asker: Asker, op: &ExtensionOp) -> Result<(), TreeError> {
+        let has_version = |node: &Node, version| [-1, node.stat.version].contains(version);
+        match op {
+            ExtensionOp::CreateIfNotExists(create) if create.mode.is_sequential() => {
+                Err(TreeError::BadArguments)
+            }
+            ExtensionOp::CreateIfNotExists(create) => match self.op(asker, &Op::Create(create.clone())) {
+                Err(TreeError::NodeExists) => Ok(()),
+                other => other,
+            },
+            ExtensionOp::TryRemove { path, version } => match self.delete(asker, path, *version, false) {
+                Err(TreeError::NoAuth) => Err(TreeError::NoAuth),
+                _ => Ok(()),
+            },
+            ExtensionOp::CheckNotExists { path, version } => {
+                let Ok(node) = self.node(path) else { return Ok(()) };
+                permit(node, Perms::READ)?;
+                if has_version(node, version) { Err(TreeError::NodeExists) } else { Ok(()) }
+            }
+            ExtensionOp::CheckStat { path, version, stat } => {
+                let node = self.node(path)?;
+                permit(node, Perms::READ)?;
+                if has_version(node, version) && *stat == self.stat(path) {
+                    Ok(())
+                } else {
+                    Err(TreeError::BadVersion)
+                }
+            }
+            ExtensionOp::RemoveRecursive { path, .. } if self.node(path).is_err() => Ok(()),
+            ExtensionOp::RemoveRecursive { path, limit } => {
+                permit(self.node(parent(path))?, Perms::DELETE)?;
+                let is_within = |other: &&String| format!("{other}/").starts_with(&format!("{path}/"));
+                let mut paths: Vec<String> = self.paths().filter(is_within).cloned().collect();
+                paths.sort_by_key(|path| path.matches('/').count());
+                let mut count = 1;
+                for path in &paths {
+                    permit(self.node(path)?, Perms::DELETE)?;
+                    count += self.children(path).len();
+                    if count > *limit as usize {
+                        return Err(TreeError::NotEmpty);
+                    }
+                }
+                paths.iter().rev().for_each(|path| self.remove(asker, path));
+                Ok(())
+            }
+        }
+    }
+
+    /// The stat of an existing znode.
+    pub(crate) fn stat(&self, path: &str) -> Stat {
+        let node = &self.nodes[path];
+        node.stat.for_client(node.owner, node.data.as_ref().map_or(0, Bytes::len), self.children(path).len())
     }
 
     fn node(&self, path: &str) -> Result<&Node, TreeError> {

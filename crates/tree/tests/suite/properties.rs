@@ -8,8 +8,8 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use tree::{
-    Acl, AclList, Applied, Create, CreateMode, Image, Op, Perms, Request, SessionId, Snapshot, Tree,
-    TreeBuilder, Txn, Zxid,
+    Acl, AclList, Applied, Create, CreateMode, ExtensionOp, Image, Op, Perms, Request, SessionId, Snapshot,
+    Tree, TreeBuilder, Txn, Zxid,
 };
 
 use crate::bench::{Bench, bytes, close, open, path};
@@ -46,17 +46,21 @@ fn any_version() -> impl Strategy<Value = i32> {
     prop_oneof![3 => Just(-1), 1 => 0..3]
 }
 
-fn any_create() -> impl Strategy<Value = Op> {
+fn any_create() -> impl Strategy<Value = Create> {
     (any_path(), any_data(), any_acl(), 0..7, 1i64..40).prop_map(|(name, data, acl, flag, ttl_ms)| {
         let mode = CreateMode::from_flag(flag).unwrap_or(CreateMode::Persistent);
         let ttl_ms = mode.is_ttl().then_some(ttl_ms);
-        Op::Create(Create { path: path(&name), data, acl, mode, ttl_ms })
+        Create { path: path(&name), data, acl, mode, ttl_ms }
     })
 }
 
 fn any_op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        6 => any_create(),
+        6 => any_create().prop_map(Op::Create),
+        3 => any_create().prop_map(|create| ExtensionOp::CreateIfNotExists(create).into()),
+        1 => (any_path(), any_version()).prop_map(|(name, version)| ExtensionOp::TryRemove { path: path(&name), version }.into()),
+        1 => (any_path(), any_version()).prop_map(|(name, version)| ExtensionOp::CheckNotExists { path: path(&name), version }.into()),
+        2 => (any_path(), 0u32..6).prop_map(|(name, limit)| ExtensionOp::RemoveRecursive { path: path(&name), limit }.into()),
         3 => (any_path(), any_version()).prop_map(|(name, version)| Op::Delete { path: path(&name), version }),
         3 => (any_path(), any_data(), any_version())
             .prop_map(|(name, data, version)| Op::SetData { path: path(&name), data, version }),
@@ -150,6 +154,12 @@ fn run(moves: &[Move]) -> (Bench, Model) {
             }
             Move::Apply(max) => apply(&mut bench, *max, &mut events),
         }
+    }
+    for name in model.paths() {
+        let check = ExtensionOp::CheckStat { path: path(name), version: -1, stat: model.stat(name) };
+        bench
+            .prepare(None, &[tree::AuthId::superuser()], &Request::Op(check.into()))
+            .expect("the pending stat equals the model's");
     }
     apply(&mut bench, usize::MAX, &mut events);
     assert!(events.is_empty() && bench.pending.is_empty());

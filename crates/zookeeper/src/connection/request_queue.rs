@@ -88,7 +88,7 @@ pub(super) mod tests {
         for request in requests.chars() {
             match request.to_digit(10) {
                 Some(xid) => line.push_read(
-                    RequestInfo { xid: xid as i32, op: None, arrived_ms: 0, bytes: 0 },
+                    RequestInfo { xid: xid.into(), op: None, arrived_ms: 0, bytes: 0 },
                     Read::WhoAmI,
                 ),
                 None => line.push_writes(1),

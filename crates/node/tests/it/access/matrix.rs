@@ -102,7 +102,7 @@ const ROWS: &[(&str, &[Probe])] = &[
 /// The ZooKeeper opcodes that need authentication where it is required, and those that perform it.
 const OPCODES: &[i32] = &[
     -11, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22, 101, 103, 104, 105, 106, 107,
-    9000,
+    9000, 500, 501, 502, 503, 504, 505, 506, 507,
 ];
 const AUTHENTICATION_OPCODES: [i32; 2] = [100, 102];
 const AUTHENTICATION_APIS: [ApiKey; 3] =

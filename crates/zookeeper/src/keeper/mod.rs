@@ -1,0 +1,167 @@
+//! ClickHouse Keeper's protocol extensions: feature discovery and request decoding. `reads` executes the reads.
+//!
+//! Invariants: a connection can use the extensions only after it has read the feature flags, so other clients get
+//! ZooKeeper's responses. The flags are announced, and the writes accepted, only while every member supports them.
+pub(crate) mod reads;
+
+use crate::connection::Connection;
+use crate::reply::Shape;
+use crate::request::{Action, Body, Read, Refused, Write, multi_op};
+use bytes::Bytes;
+use ensemble::ClusterLevel;
+use jute::keeper::KeeperOp;
+use jute::{DecodeError, ErrorCode, MultiOp, OpCode};
+use std::sync::atomic::Ordering::Relaxed;
+use tree::{ExtensionOp, Op, Request};
+
+/// The prefix of the virtual znodes. They are not in the tree, and only getData returns them.
+pub(crate) const PATH_PREFIX: &str = "/keeper/";
+/// Flags 0 to 6, 9 to 11 and 13, starting at the most significant bit.
+const FEATURE_FLAGS: [u8; 2] = [0b1111_1110, 0b0111_0100];
+/// Announces filtered lists and multi reads to clients that predate the flags.
+const API_VERSION: &[u8] = b"2";
+
+/// The size limit of a multiRead, unless `jute.maxbuffer` is higher. ClickHouse puts any number of reads into one.
+const MULTI_READ_REQUEST_BYTES_MAX: u32 = 16 << 20;
+
+/// The longest frame that is read from a connection. Only a multiRead may exceed `jute.maxbuffer`.
+pub(crate) fn frame_limit(connection: &Connection) -> u32 {
+    let limit = connection.frontend().config.jute_max_buffer;
+    if connection.uses_keeper.load(Relaxed) { limit.max(MULTI_READ_REQUEST_BYTES_MAX) } else { limit }
+}
+
+/// Whether a request is within [`frame_limit`] but too large for its opcode.
+pub(crate) fn is_oversized(connection: &Connection, op: OpCode, bytes: usize) -> bool {
+    bytes > connection.frontend().config.jute_max_buffer as usize && op != OpCode::MultiRead
+}
+
+/// Rejects such a request. A multi fails at its first operation, because ClickHouse expects a result for each.
+#[cold]
+pub(crate) fn reject_oversized(connection: &Connection, op: OpCode, mut body: Bytes) -> Read {
+    tracing::warn!(remote = %connection.remote(), op = op.name(), bytes = body.len(), "rejected a request that exceeds jute.maxbuffer");
+    let ops = std::iter::from_fn(|| KeeperOp::decode_next(&mut body).ok().flatten());
+    match (op == OpCode::Multi).then(|| ops.count()) {
+        Some(count @ 1..) => Read::Refused(Refused {
+            err: ErrorCode::Ok,
+            zxid: None,
+            body: Body::OversizedMulti(count),
+            then_close: false,
+        }),
+        _ => Refused::with(ErrorCode::BadArguments),
+    }
+}
+
+fn is_supported(connection: &Connection) -> bool {
+    connection.frontend().ensemble.ensemble_level() >= ClusterLevel::KEEPER_EXTENSIONS
+}
+
+/// The response to getData, if `path` is a virtual znode. A stored znode with that path is ignored: a copy of
+/// Keeper's own would announce features that this ensemble may lack.
+#[cold]
+pub(crate) fn discover(connection: &Connection, path: &str) -> Option<Read> {
+    let data = match path.strip_prefix(PATH_PREFIX)? {
+        "feature_flags" => &FEATURE_FLAGS[..],
+        "api_version" => API_VERSION,
+        "max_request_size" if connection.uses_keeper.load(Relaxed) => {
+            return Some(Read::VirtualZnode(frame_limit(connection).to_string().into()));
+        }
+        _ => return None,
+    };
+    if !is_supported(connection) {
+        return Some(Refused::with(ErrorCode::NoNode));
+    }
+    connection.uses_keeper.store(true, Relaxed);
+    Some(Read::VirtualZnode(Bytes::from_static(data)))
+}
+
+/// Whether Keeper adds or extends this request.
+pub(crate) fn extends(op: OpCode) -> bool {
+    op.is_keeper_extension() || matches!(op, OpCode::Multi | OpCode::MultiRead | OpCode::Check)
+}
+
+/// Decodes a request that Keeper [`extends`].
+#[inline(never)]
+pub(crate) fn action(connection: &Connection, op: OpCode, body: Bytes) -> Action {
+    match decode(op, body) {
+        // The level has fallen. ClickHouse retries after a connection loss, and reads the flags again first.
+        Ok(Action::Write(Write::Change(request, _)))
+            if request.has_extensions() && !is_supported(connection) =>
+        {
+            Action::Read(Read::Disconnect)
+        }
+        Ok(action) => action,
+        Err(error) => Action::Read(Refused::with(error)),
+    }
+}
+
+fn malformed(error: DecodeError) -> ErrorCode {
+    tracing::debug!(%error, "cannot decode a Keeper request");
+    ErrorCode::MarshallingError
+}
+
+fn decode(code: OpCode, mut body: Bytes) -> Result<Action, ErrorCode> {
+    let (ops, shape) = match code {
+        OpCode::MultiRead | OpCode::FilteredList | OpCode::ListWithStatsAndData | OpCode::ListRecursive => {
+            return Ok(Action::Read(Read::Keeper(code, body)));
+        }
+        OpCode::Multi => {
+            let (mut ops, mut shapes) = (Vec::new(), Vec::new());
+            while let Some((code, op)) = KeeperOp::decode_next(&mut body).map_err(malformed)? {
+                shapes.push((code, shape_of(&op)));
+                ops.push(write_op(op)?);
+            }
+            (ops, Shape::KeeperMulti(shapes))
+        }
+        _ => {
+            let op = KeeperOp::decode(code, &mut body).map_err(malformed)?;
+            match (shape_of(&op), write_op(op)?) {
+                // The tree accepts a check only in a multi.
+                (shape, check @ Op::Check { .. }) => (vec![check], shape),
+                (shape, op) => return Ok(Action::Write(Write::Change(Request::Op(op), shape))),
+            }
+        }
+    };
+    Ok(Action::Write(Write::Change(Request::Multi(ops), shape)))
+}
+
+fn shape_of(op: &KeeperOp) -> Shape {
+    match op {
+        KeeperOp::CreateIfNotExists(request) => Shape::Echo(request.path.clone()),
+        KeeperOp::Standard(MultiOp::Create(_)) => Shape::Path,
+        KeeperOp::Standard(MultiOp::Create2(_) | MultiOp::CreateContainer(_) | MultiOp::CreateTtl(_)) => {
+            Shape::PathStat
+        }
+        KeeperOp::Standard(MultiOp::SetData(_)) => Shape::Stat,
+        _ => Shape::Header,
+    }
+}
+
+fn write_op(op: KeeperOp) -> Result<Op, ErrorCode> {
+    let extension = match op {
+        KeeperOp::Standard(op) => return multi_op(op),
+        KeeperOp::CreateIfNotExists(request) => match multi_op(MultiOp::Create(request))? {
+            Op::Create(create) => ExtensionOp::CreateIfNotExists(create),
+            _ => return Err(ErrorCode::MarshallingError),
+        },
+        KeeperOp::CheckNotExists(it) => {
+            ExtensionOp::CheckNotExists { path: it.path.as_str().into(), version: it.version }
+        }
+        KeeperOp::TryRemove(it) => {
+            ExtensionOp::TryRemove { path: it.path.as_str().into(), version: it.version }
+        }
+        KeeperOp::RemoveRecursive(it) => {
+            ExtensionOp::RemoveRecursive { path: it.path.as_str().into(), limit: it.limit.cast_unsigned() }
+        }
+        KeeperOp::CheckStat(it, stat) => {
+            let stat = ensemble::stat_from_wire(&stat);
+            ExtensionOp::CheckStat { path: it.path.as_str().into(), version: it.version, stat }
+        }
+        KeeperOp::Exists(_)
+        | KeeperOp::FilteredList(_)
+        | KeeperOp::ListWithStatsAndData { .. }
+        | KeeperOp::ListRecursive(_) => {
+            return Err(ErrorCode::MarshallingError);
+        }
+    };
+    Ok(extension.into())
+}
