@@ -30,6 +30,7 @@ pub use report::Report;
 pub use source::{Directories, foreign_folders, rehearse};
 pub use znodes::{Incomplete, settle};
 pub use zookeeper::FormatError;
+pub use zookeeper::client_import::import_tree;
 pub use zookeeper::export::export_zookeeper;
 pub use zookeeper::observer::Observer;
 pub use zookeeper::snapshot::{ApacheSnapshot, read_snapshot, write_snapshot};

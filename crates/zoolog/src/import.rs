@@ -19,7 +19,7 @@ use std::time::Duration;
 use takeover::{Mirror, Observer, Progress, Report};
 
 const HELP: &str = "\
-Imports a running Kafka or ZooKeeper cluster into a new node, or does a dry run of an in-place migration.
+Imports a running Kafka, ZooKeeper or ClickHouse Keeper cluster into a new node, or does a dry run of an in-place migration.
 
 If you have the Apache servers' data directories, no import is needed: stop the servers and run `zoolog \
 serve` with their configuration files. --check reports what would be migrated, what would be skipped, \
@@ -27,19 +27,20 @@ and how long it would take. It writes nothing, so the Apache server can keep run
 
 --from-kafka and --from-zookeeper write to the directories of a node that has never run. Pass the \
 configuration files and overrides that it will run with. Both replicate continuously and report when \
-they have caught up.
+they have caught up. --from-keeper writes to such directories too, but copies once: stop the source's clients first.
 
 Examples:
   zoolog import --check zoo.cfg server.properties
   zoolog import --check /var/lib/zookeeper /var/lib/kafka
   zoolog import server.properties --from-kafka old1:9092            replicates until Ctrl-C
   zoolog import server.properties --from-kafka old1:9092 --finish   after stopping the source's clients
-  zoolog import zoo.cfg --from-zookeeper zk1:2888,zk2:2888,zk3:2888";
+  zoolog import zoo.cfg --from-zookeeper zk1:2888,zk2:2888,zk3:2888
+  zoolog import zoo.cfg --from-keeper keeper1:9181";
 
 /// The first port of a line `server.N`, as most files have it.
 const QUORUM_PORT_DEFAULT: u16 = 2888;
 /// How often the progress is told.
-const PROGRESS_INTERVAL_MS: u64 = 2_000;
+pub(crate) const PROGRESS_INTERVAL_MS: u64 = 2_000;
 /// The pause after the source has failed.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -56,16 +57,24 @@ pub(crate) struct Import {
     from_kafka: Option<String>,
 
     /// Completes the import: catches up, copies settings, ACLs, quotas and groups, and verifies the result
-    #[arg(long, conflicts_with_all = ["check", "from_zookeeper"])]
+    #[arg(long, conflicts_with_all = ["check", "from_zookeeper", "from_keeper"])]
     finish: bool,
 
-    /// A Kafka client properties file with the TLS and SASL settings for the source
+    /// A client properties file with the TLS and SASL settings for the source
     #[arg(long, value_name = "FILE", conflicts_with_all = ["check", "from_zookeeper"])]
     command_config: Option<PathBuf>,
 
     /// The servers of a running Apache ZooKeeper ensemble, with their quorum ports (the first port in server.N)
     #[arg(long, value_name = "HOST:PORT,...", group = "what")]
     from_zookeeper: Option<String>,
+
+    /// The client ports of a running ClickHouse Keeper or ZooKeeper
+    #[arg(long, value_name = "HOST:PORT,...", group = "what")]
+    from_keeper: Option<String>,
+
+    /// The digest user for --from-keeper, with the password in ZOOLOG_PASSWORD
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["check", "from_kafka", "from_zookeeper"])]
+    user: Option<String>,
 
     /// The configuration files that the new node will be started with
     #[arg(value_name = "FILE")]
@@ -82,13 +91,17 @@ type Outcome = Result<ExitCode, Box<dyn Error>>;
 pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
     let world = crate::machine::world();
     let settings = || configured(&world, &import.files, &import.overrides, &[]).map(wiring::settings);
-    let outcome = match (&import.from_kafka, &import.from_zookeeper) {
-        (None, None) => rehearse(&world, import),
-        (Some(servers), _) => match settings() {
+    let outcome = match (&import.from_kafka, &import.from_zookeeper, &import.from_keeper) {
+        (None, None, None) => rehearse(&world, import),
+        (_, _, Some(servers)) => match settings() {
+            Ok(settings) => from_keeper(&world, servers, &settings, import).await,
+            Err(code) => Ok(code),
+        },
+        (Some(servers), _, _) => match settings() {
             Ok(settings) => from_kafka(&world, servers, settings, import, &mut Signals::listen()?).await,
             Err(code) => Ok(code),
         },
-        (_, Some(servers)) => match settings() {
+        (_, Some(servers), _) => match settings() {
             Ok(settings) => from_zookeeper(&world, servers, &settings, &mut Signals::listen()?).await,
             Err(code) => Ok(code),
         },
@@ -123,13 +136,7 @@ fn rehearse(world: &World, import: &Import) -> Outcome {
     Ok(code)
 }
 
-async fn from_kafka(
-    world: &World,
-    servers: &str,
-    settings: node::Settings,
-    import: &Import,
-    signals: &mut Signals,
-) -> Outcome {
+fn client_properties(world: &World, import: &Import) -> Result<Properties, String> {
     let mut properties = Properties::new();
     if let Some(file) = &import.command_config {
         let content = world
@@ -138,6 +145,25 @@ async fn from_kafka(
             .map_err(|error| format!("{}: {error}", file.display()))?;
         properties = Properties::parse(&content).map_err(|error| format!("{} {error}", file.display()))?;
     }
+    Ok(properties)
+}
+
+async fn from_keeper(world: &World, servers: &str, settings: &node::Settings, import: &Import) -> Outcome {
+    let properties = client_properties(world, import)?;
+    let report =
+        crate::import_keeper::run(world, servers, &properties, import.user.as_deref(), settings).await?;
+    print(&report, "imported", "skipped");
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn from_kafka(
+    world: &World,
+    servers: &str,
+    settings: node::Settings,
+    import: &Import,
+    signals: &mut Signals,
+) -> Outcome {
+    let properties = client_properties(world, import)?;
     let kafka = Kafka::new(parse_servers(servers, PORT_DEFAULT)?, Access::for_kafka(&properties)?);
     let mut mirror =
         Mirror::open(world.clone(), kafka, &node::folders_of(&settings), settings.broker).await?;

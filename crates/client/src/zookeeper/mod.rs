@@ -2,6 +2,7 @@
 //!
 //! Invariants: the session lives while a call or [`ZooKeeper::event`] is waited for, and only then; it never reconnects by itself, so after
 //! [`Error::Lost`] the caller resumes it or opens a new one; events come in the server's order, and none is dropped.
+mod bulk_reads;
 mod digest_md5;
 mod history;
 mod znodes;

@@ -142,11 +142,11 @@ impl ZooKeeper {
         self.call(&Request::AddWatch(request), path).await.map(drop)
     }
 
-    fn unwatched(&self, path: &str) -> PathWatchRequest {
+    pub(super) fn unwatched(&self, path: &str) -> PathWatchRequest {
         PathWatchRequest { path: self.outside(path), watch: false }
     }
 
-    async fn call_each(
+    pub(super) async fn call_each(
         &mut self,
         paths: &[String],
         request: impl Fn(&Self, &str) -> Request,
