@@ -39,6 +39,8 @@ enum Part {
     Upgrade,
     /// The Flink examples
     Flink,
+    /// ClickHouse's client against three nodes
+    Clickhouse,
     /// SQL, which has a workspace of its own
     Sql,
     /// The complete compatibility suites
@@ -53,7 +55,7 @@ enum Part {
 
 impl Part {
     /// In the order of a round: what finds most in a minute comes first.
-    const ALL: [Part; 11] = [
+    const ALL: [Part; 12] = [
         Part::Builds,
         Part::Storms,
         Part::Nodes,
@@ -61,6 +63,7 @@ impl Part {
         Part::Chaos,
         Part::Upgrade,
         Part::Flink,
+        Part::Clickhouse,
         Part::Sql,
         Part::Suites,
         Part::Mutants,
@@ -85,6 +88,7 @@ impl Part {
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Upgrade => one("cargo xtask upgrade".to_owned()),
             Part::Flink => one("cargo xtask compat examples -k flink".to_owned()),
+            Part::Clickhouse => one("cargo xtask compat clickhouse -k chdb".to_owned()),
             Part::Sql => one(format!("cargo xtask sql --seed {seed}")),
             Part::Suites => one("cargo xtask compat".to_owned()),
             Part::Mutants => [

@@ -19,7 +19,12 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
     }
     compat::build_faced(root)?;
     let mut pytest = compat::python(root, &toolbox::python(root)?);
-    pytest.env("ZOOLOG_RELEASES", &releases).args(["-m", "pytest", "released/test_upgrade.py"]);
+    pytest.env("ZOOLOG_RELEASES", &releases).args([
+        "-m",
+        "pytest",
+        "released/test_upgrade.py",
+        "clickhouse/test_upgrade.py",
+    ]);
     process::run(pytest.args(arguments))
 }
 

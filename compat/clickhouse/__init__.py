@@ -1,0 +1,1 @@
+"""The protocol extensions of ClickHouse Keeper, and the migration from it."""

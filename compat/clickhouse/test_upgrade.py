@@ -1,0 +1,62 @@
+"""The feature flags during a rolling upgrade and downgrade of an ensemble without brokers. Run by `cargo xtask upgrade`."""
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from released.test_upgrade import release
+
+from clickhouse import keeper as k
+from clickhouse.keeper import Error, Keeper
+from harness import raw
+from harness.node import Node
+from harness.waiting import wait_until
+
+
+@pytest.mark.long
+def test_flags_are_announced_only_while_all_members_support_them() -> None:
+    old = release("eda726c")
+    with k.zookeeper_only(old) as ensemble:
+        def replace(number: int, binary: Path | None) -> None:
+            ensemble.terminate(number)
+            ensemble.nodes[number].binary = binary
+            ensemble.start_node(number)
+            ensemble.wait_whole()
+
+        def flags(*numbers: int) -> set[bool]:
+            return {k.has_flags(ensemble.address(number, "zk")) for number in numbers}
+
+        last = ensemble.wait_leader()
+        first, second = (number for number in ensemble.ids if number != last)
+        with closing(raw.Session(ensemble.address(last, "zk"))) as session:
+            # A copy of Keeper's own znode must not count.
+            for path in "/keeper", k.FLAGS:
+                assert session.call(1, 1, raw.create_body(path, b"\xff"))[2] == Error.OK
+        replace(first, None)
+        replace(second, None)
+        assert flags(first, second) == {False}
+        ensemble.terminate(last)
+        ensemble.wait_leader()
+        assert flags(first, second) == {False}
+        replace(last, old)
+        assert flags(first, second) == {False}
+        replace(last, None)
+        wait_until(lambda: flags(*ensemble.ids) == {True})
+
+        with closing(Keeper(ensemble.address(first, "zk"))) as client:
+            assert client(k.multi(k.create_if_not_exists("/a"), k.remove_recursive("/keeper"))) == ["/a", None]
+            replace(last, old)
+            wait_until(lambda: flags(*ensemble.ids) == {False})
+            with pytest.raises(ConnectionError):
+                client(k.try_remove("/a"))
+
+
+@pytest.mark.long
+def test_an_old_observer_counts_until_it_has_left() -> None:
+    old = release("eda726c")
+    with k.zookeeper_only() as ensemble:
+        address, voters = ensemble.address(1, "zk"), ensemble.nodes[1].settings["controller.quorum.voters"]
+        wait_until(lambda: k.has_flags(address))
+        with Node({"node.id": 4, "controller.quorum.voters": voters}, binary=old):
+            wait_until(lambda: not k.has_flags(address))
+        wait_until(lambda: k.has_flags(address), 60, every=0.5)
