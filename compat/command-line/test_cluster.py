@@ -32,6 +32,16 @@ def test_replicas_are_moved_and_a_dead_node_is_named():
         zoolog("partition", "move", "t", 1, "--to", 1, "--wait", "-y")
         zoolog("topic", "create", "healthy", "-p", 1, "-r", 1)
         zoolog("partition", "move", "healthy", 0, "--to", 2, "--wait")
+        zoolog("write", "healthy", stdin=(b"x" * 900_000 + b"\n") * 6)
+        move = ["partition", "move", "healthy", 0, "--to", 3, "--throttle"]
+        with zoolog.start(*move, "1kB") as slow:
+            wait_for(["[3]"], "{adding}", "partition", "list", "--reassigning")
+            assert "already throttled" in zoolog.fails(1, *move, "1GB")
+            assert slow.interrupt() == 1
+        wait_for(["[2]"], "{replicas}", "partition", "list", "healthy")
+        zoolog(*move, "1GB")
+        assert "throttled" not in zoolog("topic", "show", "healthy") + zoolog("config", "show")
+        assert "--throttle" in zoolog.fails(2, "topic", "set", "t", "-p", 5, "--throttle", "1GB")
         zoolog.fails(3, "partition", "move", "t", 9, "--to", 1)
 
         # The lock's session is on the first node.
@@ -77,6 +87,9 @@ def test_a_lost_quorum_is_named_and_an_unclean_election_restores_a_partition():
         zoolog = Zoolog(ZOOLOG_ZK=cluster.zk, ZOOLOG_KAFKA=cluster.kafka)
         zoolog("topic", "create", "t", "-p", 1)
         zoolog("partition", "move", "t", 0, "--to", "1,2", "--wait", "-y")
+        zoolog("node", "drain", 3)
+        assert "2 available brokers" in zoolog.fails(1, "topic", "set", "t", "-r", 3)
+        zoolog("node", "resume", 3)
         zoolog("write", "t", "kept")
         cluster.terminate(1)
         zoolog("write", "t", "lost")

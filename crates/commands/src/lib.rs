@@ -40,6 +40,7 @@ mod subcommand;
 mod target;
 mod template;
 mod terminal;
+mod throttle;
 mod time;
 mod topic;
 mod user;

@@ -1,7 +1,7 @@
 //! `partition`: lists and moves partitions, cancels moves and elects leaders.
 use crate::failure::Failure;
 use crate::output::{Output, counted, listed, note, warn};
-use crate::replication::{self, Targets};
+use crate::replication::{self, ReassignOptions, Targets};
 use crate::target::Context;
 use crate::terminal::Confirmation;
 use client::kafka::{Kafka, Partition};
@@ -31,9 +31,8 @@ enum Action {
         /// All new replicas; the first is the preferred leader
         #[arg(long, alias = "replicas", required = true, value_name = "NODE,...", value_delimiter = ',')]
         to: Vec<i32>,
-        /// Waits until the move is complete
-        #[arg(long)]
-        wait: bool,
+        #[command(flatten)]
+        options: ReassignOptions,
         #[command(flatten)]
         consent: Confirmation,
     },
@@ -168,7 +167,7 @@ impl Partitions {
         let kafka = context.kafka()?;
         match self.action {
             Action::List(list) => out.show(&list.rows(&kafka).await?),
-            Action::Move { topic, partitions, to, wait, consent } => {
+            Action::Move { topic, partitions, to, options, consent } => {
                 let found = Scope { topic: Some(topic.clone()), partitions }.find(&kafka).await?;
                 let targets: Targets = found.values().map(|it| (it.index, to.clone())).collect();
                 let cluster = kafka.cluster_with(&[]).await?;
@@ -176,24 +175,21 @@ impl Partitions {
                     warn(format!("node {id} is not running; a move to it cannot complete"));
                 }
                 replication::confirm(&kafka, &topic, &targets, consent).await?;
-                replication::apply(&kafka, &topic, &targets, wait).await?;
+                replication::apply(&kafka, &topic, &targets, options).await?;
                 out.show(&found.values().map(|it| json!({"topic": topic, "partition": it.index, "from": it.replicas, "to": to})).collect())
             }
             Action::Cancel(scope) => {
-                let (found, topic) = (scope.find(&kafka).await?, scope.topic.unwrap_or_default());
-                let ongoing = kafka.on_controller(async |broker| broker.reassignments().await).await?;
-                let request: BTreeMap<_, _> =
-                    found.keys().filter(|key| ongoing.contains_key(key)).map(|key| (key.1, None)).collect();
-                if request.is_empty() {
-                    return Err(Failure::Missing(format!(
-                        "there is no such reassignment of {topic} in progress"
-                    )));
+                let topic = scope.topic.unwrap_or_default();
+                let is_selected = |index| scope.partitions.is_empty() || scope.partitions.contains(&index);
+                match replication::cancel(&kafka, &topic, is_selected).await? {
+                    0 => {
+                        Err(Failure::Missing(format!("there is no such reassignment of {topic} in progress")))
+                    }
+                    count => out.done(
+                        &format!("Cancelled {}.", counted(count, "reassignment")),
+                        &json!({"topic": topic, "cancelled": count}),
+                    ),
                 }
-                kafka.on_controller(async |broker| broker.reassign(&topic, &request).await).await?;
-                out.done(
-                    &format!("Cancelled {}.", counted(request.len(), "reassignment")),
-                    &json!({"topic": topic, "cancelled": request.len()}),
-                )
             }
             Action::Elect { scope, unclean, consent } => elect(&kafka, &scope, unclean, consent, out).await,
         }

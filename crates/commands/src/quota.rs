@@ -61,28 +61,32 @@ struct Entity {
 
 fn parse_quota(text: &str) -> Result<(String, Option<f64>), String> {
     let (key, value) = parse_setting(text)?;
+    let number = match key.ends_with("byte_rate") {
+        true => parse_byte_rate(&value)? as f64,
+        false => value
+            .parse()
+            .ok()
+            .filter(|it: &f64| it.is_finite() && *it > 0.0)
+            .ok_or("expected a positive number")?,
+    };
+    Ok((key, Some(number)))
+}
+
+/// Reads bytes per second. A fraction needs a unit, because `1.000` may mean a thousand.
+pub(crate) fn parse_byte_rate(text: &str) -> Result<u64, &'static str> {
     let units = [
-        ("kB", 1e3),
-        ("MB", 1e6),
-        ("GB", 1e9),
-        ("KiB", 1024.0),
-        ("MiB", 1_048_576.0),
-        ("GiB", 1_073_741_824.0),
+        ("kB", 1_000),
+        ("MB", 1_000_000),
+        ("GB", 1_000_000_000),
+        ("KiB", 1 << 10),
+        ("MiB", 1 << 20),
+        ("GiB", 1 << 30),
     ];
-    let scaled = units.iter().find_map(|(unit, factor)| {
-        Some((value.strip_suffix(unit)?.trim().parse::<f64>().ok()? * factor).round())
+    let scaled = units.into_iter().find_map(|(unit, factor)| {
+        Some((text.strip_suffix(unit)?.trim().parse::<f64>().ok()? * f64::from(factor)).round() as u64)
     });
-    let number = scaled
-        .filter(|_| key.ends_with("byte_rate"))
-        .or(value.parse().ok())
-        .filter(|it| it.is_finite() && *it > 0.0);
-    Ok((
-        key,
-        Some(
-            number
-                .ok_or("expected a positive number; byte rates can end with kB, MB, GB, KiB, MiB or GiB")?,
-        ),
-    ))
+    let rate = scaled.or(text.parse().ok()).filter(|it| (1..=i64::MAX as u64).contains(it));
+    rate.ok_or("expected a positive number of bytes, optionally with kB, MB, GB, KiB, MiB or GiB")
 }
 
 impl Entity {

@@ -5,8 +5,11 @@
 use crate::failure::Failure;
 use crate::output::{counted, listed, note};
 use crate::progress::Progress;
+use crate::quota::parse_byte_rate;
+use crate::subcommand::until_terminated;
 use crate::terminal::Confirmation;
-use client::kafka::{Cluster, Kafka, Partition, Resource, Topic};
+use crate::throttle::Throttle;
+use client::kafka::{BalancerQuery, Cluster, Kafka, Partition, Resource, Topic};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +20,17 @@ const STALE_POLLS_MAX: u32 = 25;
 
 /// The new replicas, by partition.
 pub(crate) type Targets = BTreeMap<i32, Vec<i32>>;
+
+/// How a reassignment runs.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct ReassignOptions {
+    /// Waits until the new replicas are in the ISR
+    #[arg(long)]
+    wait: bool,
+    /// Limits the copying to this many bytes per second and node, such as 50MB. Implies --wait, and Ctrl-C cancels the reassignment
+    #[arg(long, value_name = "RATE", value_parser = parse_byte_rate)]
+    throttle: Option<u64>,
+}
 
 /// The partitions that must change for a topic to have this replication factor.
 pub(crate) async fn plan(kafka: &Kafka, name: &str, factor: usize) -> Result<Targets, Failure> {
@@ -31,7 +45,15 @@ pub(crate) async fn plan(kafka: &Kafka, name: &str, factor: usize) -> Result<Tar
             "{name} is being reassigned; wait, or run `zoolog partition cancel {name}`"
         )));
     }
-    let cluster = kafka.cluster().await?;
+    let mut cluster = kafka.cluster().await?;
+    // Apache Kafka and older nodes have no balancer, and therefore no draining nodes.
+    let report = kafka.query_balancer(BalancerQuery::Status).await.unwrap_or_default();
+    let report: serde_json::Value = serde_json::from_slice(&report).unwrap_or_default();
+    for node in report["nodes"].as_array().into_iter().flatten() {
+        cluster.brokers.retain(|it| {
+            node["node"] != it.id || !matches!(node["state"].as_str(), Some("draining" | "drained"))
+        });
+    }
     resize(&cluster, cluster.topic(name)?, factor).ok_or_else(|| {
         Failure::Failed(format!(
             "the replication factor {factor} is more than the {}",
@@ -64,7 +86,13 @@ fn resize(cluster: &Cluster, topic: &Topic, factor: usize) -> Option<Targets> {
         }
         while new.len() > factor {
             let value = |id: &i32| {
-                (id == leader, in_sync.contains(id), *id == new[0], Reverse((in_rack(&new, *id), load[id])))
+                (
+                    id == leader,
+                    in_sync.contains(id),
+                    cluster.address_of(*id).is_some(),
+                    *id == new[0],
+                    Reverse((in_rack(&new, *id), load[id])),
+                )
             };
             let id = new.iter().copied().rev().min_by_key(value)?;
             load.entry(id).and_modify(|it| *it = (it.0 - 1, it.1 - 1));
@@ -115,8 +143,49 @@ pub(crate) async fn confirm(
     ))
 }
 
+/// Runs the reassignments. A throttled one is cancelled if this command fails, so that it never continues at full speed.
+pub(crate) async fn apply(
+    kafka: &Kafka,
+    name: &str,
+    targets: &Targets,
+    options: ReassignOptions,
+) -> Result<(), Failure> {
+    let Some(rate) = options.throttle else { return reassign(kafka, name, targets, options.wait).await };
+    let (throttle, mut is_started) = (Throttle::prepare(kafka, name, rate).await?, false);
+    let result = until_terminated(async {
+        throttle.set().await?;
+        is_started = true;
+        reassign(kafka, name, targets, true).await
+    });
+    let result = result.await.unwrap_or_else(|| Err(Failure::Failed("interrupted".to_owned())));
+    if result.is_err() && is_started {
+        let count = cancel(kafka, name, |index| targets.contains_key(&index)).await;
+        let count = count
+            .map_err(|error| Failure::Failed(format!("{error}; the reassignment and its throttle remain")))?;
+        note(&format!("cancelled {}", counted(count, "reassignment")));
+    }
+    result.and(throttle.remove().await)
+}
+
+/// Cancels the reassignments of the selected partitions, and returns how many there were.
+pub(crate) async fn cancel(
+    kafka: &Kafka,
+    name: &str,
+    is_selected: impl Fn(i32) -> bool,
+) -> Result<usize, client::Error> {
+    let ongoing = kafka.on_controller(async |broker| broker.reassignments().await).await?.into_keys();
+    let request: BTreeMap<_, _> = ongoing
+        .filter(|(topic, index)| topic == name && is_selected(*index))
+        .map(|key| (key.1, None))
+        .collect();
+    if !request.is_empty() {
+        kafka.on_controller(async |broker| broker.reassign(name, &request).await).await?;
+    }
+    Ok(request.len())
+}
+
 /// Starts the reassignments, and optionally waits until they have succeeded.
-pub(crate) async fn apply(kafka: &Kafka, name: &str, targets: &Targets, waits: bool) -> Result<(), Failure> {
+async fn reassign(kafka: &Kafka, name: &str, targets: &Targets, waits: bool) -> Result<(), Failure> {
     let request = targets.iter().map(|(index, replicas)| (*index, Some(replicas.clone()))).collect();
     kafka.on_controller(async |broker| broker.reassign(name, &request).await).await?;
     if !waits {

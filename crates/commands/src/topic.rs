@@ -3,7 +3,7 @@ use crate::config::{self, Changes, parse_setting};
 use crate::failure::Failure;
 use crate::output::{Output, counted, warn};
 use crate::partition::Health;
-use crate::replication;
+use crate::replication::{self, ReassignOptions};
 use crate::setting_effects::{self, Change};
 use crate::target::Context;
 use crate::terminal::Confirmation;
@@ -85,6 +85,7 @@ struct Create {
 }
 
 #[derive(Clone, Debug, clap::Args)]
+#[command(mut_group("ReassignOptions", |group| group.requires("replicas").conflicts_with_all(["partitions", "settings", "config", "unset"])))]
 struct Set {
     /// The topic
     topic: String,
@@ -97,9 +98,8 @@ struct Set {
     #[arg(short, long, alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     #[arg(conflicts_with_all = ["partitions", "settings", "config", "unset"])]
     replicas: Option<u16>,
-    /// Waits until the new replicas are in the ISR
-    #[arg(long, requires = "replicas")]
-    wait: bool,
+    #[command(flatten)]
+    options: ReassignOptions,
     #[command(flatten)]
     consent: Confirmation,
 }
@@ -171,7 +171,7 @@ impl Create {
 
 impl Set {
     async fn run(self, kafka: &Kafka, out: &mut Output) -> Result<(), Failure> {
-        let Set { topic, changes, partitions, replicas, wait, consent } = self;
+        let Set { topic, changes, partitions, replicas, options, consent } = self;
         let (is_forced, changes, mut is_changed) = (changes.force, changes.list(), partitions.is_some());
         if changes.is_empty() && partitions.is_none() && replicas.is_none() {
             return Err(Failure::Usage(
@@ -192,7 +192,7 @@ impl Set {
             is_changed = !targets.is_empty();
             if is_changed {
                 replication::confirm(kafka, &topic, &targets, consent).await?;
-                replication::apply(kafka, &topic, &targets, wait).await?;
+                replication::apply(kafka, &topic, &targets, options).await?;
             }
         }
         let sentence =
