@@ -9,6 +9,9 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
+/// With racks, a few seeds give uneven counts that no change of a single follower improves. This many are tried.
+const ATTEMPTS_MAX: u64 = 4;
+
 /// The partitions to assign.
 pub(crate) struct NewPartitions<'a> {
     pub(crate) topic: &'a str,
@@ -29,6 +32,7 @@ enum Tier {
     Draining,
 }
 
+#[derive(Clone)]
 struct Candidate {
     id: i32,
     tier: Tier,
@@ -52,15 +56,31 @@ pub(crate) fn assign(
     pending: &PlacementView,
     new: &NewPartitions<'_>,
 ) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
-    let mut brokers = candidates(view, disks, pending, new.topic);
-    let factor = check_factor(view, &brokers, new.replication_factor)?;
+    let candidates = candidates(view, disks, pending, new.topic);
+    let factor = check_factor(view, &candidates, new.replication_factor)?;
+    let mut partitions = Vec::new();
+    for attempt in 0..ATTEMPTS_MAX {
+        let mut brokers = candidates.clone();
+        partitions = choose(&mut brokers, new.indexes.len(), factor, new.seed.wrapping_add(attempt));
+        let usable = brokers.iter().filter(|it| it.tier == Tier::Running && !it.rank.is_disk_full);
+        let counts = usable.map(|it| it.rank.topic_replicas);
+        if counts.clone().max() <= counts.min().map(|lowest| lowest + 1) {
+            break;
+        }
+    }
+    let ids = |replicas: Vec<usize>| replicas.into_iter().map(|broker| candidates[broker].id).collect();
+    Ok(new.indexes.clone().zip(partitions.into_iter().map(ids)).collect())
+}
+
+/// Chooses all leaders, then all followers, as indexes into `brokers`.
+fn choose(brokers: &mut [Candidate], partition_count: usize, factor: usize, seed: u64) -> Vec<Vec<usize>> {
     let count = brokers.len();
     let rotation = |salt: (usize, usize)| {
-        let start = BuildHasherDefault::<DefaultHasher>::new().hash_one((new.seed, salt)) as usize % count;
+        let start = BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, salt)) as usize % count;
         (start..count).chain(0..start)
     };
     let mut partitions: Vec<Vec<usize>> = Vec::new();
-    for _ in new.indexes.clone() {
+    for _ in 0..partition_count {
         let leader = rotation((0, 0)).min_by_key(|broker| {
             let Candidate { tier, rank, topic_leaders, total_leaders, .. } = brokers[*broker];
             // Without followers, only the choice of leaders can equalize the replica counts.
@@ -78,7 +98,7 @@ pub(crate) fn assign(
             let unused = rotation((position, index)).filter(|broker| !replicas.contains(broker));
             // Using the totals here would give each leader the same followers in all its partitions.
             let follower = unused.min_by_key(|broker| {
-                let (tier, rank) = rank(&brokers, replicas, *broker);
+                let (tier, rank) = rank(brokers, replicas, *broker);
                 (tier, Rank { total_replicas: 0, ..rank })
             });
             let follower = follower.expect("check_factor found enough brokers");
@@ -86,9 +106,8 @@ pub(crate) fn assign(
             replicas.push(follower);
         }
     }
-    while factor < count && improve_followers(&mut brokers, &mut partitions) {}
-    let ids = |replicas: Vec<usize>| replicas.into_iter().map(|broker| brokers[broker].id).collect();
-    Ok(new.indexes.clone().zip(partitions.into_iter().map(ids)).collect())
+    while factor < count && improve_followers(brokers, &mut partitions) {}
+    partitions
 }
 
 fn rank(brokers: &[Candidate], others: &[usize], broker: usize) -> (Tier, Rank) {

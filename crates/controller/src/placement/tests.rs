@@ -245,6 +245,13 @@ fn new_partitions_prefer_empty_nodes_and_avoid_draining_ones() {
 }
 
 #[test]
+fn an_uneven_first_assignment_is_retried() {
+    let mut cluster = Cluster::new("abcabc");
+    cluster.add_topic("t", cluster.assign("t", 36, 2, 11_241_721_436_417_341_520).unwrap());
+    assert_eq!(cluster.plan(Goal::Balance), Plan::default());
+}
+
+#[test]
 fn concurrent_moves_are_limited_per_node() {
     let mut cluster = Cluster::new("---").with(&[[0]; 100]);
     cluster.set_state(0, NodeState::Draining);
