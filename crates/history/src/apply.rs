@@ -7,8 +7,8 @@ use crate::error::Error;
 use crate::plan::needs_counters;
 use crate::replay::Node;
 use crate::response::Item;
-use ensemble::Refusal;
-use tree::{Create, Op, Owner, Perms, RawStat, Refused, TreeError, ZnodePath};
+use ensemble::{ClusterLevel, Refusal};
+use tree::{Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath, Zxid};
 
 /// The znodes and bytes after which a transaction ends. Other writes wait while it is validated and applied.
 const BATCH_ZNODES: usize = 512;
@@ -60,6 +60,7 @@ pub(crate) async fn apply<F: Future<Output = Result<(), Refusal>>>(
 /// The number of items that the next transaction covers, and its operations with the indexes of their items.
 fn next_batch(access: &Access, items: &mut [Item], size: usize) -> (usize, Vec<(usize, Op)>) {
     let (mut ops, mut counters, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
+    let level = access.ensemble.ensemble_level();
     for (index, item) in items.iter_mut().enumerate() {
         count += 1;
         if item.kind.is_change() && is_modified(access, item) {
@@ -67,6 +68,7 @@ fn next_batch(access: &Access, items: &mut [Item], size: usize) -> (usize, Vec<(
         }
         if item.kind.is_change() {
             bytes += item.memory();
+            ops.extend(item.before.as_ref().map(|current| (index, precondition(&item.path, current, level))));
             ops.extend(operations(access, item).into_iter().map(|op| (index, op)));
             if let Some(wanted) = &item.after
                 && needs_counters(item.before.as_deref(), wanted)
@@ -92,7 +94,30 @@ fn next_batch(access: &Access, items: &mut [Item], size: usize) -> (usize, Vec<(
     (count, ops)
 }
 
-/// Also detects what the version check of the write cannot: a recreated znode, or another ACL.
+/// Makes the leader reject the transaction if the znode has changed. Older leaders can compare only the version.
+fn precondition(path: &str, current: &Node, level: ClusterLevel) -> Op {
+    let (path, RawStat { czxid, mzxid, version, aversion, .. }) = (path.into(), current.stat);
+    if level < ClusterLevel::KEEPER_EXTENSIONS {
+        return Op::Check { path, version };
+    }
+    // Fields that are -1 are not compared.
+    let stat = Stat {
+        czxid,
+        mzxid,
+        version,
+        aversion,
+        ctime_ms: -1,
+        mtime_ms: -1,
+        cversion: -1,
+        ephemeral_owner: -1,
+        data_length: -1,
+        num_children: -1,
+        pzxid: Zxid(-1),
+    };
+    ExtensionOp::CheckStat { path, version, stat }.into()
+}
+
+/// Finds most conflicts in this node's tree, without a rejected transaction.
 fn is_modified(access: &Access, item: &Item) -> bool {
     let identity = |stat: RawStat| (stat.czxid, stat.mzxid, stat.aversion);
     let live = access.ensemble.read(|view| view.tree().get(&item.path).map(|node| node.raw_stat()));
@@ -115,10 +140,7 @@ fn operations(access: &Access, item: &Item) -> Vec<Op> {
                 version: aversion,
             });
             let ordered = if access.permits(&current.acl, Perms::WRITE) { [data, acl] } else { [acl, data] };
-            // An ACL must not be restored over data that another client has just written.
-            std::iter::once(Op::Check { path: path(), version })
-                .chain(ordered.into_iter().flatten())
-                .collect()
+            ordered.into_iter().flatten().collect()
         }
         (current, wanted) => {
             let delete = current.map(|current| Op::Delete { path: path(), version: current.stat.version });

@@ -340,3 +340,21 @@ async fn a_restore_is_finished_after_a_crash() {
     assert_eq!((diff.err, diff.changes), (0, 0));
     server.running.abandon().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_znode_that_is_recreated_during_a_restore_is_a_conflict() {
+    let server = Server::start().await;
+    let put = || Op::Put { path: "/a".into(), data: None };
+    let zxid = server.write(None, tree::Request::Op(put())).await.unwrap();
+    let write_after_another_client = |ops| async {
+        // The new znode has the same version as the old one.
+        server.write(None, tree::Request::Multi(vec![Op::Remove { path: "/a".into() }, put()])).await?;
+        server.write(None, tree::Request::Multi(ops)).await.map(drop)
+    };
+    let (service, restore) =
+        (::history::History::new(server.ensemble().clone()), request(Operation::Restore, "/", zxid - 1));
+    let response = service.execute(Arc::default(), restore, write_after_another_client, || false).await;
+    assert_eq!((response.changes, response.failures), (0, 1));
+    assert!(server.live().1.contains_key("/a"));
+    server.running.abandon().await;
+}
