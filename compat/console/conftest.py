@@ -71,7 +71,8 @@ def visit(tab):
         return tab
 
     yield go
-    tab.evaluate("sessionStorage.clear(); localStorage.clear()")
+    if addresses:
+        tab.evaluate("sessionStorage.clear(); localStorage.clear()")
     tab.goto("about:blank")
     for event, listener in listeners.items():
         tab.remove_listener(event, listener)

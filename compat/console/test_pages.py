@@ -1,11 +1,11 @@
 """What people do at the console."""
 
 import os
-from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
 
+from console.actions import press, screenshot, submit
 from harness import topics
 from harness.waiting import wait_until
 
@@ -27,17 +27,6 @@ PAGES = {
 }
 
 
-def press(page, name):
-    page.get_by_role("button", name=name, exact=True).last.click()
-
-
-def submit(page, verb, **values):
-    dialog = page.get_by_role("dialog")
-    for name, value in values.items():
-        dialog.locator(f"[name={name}]").fill(value)
-    dialog.get_by_role("button", name=verb, exact=True).click()
-
-
 def test_every_page_shows_the_cluster_and_fits_the_window(console, shop):
     pictures = os.environ.get("ZOOLOG_PICTURES")
     assert console().url.endswith("/console/")
@@ -46,13 +35,11 @@ def test_every_page_shows_the_cluster_and_fits_the_window(console, shop):
         expect(page.locator(f"main >> {shown}").first).to_be_visible()
         expect(page.get_by_role("alert")).to_have_count(0)
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), name
-        if pictures:
-            for turn in range(40 if name == "overview" else 0):
-                shop.work(turn)
-                page.wait_for_timeout(300)
-            for scheme in ("light", "dark"):
-                page.emulate_media(color_scheme=scheme)
-                page.screenshot(path=Path(pictures) / f"{name}-{scheme}.png", animations="disabled")
+        # The charts span at least two minutes.
+        for turn in range(100 if pictures and name == "overview" else 0):
+            shop.work(turn)
+            page.wait_for_timeout(300 + turn // 12 % 3 * 700)
+        screenshot(page, name)
 
 
 def test_a_topic_is_made_written_followed_searched_and_deleted(console, cluster):
@@ -108,7 +95,7 @@ def test_offsets_move_only_while_a_group_rests(console):
     submit(page, "Reset")
     expect(page.get_by_role("alert")).to_contain_text("has active members")
     page = console("groups?name=billing")
-    expect(page.get_by_text("nobody")).to_have_count(6)
+    expect(page.get_by_text("none", exact=True)).to_have_count(6)
     press(page, "Reset offsets")
     page.get_by_label("Reset to").select_option("newest")
     submit(page, "Reset")
@@ -172,7 +159,7 @@ def test_the_keyboard_is_enough(console):
     expect(page.locator("h1")).to_have_text("Topics / shipments")
     page.keyboard.type("gz")
     expect(page.get_by_role("treeitem", name="admin")).to_be_visible()
-    for key in ("Tab", "Tab", "ArrowDown", "ArrowRight"):
+    for key in ("Tab", "Tab", "Tab", "Tab", "ArrowDown", "ArrowRight"):
         page.keyboard.press(key)
     expect(page.get_by_role("treeitem", name="delete_topics")).to_be_visible()
     page.keyboard.press("ArrowDown")

@@ -89,6 +89,11 @@ impl Router {
         }
     }
 
+    /// Records the history of the console's charts until the task is aborted.
+    pub(crate) async fn sample(self: Arc<Self>) {
+        console::sample(&self.shown, &self.console).await;
+    }
+
     fn route<'a>(&self, path: &'a str) -> Option<Route<'a>> {
         let config = &self.shown.config;
         if let Some(name) = path.strip_prefix("/console/").filter(|_| config.has_console) {

@@ -22,6 +22,7 @@ pub struct RunningAdmin {
     address: SocketAddr,
     shown: Arc<AdminState>,
     accepting: JoinHandle<()>,
+    sampling: Option<JoinHandle<()>>,
 }
 
 /// Binds the port.
@@ -48,11 +49,13 @@ pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result
         passwords: Semaphore::new(1),
     });
     let router = Arc::new(Router::new(shown.clone()));
+    let sampling =
+        shown.config.has_console.then(|| shown.sources.broker_runtime.spawn(router.clone().sample()));
     let accepting = tokio::spawn(listener.serve(
         shown.config.time_limit,
         Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
     ));
-    Ok(RunningAdmin { address, shown, accepting })
+    Ok(RunningAdmin { address, shown, accepting, sampling })
 }
 
 impl RunningAdmin {
@@ -69,6 +72,7 @@ impl RunningAdmin {
     /// Closes the port with its connections and lets go of what was shown.
     pub fn stop(&self) {
         self.accepting.abort();
+        self.sampling.iter().for_each(JoinHandle::abort);
         *self.shown.kafka.lock() = None;
     }
 }

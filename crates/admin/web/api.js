@@ -27,7 +27,7 @@ function post(path, body, signal) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token}` }) };
   return fetch(path, { method: "POST", headers, body: JSON.stringify(body), signal }).catch(() => {
-    throw new Error("The node is not responding.");
+    throw new Error(`${me.node == null ? "This node" : `Node ${me.node}`} is not responding. Every other node also serves the console.`);
   });
 }
 

@@ -11,6 +11,7 @@ import { locksPage } from "./locks.js";
 import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
 import { sessionsPage } from "./sessions.js";
+import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
 import { sqlPage } from "./sql.js";
 import { topicsPage } from "./topics.js";
@@ -31,11 +32,12 @@ const PAGES = [
   ["nodes", "Nodes", "n", "Cluster", null, nodesPage],
   ["balancing", "Balancing", "b", "Cluster", "kafka", balancingPage],
   ["settings", "Settings", ",", "Cluster", "kafka", settingsPage],
+  ["security", "Security", "a", "Cluster", "kafka", securityPage],
 ].map(([name, title, key, section, door, make]) => ({ name, title, key, section, door, make }));
 const THEME = "zoolog-theme";
 
 const [side, main] = ["side", "main"].map((id) => document.getElementById(id));
-const offered = () => PAGES.filter(({ door }) => !door || me[`has_${door}`]);
+const offered = () => PAGES.filter(({ name, door }) => (!door || me[`has_${door}`]) && (name !== "sql" || me.has_sql));
 let shown = new AbortController();
 
 function route() {

@@ -1,12 +1,19 @@
 // What lies above a page: questions, details, and news of what was done.
-import { h, show } from "./dom.js";
+import { h } from "./dom.js";
 import { button, problem } from "./widgets.js";
 
 const TOAST_MS = 4000;
+/** The status of a change that the node applies only with its warning in `confirm`. */
+const CONFIRMATION_REQUIRED = 428;
 
 export function toast(text, tone = "") {
   const element = h(`p.toast.${tone}`, text);
-  document.getElementById("toasts").append(element);
+  const toasts = document.getElementById("toasts");
+  toasts.append(element);
+  // A popover is drawn above the dialogs that were opened before it.
+  toasts.popover = "manual";
+  toasts.togglePopover(false);
+  toasts.togglePopover(true);
   setTimeout(() => element.remove(), TOAST_MS);
 }
 
@@ -31,10 +38,15 @@ export function field(label, name, { hint, lines, options, value, ...attributes 
   return h(attributes.type === "checkbox" ? "label.check" : "label.field", h("span", label), control, hint && h("small", hint));
 }
 
+/** A warning from the node, with the checkbox that submits it as `confirm`. */
+export const confirmation = (message) => h("div.stack", problem({ message }), field("I understand the consequences", "confirm", { type: "checkbox", required: true, value: message }));
+
 /** A form whose values go to `submit`. What that throws is shown, and the form stays. */
 export function form(content, buttons, submit) {
   const said = h("div");
   const element = h("form", content, said, h("footer", buttons));
+  // A warning applies only to the values that caused it.
+  element.oninput = (event) => said.contains(event.target) || said.replaceChildren();
   element.onsubmit = async (event) => {
     event.preventDefault();
     if (element.ariaBusy) return;
@@ -42,7 +54,7 @@ export function form(content, buttons, submit) {
     try {
       await submit(Object.fromEntries(new FormData(element)));
     } catch (error) {
-      show(said, problem(error));
+      said.replaceChildren(error.status === CONFIRMATION_REQUIRED ? confirmation(error.message) : problem(error));
     }
     element.ariaBusy = null;
   };

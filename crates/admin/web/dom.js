@@ -72,3 +72,11 @@ export function link(page, name, query = {}) {
   const pairs = Object.entries({ name, ...query }).filter(([, value]) => value != null && value !== "");
   return `#/${page}${pairs.length ? "?" : ""}${new URLSearchParams(pairs).toString().replaceAll("%2F", "/")}`;
 }
+
+/** The parameters in the address of the current page. */
+export const parameters = () => Object.fromEntries(new URLSearchParams(location.hash.replace(/^[^?]*/, "")));
+
+/** Changes parameters of the address without navigating, so that a view can be linked and reloaded. `signal` is that of the calling page. */
+export function setParameters(signal, changes) {
+  if (!signal.aborted) history.replaceState(null, "", link(location.hash.match(/\w+/)?.[0] ?? "", null, { ...parameters(), ...changes }));
+}

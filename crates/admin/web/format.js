@@ -7,7 +7,7 @@ const COLOURED_MAX = 50_000;
 
 export const number = (value) => (value == null ? UNKNOWN : value.toLocaleString("en-US"));
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
-export const rate = (value) => (value == null ? UNKNOWN : value < 10 && value > 0 ? value.toFixed(1) : number(Math.round(value)));
+export const rate = (value) => (value == null ? UNKNOWN : value < 10 && !Number.isInteger(value) ? value.toFixed(1) : number(Math.round(value)));
 
 export function bytes(value) {
   if (value == null) return UNKNOWN;

@@ -1,55 +1,62 @@
 // Groups of consumers: how far they are behind, and moving where they go on.
 import { call } from "./api.js";
+import { chart } from "./charts.js";
 import { ask, confirm, field } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { count, number } from "./format.js";
-import { action, badge, card, crumb, empty, facts, header, meter, notice, opening, paged, table } from "./widgets.js";
+import { partitionsLink } from "./partitions.js";
+import { action, badge, card, crumb, empty, facts, header, meter, notice, opening, ordering, paged, table } from "./widgets.js";
 
-export const groupsPage = (signal, { name }) => (name ? one(signal, name) : all(signal));
+export const groupsPage = (signal, { name }) => (name ? one(signal, name) : [header("Groups"), groupList(signal)]);
 
 const state = (name) => badge(name, { Stable: "good.dot", Empty: "", Dead: "bad" }[name] ?? "warn");
 const topic = (name) => h("a.spaced", { href: link("topics", name) }, name);
 const lag = (rows) => {
   const most = Math.max(1, ...rows.map((row) => row.lag ?? 0));
-  return ["Lag", (row) => meter(row.lag, most), "number.tight"];
+  return ["Lag", (row) => meter(row.lag, most), "number.tight", "-lag"];
 };
 
-function all(signal) {
-  const draw = ({ rows, silent }, search) => [
-    silent.length > 0 && notice(`The groups of node ${silent.join(", ")} are missing: the coordinator is unavailable.`),
+/** All groups, or those that consume a topic. */
+export function groupList(signal, topicName) {
+  const draw = ({ rows, silent, offsets_offline }, _, order) => [
+    offsets_offline && notice(["Groups may be missing: __consumer_offsets has ", h("a", { href: partitionsLink({ state: "offline" }, "__consumer_offsets") }, "offline partitions"), "."]),
+    silent.map((id) => notice(["Groups may be missing: their coordinator, ", h("a", { href: link("nodes", id) }, `node ${id}`), ", is unavailable."])),
     rows.length ? table([
-      ["Name", (row) => h("a.name", { href: link("groups", row.name), tabindex: -1 }, row.name), "clip"],
-      ["State", (row) => state(row.state), "tight"],
-      ["Members", (row) => number(row.members), "number.tight"],
-      ["Topics", (row) => row.topics.map(topic), "clip"],
+      ["Name", (row) => h("a.name", { href: link("groups", row.name), tabindex: -1 }, row.name), "clip", "name"],
+      ["State", (row) => state(row.state), "tight", "state"],
+      ["Members", (row) => number(row.members), "number.tight", "-members"],
+      ["Topics", (row) => row.topics.map(topic), "clip", "topics"],
       lag(rows),
-    ], rows, (row) => opening(row.name, () => (location.hash = link("groups", row.name))))
-      : empty(search ? "No matching groups." : "No consumer has joined a group yet."),
+    ], rows, (row) => opening(row.name, () => (location.hash = link("groups", row.name))), order) : empty("No matching groups."),
   ];
-  return [header("Groups"), paged(signal, { name: "groups", label: "Search groups" }, draw)];
+  const states = [["", "All states"], ...["Stable", "Rebalancing", "Empty"].map((name) => [name, name])];
+  return paged(signal, { name: "groups", body: { topic: topicName }, label: "Search groups", filters: [["state", "State", states]], noun: "group" }, draw);
 }
 
 function one(signal, name) {
   let topics = [];
-  const list = paged(signal, { name: "group", body: { name } }, (group) => {
+  const body = { name };
+  const memberOrder = ordering(() => ((body.member_order = memberOrder.request()), list.refresh()));
+  const list = paged(signal, { name: "group", body, label: "Filter partitions by topic" }, (group, search, order) => {
     topics = group.topics;
     return [
       facts([
         ["State", state(group.state)], ["Lag", number(group.lag)], ["Members", number(group.member_count)],
         ["Protocol", [group.type, group.protocol].filter(Boolean).join(", ")], ["Coordinator", `node ${group.coordinator}`],
       ]),
-      group.members.length > 0 && card("Members", table([
-        ["Client", (row) => row.client], ["Host", (row) => row.host],
-        ["Member", (row) => h("code.note", row.id), "clip"], ["Partitions", (row) => number(row.partitions), "number"],
-      ], group.members)),
+      card(null, chart("records of consumer lag", [...group.lag_history, [0, group.lag]], { tone: "violet" })),
+      group.members.length > 0 && card(["Members", group.member_count > group.members.length && h("small", `first ${group.members.length}`)], table([
+        ["Client", (row) => row.client, "", "client"], ["Host", (row) => row.host.slice(1), "", "host"],
+        ["Member", (row) => h("code.note", row.id), "clip", "id"], ["Partitions", (row) => number(row.partitions), "number", "-partitions"],
+      ], group.members, undefined, memberOrder)),
       card("Partitions", group.rows.length ? table([
-        ["Topic", (row) => topic(row.topic), "clip"],
-        ["Partition", (row) => row.partition],
-        ["Consumer", (row) => row.reader ?? h("span.faint", "nobody")],
-        ["Committed", (row) => number(row.offset), "number"],
-        ["End offset", (row) => number(row.end), "number"],
+        ["Topic", (row) => topic(row.topic), "clip", "topic"],
+        ["Partition", (row) => row.partition, "", "partition"],
+        ["Consumer", (row) => row.reader ?? h("span.faint", "none"), "", "reader"],
+        ["Committed", (row) => number(row.offset), "number", "-offset"],
+        ["End offset", (row) => number(row.end), "number", "-end"],
         lag(group.rows),
-      ], group.rows) : empty("No committed offsets.")),
+      ], group.rows, undefined, order) : empty(search ? "No matching topics." : "No committed offsets.")),
     ];
   });
   const actions = [action("Delete", () => remove(name), "risky"), action("Reset offsets", () => seek(name, topics, list.refresh), "primary")];
@@ -62,7 +69,7 @@ function seek(name, topics, refresh) {
   const options = [["oldest", "the oldest record"], ["newest", "the end"], ["time", "a time"], ["offset", "an offset"]];
   reveal(null);
   ask(`Reset offsets of ${name}`, "Reset", [
-    h("p.note", "Stop the group's consumers first. They resume from the new offsets when they restart."),
+    h("p.note", "Stop the group's consumers first. The committed offsets will be overwritten: moving forward skips records, and moving back delivers them again."),
     field("Topic", "topic", topics.length ? { options: topics.map((topic) => [topic, topic]) } : { required: true }),
     field("Partition", "partition", { type: "number", min: 0, placeholder: "all" }),
     field("Reset to", "to", { options, onchange: (event) => reveal(event.target.value) }),
@@ -76,7 +83,7 @@ function seek(name, topics, refresh) {
 }
 
 function remove(name) {
-  confirm(`Delete ${name}`, "All committed offsets of the group will be deleted.", async () => {
+  confirm(`Delete ${name}`, "All committed offsets of the group will be deleted. Its consumers will restart at their auto.offset.reset position.", async () => {
     await call("group/delete", { name });
     location.hash = link("groups");
     return `Deleted ${name}.`;

@@ -1,65 +1,66 @@
-// Both worlds at a glance, with what has just changed in the tree.
+// The cluster's problems, counts, charts and nodes, and the latest znode changes.
 import { call, me } from "./api.js";
 import { changes } from "./changes.js";
-import { h, link, svg } from "./dom.js";
-import { bytes, count, number, rate, span } from "./format.js";
-import { badge, card, header, live } from "./widgets.js";
+import { chart } from "./charts.js";
+import { h, link } from "./dom.js";
+import { bytes, count, number, span } from "./format.js";
+import { nodeTable } from "./nodes.js";
+import { partitionsLink } from "./partitions.js";
+import { failure, problems } from "./problems.js";
+import { badge, card, header, live, ordering } from "./widgets.js";
 
-/** How many looks a curve goes back. */
-const POINTS = 60;
-const PAUSE_MS = 1000;
+const PAUSE_MS = 2000;
 
 export function overviewPage(signal) {
-  const past = [];
-  const draw = (now) => {
-    if (past.at(-1)?.now > now.now) past.length = 0;
-    past.push(now);
-    past.splice(0, past.length - POINTS - 1);
-    return [top(now), h("div.halves", now.kafka && kafka(now.kafka, past), now.tree && zookeeper(now.tree, past))];
+  let previous;
+  const order = ordering(() => view.refresh());
+  const draw = (cluster) => {
+    const found = problems(cluster);
+    const content = [
+      top(cluster, found),
+      found.length > 0 && h("ul.card.problems", { "aria-label": "Problems", "data-key": "problems" },
+        found.map(({ tone, href, title, detail }) => h(`li.${tone}`, h("a", { href }, title), h("span.note", detail)))),
+      h("div.halves", cluster.kafka && kafka(cluster, previous), cluster.tree && zookeeper(cluster.tree), cluster.kafka?.history && lagAndReplication(cluster.kafka)),
+      nodeTable(cluster, order),
+    ];
+    previous = cluster;
+    return content;
   };
+  const view = live(signal, PAUSE_MS, () => call("overview"), draw);
   const title = ["Znode changes", h("a.more", { href: link("changes") }, "All changes")];
-  return [live(signal, PAUSE_MS, () => call("overview"), draw), me.sees_kafka && card(title, changes(signal, { prefix: "/" }, { rowsMax: 10 }))];
+  return [view, me.sees_kafka && card(title, changes(signal, { prefix: "/" }, { rowsMax: 10 }))];
 }
 
-function top({ leader, voters, uptime, missing, kafka }) {
-  const leads = voters === 1 ? "is the only voter" : `leads ${voters} voters`;
-  const part = leader == null ? "has no leader" : leader === me.node ? leads : `follows node ${leader}`;
-  const troubles = [
-    ...missing.map((reason) => badge(reason, "bad")),
-    ...(kafka?.offline ? [badge(`${count(kafka.offline, "partition")} without a leader`, "bad")] : []),
-    ...(kafka?.lagging ? [badge(`${count(kafka.lagging, "partition")} under-replicated`, "warn")] : []),
+function top({ leader, has_quorum, uptime, nodes }, found) {
+  const members = nodes.filter((node) => node.state || node.fenced);
+  const note = [
+    `${members.filter((node) => !failure(node)).length} of ${count(members.length, "node")} up`,
+    has_quorum ? `node ${leader} is the quorum leader` : "no quorum leader", `this node started ${span(uptime)} ago`,
   ];
-  return header("Overview", `Node ${me.node} ${part} · up for ${span(uptime)}`, troubles.length ? troubles : badge("Healthy", "good.dot"));
+  return header("Overview", note.join(" · "), found.length ? badge(count(found.length, "problem"), `${found[0].tone}.dot`) : badge("Healthy", "good.dot"));
 }
 
-const figure = (label, value, page) => h("a.figure", { href: link(page) }, h("strong", number(value)), h("span", label));
+const figure = (label, value, href) => h("a.figure", { href }, h("strong", number(value)), h("span", label));
 
-function kafka(now, past) {
-  const records = rates(past, (look) => look.kafka?.records_in);
-  const [into, out] = ["bytes_in", "bytes_out"].map((name) => rates(past, (look) => look.kafka?.[name]).at(-1));
-  return card("Kafka",
-    h("div.figures", figure("topics", now.topics, "topics"), figure("partitions", now.partitions, "topics"), figure("brokers", now.brokers, "nodes")),
-    now.records_in != null && curve("kafka", records, "records/s produced to this node", `${bytes(into)}/s in · ${bytes(out)}/s out`));
+function kafka({ kafka, nodes, now }, previous) {
+  const perSecond = (name) => `${bytes(Math.max(0, (1000 * (kafka[name] - previous.kafka[name])) / (now - previous.now)))}/s`;
+  const aside = previous?.kafka && previous.now < now && `this node: ${perSecond("bytes_in")} in, ${perSecond("bytes_out")} out`;
+  return card(["Kafka", h("small.more", `including ${count(kafka.all_topics - kafka.topics, "internal topic")}`)],
+    h("div.figures", figure("topics", kafka.all_topics, link("topics")), figure("partitions", kafka.all_partitions, partitionsLink()),
+      figure("brokers up", nodes.filter((node) => node.broker && !failure(node)).length, link("nodes"))),
+    kafka.history && chart("records/s produced", kafka.history.records, { tone: "info", aside }));
 }
 
-function zookeeper(now, past) {
+function zookeeper(tree) {
   return card("ZooKeeper",
-    h("div.figures", figure("znodes", now.znodes, "znodes"), figure("ephemeral", now.ephemerals, "locks"),
-      figure("sessions", now.sessions, "sessions"), figure("watches", now.watches, "sessions")),
-    curve("zookeeper", rates(past, (look) => look.tree?.transactions), "transactions/s", `zxid ${number(now.zxid)} · ${bytes(now.bytes)}`));
+    h("div.figures", figure("znodes", tree.znodes, link("znodes")), figure("ephemeral", tree.ephemerals, link("locks")),
+      figure("client sessions", tree.sessions, link("sessions", null, { of_node: false })),
+      figure("local watches", tree.watches, link("sessions", null, { sort: "-watches" }))),
+    chart("transactions/s", tree.transaction_history, { aside: `zxid ${number(tree.zxid)} · ${bytes(tree.bytes)}` }));
 }
 
-/** By how much a number has grown each second, from look to look. */
-function rates(past, of) {
-  return past.slice(1).map((look, at) => Math.max(0, (1000 * (of(look) - of(past[at]))) / (look.now - past[at].now) || 0));
-}
-
-function curve(kind, values, label, aside) {
-  const most = Math.max(1, ...values) * 1.15;
-  const points = values.map((value, at) => `${(100 * at) / Math.max(1, values.length - 1)},${39 - (38 * value) / most}`);
-  const line = points.length > 1 ? points.join(" ") : "0,39 100,39";
-  return h(`figure.curve.${kind}`,
-    h("figcaption", h("span", h("strong", rate(values.at(-1))), " ", label), h("span.note", aside)),
-    svg("svg", { viewBox: "0 0 100 40", preserveAspectRatio: "none", "aria-hidden": "true" },
-      svg("polygon", { points: `0,40 ${line} 100,40` }), svg("polyline", { points: line })));
-}
+const lagAndReplication = ({ history, lagging }) => [
+  card(null, chart("records of consumer lag", history.lag, { tone: "violet", aside: h("a", { href: link("groups", null, { sort: "-lag" }) }, "By group") })),
+  card(null, chart("under-replicated partitions", [...history.under_replicated, [0, lagging]],
+    { tone: "warn", aside: h("a", { href: partitionsLink({ state: "under-replicated" }) }, "List") })),
+];

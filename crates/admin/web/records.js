@@ -1,8 +1,10 @@
 // Records of a topic: page by page, searched, and as they come.
 import { call, poll } from "./api.js";
 import { details, toast } from "./dialogs.js";
-import { h, show } from "./dom.js";
+import { h, link, parameters, setParameters, show } from "./dom.js";
 import { bytes, inline, number, time, whole } from "./format.js";
+import { partitionsLink } from "./partitions.js";
+import { copy, download, taskButton } from "./transfer.js";
 import { button, empty, facts, notice, opening, problem, search, select, table } from "./widgets.js";
 
 const PAUSE_MS = 700;
@@ -30,7 +32,7 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
     const rest = Object.values(left ?? {}).reduce((sum, { start, end }) => sum + end - start, 0);
     show(element,
       error && problem(error),
-      silent.length > 0 && notice(`No leader is available for partition ${silent.join(", ")}.`),
+      silent.length > 0 && notice(["No leader is available for ", h("a", { href: partitionsLink({ sort: "-severity" }, query.topic) }, `partition ${silent.join(", ")}`), "."]),
       unread > 0 && notice(`${number(unread)} more partitions are not read. Choose one to see it.`),
       rows.length ? table(columns, rows, (row) => opening(keyOf(row), () => open(query.topic, row), fresh.has(row) ? "fresh" : ""))
         : !error && empty(isBusy ? "Searching…" : rest ? "No matches yet." : nothing),
@@ -77,6 +79,7 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
     poll(ended, PAUSE_MS, load, (page) => page && !own.isBusy && (add(own, page), draw()), (error) => ((own.error = error), draw()));
   };
 
+  element.rows = () => state.rows;
   element.read = (query) => {
     reading.abort();
     reading = new AbortController();
@@ -98,10 +101,40 @@ export function pause(records) {
   return element;
 }
 
+/** The complete record with its stored bytes, in the format of `zoolog read -o json`. */
+const exported = (topic, { partition, offset }) => call("record/export", { topic, partition, offset });
+
+async function downloadRecords(topic, rows) {
+  if (!rows.length) throw new Error("There are no records to download.");
+  const lines = [];
+  // In offset order, so that writing the file to a topic keeps the order of each key.
+  for (const row of rows.toSorted((one, other) => one.partition - other.partition || one.offset - other.offset)) {
+    lines.push(`${JSON.stringify(await exported(topic, row))}\n`);
+  }
+  return download(`${topic}.jsonl`, lines);
+}
+
+function recordActions(topic, record) {
+  const copyValue = async () => {
+    const text = record.value.cut ? (await exported(topic, record)).value : (record.value.text ?? record.value.hex);
+    if (text == null) throw new Error("The value is too large to copy. Download it instead.");
+    return copy(text);
+  };
+  const downloadValue = async () => {
+    const { value, value_base64 } = await exported(topic, record);
+    const name = `${topic}-${record.partition}-${record.offset}.${value == null ? "bin" : "txt"}`;
+    return download(name, [value ?? Uint8Array.from(atob(value_base64), (byte) => byte.charCodeAt(0))]);
+  };
+  return h("div.actions",
+    taskButton("Copy link", () => copy(new URL(link("topics", topic, { record: keyOf(record) }), location).href)),
+    taskButton("Copy as JSON", async () => copy(JSON.stringify(await exported(topic, record)))),
+    record.value && [taskButton("Copy value", copyValue), taskButton("Download value", downloadValue)]);
+}
+
 async function open(topic, row) {
   const isCut = row.key?.cut || row.value?.cut;
   const record = isCut ? await call("record", { topic, partition: row.partition, offset: row.offset }).catch((error) => (toast(error.message, "bad"), row)) : row;
-  details(`${topic} at ${record.offset}`,
+  details(`${topic} at ${record.offset}`, recordActions(topic, record),
     facts([["Partition", record.partition], ["Offset", number(record.offset)], ["Time", time(record.time)], ["Size", bytes(record.value?.size)]]),
     h("h3", "Key"), whole(record.key), h("h3", "Value"), whole(record.value),
     record.headers.length > 0 && [h("h3", "Headers"), facts(record.headers.map(([name, value]) => [inline(name), inline(value)]))]);
@@ -121,26 +154,39 @@ function filterOf(text) {
   return path ? { field: [path, value] } : { text };
 }
 
-/** The tab with a topic's records. */
+/** The tab with a topic's records. The address keeps the search, and `record=PARTITION:OFFSET` opens one record. */
 export function recordsTab(signal, topic) {
   const records = feed(signal, COLUMNS);
-  const query = { topic };
-  const read = (change) => records.read({ ...Object.assign(query, change) });
-  const at = h("input", { hidden: true, "aria-label": "Start position" });
-  const liveness = pause(records);
-  const begin = () => {
+  const initial = parameters();
+  let text = initial.search ?? "";
+  const read = () => {
     const kind = from.value;
     if (!at.hidden && !at.value) return;
-    read({ start: { oldest: "oldest", offset: { offset: Number(at.value) }, time: { time: new Date(at.value).getTime() } }[kind] });
+    const position = at.hidden ? null : kind === "time" ? new Date(at.value).getTime() : Number(at.value);
+    setParameters(signal, { search: text, partition: partition.value, from: kind === "newest" ? null : kind, at: position });
+    const start = kind === "newest" ? undefined : at.hidden ? kind : { [kind]: position };
+    records.read({ topic, start, filter: filterOf(text), partition: partition.value === "" ? undefined : Number(partition.value) });
   };
-  const from = select("Order", [["newest", "Newest first"], ["oldest", "From the beginning"], ["offset", "From an offset"], ["time", "From a time"]], (kind) => {
-    Object.assign(at, { value: "", hidden: kind === "newest" || kind === "oldest", type: kind === "time" ? "datetime-local" : "number", placeholder: "Offset" });
+  const at = h("input", { "aria-label": "Start position", placeholder: "Offset", onchange: read });
+  const partition = h("input.small", { type: "number", min: 0, placeholder: "Partition", "aria-label": "Partition", value: initial.partition, onchange: read });
+  const liveness = pause(records);
+  const begin = (kind, position) => {
+    Object.assign(at, { value: "", hidden: kind === "newest" || kind === "oldest", type: kind === "time" ? "datetime-local" : "number" });
+    if (position != null) at.value = kind === "time" ? new Date(position).toLocaleString("sv") : position;
+    from.value = kind;
     liveness.hidden = kind !== "newest";
-    begin();
-  });
-  at.onchange = begin;
-  const partition = h("input.small", { type: "number", min: 0, placeholder: "Partition", "aria-label": "Partition" });
-  partition.onchange = () => read({ partition: partition.value === "" ? undefined : Number(partition.value) });
-  read();
-  return [h("div.tools", search("Search text, or .field=value", (text) => read({ filter: filterOf(text) })), partition, from, at, liveness), records];
+    read();
+  };
+  const starts = [["newest", "Newest first"], ["oldest", "From the beginning"], ["offset", "From an offset"], ["time", "From a time"]];
+  const from = select("Order", starts, begin);
+  begin(starts.some(([kind]) => kind === initial.from) ? initial.from : "newest", Number(initial.at) || 0);
+  const tools = h("div.tools", search("Search text, or .field=value", (changed) => ((text = changed), read()), text), partition, from, at,
+    taskButton("Download", () => downloadRecords(topic, records.rows())), liveness);
+  if (initial.record) {
+    const [partition, offset] = initial.record.split(":").map(Number);
+    setParameters(signal, { record: null });
+    call("record", { topic, partition, offset }).then((record) => signal.aborted || open(topic, record),
+      (error) => tools.before(problem({ message: `The linked record cannot be shown. ${error.message}` })));
+  }
+  return [tools, records];
 }

@@ -10,21 +10,22 @@ const client = (row) => row.address ?? (row.of_node ? badge("internal") : h("spa
 const timeout = (row) => `${number(row.timeout / 1000)} s`;
 
 function all(signal) {
-  const draw = ({ rows, sees_clients }) => [
+  const draw = ({ rows, sees_clients }, _, order) => [
     !sees_clients && notice("Addresses and watches are shown only on localhost, to super users, or if cons and wchc are whitelisted."),
     rows.length ? table([
-      ["Session", (row) => h("a.path", { href: link("sessions", row.id), tabindex: -1 }, row.id)],
-      ["Client", client],
-      ["Connected", (row) => ago(row.since), "number.note"],
-      ["Timeout", timeout, "number"],
-      ["Requests", (row) => number(row.requests), "number"],
-      ["Ephemerals", (row) => number(row.ephemerals), "number"],
-      ["Watches", (row) => number(row.watches), "number"],
-    ], rows, (row) => opening(row.id, () => (location.hash = link("sessions", row.id)))) : empty("No sessions."),
+      ["Session", (row) => h("a.path", { href: link("sessions", row.id), tabindex: -1 }, row.id), "", "id"],
+      ["Client", client, "", "address"],
+      ["Connected", (row) => ago(row.since), "number.note", "-since"],
+      ["Timeout", timeout, "number", "-timeout"],
+      ["Requests", (row) => number(row.requests), "number", "-requests"],
+      ["Ephemerals", (row) => number(row.ephemerals), "number", "-ephemerals"],
+      ["Watches", (row) => number(row.watches), "number", "-watches"],
+    ], rows, (row) => opening(row.id, () => (location.hash = link("sessions", row.id))), order) : empty("No sessions."),
   ];
+  const filters = [["of_node", "Owner", [["", "All sessions"], [false, "Clients"], [true, "Internal"]]]];
   return [
     header("Sessions", `All sessions of the ensemble. Addresses and watches are available only for clients of node ${me.node}.`),
-    paged(signal, { name: "sessions", label: "Search IDs and addresses" }, draw),
+    paged(signal, { name: "sessions", label: "Search IDs and addresses", filters, noun: "session" }, draw),
   ];
 }
 

@@ -1,33 +1,40 @@
 // Topics: all of them, and one with its records, partitions and settings.
-import { call } from "./api.js";
+import { call, me } from "./api.js";
 import { ask, confirm, field } from "./dialogs.js";
 import { h, link } from "./dom.js";
-import { bytes, number } from "./format.js";
+import { bytes, count, number } from "./format.js";
+import { groupList } from "./groups.js";
+import { STATES, STATE_FILTER, allPartitions, partitionsLink, partitionsTab } from "./partitions.js";
 import { recordsTab } from "./records.js";
 import { settingsTab } from "./settings.js";
 import { askAbout } from "./sql.js";
-import { action, badge, creation, crumb, empty, facts, header, live, opening, paged, table, tabs } from "./widgets.js";
+import { action, badge, creation, crumb, empty, facts, header, live, notice, opening, paged, table, tabs } from "./widgets.js";
 
-export const topicsPage = (signal, { name, tab = "records" }) => (name ? one(signal, name, tab) : all(signal));
+export const topicsPage = (signal, { name, tab = "records" }) => (name ? one(signal, name, tab) : all(signal, tab));
 
-function health({ offline, lagging }) {
-  if (offline) return badge(`${offline} without a leader`, "bad");
-  return lagging ? badge(`${lagging} under-replicated`, "warn") : badge("in sync", "good.dot");
+function health(topic) {
+  const found = STATES.find(({ field }) => topic[field] > 0);
+  if (!found) return badge("in sync", "good.dot");
+  return h(`a.badge.${found.tone}`, { href: partitionsLink({ state: found.state }, topic.name) }, `${number(topic[found.field])} ${found.label}`);
 }
 
 const COLUMNS = [
-  ["Name", (row) => [h("a.name", { href: link("topics", row.name), tabindex: -1 }, row.name), row.internal && badge("internal")], "clip"],
-  ["Partitions", (row) => number(row.partitions), "number"],
-  ["Replicas", (row) => number(row.copies), "number"],
-  ["Records", (row) => number(row.records), "number"],
-  ["Size", (row) => bytes(row.bytes), "number"],
-  ["State", health, "number"],
+  ["Name", (row) => [h("a.name", { href: link("topics", row.name), tabindex: -1 }, row.name), row.internal && badge("internal")], "clip", "name"],
+  ["Partitions", (row) => number(row.partitions), "number", "-partitions"],
+  ["Replicas", (row) => number(row.copies), "number", "-copies"],
+  ["Records", (row) => number(row.records), "number", "-records"],
+  ["Size", (row) => bytes(row.bytes), "number", "-bytes"],
+  ["State", health, "number", "-severity"],
 ];
 
-function all(signal) {
-  const draw = ({ rows }, search) => rows.length ? table(COLUMNS, rows, (row) => opening(row.name, () => (location.hash = link("topics", row.name))))
-    : empty(search ? "No matching topics." : "No topics yet.");
-  return [header("Topics", null, creation("New topic", create)), paged(signal, { name: "topics", label: "Search topics" }, draw)];
+function all(signal, tab) {
+  const draw = ({ rows }, _, order) => rows.length ? table(COLUMNS, rows, (row) => opening(row.name, () => (location.hash = link("topics", row.name))), order)
+    : empty("No matching topics.");
+  return [
+    header("Topics", null, creation("New topic", create)),
+    tabs(tab === "partitions" ? tab : "topics", [["topics", "Topics", link("topics")], ["partitions", "Partitions", partitionsLink()]]),
+    tab === "partitions" ? allPartitions(signal) : paged(signal, { name: "topics", label: "Search topics", filters: [STATE_FILTER], noun: "topic" }, draw),
+  ];
 }
 
 function create() {
@@ -44,45 +51,59 @@ function one(signal, name, tab) {
   const summary = ({ topic }) => facts([
     ["Records", number(topic.records)], ["Size", bytes(topic.bytes)], ["Partitions", number(topic.partitions)], ["Replicas", number(topic.copies)], ["State", health(topic)],
   ]);
-  const content = { partitions: partitionsTab, settings: (signal) => settingsTab(signal, { topic: name }, "topic") };
+  const content = { partitions: partitionsTab, groups: groupList, settings: (signal) => settingsTab(signal, { topic: name }, "topic") };
   return [
-    header(crumb("Topics", link("topics"), name), null, askAbout(name), action("Delete", () => remove(name), "risky"), creation("Write a record", () => write(name))),
+    header(crumb("Topics", link("topics"), name), null, me.has_sql && askAbout(name), tab === "partitions" && action("Add partitions", () => grow(name)),
+      action("Delete", () => remove(name), "risky"), creation("Write a record", () => write(name))),
     live(signal, 2000, () => call("topic", { name }), summary),
-    tabs(tab, [["records", "Records"], ["partitions", "Partitions"], ["settings", "Settings"]].map(([tab, label]) => [tab, label, link("topics", name, { tab })])),
+    tabs(tab, [["records", "Records"], ["partitions", "Partitions"], ["groups", "Consumer groups"], ["settings", "Settings"]].map(([tab, label]) => [tab, label, link("topics", name, { tab })])),
     (Object.hasOwn(content, tab) ? content[tab] : recordsTab)(signal, name),
   ];
 }
 
-function partitionsTab(signal, name) {
-  const copy = (row) => (node) => badge(node, node === row.leader ? "info" : row.in_sync.includes(node) ? "" : "warn.struck");
-  return paged(signal, { name: "topic", body: { name } }, ({ rows }) => table([
-    ["Partition", (row) => row.partition, "number.tight"],
-    ["Leader", (row) => (row.leader == null ? badge("none", "bad") : `node ${row.leader}`)],
-    ["Replicas", (row) => row.replicas.map(copy(row))],
-    ["State", (row) => badge(`${row.in_sync.length} in sync`, row.in_sync.length < row.replicas.length ? "warn" : "good.dot")],
-    ["Start offset", (row) => number(row.start), "number"],
-    ["End offset", (row) => number(row.end), "number"],
-    ["Size", (row) => bytes(row.bytes), "number"],
-  ], rows));
+function grow(name) {
+  ask(`Add partitions to ${name}`, "Add", [
+    notice("Partitions cannot be removed. Keys will map to different partitions, so their old and new records are no longer ordered or compacted together."),
+    field("New total", "total", { type: "number", min: 2, required: true }),
+  ], async ({ total }) => {
+    await call("topic/grow", { name, count: Number(total) });
+    return `${name} has ${total} partitions.`;
+  });
+}
+
+function parseHeader(line) {
+  const match = line.match(/^([^=]+)=(.*)$/s);
+  if (!match) throw new Error(`The header ${line} is not in the form name=value.`);
+  return match.slice(1);
 }
 
 function write(topic) {
   ask(`Write to ${topic}`, "Write", [
     field("Key", "key", { placeholder: "null" }),
     field("Value", "value", { lines: 7 }),
-    field("Partition", "partition", { type: "number", min: 0, value: 0, required: true }),
+    field("Headers", "headers", { lines: 2, placeholder: "name=value, one per line" }),
+    field("Partition", "partition", { type: "number", min: 0, placeholder: "by the hash of the key" }),
     field("Null value (tombstone)", "isNull", { type: "checkbox" }),
-  ], async ({ key, value, partition, isNull }) => {
-    const record = { topic, partition: Number(partition), key: key ? { text: key } : null, value: isNull ? null : { text: value } };
-    return `Written at offset ${number((await call("record/create", record)).offset)}.`;
+  ], async ({ key, value, headers, partition, isNull, confirm }) => {
+    const written = await call("record/create", {
+      topic, confirm, partition: partition === "" ? null : Number(partition), key: key ? { text: key } : null, value: isNull ? null : { text: value },
+      headers: headers.split("\n").filter((line) => line.trim()).map(parseHeader),
+    });
+    return `Written to partition ${written.partition} at offset ${number(written.offset)}.`;
   });
 }
 
 function remove(name) {
+  const describe = ([{ topic }, { rows, total }]) => [
+    ["Records", number(topic.records)], ["Size", bytes(topic.bytes)], total > 0 && [`Offsets of ${count(total, "group")}`, rows.map((row) => row.name).join(", ")],
+  ];
+  const losses = h("div");
+  Promise.all([call("topic", { name }), call("groups", { topic: name })]).then((both) => facts(describe(both)), (error) => notice(error.message))
+    .then((element) => losses.append(element));
   confirm(`Delete ${name}`, "The topic and all its records will be permanently deleted.", async ({ typed }) => {
     if (typed !== name) throw new Error("That is not the topic's name.");
     await call("topic/delete", { name });
     location.hash = link("topics");
     return `Deleted ${name}.`;
-  }, field("Type its name", "typed", { required: true }));
+  }, losses, field("Type its name", "typed", { required: true }));
 }

@@ -1,9 +1,11 @@
 // The tree beside one znode: its data, stat, ACL and history, and changing it.
 import { call, me } from "./api.js";
 import { history as changesOf } from "./changes.js";
-import { ask, confirm, field, toast } from "./dialogs.js";
+import { ask, confirm, confirmation, field, toast } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { bytes, count, editable, number, time, whole } from "./format.js";
+import { download, readJson, taskButton } from "./transfer.js";
+import { treeSearchPage } from "./tree-search.js";
 import { ancestry, childOf, parentOf, tree } from "./tree.js";
 import { action, badge, button, card, creation, facts, header, live, search } from "./widgets.js";
 
@@ -11,7 +13,8 @@ const OPEN = "world:anyone:cdrwa";
 /** How long the choice must rest before the log is searched for its history. */
 const RESTING_MS = 250;
 
-export function znodesPage(signal, { name = "/" }) {
+export function znodesPage(signal, { name = "/", tab, search: text }) {
+  if (tab === "search") return treeSearchPage(signal, name, text);
   const beside = h("div.stack");
   let current;
   let shown = new AbortController();
@@ -27,7 +30,9 @@ export function znodesPage(signal, { name = "/" }) {
   const go = (path) => (znodes.select(path, true), znodes.refresh(), choose(path));
   const find = (text) => (text.startsWith("/") ? go(text.replace(/(.)\/+$/, "$1")) : znodes.search(current, text));
   go(name.startsWith("/") ? name : "/");
-  return [header("Znodes"), h("div.split", h("section.card.browser", search("Go to /a/path, or filter children", find), znodes), beside)];
+  const searchBelow = (path) => (location.hash = link("znodes", path, { tab: "search" }));
+  const searches = [button("Search this subtree", () => searchBelow(current)), button("Search all znodes", () => searchBelow("/"))];
+  return [header("Znodes", null, searches), h("div.split", h("section.card.browser", search("Go to /a/path, or filter children", find), znodes), beside)];
 }
 
 function znode(signal, path, go) {
@@ -36,8 +41,8 @@ function znode(signal, path, go) {
     h("header.znode",
       h("h2.path", ancestry(path).map(step), node.kind !== "persistent" && badge(node.kind, "warn")),
       h("div.actions",
-        button("Export", () => save(path), "plain"), node.kind !== "ephemeral" && action("Import", () => restore(path, go), "plain"),
-        path !== "/" && action("Delete", () => remove(path, node, go), "risky"), action("ACL", () => protect(path, node, view.refresh)),
+        taskButton("Export", () => save(path), "plain"), node.kind !== "ephemeral" && action("Import", () => restore(path, go), "plain"),
+        path !== "/" && action("Delete", () => remove(path, node, go).catch((error) => toast(error.message, "bad")), "risky"), action("ACL", () => protect(path, node, view.refresh)),
         !node.data?.cut && action("Edit", () => edit(path, node, view.refresh)), node.kind !== "ephemeral" && creation("Child", () => create(path, go)))),
     whole(node.data),
     facts([
@@ -59,8 +64,8 @@ function create(parent, go) {
   ask(`New znode in ${parent}`, "Create", [
     field("Name", "name", { required: true }), field("Data", "text", { lines: 6 }), aclField([OPEN]),
     field("Append a sequence number", "sequential", { type: "checkbox" }),
-  ], async ({ name, text, acl, sequential }) => {
-    const { path } = await call("znode/create", { path: childOf(parent, name), data: { text }, acl: lines(acl), sequential: Boolean(sequential) });
+  ], async ({ name, text, acl, sequential, confirm }) => {
+    const { path } = await call("znode/create", { path: childOf(parent, name), data: { text }, acl: lines(acl), sequential: Boolean(sequential), confirm });
     go(path);
     return `Created ${path}.`;
   });
@@ -71,8 +76,8 @@ function edit(path, { data, version }, refresh) {
   const asDigits = Boolean(data?.hex) || Boolean(data?.text.includes("\r"));
   const digits = () => [...new TextEncoder().encode(data.text)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const value = editable(asDigits && !data.hex ? { hex: digits() } : data);
-  ask(path, "Save", field(asDigits ? "Data, as hexadecimal digits" : "Data", "text", { lines: 14, value }), async ({ text }) => {
-    await call("znode/set", { path, version, data: asDigits ? { hex: text } : { text } });
+  ask(path, "Save", field(asDigits ? "Data, as hexadecimal digits" : "Data", "text", { lines: 14, value }), async ({ text, confirm }) => {
+    await call("znode/set", { path, version, confirm, data: asDigits ? { hex: text } : { text } });
     refresh();
     return `Saved ${path}.`;
   });
@@ -86,28 +91,25 @@ function protect(path, { acl, aversion }, refresh) {
   });
 }
 
-function remove(path, { children }, go) {
-  confirm(`Delete ${path}`, "Watching clients are notified immediately.", async ({ recursive }) => {
-    const { deleted } = await call("znode/delete", { path, recursive: Boolean(recursive) });
+async function remove(path, { children }, go) {
+  const request = { path, recursive: children > 0 };
+  const { znodes, ephemerals, warning } = await call("znode/delete", { ...request, dry_run: true });
+  const sessions = ephemerals ? ` This includes ${count(ephemerals, "ephemeral znode")}: running clients will lose their locks or registrations.` : "";
+  confirm(`Delete ${path}`, `${count(znodes, "znode")} will be deleted.${sessions}`, async (values) => {
+    const { deleted } = await call("znode/delete", { ...request, confirm: values.confirm });
     go(parentOf(path));
     return `Deleted ${count(deleted, "znode")}.`;
-  }, children > 0 && field("Also delete all descendants", "recursive", { type: "checkbox", required: true }));
+  }, children > 0 && field("Also delete all descendants", "recursive", { type: "checkbox", required: true }), warning && confirmation(warning));
 }
 
-async function save(path) {
-  try {
-    const href = URL.createObjectURL(new Blob([JSON.stringify(await call("znode/export", { path }), null, 1)], { type: "application/json" }));
-    h("a", { href, download: `${path.split("/").at(-1) || "root"}.json` }).click();
-    URL.revokeObjectURL(href);
-  } catch (error) {
-    toast(error.message, "bad");
-  }
-}
+const save = async (path) => download(`${path.split("/").at(-1) || "root"}.json`, [JSON.stringify(await call("znode/export", { path }), null, 1)]);
 
 function restore(path, go) {
   const file = field("File", "file", { type: "file", required: true, hint: "Select a file saved by Export. Its znodes are created atomically." });
-  ask(`Import into ${path}`, "Import", file, async ({ file }) => {
-    const { created } = await call("znode/import", { path, znodes: JSON.parse(await file.text()).znodes });
+  ask(`Import into ${path}`, "Import", file, async ({ file, confirm }) => {
+    const znodes = (await readJson(file))?.znodes;
+    if (!Array.isArray(znodes)) throw new Error(`${file.name} has no "znodes" array. Select a file saved by Export.`);
+    const { created } = await call("znode/import", { path, znodes, confirm });
     go(path);
     return `Created ${count(created, "znode")}.`;
   });

@@ -45,6 +45,8 @@ impl<'a> Permissions<'a> {
     fn may_as_broker(&self, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
         let is_between_brokers = match self.api {
             ApiKey::ListOffsets
+            | ApiKey::ListGroups
+            | ApiKey::OffsetFetch
             | ApiKey::ListTransactions
             | ApiKey::DescribeTransactions
             | ApiKey::InitProducerId => resource_type != ResourceType::Cluster,

@@ -7,16 +7,33 @@ use serde_json::{Value, json};
 /// How much of a value is shown by itself.
 pub(super) const WHOLE_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes as a call gives them.
+/// Bytes in a request: a string, or an object as [`show`] returns it.
 #[derive(Deserialize)]
-pub(super) struct Blob {
-    text: Option<String>,
-    hex: Option<String>,
-}
+pub(super) struct Blob(Value);
 
 impl Blob {
     pub(super) fn into_bytes(self) -> Result<Bytes, Problem> {
-        let Some(hex) = self.hex else { return Ok(self.text.unwrap_or_default().into()) };
+        let invalid = |cause: &str| {
+            Problem::bad(format!(
+                r#"Invalid data: {cause}; expected a string, {{"text": "..."}} or {{"hex": "..."}}."#
+            ))
+        };
+        let mut fields = self.0.as_object().into_iter().flat_map(|fields| fields.keys());
+        if let Some(name) = fields.find(|name| !["text", "hex", "size", "cut"].contains(&name.as_str())) {
+            return Err(invalid(&format!("unknown field {name:?}")));
+        }
+        if self.0["cut"] == true {
+            return Err(Problem::bad("Invalid data: it is marked as truncated."));
+        }
+        let hex = match (&self.0, &self.0["text"], &self.0["hex"]) {
+            (Value::String(text), ..) | (_, Value::String(text), Value::Null) => {
+                return Ok(text.clone().into());
+            }
+            (_, Value::Null, Value::String(hex)) => hex,
+            (Value::Object(fields), ..) if fields.is_empty() => return Ok(Bytes::new()),
+            (_, Value::String(_), Value::String(_)) => return Err(invalid("both text and hex are set")),
+            _ => return Err(invalid("the content is not a string")),
+        };
         let digits: Option<Vec<u32>> =
             hex.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect();
         let digits = digits.filter(|digits| digits.len() % 2 == 0);
@@ -58,7 +75,7 @@ mod tests {
         assert_eq!(show(Some("aä".as_bytes()), 2), json!({ "size": 3, "cut": true, "text": "a" }));
         assert_eq!(show(Some(b"a\xc3"), 2), json!({ "size": 2, "cut": false, "hex": "61c3" }));
         assert_eq!(show(Some(b"\0\n"), 9)["hex"], "000a");
-        let read = |hex: &str| Blob { text: None, hex: Some(hex.to_owned()) }.into_bytes().ok();
+        let read = |hex: &str| Blob(json!({ "hex": hex })).into_bytes().ok();
         assert_eq!((read("61 C3").as_deref(), read("6"), read("+1")), (Some(&b"a\xc3"[..]), None, None));
     }
 }

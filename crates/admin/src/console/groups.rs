@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use hyper::StatusCode;
 use kafka_wire::ErrorCode;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The groups that the user may describe, and the brokers that failed to list theirs.
@@ -46,20 +46,49 @@ fn lag(committed: &GroupOffsets, ends: &Offsets) -> Option<i64> {
     committed.iter().map(behind).sum()
 }
 
-pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
+#[derive(Deserialize)]
+pub(super) struct Query {
+    /// Selects the groups that have offsets or assignments in this topic, and limits their lag to it.
+    topic: Option<String>,
+    /// A state, or `Rebalancing` for all transitional states.
+    state: Option<String>,
+    #[serde(flatten)]
+    paging: Paging,
+}
+
+fn has_state(group: &ListedGroup, state: &str) -> bool {
+    group.state == state || (state == "Rebalancing" && !["Stable", "Empty", "Dead"].contains(&&*group.state))
+}
+
+pub(super) async fn list(asker: &Asker<'_>, Query { topic, state, paging }: Query) -> Answer {
     let brokers = asker.brokers()?;
-    let (mut groups, silent) = all(brokers).await?;
-    groups.retain(|group| paging.finds(&group.name));
+    let (mut groups, mut silent) = all(brokers).await?;
+    groups.retain(|group| {
+        paging.finds(&group.name) && state.as_ref().is_none_or(|state| has_state(group, state))
+    });
     groups.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    let page = paging.of(&groups);
+    let summary = |it: &ListedGroup| json!({ "name": it.name, "state": it.state, "type": it.kind, "coordinator": it.coordinator });
+    paging.sort(&mut groups, summary);
+    let needs_all = topic.is_some() || paging.sorts_by(&["members", "topics", "lag"]);
+    let described = if needs_all { &groups[..] } else { paging.of(&groups) };
     let mut by_node: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-    page.iter().for_each(|group| by_node.entry(group.coordinator).or_default().push(group.name.clone()));
+    described.iter().for_each(|group| by_node.entry(group.coordinator).or_default().push(group.name.clone()));
     let (mut offsets, mut members) = (HashMap::new(), HashMap::new());
     for (node, ids) in &by_node {
         let broker = brokers.at(*node);
         let (committed, rosters) = tokio::join!(broker.group_offsets(ids), broker.describe_groups(ids));
+        silent.extend(committed.is_err().then_some(*node));
         offsets.extend(committed.unwrap_or_default());
-        members.extend(rosters.into_iter().map(|(id, roster)| (id, roster.members.len())));
+        members.extend(rosters.into_iter().map(|(id, roster)| (id, roster.members)));
+    }
+    if let Some(topic) = &topic {
+        offsets.values_mut().for_each(|committed| committed.retain(|(name, _), _| name == topic));
+        offsets.retain(|_, committed| !committed.is_empty());
+        groups.retain(|group| {
+            let mut assigned =
+                members.get(&group.name).into_iter().flatten().flat_map(|member| &member.partitions);
+            offsets.contains_key(&group.name) || assigned.any(|(name, _)| name == topic)
+        });
     }
     let wanted = offsets
         .values()
@@ -67,21 +96,21 @@ pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
         .map(|(topic, partition)| (&**topic, *partition))
         .collect();
     let ends = ends(brokers, wanted).await?;
-    let rows = page.iter().map(|group| {
+    let mut page = paging.page(groups, |group| {
         let committed = offsets.get(&group.name);
         let topics: BTreeSet<&str> =
             committed.into_iter().flat_map(GroupOffsets::keys).map(|(topic, _)| &**topic).collect();
-        json!({
-            "name": &*group.name,
-            "state": &*group.state,
-            "type": &*group.kind,
-            "coordinator": group.coordinator,
-            "members": members.get(&group.name),
-            "topics": topics.iter().take(ROWS).collect::<Vec<_>>(),
-            "lag": committed.and_then(|committed| lag(committed, &ends)),
-        })
+        let mut row = summary(group);
+        row["members"] = members.get(&group.name).map(Vec::len).into();
+        row["topics"] = topics.into_iter().take(ROWS).collect();
+        row["lag"] = committed.and_then(|committed| lag(committed, &ends)).into();
+        row
     });
-    Ok(json!({ "total": groups.len(), "rows": rows.collect::<Vec<_>>(), "silent": silent }))
+    page["silent"] = silent.into();
+    let offsets_topic = asker.view().and_then(|view| view.topic(controller::view::OFFSETS_TOPIC).cloned());
+    page["offsets_offline"] =
+        offsets_topic.is_some_and(|it| it.partitions.iter().any(|partition| partition.leader < 0)).into();
+    Ok(page)
 }
 
 async fn coordinator(brokers: Brokers<'_>, name: &str) -> Result<i32, Problem> {
@@ -91,12 +120,14 @@ async fn coordinator(brokers: Brokers<'_>, name: &str) -> Result<i32, Problem> {
 #[derive(Deserialize)]
 pub(super) struct Named {
     name: String,
+    #[serde(default)]
+    member_order: Paging,
     #[serde(flatten)]
     paging: Paging,
 }
 
 /// A group with its first members and a page of its partitions.
-pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> Answer {
+pub(super) async fn show(asker: &Asker<'_>, Named { name, member_order, paging }: Named) -> Answer {
     let brokers = asker.brokers()?;
     let (node, ids) = (coordinator(brokers, &name).await?, [name.clone()]);
     let broker = brokers.at(node);
@@ -115,7 +146,7 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> An
         ends(brokers, readers.keys().map(|(topic, partition)| (&**topic, *partition)).collect()).await?;
     let topics: BTreeSet<&str> = readers.keys().map(|(topic, _)| &**topic).collect();
     let readers: Vec<_> = readers.into_iter().filter(|((topic, _), _)| paging.finds(topic)).collect();
-    let rows = paging.of(&readers).iter().map(|(at, reader)| {
+    let page = paging.page(readers, |(at, reader)| {
         let (offset, end) = (committed.get(at), ends.get(&at.0, at.1));
         json!({
             "topic": &*at.0,
@@ -126,9 +157,13 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> An
             "reader": reader.map(|member| &*member.client),
         })
     });
-    let members = members.iter().take(ROWS).map(|Member { id, client, host, partitions }| {
-        json!({ "id": &**id, "client": &**client, "host": &**host, "partitions": partitions.len() })
+    let members = member_order.page(members.iter().collect(), |Member { id, client, host, partitions }| {
+        // The released format is that of DescribeGroups, with the slash that the client removes.
+        json!({ "id": &**id, "client": &**client, "host": format!("/{host}"), "partitions": partitions.len() })
     });
+    // Unlike assignments, committed offsets are filtered by the ACLs of their topics.
+    let permitted: BTreeSet<&str> = committed.keys().map(|(topic, _)| &**topic).collect();
+    let now_ms = asker.shown.sources.world.clock.monotonic_ms();
     Ok(json!({
         "state": &*listed.state,
         "type": &*listed.kind,
@@ -136,10 +171,11 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> An
         "coordinator": node,
         "lag": lag(&committed, &ends),
         "member_count": roster.as_ref().map(|roster| roster.members.len()),
-        "members": members.collect::<Vec<_>>(),
+        "members": members["rows"],
         "topics": topics.iter().take(ROWS).collect::<Vec<_>>(),
-        "total": readers.len(),
-        "rows": rows.collect::<Vec<Value>>(),
+        "total": page["total"],
+        "rows": page["rows"],
+        "lag_history": asker.console.timeline.group_lag(now_ms, &name, permitted.into_iter()),
     }))
 }
 

@@ -59,6 +59,7 @@ pub(super) async fn me(asker: &Asker<'_>, _: Nothing) -> Answer {
         "demands_login": caller::demands_proof(sources),
         "has_kafka": sources.internal_connector.is_some(),
         "has_zookeeper": sources.zookeeper.is_some(),
+        "has_sql": super::sql::sql_program().is_some(),
         "sees_kafka": asker.internal_clients.kafka.is_some(),
         "sees_zookeeper": asker.internal_clients.zookeeper.is_some(),
     }))

@@ -2,33 +2,42 @@
 //!
 //! `calls` lists them. `guard` keeps other sites out, `logins` remembers who has logged in, and each other file answers for one noun.
 //!
-//! Invariants: a call gets at data only through the guests of its [`Asker`]; a change needs somebody at this machine or a password that a door knows;
+//! Invariants: a call accesses data only through the internal clients of its [`Asker`], or after checking their permissions; a change needs a local or authenticated user;
 //! every list is a page; what users wrote goes out as JSON strings and nothing else.
+mod access;
 mod balancer;
 mod blob;
 mod brokers;
 mod calls;
 mod carrier;
+mod confirmation;
 mod files;
 mod groups;
 mod guard;
 mod history;
+mod liveness;
 mod locks;
 mod logins;
 mod nodes;
 mod paging;
+mod partitions;
 mod problem;
+mod record_export;
 mod records;
 mod relay;
+mod sampler;
 mod scan;
 mod sessions;
 mod settings;
 pub(crate) mod sql;
+mod timeline;
 mod topics;
+mod tree_search;
 mod znodes;
 
 pub(crate) use calls::CALLS;
 pub(crate) use files::file;
+pub(crate) use sampler::sample;
 
 use crate::caller::{self, Caller, InternalClients, Login};
 use crate::http::{self, Page};
@@ -55,6 +64,8 @@ pub(crate) struct Console {
     workers: Semaphore,
     /// The places of SQL queries.
     queries: Arc<Semaphore>,
+    timeline: timeline::Timeline,
+    disks: crate::metrics::Collector,
 }
 
 impl Default for Console {
@@ -63,6 +74,8 @@ impl Default for Console {
             logins: logins::Logins::default(),
             workers: Semaphore::new(CALLS_AT_A_TIME),
             queries: Arc::new(Semaphore::new(sql::QUERIES_MAX)),
+            timeline: timeline::Timeline::default(),
+            disks: crate::metrics::Collector::default(),
         }
     }
 }
@@ -136,6 +149,11 @@ impl<'a> Asker<'a> {
             .clone()
             .map(|internal_client| carrier::client(internal_client, shown.sources.ensemble.config().node_id));
         Asker { shown, console, visitor, token, login, internal_clients, kafka }
+    }
+
+    /// The broker's metadata, which no ACL has filtered.
+    fn view(&self) -> Option<Arc<controller::ClusterView>> {
+        self.shown.kafka.lock().as_ref().map(|node| node.controller.view())
     }
 
     fn may_write(&self) -> bool {

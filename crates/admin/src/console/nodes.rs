@@ -1,17 +1,22 @@
 //! The cluster at a glance, its nodes, and who was elected when.
 use super::Asker;
 use super::brokers::{Brokers, Place};
+use super::liveness::{self, Liveness, TIMEOUT};
 use super::paging::Nothing;
-use super::problem::{Answer, Problem, about};
+use super::partitions::{Health, State, is_out_of_sync};
+use super::problem::{Answer, Problem};
 use super::scan;
-use super::topics::{is_offline, lacks_copies};
 use crate::health;
+use base::reserve::Priority;
+use client::kafka::Cluster;
 use ensemble::{Mode, ZNODES_TOPIC, ZnodeTopic};
+use futures_util::future::join_all;
 use kafka_wire::messages::control_records::LeaderChangeMessage;
 use kafka_wire::{Bytes, Decoder, Message};
 use log::{Batch, Scratch};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use tokio::time::timeout;
 
 /// How many elections are shown.
 const ELECTIONS_MAX: usize = 12;
@@ -26,11 +31,13 @@ fn check_internal_client(asker: &Asker<'_>) -> Result<(), Problem> {
     }
 }
 
-/// Numbers of both worlds. Those that only grow come with the time, so that the page can make rates of them.
+/// Counts, charts and the state of each node.
 pub(super) async fn overview(asker: &Asker<'_>, _: Nothing) -> Answer {
     check_internal_client(asker)?;
     let sources = &asker.shown.sources;
-    let status = sources.ensemble.status();
+    let metadata = metadata(asker).await;
+    let nodes = rows(asker, metadata.as_ref()).await;
+    let (status, now_ms) = (sources.ensemble.status(), sources.world.clock.monotonic_ms());
     let tree = asker.internal_clients.zookeeper.as_ref().map(|_| {
         json!({
             "znodes": status.znodes,
@@ -40,15 +47,15 @@ pub(super) async fn overview(asker: &Asker<'_>, _: Nothing) -> Answer {
             "watches": status.watches,
             "zxid": status.last_zxid.0,
             "transactions": status.applied,
+            "transaction_history": asker.console.timeline.series(now_ms, |it| it.transaction_rate),
         })
     });
-    let kafka = match asker.brokers() {
-        Ok(brokers) => partitions(asker, brokers).await.ok(),
-        Err(_) => None,
-    };
+    let kafka = metadata.map(|metadata| partitions(asker, &metadata, now_ms));
     Ok(json!({
-        "now": sources.world.clock.monotonic_ms(),
-        "uptime": sources.world.clock.monotonic_ms() - asker.shown.begun_ms,
+        "now": now_ms,
+        "uptime": now_ms - asker.shown.begun_ms,
+        "has_quorum": health::has_leader(&sources.ensemble),
+        "nodes": nodes,
         "leader": sources.ensemble.leader(),
         "voters": status.voters,
         "missing": health::missing(asker.shown),
@@ -57,27 +64,47 @@ pub(super) async fn overview(asker: &Asker<'_>, _: Nothing) -> Answer {
     }))
 }
 
-async fn partitions(asker: &Asker<'_>, brokers: Brokers<'_>) -> Answer {
-    let metadata = brokers.metadata(None).await?;
-    let all = || metadata.topics.iter().flat_map(|topic| &topic.partitions);
+async fn metadata(asker: &Asker<'_>) -> Option<Cluster> {
+    timeout(TIMEOUT, asker.brokers().ok()?.metadata(None)).await.ok()?.ok()
+}
+
+/// The brokers, if the user has DESCRIBE on the cluster.
+fn describable<'a>(asker: &'a Asker<'_>) -> Option<Brokers<'a>> {
+    asker.brokers().ok().filter(|brokers| brokers.internal_client.may_describe_cluster())
+}
+
+fn partitions(asker: &Asker<'_>, metadata: &Cluster, now_ms: u64) -> Value {
+    let (health, timeline) = (Health::new(asker), &asker.console.timeline);
+    let count = |state| metadata.topics.iter().map(|topic| health.count(state, topic)).sum::<usize>();
+    let history = describable(asker).map(|_| {
+        json!({
+            "records": timeline.series(now_ms, |it| it.record_rate),
+            "lag": timeline.series(now_ms, |it| it.total_lag),
+            "under_replicated": timeline.series(now_ms, |it| it.under_replicated),
+        })
+    });
     let own = || metadata.topics.iter().filter(|topic| !topic.is_internal);
-    let broker = asker.shown.kafka.lock().clone().filter(|_| brokers.internal_client.may_describe_cluster());
+    let broker = asker.shown.kafka.lock().clone().filter(|_| history.is_some());
     let numbers = broker.map(|node| node.broker.numbers());
     let of_users = |one: &&broker::PartitionMetrics| !controller::view::is_internal_topic(&one.topic);
     let sum = |part: fn(&broker::PartitionMetrics) -> u64| {
         numbers.as_ref().map(|all| all.iter().filter(of_users).map(part).sum::<u64>())
     };
-    Ok(json!({
+    json!({
         "cluster": metadata.id.as_deref(),
         "brokers": metadata.brokers.len(),
         "topics": own().count(),
         "partitions": own().map(|topic| topic.partitions.len()).sum::<usize>(),
-        "offline": all().filter(|partition| is_offline(partition)).count(),
-        "lagging": all().filter(|partition| lacks_copies(partition)).count(),
+        "all_topics": metadata.topics.len(),
+        "all_partitions": metadata.topics.iter().map(|topic| topic.partitions.len()).sum::<usize>(),
+        "offline": count(State::Offline),
+        "lagging": count(State::UnderReplicated),
+        "under_min_isr": count(State::UnderMinIsr),
+        "history": history,
         "records_in": sum(|one| one.traffic.messages_in),
         "bytes_in": sum(|one| one.traffic.bytes_in),
         "bytes_out": sum(|one| one.traffic.bytes_out),
-    }))
+    })
 }
 
 /// What is known of each node, by its number.
@@ -90,27 +117,86 @@ fn row(rows: &mut Rows, id: i32) -> &mut Value {
 pub(super) async fn list(asker: &Asker<'_>, _: Nothing) -> Answer {
     check_internal_client(asker)?;
     let ensemble = &asker.shown.sources.ensemble;
-    let (mut rows, mut elections) = (Rows::new(), None);
-    row(&mut rows, ensemble.config().node_id)["votes"] = (ensemble.standing().0 != Mode::Observer).into();
+    let rows = rows(asker, metadata(asker).await.as_ref()).await;
+    let elections = match describable(asker) {
+        Some(brokers) => timeout(TIMEOUT, past_elections(&ZnodeTopic::new(ensemble), brokers))
+            .await
+            .ok()
+            .and_then(Result::ok),
+        None => None,
+    };
+    Ok(json!({
+        "leader": ensemble.leader(),
+        "has_quorum": health::has_leader(ensemble),
+        "epoch": ensemble.status().epoch,
+        "now": ensemble.world().clock.wall_ms(),
+        "rows": rows,
+        "elections": elections,
+    }))
+}
+
+/// One row for each member, running or not. A source that fails or times out leaves its fields out.
+async fn rows(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
+    let (sources, mut rows) = (&asker.shown.sources, Rows::new());
+    let (own, brokers) = (sources.ensemble.config().node_id, describable(asker));
+    let quorum = async { timeout(TIMEOUT, brokers?.local().quorum()).await.ok()?.ok() };
+    let ((states, covers_observers), quorum, disks) =
+        tokio::join!(liveness::probe(sources), quorum, disks(asker, metadata));
+    row(&mut rows, own)["votes"] = (sources.ensemble.standing().0 != Mode::Observer).into();
+    sources.ensemble.voter_ids().into_iter().for_each(|id| row(&mut rows, id)["votes"] = true.into());
     if let Ok(internal_client) = asker.tree() {
         let config = internal_client.read(|sight| sight.node(tree::CONFIG).ok()?.data().map(<[u8]>::to_vec));
         add_members(&mut rows, &String::from_utf8_lossy(&config.unwrap_or_default()));
     }
-    if let Ok(brokers) = asker.brokers() {
-        // A node without a leader still shows what it knows itself.
-        let _told = add_brokers(&mut rows, brokers).await;
-        if brokers.internal_client.may_describe_cluster() {
-            let _told = add_quorum(&mut rows, brokers).await;
-            elections = past_elections(&ZnodeTopic::new(ensemble), brokers).await.ok();
+    if let Some((metadata, view)) = metadata.zip(asker.view()) {
+        add_brokers(&mut rows, metadata);
+        view.fenced_brokers().for_each(|id| row(&mut rows, id)["fenced"] = true.into());
+        for (id, member) in view.member_levels().into_iter().filter(|_| brokers.is_some()) {
+            row(&mut rows, id)["version"] = json!(member.version);
         }
     }
-    Ok(json!({
-        "leader": ensemble.leader(),
-        "epoch": ensemble.status().epoch,
-        "now": ensemble.world().clock.wall_ms(),
-        "rows": rows.into_values().collect::<Vec<_>>(),
-        "elections": elections,
-    }))
+    row(&mut rows, own)["version"] = env!("CARGO_PKG_VERSION").into();
+    disks.into_iter().for_each(|(id, disks)| row(&mut rows, id)["disks"] = disks);
+    if covers_observers {
+        rows.values_mut().for_each(|row| row["state"] = json!(Liveness::Unresponsive));
+    }
+    states.into_iter().for_each(|(id, state)| row(&mut rows, id)["state"] = json!(state));
+    // Voters come first. In reverse order they take precedence over an observer with the same ID.
+    for replica in quorum.iter().flat_map(|quorum| quorum.replicas.iter().rev()) {
+        let row = row(&mut rows, replica.id);
+        row["votes"] = replica.is_voter.into();
+        row["behind"] = replica.lag.into();
+        row["heard"] = replica.last_fetch_ms.into();
+    }
+    rows.into_values().collect()
+}
+
+/// The data directories of the brokers, or those of this node if it has no broker.
+async fn disks(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Value)> {
+    let sources = &asker.shown.sources;
+    if sources.internal_connector.is_none() {
+        let disk = sources.world.disk.clone();
+        let own = asker.console.disks.clone().run(sources.world.workers, move || {
+            let directories = disk.reserves().iter().filter_map(|reserve| {
+                let (path, status) = (reserve.dir().to_string_lossy(), reserve.status()?);
+                Some(json!({ "path": path, "size": status.space.total, "free": status.space.usable, "full": status.is_stopped(Priority::Low) }))
+            });
+            directories.collect::<Value>()
+        });
+        return Vec::from_iter(own.await.map(|own| (sources.ensemble.config().node_id, own)));
+    }
+    let Some((brokers, metadata)) = describable(asker).zip(metadata) else { return Vec::new() };
+    let mut requests = Vec::new();
+    for broker in &metadata.brokers {
+        requests.push(timeout(TIMEOUT, async move {
+            let directories = brokers.kafka.data_directories(&super::carrier::address_of(broker.id)).await.ok()?;
+            let directories = directories.iter().map(|it| {
+                json!({ "path": &*it.path, "size": it.total_bytes, "free": it.usable_bytes, "full": it.is_full })
+            });
+            Some((broker.id, directories.collect()))
+        }));
+    }
+    join_all(requests).await.into_iter().flatten().flatten().collect()
 }
 
 /// Reads the lines `server.1=host:2888:3888:participant;0.0.0.0:2181`.
@@ -125,8 +211,22 @@ fn add_members(rows: &mut Rows, config: &str) {
     }
 }
 
-async fn add_brokers(rows: &mut Rows, brokers: Brokers<'_>) -> Result<(), Problem> {
-    let metadata = brokers.metadata(None).await?;
+fn add_brokers(rows: &mut Rows, metadata: &Cluster) {
+    let mut totals: BTreeMap<i32, [usize; 3]> = BTreeMap::new();
+    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
+        for &node in &partition.replicas {
+            let [replicas, leaders, out_of_sync] = totals.entry(node).or_default();
+            *replicas += 1;
+            *leaders += usize::from(partition.leader == node);
+            *out_of_sync += usize::from(is_out_of_sync(partition, node));
+        }
+    }
+    for (id, counts) in totals {
+        for (name, count) in ["replicas", "leaders", "out_of_sync"].into_iter().zip(counts) {
+            row(rows, id)[name] = count.into();
+        }
+    }
+    // The released fields `leads` and `copies` exclude internal topics.
     let mut counts: BTreeMap<i32, (usize, usize)> = BTreeMap::new();
     for partition in
         metadata.topics.iter().filter(|topic| !topic.is_internal).flat_map(|topic| &topic.partitions)
@@ -144,18 +244,6 @@ async fn add_brokers(rows: &mut Rows, brokers: Brokers<'_>) -> Result<(), Proble
             "copies": copies,
         });
     }
-    Ok(())
-}
-
-async fn add_quorum(rows: &mut Rows, brokers: Brokers<'_>) -> Result<(), Problem> {
-    // Voters come first. In reverse order they take precedence over an observer with the same ID.
-    for replica in brokers.local().quorum().await.map_err(about("Quorum"))?.replicas.iter().rev() {
-        let row = row(rows, replica.id);
-        row["votes"] = replica.is_voter.into();
-        row["behind"] = replica.lag.into();
-        row["heard"] = replica.last_fetch_ms.into();
-    }
-    Ok(())
 }
 
 /// Every leader begins its epoch with a record in the znode log. The newest come first, as far back as the log has them.

@@ -53,6 +53,7 @@ pub(super) fn about(subject: &str) -> impl Fn(Error) -> Problem {
             format!("{subject}: {}", message.as_deref().unwrap_or(code.message())),
         ),
         Error::Missing(what) => Problem::new(StatusCode::NOT_FOUND, format!("There is no {what}.")),
+        Error::Settings(reason) => Problem::bad(format!("{subject}: {reason}.")),
         Error::Lost { reason, .. } => Problem::unavailable(format!("Request failed: {reason}.")),
         Error::Unfit { reason, .. } => Problem::bad(format!("Request failed: {reason}.")),
         error => Problem::unavailable(format!("Request failed: {error}.")),

@@ -4,12 +4,14 @@
 use super::Asker;
 use super::blob::{Blob, WHOLE_BYTES_MAX};
 use super::brokers::{Brokers, Place};
+use super::confirmation::{self, Write, kafka_losses};
 use super::paging::ROWS;
 use super::problem::{Answer, Problem, about};
 use super::scan::{Filter, Found, Scan};
 use client::kafka::list_offsets::{EARLIEST, LATEST};
+use client::kafka::partition_of;
 use hyper::StatusCode;
-use log::BatchBuilder;
+use log::{BatchBuilder, RecordHeader};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
@@ -143,9 +145,9 @@ fn merge(scanned: &mut [Scanned], is_backwards: bool) -> Vec<Value> {
 
 #[derive(Deserialize)]
 pub(super) struct Position {
-    topic: String,
-    partition: i32,
-    offset: i64,
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
 }
 
 /// One record with all of its value that a browser can take.
@@ -166,7 +168,7 @@ pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, o
     found.pop().map(|found| found.shown).ok_or_else(gone)
 }
 
-fn place_of<'a>(places: &[Place<'a>], partition: i32) -> Result<Place<'a>, Problem> {
+pub(super) fn place_of<'a>(places: &[Place<'a>], partition: i32) -> Result<Place<'a>, Problem> {
     match places.iter().find(|place| place.partition == partition) {
         Some(place) if place.node >= 0 => Ok(*place),
         Some(_) => Err(Problem::unavailable(format!("Partition {partition} has no leader."))),
@@ -177,23 +179,45 @@ fn place_of<'a>(places: &[Place<'a>], partition: i32) -> Result<Place<'a>, Probl
 #[derive(Deserialize)]
 pub(super) struct NewRecord {
     topic: String,
-    partition: i32,
+    /// By default the hash of the key decides, as in Kafka's Java producer.
+    partition: Option<i32>,
     key: Option<Blob>,
     value: Option<Blob>,
+    #[serde(default)]
+    headers: Vec<(String, String)>,
+    confirm: Option<String>,
 }
 
 pub(super) async fn create(
     asker: &Asker<'_>,
-    NewRecord { topic: name, partition, key, value }: NewRecord,
+    NewRecord { topic: name, partition, key, value, headers, confirm }: NewRecord,
 ) -> Answer {
     let brokers = asker.brokers()?;
     let topic = brokers.topic(&name).await?;
-    let node = place_of(&brokers.places(&topic), partition)?.node;
     let (key, value) = (key.map(Blob::into_bytes).transpose()?, value.map(Blob::into_bytes).transpose()?);
+    if name == ensemble::ZNODES_TOPIC {
+        let write = if value.is_some() { Write::Set } else { Write::Delete };
+        let path = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
+        confirmation::require(kafka_losses(asker, write, path), confirm.as_deref())?;
+    }
+    let places = brokers.places(&topic);
+    let partition = partition.unwrap_or_else(|| match &key {
+        Some(key) => partition_of(key, places.len() as u32).cast_signed(),
+        None => {
+            let online: Vec<_> = places.iter().filter(|place| place.node >= 0).collect();
+            let random = partition_of(&asker.shown.sources.world.random.bytes16(), online.len() as u32);
+            online.get(random as usize).map_or(0, |place| place.partition)
+        }
+    });
+    let node = place_of(&places, partition)?.node;
+    let headers: Vec<_> = headers
+        .iter()
+        .map(|(key, value)| RecordHeader { key: key.as_bytes(), value: Some(value.as_bytes()) })
+        .collect();
     let mut builder = BatchBuilder::new(0);
     let appended =
-        builder.append(asker.shown.sources.world.clock.wall_ms(), key.as_deref(), value.as_deref(), &[]);
+        builder.append(asker.shown.sources.world.clock.wall_ms(), key.as_deref(), value.as_deref(), &headers);
     let batch = appended.and_then(|()| builder.build()).map_err(|error| Problem::bad(error.to_string()))?;
     let offset = brokers.at(node).produce(&name, partition, batch.to_bytes()).await.map_err(about(&name))?;
-    Ok(json!({ "offset": offset }))
+    Ok(json!({ "offset": offset, "partition": partition }))
 }

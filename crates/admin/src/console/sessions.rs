@@ -58,7 +58,15 @@ fn summary(asker: &Asker<'_>, id: SessionId, timeout_ms: i32, client: Option<&Cl
     })
 }
 
-pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
+#[derive(Deserialize)]
+pub(super) struct Query {
+    /// Selects either the sessions of nodes or those of clients.
+    of_node: Option<bool>,
+    #[serde(flatten)]
+    paging: Paging,
+}
+
+pub(super) async fn list(asker: &Asker<'_>, Query { of_node, paging }: Query) -> Answer {
     let internal_client = asker.tree()?;
     let clients = clients(asker, internal_client);
     let client = |id: &SessionId| clients.as_ref().and_then(|clients| clients.get(id));
@@ -67,8 +75,9 @@ pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
     };
     let mut sessions: Vec<_> =
         all(internal_client, clients.as_ref()).into_iter().filter(|(id, _)| is_wanted(id)).collect();
+    sessions.retain(|(id, _)| of_node.is_none_or(|wanted| wanted == ensemble::is_of_a_node(*id)));
     sessions.sort_by_key(|(id, _)| (ensemble::is_of_a_node(*id), client(id).is_none()));
-    let rows = paging.of(&sessions).iter().map(|(id, (timeout_ms, count))| {
+    let mut page = paging.page(sessions, |(id, (timeout_ms, count))| {
         let mut row = summary(asker, *id, *timeout_ms, client(id));
         let known = (*count <= EPHEMERALS_MAX / ROWS || internal_client.is_super()).then(|| {
             match internal_client.is_super() {
@@ -79,9 +88,8 @@ pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
         row["ephemerals"] = known.into();
         row
     });
-    Ok(
-        json!({ "total": sessions.len(), "rows": rows.collect::<Vec<_>>(), "sees_clients": clients.is_some() }),
-    )
+    page["sees_clients"] = clients.is_some().into();
+    Ok(page)
 }
 
 #[derive(Deserialize)]

@@ -2,9 +2,12 @@
 use super::Asker;
 use super::brokers::Brokers;
 use super::problem::{Answer, about};
+use super::{confirmation, liveness};
 use client::kafka::{Resource, Source};
+use controller::config::{self, AlteredResource, ConfigDef, ConfigMap, Effect};
+use futures_util::future::join_all;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Whose settings they are.
 #[derive(Deserialize)]
@@ -16,6 +19,24 @@ enum Owner {
 }
 
 impl Owner {
+    fn definition(&self, key: &str) -> Option<&'static ConfigDef> {
+        match self {
+            Owner::Topic(_) => config::topic_config(key),
+            _ => config::broker_config_or_listener_override(key),
+        }
+    }
+
+    /// Why the broker would accept a value without applying it.
+    fn warning(&self, key: &str, value: &str) -> Option<String> {
+        let resource = match self {
+            // The broker rejects unknown topic keys.
+            Owner::Topic(_) => self.definition(key).map(|_| AlteredResource::Topic)?,
+            _ => AlteredResource::Broker,
+        };
+        let new = ConfigMap::from([(key.to_owned(), value.to_owned())]);
+        config::idle_overrides(resource, &ConfigMap::new(), &new).pop().map(|warning| warning.to_string())
+    }
+
     /// The resource, and the node that serves it.
     fn resource(&self, brokers: Brokers<'_>) -> (Resource<'_>, i32) {
         match self {
@@ -53,9 +74,29 @@ pub(super) async fn list(asker: &Asker<'_>, ConfigResource { of }: ConfigResourc
             "secret": setting.is_secret,
             "fixed": setting.is_read_only,
             "about": setting.documentation.as_deref(),
+            "no_effect": match of.definition(&setting.key).map(|definition| definition.effect) {
+                Some(Effect::Nothing(reason) | Effect::Only(_, reason)) => Some(reason),
+                _ => None,
+            },
         })
     });
-    Ok(json!({ "rows": rows.collect::<Vec<_>>() }))
+    let mut response = json!({ "rows": rows.collect::<Vec<_>>() });
+    if resource == Resource::Broker(brokers.own) {
+        response["zookeeper"] = zookeeper_rows(asker).await.into();
+    }
+    Ok(response)
+}
+
+/// The ZooKeeper settings of this node that the public command `configuration` reports.
+async fn zookeeper_rows(asker: &Asker<'_>) -> Option<Vec<Value>> {
+    let reported = asker.shown.sources.zookeeper.as_ref()?.answer("configuration", "").await?;
+    let rows = reported.as_object()?.iter().filter_map(|(key, value)| {
+        let key = key.replace('_', "");
+        let definition = config::zookeeper_configs().iter().find(|it| it.name.eq_ignore_ascii_case(&key))?;
+        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        Some(json!({ "name": definition.name, "value": value, "source": "zookeeper", "fixed": true, "about": definition.documentation }))
+    });
+    Some(rows.collect())
 }
 
 /// Without a value the setting is taken away.
@@ -64,11 +105,26 @@ pub(super) struct Change {
     of: Owner,
     name: String,
     value: Option<String>,
+    confirm: Option<String>,
 }
 
-pub(super) async fn set(asker: &Asker<'_>, Change { of, name, value }: Change) -> Answer {
+pub(super) async fn set(asker: &Asker<'_>, Change { of, name, value, confirm }: Change) -> Answer {
     let brokers = asker.brokers()?;
     let (resource, node) = of.resource(brokers);
+    confirmation::require(value.as_ref().and_then(|value| of.warning(&name, value)), confirm.as_deref())?;
     brokers.at(node).change_settings(resource, &[(name.clone(), value)]).await.map_err(about(&name))?;
-    Ok(json!({}))
+    let overridden_by =
+        if resource == Resource::Cluster { nodes_with_own_value(brokers, &name).await } else { Vec::new() };
+    Ok(json!({ "overridden_by": overridden_by }))
+}
+
+async fn nodes_with_own_value(brokers: Brokers<'_>, key: &str) -> Vec<i32> {
+    let mut requests = Vec::new();
+    for broker in brokers.metadata(Some(&[])).await.map(|cluster| cluster.brokers).unwrap_or_default() {
+        requests.push(tokio::time::timeout(liveness::TIMEOUT, async move {
+            let settings = brokers.at(broker.id).settings(Resource::Broker(broker.id), false).await.ok()?;
+            settings.iter().any(|it| it.key == key && it.source == Source::Broker).then_some(broker.id)
+        }));
+    }
+    join_all(requests).await.into_iter().flatten().flatten().collect()
 }

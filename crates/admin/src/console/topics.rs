@@ -2,17 +2,19 @@
 use super::Asker;
 use super::brokers::{Brokers, Place};
 use super::paging::Paging;
+use super::partitions::{Health, State};
 use super::problem::{Answer, about};
+use client::kafka::Topic;
 use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
-use client::kafka::{Partition, Topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 
-/// Of how many partitions one page asks for offsets and sizes; further topics are shown without.
+/// Of how many partitions one page asks for offsets and sizes; further topics are shown without, unless the list is sorted by them.
 const MEASURED_MAX: usize = 20_000;
 
 /// What leaders have told of partitions.
+#[derive(Default)]
 struct Measures {
     starts: Offsets,
     ends: Offsets,
@@ -34,7 +36,7 @@ impl Measures {
     }
 
     /// A sum is null unless every partition has told its part.
-    fn summary(&self, topic: &Topic) -> Value {
+    fn summary(&self, topic: &Topic, health: &Health) -> Value {
         let name = &topic.name;
         let numbers = || topic.partitions.iter().map(|partition| partition.index);
         let span = |number| Some(self.ends.get(name, number)? - self.starts.get(name, number)?);
@@ -43,62 +45,76 @@ impl Measures {
             "internal": topic.is_internal,
             "partitions": topic.partitions.len(),
             "copies": topic.partitions.iter().map(|partition| partition.replicas.len()).max(),
-            "offline": topic.partitions.iter().filter(|partition| is_offline(partition)).count(),
-            "lagging": topic.partitions.iter().filter(|partition| lacks_copies(partition)).count(),
+            "offline": health.count(State::Offline, topic),
+            "lagging": health.count(State::UnderReplicated, topic),
+            "under_min_isr": health.count(State::UnderMinIsr, topic),
+            "severity": topic.partitions.iter().map(|partition| health.severity(topic, partition)).max(),
             "records": numbers().map(span).sum::<Option<i64>>(),
             "bytes": numbers().map(|number| self.size(name, number)).sum::<Option<i64>>(),
         })
     }
 }
 
-pub(super) fn is_offline(partition: &Partition) -> bool {
-    partition.leader < 0
+#[derive(Deserialize)]
+pub(super) struct Query {
+    state: Option<State>,
+    #[serde(flatten)]
+    paging: Paging,
 }
 
-pub(super) fn lacks_copies(partition: &Partition) -> bool {
-    partition.in_sync.len() < partition.replicas.len()
-}
-
-pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn list(asker: &Asker<'_>, Query { state, paging }: Query) -> Answer {
+    let (brokers, health) = (asker.brokers()?, Health::new(asker));
     let mut topics = brokers.metadata(None).await?.topics;
-    topics.retain(|topic| paging.finds(&topic.name));
+    topics.retain(|topic| {
+        paging.finds(&topic.name) && state.is_none_or(|state| health.count(state, topic) > 0)
+    });
     topics.sort_unstable_by(|one, other| (one.is_internal, &one.name).cmp(&(other.is_internal, &other.name)));
-    let page = paging.of(&topics);
+    let (measured, limit) = if paging.sorts_by(&["records", "bytes"]) {
+        (&topics[..], usize::MAX)
+    } else {
+        paging.sort(&mut topics, |topic| Measures::default().summary(topic, &health));
+        (paging.of(&topics), MEASURED_MAX)
+    };
     let places: Vec<Place<'_>> =
-        page.iter().flat_map(|topic| brokers.places(topic)).take(MEASURED_MAX).collect();
+        measured.iter().flat_map(|topic| brokers.places(topic)).take(limit).collect();
     let measures = Measures::of(brokers, &places).await;
-    let rows: Vec<Value> = page.iter().map(|topic| measures.summary(topic)).collect();
-    Ok(json!({ "total": topics.len(), "rows": rows }))
+    Ok(paging.page(topics, |topic| measures.summary(topic, &health)))
 }
 
 #[derive(Deserialize)]
 pub(super) struct Named {
     name: String,
     #[serde(flatten)]
-    paging: Paging,
+    query: Query,
 }
 
 /// A topic with a page of its partitions.
-pub(super) async fn show(asker: &Asker<'_>, Named { name, paging }: Named) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn show(asker: &Asker<'_>, Named { name, query }: Named) -> Answer {
+    let (brokers, health) = (asker.brokers()?, Health::new(asker));
     let topic = brokers.topic(&name).await?;
     let measures = Measures::of(brokers, &brokers.places(&topic)).await;
-    let rows = paging.of(&topic.partitions).iter().map(|partition| {
-        let number = partition.index;
-        json!({
-            "partition": number,
-            "leader": (!is_offline(partition)).then_some(partition.leader),
-            "replicas": partition.replicas,
-            "in_sync": partition.in_sync,
-            "start": measures.starts.get(&name, number),
-            "end": measures.ends.get(&name, number),
-            "bytes": measures.size(&name, number),
-        })
+    let matching =
+        topic.partitions.iter().filter(|it| query.state.is_none_or(|state| health.is(state, &topic, it)));
+    let mut page = query.paging.page(matching.collect(), |partition| {
+        let mut row = health.row(&topic, partition);
+        row["start"] = measures.starts.get(&name, partition.index).into();
+        row["end"] = measures.ends.get(&name, partition.index).into();
+        row["bytes"] = measures.size(&name, partition.index).into();
+        row
     });
-    Ok(
-        json!({ "topic": measures.summary(&topic), "total": topic.partitions.len(), "rows": rows.collect::<Vec<_>>() }),
-    )
+    page["topic"] = measures.summary(&topic, &health);
+    Ok(page)
+}
+
+#[derive(Deserialize)]
+pub(super) struct PartitionCount {
+    name: String,
+    count: i32,
+}
+
+pub(super) async fn grow(asker: &Asker<'_>, PartitionCount { name, count }: PartitionCount) -> Answer {
+    asker.brokers()?.local().grow_topic(&name, count).await.map_err(about(&name))?;
+    Ok(json!({}))
 }
 
 /// What isn't said is as the brokers' settings have it.

@@ -3,6 +3,7 @@
 //! Invariant: the tree is held for one pass over one znode's children at most, which is what `getChildren` takes.
 use super::Asker;
 use super::blob::{self, Blob, WHOLE_BYTES_MAX};
+use super::confirmation::{self, Write, kafka_losses};
 use super::paging::contains;
 use super::problem::{Answer, Problem};
 use super::sessions::id_text;
@@ -21,7 +22,7 @@ const SUBTREE_MAX: usize = 5_000;
 /// How many bytes of data and paths an export has.
 const EXPORT_BYTES_MAX: usize = 1 << 20;
 /// How long a part of a name may be that is looked for.
-const SEARCH_BYTES_MAX: usize = 256;
+pub(super) const SEARCH_BYTES_MAX: usize = 256;
 
 pub(super) fn child_of(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
@@ -167,6 +168,7 @@ pub(super) struct NewZnode {
     acl: Option<Vec<String>>,
     #[serde(default)]
     sequential: bool,
+    confirm: Option<String>,
 }
 
 impl NewZnode {
@@ -179,7 +181,9 @@ impl NewZnode {
 }
 
 pub(super) async fn create(asker: &Asker<'_>, znode: NewZnode) -> Answer {
-    let path = match write(asker.tree()?, vec![znode.into_change()?]).await?.pop() {
+    let client = asker.tree()?;
+    confirmation::require(kafka_losses(asker, Write::Create, [&*znode.path]), znode.confirm.as_deref())?;
+    let path = match write(client, vec![znode.into_change()?]).await?.pop() {
         Some(OpResult::Created(path, _)) => Some(path),
         _ => None,
     };
@@ -192,11 +196,14 @@ pub(super) struct NewData {
     path: String,
     data: Option<Blob>,
     version: i32,
+    confirm: Option<String>,
 }
 
-pub(super) async fn set(asker: &Asker<'_>, NewData { path, data, version }: NewData) -> Answer {
+pub(super) async fn set(asker: &Asker<'_>, NewData { path, data, version, confirm }: NewData) -> Answer {
+    let client = asker.tree()?;
+    confirmation::require(kafka_losses(asker, Write::Set, [&*path]), confirm.as_deref())?;
     let (path, data) = (ZnodePath::from(path), data.map(Blob::into_bytes).transpose()?);
-    write(asker.tree()?, vec![(path.clone(), Op::SetData { path, data, version })]).await?;
+    write(client, vec![(path.clone(), Op::SetData { path, data, version })]).await?;
     Ok(json!({}))
 }
 
@@ -242,9 +249,16 @@ pub(super) struct Deletion {
     path: String,
     #[serde(default)]
     recursive: bool,
+    /// Only reports what would be lost.
+    #[serde(default)]
+    dry_run: bool,
+    confirm: Option<String>,
 }
 
-pub(super) async fn delete(asker: &Asker<'_>, Deletion { path, recursive }: Deletion) -> Answer {
+pub(super) async fn delete(
+    asker: &Asker<'_>,
+    Deletion { path, recursive, dry_run, confirm }: Deletion,
+) -> Answer {
     let internal_client = asker.tree()?;
     let paths: Vec<String> = match recursive {
         true => internal_client.read(|sight| {
@@ -252,6 +266,16 @@ pub(super) async fn delete(asker: &Asker<'_>, Deletion { path, recursive }: Dele
         })?,
         false => vec![path],
     };
+    let warning = kafka_losses(asker, Write::Delete, paths.iter().map(String::as_str));
+    if dry_run {
+        let is_ephemeral = |path: &&String| {
+            internal_client.read(|view| view.node(path).is_ok_and(|it| it.owner().is_ephemeral()))
+        };
+        return Ok(
+            json!({ "znodes": paths.len(), "ephemerals": paths.iter().filter(is_ephemeral).count(), "warning": warning }),
+        );
+    }
+    confirmation::require(warning, confirm.as_deref())?;
     let changes = paths
         .into_iter()
         .map(ZnodePath::from)
@@ -285,19 +309,44 @@ pub(super) async fn export(asker: &Asker<'_>, At { path: top }: At) -> Answer {
 #[derive(Deserialize)]
 pub(super) struct Import {
     path: String,
-    znodes: Vec<NewZnode>,
+    znodes: Vec<Value>,
+    confirm: Option<String>,
+}
+
+/// Parses one entry of an import. A misspelled field would otherwise create a znode without its data or ACL.
+fn imported(parent: &str, entry: &Value) -> Result<(ZnodePath, Op), Problem> {
+    let mut fields =
+        entry.as_object().ok_or_else(|| Problem::bad("Expected an object with path, data and acl."))?.keys();
+    if let Some(name) = fields.find(|name| !["path", "data", "acl", "sequential"].contains(&name.as_str())) {
+        return Err(Problem::bad(format!("Unknown field {name:?}; expected path, data or acl.")));
+    }
+    let znode = NewZnode::deserialize(entry).map_err(|error| Problem::bad(format!("{error}.")))?;
+    if znode.acl.iter().flatten().any(|it| it.starts_with("digest:") && it.split(':').nth(2) == Some("x")) {
+        return Err(Problem::bad(
+            "The digest in its ACL is masked. Export it as a user with the admin permission.",
+        ));
+    }
+    NewZnode { path: child_of(parent, znode.path.trim_start_matches('/')), ..znode }.into_change()
 }
 
 /// Creates what was exported below a path: all of it or nothing.
-pub(super) async fn import(asker: &Asker<'_>, Import { path, znodes }: Import) -> Answer {
+pub(super) async fn import(asker: &Asker<'_>, Import { path, znodes, confirm }: Import) -> Answer {
     if !(1..=SUBTREE_MAX).contains(&znodes.len()) || znodes.len() * path.len() > EXPORT_BYTES_MAX {
         return Err(Problem::bad(format!(
             "An import must have 1 to {SUBTREE_MAX} znodes and at most {EXPORT_BYTES_MAX} bytes of paths."
         )));
     }
-    let below = |znode: NewZnode| {
-        NewZnode { path: child_of(&path, znode.path.trim_start_matches('/')), ..znode }.into_change()
-    };
-    let changes = znodes.into_iter().map(below).collect::<Result<_, _>>()?;
-    Ok(json!({ "created": write(asker.tree()?, changes).await?.len() }))
+    let (client, mut changes) = (asker.tree()?, Vec::new());
+    for (number, entry) in (1..).zip(&znodes) {
+        let name = entry["path"].as_str().unwrap_or("no path");
+        changes.push(
+            imported(&path, entry)
+                .map_err(|it| Problem::bad(format!("Entry {number} ({name}): {}", it.text)))?,
+        );
+    }
+    confirmation::require(
+        kafka_losses(asker, Write::Create, changes.iter().map(|(path, _)| &**path)),
+        confirm.as_deref(),
+    )?;
+    Ok(json!({ "created": write(client, changes).await?.len() }))
 }

@@ -11,11 +11,11 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Collects one part of the metrics.
 #[derive(Clone, Default)]
-pub(super) struct Collector(Arc<Mutex<()>>);
+pub(crate) struct Collector(Arc<Mutex<()>>);
 
 impl Collector {
     /// Runs `collect` on a blocking thread; none if it takes too long.
-    pub(super) async fn run<T: Send + Unpin + 'static>(
+    pub(crate) async fn run<T: Send + Unpin + 'static>(
         self,
         workers: Workers,
         collect: impl FnOnce() -> T + Send + 'static,

@@ -18,7 +18,7 @@ mod requests;
 mod zookeeper;
 
 use crate::state::AdminState;
-use collector::Collector;
+pub(crate) use collector::Collector;
 use exposition::{Exposition, Kind};
 
 /// The parts of a scrape that a hanging disk can block.

@@ -38,13 +38,7 @@ impl Kafka {
     /// # Errors
     /// There is no such topic, or it has as many or more.
     pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), Error> {
-        let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
-        let request = CreatePartitionsRequest { topics, timeout_ms: self.timeout_ms(), validate_only: false };
-        self.persist(|| async {
-            let done = only(self.call(&self.controller().await?, &request).await?.results, name)?;
-            check_topic(done.error_code, done.error_message.as_ref(), name)
-        })
-        .await?;
+        self.persist(|| async { self.at(self.controller().await?).grow_topic(name, count).await }).await?;
         self.settle(name, |topic| topic.is_some_and(|it| it.partitions.len() >= count as usize)).await;
         Ok(())
     }
@@ -77,6 +71,15 @@ impl Kafka {
 }
 
 impl BrokerClient<'_> {
+    /// Increases the number of partitions of a topic to `count`.
+    pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), Error> {
+        let topics = vec![CreatePartitionsTopic { name: name.into(), count, assignments: None }];
+        let request =
+            CreatePartitionsRequest { topics, timeout_ms: self.kafka.timeout_ms(), validate_only: false };
+        let result = only(self.call(&request).await?.results, name)?;
+        check_topic(result.error_code, result.error_message.as_ref(), name)
+    }
+
     /// Creates a topic, without waiting for the other brokers.
     pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
         let setting = |(key, value): &(String, String)| CreatableTopicConfig {

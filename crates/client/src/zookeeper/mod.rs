@@ -5,6 +5,7 @@
 mod bulk_reads;
 mod digest_md5;
 mod history;
+pub mod kafka_layout;
 mod znodes;
 
 pub use znodes::{Kind, NewZnode, child_of};

@@ -656,6 +656,7 @@ async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
     };
     for (version, request, is_covered) in [
         (9, requests::about(ApiKey::ListOffsets, TOPIC), true),
+        (8, requests::about(ApiKey::OffsetFetch, TOPIC), true),
         (0, requests::about(ApiKey::DescribeTransactions, TOPIC), true),
         (4, fence.into(), true),
         (11, crate::fetching::fetch("__transaction_state", 0).into(), true),
@@ -673,6 +674,11 @@ async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
                 request.api()
             );
         }
+    }
+    for (user, count) in [("node", 1), ("ann", 0)] {
+        let client = Person { client_id: "broker-2", ..Person::new(&node, user) };
+        let response = client.ask(0, ListGroupsRequest::default().into()).await;
+        assert!(matches!(response, Some(Response::ListGroups(it)) if it.groups.len() == count), "{user}");
     }
     drop(admin);
     node.stop().await;

@@ -436,4 +436,15 @@ async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
     assert_eq!(column(&cluster["rows"], "/votes"), json!([true, true, true]));
     assert!(cluster["elections"][0]["votes"].as_array().is_some_and(|votes| votes.len() >= 2), "{cluster}");
     assert_eq!(ann.get("nodes", json!({})).await["elections"], Value::Null);
+
+    // Charts and disks need DESCRIBE on the cluster. Whether a node runs does not.
+    for (browser, is_permitted) in [(&admin, true), (&ann, false)] {
+        until(|| async {
+            let overview = browser.get("overview", json!({})).await;
+            let shown =
+                [&overview["kafka"]["history"], &overview["nodes"][1]["disks"]].map(|it| !it.is_null());
+            column(&overview["nodes"], "/state") == json!(["up", "up", "up"]) && shown == [is_permitted; 2]
+        })
+        .await;
+    }
 }

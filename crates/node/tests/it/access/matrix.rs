@@ -36,10 +36,11 @@ enum Probe {
 use Probe::{Create, Delete, Fetch, Get, History, Http, Produce, Quorum};
 
 const ZNODE_CALLS: &str = "children znode znode/export znode/create znode/set znode/acl znode/delete \
-    znode/import sessions session locks";
+    znode/import znode/search sessions session locks";
 const KAFKA_CALLS: &str = "topics topic topic/create topic/delete records record record/create groups group \
-    group/seek group/delete settings setting/set";
+    group/seek group/delete settings setting/set partitions topic/grow record/export";
 const HISTORY_CALLS: &str = "history/diff history/preview history/restore";
+const ACCESS_CALLS: &str = "acls acl/create acl/delete users user/set user/delete quotas quota/set";
 const PRIVATE_COMMANDS: &str =
     "connection_stat_reset connections dump stat_reset stats watches watches_by_path";
 const PUBLIC_COMMANDS: &str = "\
@@ -57,7 +58,7 @@ const ROWS: &[(&str, &[Probe])] = &[
         &[
             Fetch(ZNODES_TOPIC),
             Produce(ZNODES_TOPIC),
-            Http(CONSOLE, "records record record/create", ZNODES_TOPIC),
+            Http(CONSOLE, "records record record/create record/export", ZNODES_TOPIC),
         ],
     ),
     (
@@ -66,7 +67,7 @@ const ROWS: &[(&str, &[Probe])] = &[
     ),
     (
         "SCRAM credentials",
-        &[Get("/config/users"), Http(CONSOLE, "znode children znode/export", "/config/users")],
+        &[Get("/config/users"), Http(CONSOLE, "znode children znode/export znode/search", "/config/users")],
     ),
     (
         "History of open znodes: ZooKeeper port, console",
@@ -83,6 +84,7 @@ const ROWS: &[(&str, &[Probe])] = &[
         "Topics, groups, settings: console",
         &[Http(CONSOLE, KAFKA_CALLS, "orders"), Http(CONSOLE, "balancer balancer/alter", "")],
     ),
+    ("Kafka ACLs, SCRAM users, quotas: console", &[Http(CONSOLE, ACCESS_CALLS, "")]),
     ("`/sql`, with the access of the console", &[Http("/", "sql", "")]),
     ("Cluster overview: console", &[Http(CONSOLE, "overview nodes", "")]),
     ("Quorum requests and voter changes on a client listener", &[Quorum]),
@@ -262,12 +264,20 @@ impl Target<'_> {
             "login" => "ann",
             _ => "orders",
         };
+        let acl = json!({
+            "principal": "User:bob", "host": "*", "permission": "Allow", "operation": "Read",
+            "resource_type": "Topic", "pattern_type": "Literal", "resource": "other",
+        });
         // Each call ignores the fields of the others.
         let fields = json!({
             "balancer_action": "cancel",
             "name": name, "password": "ann", "path": subject, "topic": subject, "of": { "topic": subject },
             "partition": 0, "offset": 0, "to": "oldest", "key": { "text": "/missing" }, "version": -1,
             "acl": ["world:anyone:r"], "znodes": [{ "path": "/a" }], "id": "0x1", "sql": "SELECT 1",
+            "text": "x", "count": 1, "acls": [acl],
+            // The user is missing and stays so: the first credential would restrict `/config/users`.
+            "replace": true,
+            "entity": { "user": "bob" }, "values": { "producer_byte_rate": null },
         });
         let body = match route {
             "restore" => self.snapshot.to_vec(),
@@ -278,7 +288,7 @@ impl Target<'_> {
         let body = String::from_utf8_lossy(&body);
         let granted = match route {
             "metrics" => body.contains("topic=\""),
-            "topics" | "groups" => body.contains("orders"),
+            "topics" | "partitions" | "groups" => body.contains("orders"),
             _ => !matches!(status, 401 | 403),
         };
         (granted, format!("{status} {body}"))

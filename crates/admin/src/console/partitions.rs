@@ -1,0 +1,99 @@
+//! The replication state of partitions.
+//!
+//! Invariant: a count and the list that it links to use the same predicate.
+use super::Asker;
+use super::paging::Paging;
+use super::problem::Answer;
+use client::kafka::{Partition, Topic};
+use controller::ClusterView;
+use ensemble::ZNODES_TOPIC;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum State {
+    Offline,
+    UnderMinIsr,
+    UnderReplicated,
+}
+
+/// Determines the states of partitions. The view provides `min.insync.replicas`.
+pub(super) struct Health(Option<Arc<ClusterView>>);
+
+impl Health {
+    pub(super) fn new(asker: &Asker<'_>) -> Health {
+        Health(asker.view())
+    }
+
+    pub(super) fn is(&self, state: State, topic: &Topic, partition: &Partition) -> bool {
+        let is_under_replicated = partition.in_sync.len() < partition.replicas.len();
+        match state {
+            State::Offline => partition.leader < 0,
+            State::UnderReplicated => is_under_replicated,
+            // The quorum, not the ISR, commits the znode log.
+            State::UnderMinIsr
+                if !is_under_replicated || partition.leader < 0 || topic.name == ZNODES_TOPIC =>
+            {
+                false
+            }
+            State::UnderMinIsr => {
+                let topic = self.0.as_ref().and_then(|view| view.topic(&topic.name));
+                topic.is_some_and(|it| partition.in_sync.len() < it.config.min_insync_replicas as usize)
+            }
+        }
+    }
+
+    pub(super) fn count(&self, state: State, topic: &Topic) -> usize {
+        topic.partitions.iter().filter(|partition| self.is(state, topic, partition)).count()
+    }
+
+    /// 0 is in sync, 1 under-replicated, 2 under the minimum ISR and 3 offline.
+    pub(super) fn severity(&self, topic: &Topic, partition: &Partition) -> usize {
+        let states = [State::UnderReplicated, State::UnderMinIsr, State::Offline];
+        states.iter().rposition(|state| self.is(*state, topic, partition)).map_or(0, |at| at + 1)
+    }
+
+    pub(super) fn row(&self, topic: &Topic, partition: &Partition) -> Value {
+        json!({
+            "topic": topic.name,
+            "partition": partition.index,
+            "leader": (partition.leader >= 0).then_some(partition.leader),
+            "replicas": partition.replicas,
+            "in_sync": partition.in_sync,
+            "severity": self.severity(topic, partition),
+        })
+    }
+}
+
+/// Whether a node has a replica that is outside the ISR or has no leader.
+pub(super) fn is_out_of_sync(partition: &Partition, node: i32) -> bool {
+    partition.replicas.contains(&node) && (partition.leader < 0 || !partition.in_sync.contains(&node))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Query {
+    state: Option<State>,
+    /// A node that has a replica.
+    node: Option<i32>,
+    /// A node whose replica is out of sync.
+    out_of_sync: Option<i32>,
+    #[serde(flatten)]
+    paging: Paging,
+}
+
+/// Lists the partitions of all topics. It sends no request to other nodes, which may be unresponsive.
+pub(super) async fn list(asker: &Asker<'_>, Query { state, node, out_of_sync, paging }: Query) -> Answer {
+    let (mut topics, health) = (asker.brokers()?.metadata(None).await?.topics, Health::new(asker));
+    topics.retain(|topic| paging.finds(&topic.name));
+    topics.sort_by_key(|topic| topic.is_internal);
+    let all =
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+    let matching = all.filter(|(topic, partition)| {
+        state.is_none_or(|state| health.is(state, topic, partition))
+            && node.is_none_or(|node| partition.replicas.contains(&node))
+            && out_of_sync.is_none_or(|node| is_out_of_sync(partition, node))
+    });
+    Ok(paging.page(matching.collect(), |(topic, partition)| health.row(topic, partition)))
+}
