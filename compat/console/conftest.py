@@ -52,14 +52,19 @@ def tab(browser):
     return page
 
 
+def is_unexpected(message):
+    """Tests cause API errors on purpose, and the browser may reload the icon after a test has stopped its node."""
+    url = message.location["url"]
+    return message.type == "error" and "/api/" not in url and not (url.endswith("/logo.svg") and "net::ERR_" in message.text)
+
+
 @pytest.fixture
 def visit(tab):
     """Opens a page of a node's console; the test fails if that goes wrong in the background."""
     troubles, addresses = [], []
     listeners = {
         "pageerror": lambda error: troubles.append(str(error)),
-        # The browser also tells of every call that is refused, which tests do on purpose.
-        "console": lambda said: said.type == "error" and "/api/" not in said.location["url"] and troubles.append(said.text),
+        "console": lambda message: is_unexpected(message) and troubles.append((message.text, message.location["url"])),
         "request": lambda request: any(address in request.url for address in addresses) or troubles.append(request.url),
     }
     for event, listener in listeners.items():
@@ -76,7 +81,7 @@ def visit(tab):
     tab.goto("about:blank")
     for event, listener in listeners.items():
         tab.remove_listener(event, listener)
-    assert not troubles
+    assert not troubles, troubles
 
 
 @pytest.fixture

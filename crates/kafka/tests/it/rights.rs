@@ -656,7 +656,7 @@ async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
     };
     for (version, request, is_covered) in [
         (9, requests::about(ApiKey::ListOffsets, TOPIC), true),
-        (8, requests::about(ApiKey::OffsetFetch, TOPIC), true),
+        (8, requests::of(ApiKey::OffsetFetch, 8, &node), true),
         (0, requests::about(ApiKey::DescribeTransactions, TOPIC), true),
         (4, fence.into(), true),
         (11, crate::fetching::fetch("__transaction_state", 0).into(), true),
