@@ -44,6 +44,7 @@ pub(crate) struct Layout {
     pub(crate) quorum: Vec<SocketAddr>,
     /// Where ZooKeeper's servers elect their leader.
     pub(crate) election: Vec<SocketAddr>,
+    pub(crate) schema_registry: Vec<SocketAddr>,
 }
 
 /// Everything that is needed to start one cluster's nodes again and again.
@@ -87,10 +88,13 @@ impl Launch {
             // They are told everything by flags.
             Kind::Etcd | Kind::Nisshi => return Ok(()),
         };
-        let text = settings.iter().fold(String::new(), |mut text, (key, value)| {
+        let mut text = settings.iter().fold(String::new(), |mut text, (key, value)| {
             let _infallible = writeln!(text, "{key}={value}");
             text
         });
+        if self.variant.schema_registry {
+            writeln!(text, "schema.registry.listeners=http://{}", self.layout.schema_registry[node])?;
+        }
         let file = self.file(node);
         fs::write(&file, text).with_context(|| format!("writing {}", file.display()))?;
         match self.kind {

@@ -67,6 +67,8 @@ pub(crate) struct Variant {
     pub(crate) flush_each: bool,
     /// Records are produced and consumed over TLS 1.3.
     pub(crate) tls: bool,
+    /// The schema registry is enabled.
+    pub(crate) schema_registry: bool,
 }
 
 /// Where everything is.
@@ -127,6 +129,7 @@ impl Cluster {
             &mut layout.secured,
             &mut layout.quorum,
             &mut layout.election,
+            &mut layout.schema_registry,
         ] {
             *ports = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
         }
@@ -204,6 +207,10 @@ impl Cluster {
     /// Where the load connects to a node with TLS, and what it is shown there; none if it connects without.
     pub(crate) fn secured(&self, node: usize) -> Option<(SocketAddr, &Certificate)> {
         Some((self.launch.layout.secured[node], self.launch.certificate.as_ref()?))
+    }
+
+    pub(crate) fn schema_registry(&self, node: usize) -> SocketAddr {
+        self.launch.layout.schema_registry[node]
     }
 
     /// Where the nodes keep their data.

@@ -62,10 +62,6 @@ struct Cli {
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     output: output::Form,
 
-    /// The schema registry URL for Avro, Protobuf and JSON Schema
-    #[arg(long, value_name = "URL", env = "ZOOLOG_SCHEMA_REGISTRY", hide_env_values = true)]
-    schema_registry: Option<String>,
-
     /// Runs the cluster's jobs as a worker with this unique name. A worker named after a node ID prefers that node's partitions
     #[arg(long, value_name = "NAME", conflicts_with = "statement", value_parser = tree::name)]
     worker: Option<String>,
@@ -112,12 +108,11 @@ fn run(cli: Cli) -> Result<ExitCode> {
 }
 
 async fn carry_out(cli: Cli) -> Result<ExitCode> {
-    let urls = cli.schema_registry.as_deref().filter(|it| !it.is_empty());
-    let registry = registry::Registry::new(
-        urls.map(|it| client::registry::Registry::new(it, &Default::default())).transpose()?,
-    );
     if cli.relayed {
-        let (relay, text) = relay::Relay::open().await?;
+        let (relay, text, of_node) = relay::Relay::open().await?;
+        let urls = std::env::var("ZOOLOG_SCHEMA_REGISTRY").ok().filter(|it| !it.is_empty());
+        let named = urls.map(|it| client::registry::Registry::new(&it, &Default::default())).transpose()?;
+        let registry = registry::Registry::new(named.or(of_node));
         return execution::answer(&text, &cli, catalog::Catalog::relayed(relay, registry)).await;
     }
     let entrances = match cli.target.clone().entrances() {
@@ -127,6 +122,7 @@ async fn carry_out(cli: Cli) -> Result<ExitCode> {
             return Ok(ExitCode::from(2));
         }
     };
+    let registry = registry::Registry::new(Some(entrances.registry.clone()));
     match (&cli.worker, &cli.job, &cli.statement) {
         (Some(worker), Some(job), _) => jobs::runner::run(worker, job, entrances, registry).await,
         (Some(name), None, _) => jobs::worker::run(name, entrances, cli.attached).await,

@@ -26,6 +26,12 @@ impl Registry {
         Registry { client, known: Arc::default() }
     }
 
+    /// The client, unless the cluster turns out to have no registry.
+    async fn existing(&self) -> Result<Option<&registry::Registry>> {
+        let Some(client) = &self.client else { return Ok(None) };
+        Ok(client.exists().await?.then_some(client))
+    }
+
     /// Decodes records, and fetches their schemas as needed.
     pub(crate) async fn decode(
         &self,
@@ -49,7 +55,7 @@ impl Registry {
         &self,
         sample: &Payloads,
     ) -> Result<Result<Vec<(schemas::Format, Type)>, String>> {
-        if self.client.is_none() {
+        if self.existing().await?.is_none() {
             return Ok(Err("no schema registry is configured (--schema-registry)".to_owned()));
         }
         let (mut known, mut types) = (self.known.lock().await, Vec::new());
@@ -70,8 +76,8 @@ impl Registry {
         }
         ensure!(known.len() < IDS_MAX, "the records have more than {IDS_MAX} schema IDs; check their format");
         let client = self
-            .client
-            .as_ref()
+            .existing()
+            .await?
             .context("the records need a schema; set --schema-registry, or declare avro_schema")?;
         let schema = match client.schema(id).await {
             Err(error) if error.is_missing() => Err(format!("the registry has no schema {id}")),

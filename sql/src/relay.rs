@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use client::Error;
 use client::kafka::Transport;
+use client::registry::{Registry, RegistryError};
 use futures::future::BoxFuture;
 use net::Address;
 use serde_json::Value;
@@ -19,6 +20,8 @@ use tokio::sync::{mpsc, oneshot};
 /// Questions: the number of a broker and a request of Kafka's protocol, or JSON about a znode.
 const KAFKA: u8 = 0;
 const ZNODE: u8 = 1;
+/// The path of a GET request to the schema registry. The statement has this kind if the node has a registry.
+const REGISTRY: u8 = 2;
 /// Answers: what was asked for, or a sentence on a failure that may pass. Any other is a refusal.
 const ANSWERED: u8 = 0;
 const UNREACHABLE: u8 = 1;
@@ -30,12 +33,12 @@ type Message = (u8, Bytes);
 pub(crate) struct Relay(mpsc::Sender<(Message, oneshot::Sender<Message>)>);
 
 impl Relay {
-    /// Takes the standard input for the socket, and gives the statement.
-    pub(crate) async fn open() -> Result<(Relay, String)> {
+    /// Takes the standard input for the socket, and returns the statement and the node's schema registry.
+    pub(crate) async fn open() -> Result<(Relay, String, Option<Registry>)> {
         let socket = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         socket.set_nonblocking(true)?;
         let mut socket = UnixStream::from_std(socket)?;
-        let (_, statement) = receive(&mut socket).await.context("the node has sent no statement")?;
+        let (kind, statement) = receive(&mut socket).await.context("the node has sent no statement")?;
         let (relay, mut questions) = mpsc::channel::<(Message, oneshot::Sender<Message>)>(1);
         tokio::spawn(async move {
             while let Some((question, asker)) = questions.recv().await {
@@ -43,7 +46,18 @@ impl Relay {
                 let _given_up = asker.send(answer);
             }
         });
-        Ok((Relay(relay), String::from_utf8(statement.into())?))
+        let copy = Relay(relay.clone());
+        let registry = Registry::in_process(move |path| Box::pin(copy.clone().query_registry(path)));
+        Ok((Relay(relay), String::from_utf8(statement.into())?, (kind == REGISTRY).then_some(registry)))
+    }
+
+    async fn query_registry(self, path: String) -> Result<Vec<u8>, RegistryError> {
+        let (kind, response) = self.ask((REGISTRY, path.into())).await;
+        match (kind, serde_json::from_slice::<(u16, Value)>(&response)) {
+            (ANSWERED, Ok((200, body))) => Ok(body.to_string().into_bytes()),
+            (ANSWERED, Ok((status, body))) => Err(RegistryError::from_response(status, &body)),
+            _ => Err(RegistryError::Unavailable(String::from_utf8_lossy(&response).into_owned())),
+        }
     }
 
     /// The address that stands for the node itself. Those of brokers have their numbers as hosts.

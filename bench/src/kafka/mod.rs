@@ -21,6 +21,7 @@ mod payload;
 mod produce;
 mod producer;
 mod recovery;
+mod schemas;
 mod topic;
 mod traffic;
 mod transactions;
@@ -340,6 +341,10 @@ fn alone(quick: bool) -> Vec<Workload> {
     if !quick {
         let name = format!("kafka/coordinators/load-10000-groups-and-ids/{}", on(SINGLE));
         workloads.push(Workload::new(name, Kind::Kafka, SINGLE, loading::run).state(State::Fresh));
+        let registry = Workload::new("schemas/100000-versions/1node", Kind::Zoolog, SINGLE, schemas::run);
+        workloads.push(
+            registry.variant(Variant { schema_registry: true, ..Variant::default() }).state(State::Fresh),
+        );
     }
     let victims: &[_] = if quick {
         &[(KilledNode::QuorumLeader, "quorum-leader")]

@@ -19,7 +19,7 @@ const ALL: i16 = -1;
 /// A record to write to the first partition of a topic.
 pub(super) struct Write {
     name: Str,
-    records: Bytes,
+    pub(super) records: Bytes,
 }
 
 /// Where a partition is led.

@@ -29,6 +29,22 @@ pub struct AdminConfig {
     pub backup_interval_ms: u64,
     /// Whether this is the port of `metricsProvider.httpPort`, which was opened for Prometheus and tells it everything.
     pub is_for_metrics: bool,
+    /// Whether this is one of `schema.registry.listeners`, which serves nothing else.
+    pub is_schema_registry: bool,
+}
+
+impl AdminConfig {
+    /// A listener of the schema registry.
+    pub fn for_schema_registry(host: Option<String>, port: u16) -> AdminConfig {
+        AdminConfig {
+            host,
+            port,
+            is_default: false,
+            has_console: false,
+            is_schema_registry: true,
+            ..AdminConfig::default()
+        }
+    }
 }
 
 impl Default for AdminConfig {
@@ -46,6 +62,7 @@ impl Default for AdminConfig {
             has_restore: true,
             backup_interval_ms: 300_000,
             is_for_metrics: false,
+            is_schema_registry: false,
         }
     }
 }

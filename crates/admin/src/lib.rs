@@ -5,7 +5,8 @@
 //! 1. `http`, the server core, which knows no route.
 //! 2. `config`, `state` and `caller`: the settings, the shared state and the client's identity.
 //! 3. `health`, `rejoin`, `metrics`, `console` (with its browser assets in `web/`) and `backup`: the handlers.
-//! 4. `routes`, which maps paths to handlers, and `service`, which starts and stops the port.
+//! 4. `routes`, which maps paths to handlers, `registry`, which does so for the schema registry's listeners,
+//!    and `service`, which starts and stops the port.
 //!
 //! Invariant: the console accesses topics, groups and znodes only as an in-process client of the two protocol
 //! front ends, so their access control applies.
@@ -16,6 +17,7 @@ mod console;
 mod health;
 mod http;
 mod metrics;
+mod registry;
 mod rejoin;
 mod routes;
 mod safe_to_stop;

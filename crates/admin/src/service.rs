@@ -1,6 +1,7 @@
 //! Starts and stops the admin port: an HTTP server with the routes of this crate.
 use crate::config::AdminConfig;
-use crate::http::Listener;
+use crate::http::{Limits, Listener};
+use crate::registry::RegistryRouter;
 use crate::routes::Router;
 use crate::state::{AdminState, Sources};
 use base::Mutex;
@@ -9,6 +10,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+
+const ADMIN_LIMITS: Limits = Limits { total: 128, per_address: 32 };
+/// Every producer and consumer connects to the registry.
+const REGISTRY_LIMITS: Limits = Limits { total: 2_048, per_address: 1_024 };
 
 /// A port that is bound but not served yet.
 #[derive(Debug)]
@@ -30,7 +35,8 @@ pub struct RunningAdmin {
 /// # Errors
 /// The address cannot be bound, or the TLS stores are unusable.
 pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
-    let listener = Listener::bind(config.host.as_deref(), config.port, config.https.as_ref()).await?;
+    let limits = if config.is_schema_registry { REGISTRY_LIMITS } else { ADMIN_LIMITS };
+    let listener = Listener::bind(config.host.as_deref(), config.port, config.https.as_ref(), limits).await?;
     Ok(Port { config: config.clone(), listener })
 }
 
@@ -48,6 +54,14 @@ pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result
         kafka: Mutex::default(),
         passwords: Semaphore::new(1),
     });
+    if shown.config.is_schema_registry {
+        let router = Arc::new(RegistryRouter::new(shown.clone()));
+        let accepting = shown.sources.broker_runtime.spawn(listener.serve(
+            shown.config.time_limit,
+            Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
+        ));
+        return Ok(RunningAdmin { address, shown, accepting, sampling: None });
+    }
     let router = Arc::new(Router::new(shown.clone()));
     let sampling =
         shown.config.has_console.then(|| shown.sources.broker_runtime.spawn(router.clone().sample()));
@@ -62,6 +76,12 @@ impl RunningAdmin {
     /// Where it listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The URL, if this is a listener of the schema registry.
+    pub fn schema_registry_url(&self) -> Option<String> {
+        let scheme = if self.shown.config.https.is_some() { "https" } else { "http" };
+        self.shown.config.is_schema_registry.then(|| format!("{scheme}://{}", self.address))
     }
 
     /// Shows partitions, too, from now on.

@@ -10,6 +10,7 @@ import { icon } from "./icons.js";
 import { locksPage } from "./locks.js";
 import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
+import { schemasPage } from "./schemas.js";
 import { sessionsPage } from "./sessions.js";
 import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
@@ -23,6 +24,7 @@ const PAGES = [
   ["overview", "Overview", "o", null, null, overviewPage],
   ["topics", "Topics", "t", "Kafka", "kafka", topicsPage],
   ["groups", "Groups", "g", "Kafka", "kafka", groupsPage],
+  ["schemas", "Schemas", "m", "Kafka", "kafka", schemasPage],
   ["sql", "SQL", "q", "Kafka", "kafka", sqlPage],
   ["znodes", "Znodes", "z", "ZooKeeper", "zookeeper", znodesPage],
   ["changes", "Changes", "c", "ZooKeeper", "kafka", changesPage],

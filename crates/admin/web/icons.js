@@ -5,6 +5,7 @@ const PATHS = {
   overview: "M3 12h4l3-8 4 16 3-8h4",
   topics: "M4 6h16M4 12h16M4 18h10",
   groups: "M9 11a3.5 3.5 0 1 0 0-7 3.5 3.5 0 0 0 0 7ZM2.5 20a6.5 6 0 0 1 13 0M16 4.5a3.5 3.5 0 0 1 0 6M18.5 15a6 6 0 0 1 3 5",
+  schemas: "M9 4H7v6l-3 2 3 2v6h2M15 4h2v6l3 2-3 2v6h-2",
   sql: "m5 7 5 5-5 5M13 17h6",
   znodes: "M3 3h6v5H3ZM14 9h7v4h-7ZM14 17h7v4h-7ZM6 8v11h8M6 11h8",
   changes: "M4 12a8 8 0 1 0 2.5-5.8L4 8.5M4 4v4.5h4.5M12 8v4l3 2",

@@ -28,11 +28,12 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
   signal.addEventListener("abort", () => reading.abort());
 
   const draw = () => {
-    const { rows, left, error, isBusy, silent = [], unread, query, fresh } = state;
+    const { rows, left, error, isBusy, silent = [], unread, undecoded, query, fresh } = state;
     const rest = Object.values(left ?? {}).reduce((sum, { start, end }) => sum + end - start, 0);
     show(element,
       error && problem(error),
       silent.length > 0 && notice(["No leader is available for ", h("a", { href: partitionsLink({ sort: "-severity" }, query.topic) }, `partition ${silent.join(", ")}`), "."]),
+      undecoded && notice(`Some records are not decoded: ${undecoded}`),
       unread > 0 && notice(`${number(unread)} more partitions are not read. Choose one to see it.`),
       rows.length ? table(columns, rows, (row) => opening(keyOf(row), () => open(query.topic, row), fresh.has(row) ? "fresh" : ""))
         : !error && empty(isBusy ? "Searching…" : rest ? "No matches yet." : nothing),
@@ -45,10 +46,10 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
     try {
       for (let [calls, found] = [0, 0]; calls < CALLS_MAX && found < (rowsMax ?? ENOUGH) && own === state && !signal.aborted; calls++) {
         draw();
-        const { rows, left, ends, silent, unread } = await call("records", { ...own.query, left: own.left });
+        const { rows, left, ends, silent, unread, undecoded } = await call("records", { ...own.query, left: own.left });
         const all = [...own.rows, ...rows];
         const isStuck = JSON.stringify(left) === JSON.stringify(own.left);
-        Object.assign(own, { rows: all.slice(0, rowsMax), left, silent, unread, ends: own.ends ?? ends });
+        Object.assign(own, { rows: all.slice(0, rowsMax), left, silent, unread, undecoded: undecoded ?? own.undecoded, ends: own.ends ?? ends });
         found += rows.length;
         if (!hasAny(left) || isStuck || rows.some(isLast)) break;
       }
@@ -135,7 +136,7 @@ async function open(topic, row) {
   const isCut = row.key?.cut || row.value?.cut;
   const record = isCut ? await call("record", { topic, partition: row.partition, offset: row.offset }).catch((error) => (toast(error.message, "bad"), row)) : row;
   details(`${topic} at ${record.offset}`, recordActions(topic, record),
-    facts([["Partition", record.partition], ["Offset", number(record.offset)], ["Time", time(record.time)], ["Size", bytes(record.value?.size)]]),
+    facts([["Partition", record.partition], ["Offset", number(record.offset)], ["Time", time(record.time)], ["Size", bytes(record.encoded_size ?? record.value?.size)]]),
     h("h3", "Key"), whole(record.key), h("h3", "Value"), whole(record.value),
     record.headers.length > 0 && [h("h3", "Headers"), facts(record.headers.map(([name, value]) => [inline(name), inline(value)]))]);
 }

@@ -47,7 +47,7 @@ pub fn warnings(properties: &Properties) -> Vec<String> {
     }
     let ignored = properties.effective().filter(|entry| {
         let key = entry.key.to_ascii_lowercase();
-        let key = key.strip_prefix("zookeeper.").unwrap_or(&key);
+        let key = key.strip_prefix("zookeeper.").or(key.strip_prefix("schema.registry.")).unwrap_or(&key);
         let mut words = key.split(|c: char| !c.is_ascii_alphabetic());
         words.any(|word| ["bootstrap", "security", "sasl", "ssl"].contains(&word))
             && !KNOWN.contains(&key)

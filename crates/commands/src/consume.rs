@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::output::{Output, note};
 use crate::position::Position;
 use crate::read::Read;
+use crate::record_schemas::Decoding;
 use crate::subcommand::until_terminated;
 use client::kafka::{GroupMember, Kafka};
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 struct Consumer<'a> {
     read: &'a Read,
     kafka: &'a Kafka,
+    decoding: Decoding,
     group: &'a str,
     member: GroupMember,
     /// The next offsets to print, where they may not be committed yet.
@@ -21,9 +23,15 @@ struct Consumer<'a> {
     left: u64,
 }
 
-pub(crate) async fn run(read: &Read, group: &str, kafka: &Kafka, out: &mut Output) -> Result<(), Failure> {
+pub(crate) async fn run(
+    read: &Read,
+    group: &str,
+    kafka: &Kafka,
+    decoding: Decoding,
+    out: &mut Output,
+) -> Result<(), Failure> {
     let (member, left) = (GroupMember::new(kafka, group, &read.topic), read.count.unwrap_or(u64::MAX));
-    let mut consumer = Consumer { read, kafka, group, member, uncommitted: BTreeMap::new(), left };
+    let mut consumer = Consumer { read, kafka, decoding, group, member, uncommitted: BTreeMap::new(), left };
     let result = match until_terminated(consumer.consume(out)).await {
         Some(result) => result,
         None => until_terminated(consumer.commit()).await.unwrap_or(Ok(false)).map(drop),
@@ -62,7 +70,7 @@ impl Consumer<'_> {
             let Some(fetched) = reader.next().await? else {
                 return if self.read.follow { std::future::pending().await } else { Ok(true) };
             };
-            let next = self.read.print_all(&fetched, &mut self.left, out)?;
+            let next = self.read.print_all(&fetched, &mut self.decoding, &mut self.left, out).await?;
             self.uncommitted.insert(fetched.partition, next);
         }
         Ok(false)

@@ -3,11 +3,13 @@ use crate::failure::Failure;
 use crate::output::{Format, Output, warn};
 use crate::position::{self, Position};
 use crate::progress::Progress;
+use crate::record_schemas::Decoding;
 use crate::target::{Context, Target};
 use crate::template::{Template, unescape};
 use crate::{consume, record_json, time};
 use clap::ValueEnum as _;
 use client::kafka::{Fetched, Isolation, Kafka, Reader, Span};
+use client::registry::Decoded;
 use log::{RecordView, Scratch};
 use regex::bytes::Regex;
 use std::cell::Cell;
@@ -65,6 +67,10 @@ pub(crate) struct Read {
     /// Prints only values
     #[arg(long, conflicts_with = "long")]
     values: bool,
+
+    /// Does not decode keys and values that have a schema ID
+    #[arg(long)]
+    raw: bool,
 
     /// Also reads transactions that are open or aborted
     #[arg(long)]
@@ -138,8 +144,9 @@ impl Read {
         (out.delimiter, out.separator) = (self.delimiter.clone(), self.key_separator.clone());
         let kafka = context.kafka()?;
         let partitions = position::partitions(&kafka, &self.topic, &self.partition).await?;
+        let mut decoding = Decoding::new((!self.raw).then(|| context.registry()).transpose()?);
         if let Some(group) = &self.group {
-            return consume::run(&self, group, &kafka, out).await;
+            return consume::run(&self, group, &kafka, decoding, out).await;
         }
         let ranges = self.position().find(&kafka, &self.topic, &partitions, self.isolation()).await?;
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
@@ -149,7 +156,7 @@ impl Read {
         while left > 0
             && let Some(fetched) = reader.next().await?
         {
-            self.print_all(&fetched, &mut left, out)?;
+            self.print_all(&fetched, &mut decoding, &mut left, out).await?;
             passed += fetched.offsets.end - fetched.offsets.start;
             progress.show(|| format!("read {passed} of {total}"));
         }
@@ -157,13 +164,15 @@ impl Read {
     }
 
     /// Prints and flushes at most `left` records, which is not 0. Returns the offset at which to continue.
-    pub(crate) fn print_all(
+    pub(crate) async fn print_all(
         &self,
         fetched: &Fetched,
+        decoding: &mut Decoding,
         left: &mut u64,
         out: &mut Output,
     ) -> Result<i64, Failure> {
         let (mut scratch, Fetched { partition, offsets, batches }) = (Scratch::new(), fetched);
+        decoding.load(batches).await?;
         // An offset that was not there yet when the reading began.
         let first =
             if let (Position::Offset(offset), None) = (self.position(), &self.group) { offset } else { 0 };
@@ -174,9 +183,13 @@ impl Read {
             };
             for record in batch.records(&mut scratch).map_err(damaged)? {
                 let record = record.map_err(damaged)?;
-                if offsets.contains(&record.offset) && record.offset >= first && self.fits(&record) {
+                if !offsets.contains(&record.offset) || record.offset < first {
+                    continue;
+                }
+                let decoded = decoding.decode(&record);
+                if self.fits(&decoded.apply(record)) {
                     *left -= 1;
-                    self.print(*partition, &record, out)?;
+                    self.print(*partition, &record, &decoded, out)?;
                     if *left == 0 {
                         return out.flush().map(|()| record.offset + 1);
                     }
@@ -192,10 +205,24 @@ impl Read {
         [record.key, record.value].into_iter().chain(headers).flatten().any(|bytes| pattern.is_match(bytes))
     }
 
-    fn print(&self, partition: i32, record: &RecordView<'_>, out: &mut Output) -> Result<(), Failure> {
+    fn print(
+        &self,
+        partition: i32,
+        stored: &RecordView<'_>,
+        decoded: &Decoded,
+        out: &mut Output,
+    ) -> Result<(), Failure> {
+        let record = &decoded.apply(*stored);
         let value = record.value.unwrap_or(NULL);
         if out.is_json {
-            return out.json(&record_json::format(&self.topic, partition, record));
+            // JSON output keeps the stored bytes, so that `write` can copy them.
+            let mut object = record_json::format(
+                &self.topic,
+                partition,
+                if self.template.is_some() { record } else { stored },
+            );
+            record_json::add_decoded(&mut object, decoded);
+            return out.json(&object);
         }
         if !out.is_terminal
             && self.delimiter == "\n"

@@ -5,11 +5,14 @@ use crate::output::put_bytes;
 use base64::Engine as _;
 use bytes::Bytes;
 use client::kafka::Record;
+use client::registry::Decoded;
 use log::RecordView;
 use serde_json::{Value, json};
 
 const DATA_FIELDS: [&str; 4] = ["key", "key_base64", "value", "value_base64"];
 const METADATA_FIELDS: [&str; 5] = ["topic", "partition", "offset", "timestamp", "headers"];
+/// These are ignored on input, because the original bytes are there too.
+const DECODED_FIELDS: [&str; 2] = ["key_decoded", "value_decoded"];
 
 pub(crate) fn format(topic: &str, partition: i32, record: &RecordView<'_>) -> Value {
     let mut object = json!({"topic": topic, "partition": partition, "offset": record.offset, "timestamp": record.timestamp});
@@ -36,13 +39,19 @@ pub(crate) fn has_record_fields(text: &str) -> bool {
     METADATA_FIELDS.iter().all(|name| text.contains(&format!("\"{name}\":")))
 }
 
+pub(crate) fn add_decoded(object: &mut Value, decoded: &Decoded) {
+    for (name, part) in DECODED_FIELDS.into_iter().zip([&decoded.key, &decoded.value]) {
+        part.iter().for_each(|json| put_bytes(object, name, Some(json)));
+    }
+}
+
 /// Parses one line. The partition is that of the source topic.
 pub(crate) fn parse(line: &[u8]) -> Result<Record, String> {
     let object: Value = serde_json::from_slice(line).map_err(|error| match std::str::from_utf8(line) {
         Ok(_) => format!("invalid JSON at column {}; expected one object per line", error.column()),
         Err(_) => "invalid UTF-8".to_owned(),
     })?;
-    let (key, value) = key_and_value(&object, &METADATA_FIELDS)?;
+    let (key, value) = key_and_value(&object, &[&METADATA_FIELDS[..], &DECODED_FIELDS].concat())?;
     let headers = match &object["headers"] {
         Value::Null => &[][..],
         Value::Array(headers) => headers,

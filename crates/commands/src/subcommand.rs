@@ -5,7 +5,7 @@ use crate::output::{Format, Output};
 use crate::target::{Context, Target};
 use crate::template::Template;
 use crate::{completions, config, group, node, read, shell, status, topic, watch, write, znodes};
-use crate::{debug, kafka_acl, lock, partition, profile, quota, snapshot, user};
+use crate::{debug, kafka_acl, lock, partition, profile, quota, schema, snapshot, user};
 use clap::{Args, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -37,6 +37,9 @@ pub(crate) enum Known {
     /// Lists and deletes consumer groups, shows lag and resets offsets
     #[command(alias = "groups")]
     Group(WithTarget<group::Groups>),
+    /// Lists, shows, registers, checks and deletes schemas
+    #[command(alias = "schemas")]
+    Schema(WithTarget<schema::Schemas>),
     /// Lists the children of a znode
     Ls(WithTarget<znodes::Ls>),
     /// Prints the data of a znode
@@ -121,6 +124,7 @@ impl ClientCommand {
             Known::Read(it) => (Some(&it.target), it.format(), it.template.as_ref()),
             Known::Write(it) => it.common(),
             Known::Group(it) => it.common(),
+            Known::Schema(it) => it.common(),
             Known::Ls(it) => it.common(),
             Known::Get(it) => it.common(),
             Known::Set(it) => it.common(),
@@ -182,6 +186,7 @@ impl ClientCommand {
             Known::Read(it) => it.run(context, out).await,
             Known::Write(it) => it.what.run(context, out).await,
             Known::Group(it) => it.what.run(context, out).await,
+            Known::Schema(it) => it.what.run(context, out).await,
             Known::Ls(it) => it.what.run(context, out).await,
             Known::Get(it) => it.what.run(context, out).await,
             Known::Set(it) => it.what.run(context, out).await,

@@ -11,6 +11,7 @@ use base64::Engine as _;
 use client::admin_server::AdminServer;
 use client::kafka::{self, Kafka};
 use client::properties::value;
+use client::registry::Registry;
 use client::zookeeper::{Ensemble, ZooKeeper};
 use client::{Access, KafkaLogin, ZooKeeperLogin, parse_servers};
 use std::path::{Path, PathBuf};
@@ -34,6 +35,10 @@ pub struct Target {
     /// The HTTP ports of the nodes [env: ZOOLOG_ADMIN] [default: http://localhost:8080]
     #[arg(long, global = true, value_name = "URL")]
     pub(crate) admin: Option<String>,
+
+    /// Schema registry URLs [env: ZOOLOG_SCHEMA_REGISTRY] [default: the cluster's]
+    #[arg(long, global = true, value_name = "URL")]
+    pub(crate) schema_registry: Option<String>,
 
     /// Uses the flags saved with `zoolog profile set` [env: ZOOLOG_PROFILE]
     #[arg(long, global = true, value_name = "NAME")]
@@ -86,6 +91,8 @@ pub struct ClusterConnections {
     pub zookeeper: Result<(Ensemble, Access<ZooKeeperLogin>), String>,
     /// Whether somebody has said where that side is.
     pub names_zookeeper: bool,
+    /// The schema registry, which may turn out not to exist.
+    pub registry: Registry,
     /// The password, which may have been typed.
     pub password: Option<String>,
 }
@@ -97,6 +104,7 @@ impl Target {
             kafka: variable("ZOOLOG_KAFKA"),
             zk: variable("ZOOLOG_ZK"),
             admin: variable("ZOOLOG_ADMIN"),
+            schema_registry: variable("ZOOLOG_SCHEMA_REGISTRY"),
             user: variable("ZOOLOG_USER"),
             command_config: variable("ZOOLOG_COMMAND_CONFIG").map(PathBuf::from),
             ..Target::default()
@@ -126,6 +134,7 @@ impl Target {
             kafka: self.kafka.or(other.kafka),
             zk: self.zk.or(other.zk),
             admin: self.admin.or(other.admin),
+            schema_registry: self.schema_registry.or(other.schema_registry),
             profile: self.profile.or(other.profile),
             tls: self.tls || other.tls,
             ca: self.ca.or(other.ca),
@@ -165,6 +174,7 @@ impl Target {
             names_kafka: context.target.kafka.is_some(),
             zookeeper: context.entry().map_err(Failure::reason),
             names_zookeeper: context.target.zk.is_some(),
+            registry: context.registry().map_err(Failure::reason)?,
             password: context.password,
         })
     }
@@ -194,6 +204,13 @@ impl<P> Context<P> {
         }
         let kafka = self.new_kafka(client::TIMEOUT_DEFAULT)?;
         Ok(self.kafka.insert(kafka).clone())
+    }
+
+    /// The schema registry of the flags or the property file, or else that of the cluster.
+    pub(crate) fn registry(&mut self) -> Result<Registry, Failure> {
+        let kafka = self.kafka()?;
+        let urls = self.target.schema_registry.as_deref().or(value(&self.target.file, "schema.registry.url"));
+        Ok(Registry::for_cluster(kafka, urls.filter(|it| !it.is_empty()), self.properties("ssl"))?)
     }
 
     /// A client of its own, with this patience unless the user has said otherwise.

@@ -7,6 +7,7 @@ use crate::lines::Lines;
 use crate::output::{Output, counted, note, warn};
 use crate::progress::Progress;
 use crate::record_json;
+use crate::record_schemas::Encoding;
 use crate::target::Context;
 use crate::template::unescape;
 use bytes::Bytes;
@@ -93,6 +94,9 @@ pub(crate) struct Write {
     /// none, gzip, snappy, lz4 or zstd
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", value_parser = parse_codec)]
     compression: Codec,
+
+    #[command(flatten)]
+    encoding: Encoding,
 }
 
 fn parse_codec(name: &str) -> Result<Codec, &'static str> {
@@ -115,6 +119,7 @@ impl Write {
             ));
         }
         let kafka = context.kafka()?;
+        self.encoding.load(context, &self.topic).await?;
         let is_new = match kafka.cluster_with(&[&self.topic]).await {
             Err(error) if error.is_missing() => true,
             found => found.map(|_| false)?,
@@ -130,7 +135,7 @@ impl Write {
         if reads_input {
             self.write_input(&mut writer).await?;
         } else if self.tombstone {
-            send(&mut writer, &[self.blank()]).await?;
+            send(&mut writer, &[self.encoding.encode(self.blank()).map_err(Failure::Failed)?]).await?;
         } else {
             let values = std::mem::take(&mut self.values).into_iter().zip(1..);
             let records =
@@ -154,7 +159,9 @@ impl Write {
         // Empty lines become records only if another line follows.
         let mut empty_lines = 0_u64;
         while let Some(line) = lines.read().map_err(|error| unreadable(writer, &error))? {
-            if !is_raw && (line.is_empty() || (self.is_structured() && line.iter().all(|it| *it == b' '))) {
+            if (!is_raw || self.encoding.is_active())
+                && (line.is_empty() || (self.is_structured() && line.iter().all(|it| *it == b' ')))
+            {
                 empty_lines += 1;
             } else {
                 self.detect_format(&line).map_err(|reason| stopped(writer, reason))?;
@@ -179,7 +186,7 @@ impl Write {
 
     /// Whether a line has fields, so that a blank line cannot be a record.
     fn is_structured(&self) -> bool {
-        self.key_separator.is_some() || self.input == Some(Input::Json)
+        self.key_separator.is_some() || self.input == Some(Input::Json) || self.encoding.is_active()
     }
 
     fn detect_format(&mut self, line: &[u8]) -> Result<(), &'static str> {
@@ -208,6 +215,11 @@ impl Write {
     }
 
     fn record(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {
+        let record = self.parse_line(line, number, writer)?;
+        self.encoding.encode(record).map_err(|reason| stopped(writer, &format!("line {number}: {reason}")))
+    }
+
+    fn parse_line(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {
         let blank = self.blank();
         if self.input == Some(Input::Json) {
             let mut record = record_json::parse(&line)

@@ -66,6 +66,8 @@ pub struct Node {
     pub broker: Arc<Broker>,
     /// Groups, transactions and producer IDs.
     pub coordinators: Arc<coordinators::Coordinators>,
+    /// The schema registry.
+    pub registry: Arc<registry::Registry>,
     /// The metrics that clients push.
     pub telemetry: Arc<crate::telemetry::Telemetry>,
 }

@@ -178,6 +178,14 @@ impl InternalClient {
         })
     }
 
+    /// Whether the ACLs allow an operation on a topic, or on the cluster if there is none. A denial is not logged.
+    pub fn is_allowed(&self, operation: AclOperation, topic: Option<&str>) -> bool {
+        self.acceptor.frontend().is_some_and(|frontend| {
+            let rights = frontend.rights(&self.connection.peer, ApiKey::Metadata).quietly();
+            topic.map_or_else(|| rights.on_cluster(operation), |topic| rights.on_topic(operation, topic))
+        })
+    }
+
     /// Has a node answer a request.
     ///
     /// # Errors
@@ -255,6 +263,10 @@ pub(crate) fn is_of_internal_client(envelope: &EnvelopeRequest) -> bool {
 /// Answers what another node asks for its guest.
 pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) -> EnvelopeResponse {
     let refused = |error_code| EnvelopeResponse { error_code, ..Default::default() };
+    if registry::is_for_registry(&envelope) {
+        let Some(frontend) = acceptor.frontend() else { return refused(ErrorCode::BROKER_NOT_AVAILABLE) };
+        return frontend.node.registry.serve_peer(envelope).await;
+    }
     let api = kafka_wire::read_request(envelope.request_data.clone()).map(|(header, _)| header.api);
     let Some(mut connection) =
         sender(acceptor, &envelope).filter(|_| api.is_ok_and(|it| CARRIED.contains(&it)))

@@ -25,6 +25,7 @@ mod protected_znodes;
 mod recovery;
 mod runtime;
 mod scheduling;
+mod schema_registry;
 mod settings;
 mod startup_warnings;
 

@@ -15,7 +15,10 @@ use crate::peer_transports::{PeerTransports, broker_fallbacks};
 use crate::ports::{NodeEndpoints, Ports, fill_in};
 use crate::runtime::{DedicatedRuntime, within};
 use crate::settings::{Network, Settings};
-use crate::{cluster_id_check, controlled_shutdown, disk_space, kafka_chroot, migration, startup_warnings};
+use crate::{
+    cluster_id_check, controlled_shutdown, disk_space, kafka_chroot, migration, schema_registry,
+    startup_warnings,
+};
 use admin::{RunningAdmin, Sources};
 use base::World;
 use broker::{Broker, BrokerOptions};
@@ -75,6 +78,9 @@ pub enum StartError {
         #[source]
         error: io::Error,
     },
+    /// A listener of the schema registry.
+    #[error("cannot listen for schema registry clients on port {0}: {1}; change schema.registry.listeners")]
+    RegistryPort(u16, #[source] io::Error),
     /// The port for HTTP.
     #[error(
         "cannot listen for HTTP on port {port}: {error}; choose another admin.serverPort, or set admin.enableServer=false"
@@ -366,10 +372,12 @@ impl Node {
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
         self.balancing = Some(crate::balancing::start(&controller, &broker, self.ensemble(), peers.clone()));
         let metadata = Arc::new(controller.clone());
-        let coordinators = Coordinators::start(&broker, metadata.clone(), metadata, peers).await;
+        let coordinators = Coordinators::start(&broker, metadata.clone(), metadata, peers.clone()).await;
         self.coordinators = Some(coordinators.clone());
+        let registry = schema_registry::start(self.ensemble(), &controller, &broker, &coordinators, peers);
         let telemetry = Arc::new(kafka::telemetry::Telemetry::new(self.world.clone()));
-        let serving = kafka::Node { world: self.world.clone(), controller, broker, coordinators, telemetry };
+        let serving =
+            kafka::Node { world: self.world.clone(), controller, broker, coordinators, registry, telemetry };
         self.admin.iter().for_each(|admin| admin.show_broker(serving.clone()));
         self.kafka.serve(serving);
         Ok(())
@@ -446,7 +454,13 @@ impl Node {
             zookeeper_secure: self.zookeeper.as_ref().and_then(zookeeper::RunningFrontend::secure_addr),
             kafka: for_clients.into_iter().map(|(_, address)| *address).collect(),
             peers: for_peers.into_iter().map(|(_, address)| *address).collect(),
-            admin: self.admin.iter().map(RunningAdmin::local_addr).collect(),
+            admin: self
+                .admin
+                .iter()
+                .filter(|it| it.schema_registry_url().is_none())
+                .map(RunningAdmin::local_addr)
+                .collect(),
+            schema_registry: self.admin.iter().filter_map(RunningAdmin::schema_registry_url).collect(),
             with_logins: with_logins.map(|(_, address)| *address).chain(guarded).collect(),
             data: self.folders.paths(),
             topics: self.settings.is_broker.then(|| self.place().full(layout::TOPICS).into_owned()),

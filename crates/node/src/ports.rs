@@ -45,6 +45,9 @@ impl Ports {
                         "port {port} is in use, so HTTP is disabled; set admin.serverPort to another port"
                     );
                 }
+                Err(error) if config.is_schema_registry => {
+                    return Err(StartError::RegistryPort(config.port, error));
+                }
                 Err(error) => return Err(StartError::AdminPort { port: config.port, error }),
             }
         }
@@ -131,6 +134,8 @@ pub struct NodeEndpoints {
     pub peers: Vec<SocketAddr>,
     /// The addresses for HTTP.
     pub admin: Vec<SocketAddr>,
+    /// The URLs of the schema registry.
+    pub schema_registry: Vec<String>,
     /// Those among these addresses where one has to log in.
     pub with_logins: Vec<SocketAddr>,
     /// The data folders.

@@ -9,7 +9,10 @@ use crate::{Dependency, Format, Incompatibility, Result, Style, Type, ensure, er
 
 /// A parsed schema with its dependencies.
 #[derive(Debug)]
-pub struct Schema(Parsed);
+pub struct Schema {
+    parsed: Parsed,
+    source_bytes: usize,
+}
 
 #[derive(Debug)]
 enum Parsed {
@@ -31,16 +34,22 @@ impl Schema {
             total <= TOTAL_BYTES_MAX && dependencies.len() <= REFERENCES_MAX,
             "the references exceed {TOTAL_BYTES_MAX} bytes or {REFERENCES_MAX} schemas"
         );
-        Ok(Schema(match format {
+        let parsed = match format {
             Format::Avro => Parsed::Avro(Avro::parse(text, dependencies)?),
             Format::Protobuf => Parsed::Protobuf(Protobuf::parse(text, dependencies)?.into()),
             Format::Json => Parsed::Json(JsonSchema::parse(text, dependencies)?),
-        }))
+        };
+        Ok(Schema { parsed, source_bytes: total })
+    }
+
+    /// The size of the texts that were parsed, for callers that bound a cache.
+    pub fn source_bytes(&self) -> usize {
+        self.source_bytes
     }
 
     /// Its format.
     pub fn format(&self) -> Format {
-        match self.0 {
+        match self.parsed {
             Parsed::Avro(_) => Format::Avro,
             Parsed::Protobuf(_) => Format::Protobuf,
             Parsed::Json(_) => Format::Json,
@@ -52,7 +61,7 @@ impl Schema {
     /// # Errors
     /// A name, default value or keyword is invalid, or a `$ref` does not resolve.
     pub fn validate(&self) -> Result<()> {
-        match &self.0 {
+        match &self.parsed {
             Parsed::Avro(schema) => schema.validate(),
             Parsed::Protobuf(_) => Ok(()),
             Parsed::Json(schema) => schema.validate(),
@@ -61,7 +70,7 @@ impl Schema {
 
     /// The text that a registry stores. Two schemas are equal if their texts are.
     pub fn text(&self, normalize: bool) -> String {
-        match &self.0 {
+        match &self.parsed {
             Parsed::Avro(schema) => schema.text(normalize),
             Parsed::Protobuf(schema) => schema.text(normalize),
             Parsed::Json(schema) => schema.root().json.text(normalize),
@@ -70,7 +79,7 @@ impl Schema {
 
     /// The `FileDescriptorProto` of a Protobuf schema in Base64.
     pub fn serialized(&self) -> Option<String> {
-        match &self.0 {
+        match &self.parsed {
             Parsed::Protobuf(schema) => Some(schema.serialized()),
             _ => None,
         }
@@ -78,7 +87,7 @@ impl Schema {
 
     /// The reasons why this schema cannot read data that was written with `writer`.
     pub fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
-        match (&self.0, &writer.0) {
+        match (&self.parsed, &writer.parsed) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.incompatibilities(writer),
             (Parsed::Json(reader), Parsed::Json(writer)) => Vec::from_iter(reader.incompatibility(writer)),
@@ -88,7 +97,7 @@ impl Schema {
 
     /// The fully qualified names of the records that it can encode, as the record name strategies use them.
     pub fn record_names(&self) -> Vec<String> {
-        match &self.0 {
+        match &self.parsed {
             Parsed::Avro(schema) => vec![schema.root_name().to_owned()],
             Parsed::Protobuf(schema) => schema.messages().map(|it| it.full_name().to_owned()).collect(),
             Parsed::Json(schema) => Vec::from_iter(schema.root().json["title"].as_str().map(str::to_owned)),
@@ -97,7 +106,7 @@ impl Schema {
 
     /// The type of decoded values. A sample `payload` selects the Protobuf message; the default is the first in the file.
     pub fn describe(&self, payload: Option<&[u8]>) -> Type {
-        match &self.0 {
+        match &self.parsed {
             Parsed::Avro(schema) => schema.describe(),
             Parsed::Protobuf(schema) => schema.describe(payload.unwrap_or(&[0])),
             Parsed::Json(schema) => schema.describe(),
@@ -111,7 +120,7 @@ impl Schema {
     pub fn decode(&self, payload: &[u8], style: Style, bytes_max: usize, json: &mut Vec<u8>) -> Result<()> {
         json.clear();
         let mut output = Output { json, style, bytes_max };
-        let decoded = match &self.0 {
+        let decoded = match &self.parsed {
             Parsed::Avro(schema) => schema.decode(payload, &mut output),
             Parsed::Protobuf(schema) => schema.decode(payload, &mut output),
             Parsed::Json(_) => output.document(payload),
@@ -127,7 +136,7 @@ impl Schema {
     /// The JSON does not match the schema.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
         let value = Json::parse(json)?;
-        match &self.0 {
+        match &self.parsed {
             Parsed::Protobuf(schema) => schema.encode(&value, message),
             _ if message.is_some() => Err(error!("only a Protobuf schema has messages")),
             Parsed::Avro(schema) => schema.encode(&value),

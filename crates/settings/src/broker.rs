@@ -10,8 +10,8 @@ use super::def::UpdateMode;
 use super::error::ConfigError;
 use super::fields::{
     BalancerSettings, GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings,
-    QuorumSettings, QuotaSettings, ReplicationSettings, ShareSettings, TopicSettings, TransactionSettings,
-    ZooKeeperSettings,
+    QuorumSettings, QuotaSettings, ReplicationSettings, SchemaRegistrySettings, ShareSettings, TopicSettings,
+    TransactionSettings, ZooKeeperSettings,
 };
 use super::layers::{ConfigMap, Layers};
 use super::listener::{
@@ -75,6 +75,8 @@ pub struct BrokerConfig {
     pub quorum: QuorumSettings,
     /// Quotas of clients.
     pub quotas: QuotaSettings,
+    /// The schema registry.
+    pub schema_registry: SchemaRegistrySettings,
     /// The broker's own ZooKeeper session.
     pub zookeeper: ZooKeeperSettings,
 }
@@ -216,6 +218,7 @@ impl BrokerConfig {
             share: ShareSettings::read(&layers),
             quorum: QuorumSettings::read(&layers),
             quotas: QuotaSettings::read(&layers),
+            schema_registry: SchemaRegistrySettings::read(&layers),
             zookeeper: ZooKeeperSettings::read(&layers),
             layers,
         };

@@ -28,6 +28,16 @@ macro_rules! settings {
 }
 
 settings! {
+    /// The schema registry.
+    SchemaRegistrySettings {
+        listeners: Vec<String> = "schema.registry.listeners",
+        url: Option<String> = "schema.registry.url",
+        group_id: String = "schema.registry.group.id",
+        max_bytes: i64 = "schema.registry.max.bytes",
+    }
+}
+
+settings! {
     /// Connections, sockets and requests of the Kafka door.
     NetworkSettings {
         socket_send_buffer_bytes: i32 = "socket.send.buffer.bytes",

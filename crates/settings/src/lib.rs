@@ -42,8 +42,8 @@ pub use effect::Effect;
 pub use error::ConfigError;
 pub use fields::{
     BalancerSettings, GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings,
-    QuorumSettings, ReplicationSettings, ServerSettings, ShareSettings, TopicSettings, TransactionSettings,
-    ZooKeeperSettings,
+    QuorumSettings, ReplicationSettings, SchemaRegistrySettings, ServerSettings, ShareSettings,
+    TopicSettings, TransactionSettings, ZooKeeperSettings,
 };
 pub use layers::ConfigMap;
 pub use listener::{Listener, QuorumVoter, SecurityProtocol};
@@ -57,7 +57,8 @@ pub use tables::{
     ZOOKEEPER_SECTIONS,
 };
 pub use topic::{
-    CleanupPolicy, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig, validate_topic_config,
+    CleanupPolicy, SubjectNameStrategy, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
+    validate_topic_config,
 };
 pub use value::{ConfigValue, ShareOffsetReset, parse_value};
 pub use zookeeper::ZooCfg;

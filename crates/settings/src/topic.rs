@@ -43,6 +43,17 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
+/// How the subject of a record's schema is named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum SubjectNameStrategy {
+    /// `TOPIC-key` or `TOPIC-value`.
+    Topic,
+    /// The fully qualified record name.
+    Record,
+    /// The topic, a hyphen and the record name.
+    TopicRecord,
+}
+
 /// Replicas whose replication is throttled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ThrottledReplicas {
@@ -127,6 +138,10 @@ pub struct TopicConfig {
     pub segment_ms: i64,
     /// `unclean.leader.election.enable`
     pub unclean_leader_election_enable: bool,
+    /// `confluent.key.subject.name.strategy`, if `confluent.key.schema.validation` is true.
+    pub key_schema_validation: Option<SubjectNameStrategy>,
+    /// The same for values.
+    pub value_schema_validation: Option<SubjectNameStrategy>,
 }
 
 /// The value that makes `local.retention.*` follow `retention.*`.
@@ -154,6 +169,13 @@ impl TopicConfig {
         let local = |key: &str, whole: i64| match values.get::<i64>(key) {
             LOCAL_RETENTION_FOLLOWS => whole,
             own => own,
+        };
+        let validation = |switch, strategy| {
+            values.get::<bool>(switch).then(|| match values.get::<String>(strategy).rsplit('.').next() {
+                Some("RecordNameStrategy") => SubjectNameStrategy::Record,
+                Some("TopicRecordNameStrategy") => SubjectNameStrategy::TopicRecord,
+                _ => SubjectNameStrategy::Topic,
+            })
         };
         TopicConfig {
             cleanup_policy: cleanup_policy(&values.get::<Vec<String>>("cleanup.policy")),
@@ -196,7 +218,20 @@ impl TopicConfig {
             balancer_pinned: values.get("balancer.pinned"),
             segment_ms: values.get("segment.ms"),
             unclean_leader_election_enable: values.get("unclean.leader.election.enable"),
+            key_schema_validation: validation(
+                "confluent.key.schema.validation",
+                "confluent.key.subject.name.strategy",
+            ),
+            value_schema_validation: validation(
+                "confluent.value.schema.validation",
+                "confluent.value.subject.name.strategy",
+            ),
         }
+    }
+
+    /// Whether the broker validates the schema IDs of keys or values.
+    pub fn validates_schemas(&self) -> bool {
+        self.key_schema_validation.or(self.value_schema_validation).is_some()
     }
 
     /// The age at which a segment is closed. A compacted topic closes it in time for `max.compaction.lag.ms`.

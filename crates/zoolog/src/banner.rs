@@ -29,6 +29,9 @@ fn text(places: &NodeEndpoints) -> String {
     for address in &places.admin {
         text += &format!("http listening on {address}\n");
     }
+    for url in &places.schema_registry {
+        text += &format!("schema registry listening on {url}\n");
+    }
     let data: Vec<String> = places.data.iter().map(|dir| dir.display().to_string()).collect();
     text += &format!("data in {}\n", data.join(", "));
     if let Some(zookeeper) = places.zookeeper {
@@ -91,6 +94,7 @@ mod tests {
             zookeeper_secure: None,
             kafka: vec!["127.0.0.1:9092".parse().expect("an address")],
             peers: vec!["127.0.0.1:2888".parse().expect("an address")],
+            schema_registry: Vec::new(),
             admin: vec!["127.0.0.1:8080".parse().expect("an address")],
             with_logins: Vec::new(),
             data: vec![PathBuf::from("/a"), PathBuf::from("/b")],
@@ -115,6 +119,7 @@ mod tests {
             zookeeper_secure: None,
             kafka: vec![kafka.parse().expect("an address")],
             peers: vec![peers.parse().expect("an address")],
+            schema_registry: Vec::new(),
             admin: Vec::new(),
             with_logins: vec!["[::]:9093".parse().expect("an address")],
             data: Vec::new(),

@@ -14,6 +14,7 @@ mod logins;
 mod node_id;
 mod providers;
 mod quorum;
+mod schema_registry;
 mod sources;
 mod tls;
 mod variables;
@@ -383,6 +384,7 @@ impl Loading {
         let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
         self.https(&admin);
+        admin.extend(self.schema_registry(&broker, frontends.kafka != PortSetting::Closed));
         self.logins(&zoo, &broker, &mut zookeeper);
         let jaas = self.kafka_logins(&zoo, &broker);
         let chroot = self.chroot(&zoo, &broker, zookeeper.client_port);

@@ -16,6 +16,9 @@ use tokio::sync::{mpsc, watch};
 
 /// The line by which a node says that it serves.
 const READY: &str = "ready";
+const REGISTRY_KEY: &str = "schema.registry.listeners";
+/// The first node's schema registry port.
+const REGISTRY_PORT: u16 = 8081;
 /// How many events of all nodes wait to be looked at.
 const EVENTS_MAX: usize = 64;
 
@@ -25,6 +28,8 @@ struct Member {
     id: u16,
     zookeeper_port: u16,
     kafka_port: u16,
+    /// None if an override configures the registry.
+    registry_port: Option<u16>,
     folder: PathBuf,
     config: PathBuf,
 }
@@ -146,6 +151,12 @@ fn places(members: &[Member]) -> String {
             "node {id}: zookeeper localhost:{zookeeper_port}, kafka localhost:{kafka_port}, data in {folder}\n"
         );
     }
+    let urls = Vec::from_iter(
+        members.iter().filter_map(|it| Some(format!("http://localhost:{}", it.registry_port?))),
+    );
+    if !urls.is_empty() {
+        text += &format!("schema registry: {}\n", urls.join(","));
+    }
     let all = |port: fn(&Member) -> u16| {
         members.iter().map(|member| format!("localhost:{}", port(member))).collect::<Vec<_>>().join(",")
     };
@@ -163,7 +174,7 @@ fn prepare(dev: &Dev) -> Result<Vec<Member>, String> {
     let dir = std::path::absolute(&dev.dir)
         .and_then(|dir| std::fs::create_dir_all(&dir).map(|()| dir))
         .map_err(|error| format!("cannot create the directory {}: {error}", dev.dir.display()))?;
-    let members: Vec<Member> = (1..=u16::from(dev.nodes)).map(|id| member(dev, &dir, id)).collect();
+    let mut members: Vec<Member> = (1..=u16::from(dev.nodes)).map(|id| member(dev, &dir, id)).collect();
     let mut ports: Vec<u16> =
         members.iter().flat_map(|member| [member.zookeeper_port, member.kafka_port]).collect();
     ports.sort_unstable();
@@ -171,6 +182,10 @@ fn prepare(dev: &Dev) -> Result<Vec<Member>, String> {
         return Err(
             "the ZooKeeper and Kafka port ranges overlap; change --zookeeper-port or --kafka-port".to_owned()
         );
+    }
+    if dev.overrides.iter().all(|(key, _)| key != REGISTRY_KEY) {
+        assign_registry_ports(&mut members, &ports)
+            .map_err(|error| format!("cannot find a port for the schema registry: {error}"))?;
     }
     for member in &members {
         std::fs::write(&member.config, configuration(dev, &members, member)).map_err(|error| {
@@ -180,11 +195,28 @@ fn prepare(dev: &Dev) -> Result<Vec<Member>, String> {
     Ok(members)
 }
 
+/// A cluster on Kafka's default port gets the registry's default ports where they are free. Other nodes get any free port.
+fn assign_registry_ports(members: &mut [Member], reserved: &[u16]) -> io::Result<()> {
+    let is_default = members.first().is_some_and(|it| it.kafka_port == client::kafka::PORT_DEFAULT);
+    let (bind, mut held) =
+        (|port| std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, port)), Vec::new());
+    for member in members {
+        while member.registry_port.is_none_or(|port| reserved.contains(&port)) {
+            let socket =
+                bind(if is_default { REGISTRY_PORT + member.id - 1 } else { 0 }).or_else(|_| bind(0))?;
+            member.registry_port = Some(socket.local_addr()?.port());
+            held.push(socket);
+        }
+    }
+    Ok(())
+}
+
 fn member(dev: &Dev, dir: &Path, id: u16) -> Member {
     Member {
         id,
         zookeeper_port: dev.zookeeper_port + id - 1,
         kafka_port: dev.kafka_port + id - 1,
+        registry_port: None,
         // Without a dash, so that a single node with its data in `dir` doesn't take the folder for one of its partitions.
         folder: dir.join(format!("node{id}")),
         config: dir.join(format!("node{id}.properties")),
@@ -212,6 +244,9 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     properties.push("advertised.listeners", format!("PLAINTEXT://localhost:{}", member.kafka_port));
     properties.push("controller.quorum.voters", voters.join(","));
     properties.push("log.dirs", member.folder.display().to_string());
+    if let Some(port) = member.registry_port {
+        properties.push(REGISTRY_KEY, format!("http://{host}:{port}"));
+    }
     for (key, value) in &dev.overrides {
         properties.push(key, value);
     }

@@ -22,6 +22,7 @@ const ROWS: &[(&str, u8)] = &[
     ("broker", 4),
     ("history", 4),
     ("coordinators", 5),
+    ("registry", 5),
     ("kafka", 6),
     ("takeover", 6),
     ("zookeeper", 6),

@@ -1,6 +1,6 @@
 //! Which calls there are, and which of them change something.
 use super::problem::{Answer, Problem};
-use super::{Asker, groups, locks, logins, nodes, records, sessions, settings, topics, znodes};
+use super::{Asker, groups, locks, logins, nodes, records, schemas, sessions, settings, topics, znodes};
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 
@@ -40,6 +40,8 @@ calls! {
     read "record" => records::show;
     read "record/export" => super::record_export::export;
     change "record/create" => records::create;
+    read "subjects" => schemas::list;
+    read "subject" => schemas::show;
     read "groups" => groups::list;
     read "group" => groups::show;
     change "group/seek" => groups::seek;

@@ -27,6 +27,7 @@ mod records;
 mod relay;
 mod sampler;
 mod scan;
+mod schemas;
 mod sessions;
 mod settings;
 pub(crate) mod sql;

@@ -8,6 +8,7 @@ use super::confirmation::{self, Write, kafka_losses};
 use super::paging::ROWS;
 use super::problem::{Answer, Problem, about};
 use super::scan::{Filter, Found, Scan};
+use super::schemas::Schemas;
 use client::kafka::list_offsets::{EARLIEST, LATEST};
 use client::kafka::partition_of;
 use hyper::StatusCode;
@@ -78,12 +79,14 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
             .filter(|range| !range.is_empty())
     };
     let wanted: Vec<_> = places.iter().filter_map(|place| Some((*place, narrowed(place)?))).collect();
-    let scan = Scan {
+    let mut scan = Scan {
         filter: Arc::new(filter),
         is_backwards: matches!(start, Start::Newest),
         enough: ROWS,
         budget: BUDGET_BYTES / wanted.len().max(1),
         shown_bytes: SHOWN_BYTES,
+        registry: Schemas::of(asker)?.map(|it| it.registry),
+        ..Scan::default()
     };
     let mut scanned = Vec::new();
     for (place, range) in wanted {
@@ -96,7 +99,9 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
     // A partition without a leader keeps its place for the next page.
     still.extend(left.into_iter().flatten().filter(|(partition, _)| silent.contains(partition)));
     still.retain(|_, range| !range.is_empty());
-    Ok(json!({ "rows": rows, "left": still, "ends": ends, "silent": silent, "unread": unread }))
+    Ok(
+        json!({ "rows": rows, "left": still, "ends": ends, "silent": silent, "unread": unread, "undecoded": scan.decoder.problem() }),
+    )
 }
 
 /// The offsets from a start to the end, of those partitions whose leaders tell them.
@@ -155,12 +160,14 @@ pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, o
     let brokers = asker.brokers()?;
     let topic = brokers.topic(&name).await?;
     let place = place_of(&brokers.places(&topic), partition)?;
-    let scan = Scan {
+    let mut scan = Scan {
         filter: Arc::default(),
         is_backwards: false,
         enough: 1,
         budget: 0,
         shown_bytes: WHOLE_BYTES_MAX,
+        registry: Schemas::of(asker)?.map(|it| it.registry),
+        ..Scan::default()
     };
     let (mut found, _) = scan.run(brokers, place, offset..offset.saturating_add(1)).await?;
     let gone =

@@ -5,7 +5,9 @@
 //! reaches `/streams` alone.
 use super::Asker;
 use super::problem::Problem;
+use super::schemas::Schemas;
 use bytes::Bytes;
+use client::registry::{Registry, RegistryError};
 use ensemble::ZNODES_TOPIC;
 use hyper::StatusCode;
 use kafka_wire::{Request, Response};
@@ -25,6 +27,8 @@ const CHILDREN_MAX: usize = 100_000;
 const SIZE_BYTES: usize = 4;
 /// The question that is a request of Kafka's protocol.
 const KAFKA: u8 = 0;
+/// A GET request to the schema registry. The statement has this kind if there is a registry.
+const REGISTRY: u8 = 2;
 /// The answers.
 const ANSWERED: u8 = 0;
 const UNREACHABLE: u8 = 1;
@@ -46,10 +50,12 @@ pub(super) struct Relay {
     kafka: Arc<kafka::InternalClient>,
     tree: Result<zookeeper::InternalClient, Problem>,
     may_write: bool,
+    registry: Option<Registry>,
 }
 
 impl Relay {
     pub(super) fn of(mut asker: Asker<'_>) -> Result<Relay, Problem> {
+        let registry = Schemas::of(&asker)?.map(|it| it.registry);
         let sources = &asker.shown.sources;
         let kafka = asker
             .internal_clients
@@ -61,12 +67,19 @@ impl Relay {
             .zookeeper
             .take()
             .ok_or_else(|| asker.kept_out("ZooKeeper", sources.zookeeper.is_some()));
-        Ok(Relay { own: sources.ensemble.config().node_id, kafka, tree, may_write: asker.may_write() })
+        Ok(Relay {
+            own: sources.ensemble.config().node_id,
+            kafka,
+            tree,
+            registry,
+            may_write: asker.may_write(),
+        })
     }
 
     /// Sends the statement, and answers until the process has gone.
     pub(super) async fn serve(&self, mut socket: UnixStream, statement: &str) -> io::Result<()> {
-        send(&mut socket, ANSWERED, statement.as_bytes()).await?;
+        send(&mut socket, if self.registry.is_some() { REGISTRY } else { ANSWERED }, statement.as_bytes())
+            .await?;
         loop {
             let (length, kind) = (socket.read_u32().await? as usize, socket.read_u8().await?);
             if length > RELAYED_REQUEST_BYTES_MAX {
@@ -76,6 +89,7 @@ impl Relay {
             socket.read_exact(&mut question).await?;
             let answer = match kind {
                 KAFKA => self.ask_broker(question.into()).await,
+                REGISTRY => self.query_registry(&String::from_utf8_lossy(&question)).await,
                 _ => self.ask_tree(&question).await.map(|answer| answer.to_string().into()),
             };
             match answer {
@@ -86,6 +100,24 @@ impl Relay {
                 }
             }
         }
+    }
+
+    /// Responds with the HTTP status and the body, as a JSON array.
+    async fn query_registry(&self, path: &str) -> Result<Bytes, Problem> {
+        let response = match self
+            .registry
+            .as_ref()
+            .ok_or_else(|| senseless(path))?
+            .request::<Value>("GET", path, None)
+            .await
+        {
+            Ok(body) => json!([200, body]),
+            Err(RegistryError::Rejected { status, code, message }) => {
+                json!([status, { "error_code": code, "message": message }])
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(response.to_string().into())
     }
 
     fn check_change(&self) -> Result<(), Problem> {

@@ -7,6 +7,7 @@ use super::brokers::{Brokers, Place};
 use super::paging::contains;
 use super::problem::{Problem, about};
 use bytes::Bytes;
+use client::registry::{Decoded, Decoder, Registry};
 use log::{Batch, RecordView, Scratch};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -25,8 +26,12 @@ const HEADERS_MAX: usize = 32;
 /// How much of a header's name and value is shown.
 const HEADER_BYTES_MAX: usize = 512;
 
+/// The size of a decoded key or value, and the decoded bytes after which the rest of a batch is left as it is.
+const JSON_BYTES_MAX: usize = 4 << 20;
+const BATCH_JSON_BYTES_MAX: usize = 64 << 20;
+
 /// Which records somebody wants: those of which all that he says holds.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(super) struct Filter {
     /// What stands in the key, the value or a header.
@@ -73,7 +78,7 @@ pub(super) struct Found {
 }
 
 /// What is looked for, and how.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Scan {
     pub(super) filter: Arc<Filter>,
     /// Whether the newest come first.
@@ -84,6 +89,8 @@ pub(super) struct Scan {
     pub(super) budget: usize,
     /// How much of keys and values is shown.
     pub(super) shown_bytes: usize,
+    pub(super) registry: Option<Registry>,
+    pub(super) decoder: Decoder,
 }
 
 /// What one fetch has brought.
@@ -98,7 +105,7 @@ struct Piece {
 impl Scan {
     /// The records in the order of the scan, and the offsets of `range` that are still to be looked at.
     pub(super) async fn run(
-        &self,
+        &mut self,
         brokers: Brokers<'_>,
         place: Place<'_>,
         mut range: Range<i64>,
@@ -138,19 +145,33 @@ impl Scan {
     }
 
     async fn look(
-        &self,
+        &mut self,
         brokers: Brokers<'_>,
         place: Place<'_>,
         range: Range<i64>,
     ) -> Result<Piece, Problem> {
-        let (scan, batches) = (self.clone(), fetch(brokers, place, range.start, FETCH_BYTES).await?);
-        let partition = place.partition;
+        let batches = fetch(brokers, place, range.start, FETCH_BYTES).await?;
+        self.load_schemas(batches.clone()).await;
+        let (scan, partition) = (self.clone(), place.partition);
         // Unpacking and searching can take long, which the doors' threads must not.
         let sifted = tokio::task::spawn_blocking(move || scan.sift(batches, partition, &range)).await;
         let sifted = sifted.unwrap_or_else(|error| Err(error.to_string()));
         sifted.map_err(|reason| {
             Problem::unavailable(format!("Partition {} cannot be read: {reason}.", place.partition))
         })
+    }
+
+    async fn load_schemas(&mut self, batches: Bytes) {
+        let Some(registry) = &self.registry else { return };
+        let (mut decoder, batches) =
+            (self.decoder.clone(), Vec::from_iter(Batch::iter(batches).map_while(Result::ok)));
+        if let Ok((missing, decoder)) =
+            tokio::task::spawn_blocking(move || (decoder.missing(&batches), decoder)).await
+        {
+            self.decoder = decoder;
+            // The records are then shown as bytes, with the decoder's problem.
+            let _is_unavailable = self.decoder.load(registry, missing).await;
+        }
     }
 
     fn sift(&self, batches: Bytes, partition: i32, range: &Range<i64>) -> Result<Piece, String> {
@@ -166,15 +187,28 @@ impl Scan {
             if header.is_control() || header.base_offset >= range.end {
                 continue;
             }
-            let mut wanted = VecDeque::new();
+            let (mut wanted, mut json_bytes) = (VecDeque::new(), 0);
+            let mut decode = |record: &RecordView<'_>| {
+                let decoded = self
+                    .decoder
+                    .decode(record, JSON_BYTES_MAX.min(BATCH_JSON_BYTES_MAX.saturating_sub(json_bytes)));
+                json_bytes += decoded.cost;
+                decoded
+            };
             for record in batch.records(&mut scratch).map_err(|fault| fault.to_string())? {
                 let record = record.map_err(|fault| fault.to_string())?;
                 unpacked += 1 + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-                if range.contains(&record.offset) && self.filter.takes(&record) {
+                if range.contains(&record.offset)
+                    && (*self.filter == Filter::default()
+                        || self.filter.takes(&decode(&record).apply(record)))
+                {
                     self.keep(&mut wanted, record);
                 }
             }
-            wanted.iter().for_each(|record| self.keep(&mut piece.found, self.show(record, partition)));
+            wanted.iter().for_each(|record| {
+                self.keep(&mut piece.found, self.show(record, &decode(record), partition))
+            });
+            unpacked += json_bytes;
         }
         piece.cost = piece.cost.max(unpacked);
         Ok(piece)
@@ -192,7 +226,8 @@ impl Scan {
         }
     }
 
-    fn show(&self, record: &RecordView<'_>, partition: i32) -> Found {
+    fn show(&self, stored: &RecordView<'_>, decoded: &Decoded, partition: i32) -> Found {
+        let record = decoded.apply(*stored);
         let headers = record.headers().take(HEADERS_MAX).map(|header| {
             json!([
                 blob::show(Some(header.key), HEADER_BYTES_MAX),
@@ -205,6 +240,7 @@ impl Scan {
             "time": record.timestamp,
             "key": blob::show(record.key, self.shown_bytes),
             "value": blob::show(record.value, self.shown_bytes),
+            "encoded_size": decoded.value.as_ref().and(stored.value).map(<[u8]>::len),
             "headers": headers.collect::<Vec<_>>(),
         });
         Found { offset: record.offset, timestamp: record.timestamp, shown }
@@ -239,8 +275,7 @@ mod tests {
             builder.build().expect("a batch").to_bytes()
         };
         let batches = [batch(BatchBuilder::new(0)), batch(BatchBuilder::new(1).control())].concat();
-        let scan =
-            Scan { filter: Arc::default(), is_backwards: false, enough: 9, budget: 99, shown_bytes: 9 };
+        let scan = Scan { enough: 9, budget: 99, shown_bytes: 9, ..Scan::default() };
         let piece = scan.sift(batches.into(), 0, &(0..9)).expect("they can be read");
         assert_eq!(
             (piece.found.iter().map(|it| it.offset).collect::<Vec<_>>(), piece.next),

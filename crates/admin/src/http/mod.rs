@@ -7,6 +7,7 @@ mod server;
 mod site;
 mod transport;
 
+pub(crate) use connections::Limits;
 pub(crate) use response::{HTML, JSON, Page, Response, TEXT, page, pretty, with};
 pub use server::Https;
 pub(crate) use server::{ClientCertificate, ConnectionInfo, Listener};

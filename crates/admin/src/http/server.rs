@@ -1,5 +1,5 @@
 //! Accepts connections within the limits and passes their requests to a handler.
-use super::connections::{CONNECTIONS_PER_ADDRESS_MAX, Connections};
+use super::connections::{Connections, Limits};
 use super::response::Response;
 use super::transport;
 use futures_util::future::BoxFuture;
@@ -20,8 +20,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// How long accepting rests after the kernel refused to give a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Connections that the kernel holds until they are accepted.
-const BACKLOG: u32 = 64;
 
 /// TLS at the port.
 #[derive(Clone, Debug)]
@@ -52,16 +50,22 @@ type Handler = Arc<dyn Fn(ConnectionInfo, Request<Incoming>) -> BoxFuture<'stati
 pub(crate) struct Listener {
     sockets: Sockets<TcpListener>,
     greeting: TlsMode,
+    limits: Limits,
 }
 
 impl Listener {
     /// Binds `port` on `host`, or on all addresses without one.
-    pub(crate) async fn bind(host: Option<&str>, port: u16, https: Option<&Https>) -> io::Result<Listener> {
+    pub(crate) async fn bind(
+        host: Option<&str>,
+        port: u16,
+        https: Option<&Https>,
+        limits: Limits,
+    ) -> io::Result<Listener> {
         let open = |address: SocketAddr| {
             let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
-            socket.listen(BACKLOG)
+            socket.listen(limits.total as u32 / 2)
         };
         let greeting = match https {
             None => TlsMode::Plain,
@@ -70,7 +74,11 @@ impl Listener {
                 if https.is_forced { TlsMode::Tls(tls) } else { TlsMode::Either(tls) }
             }
         };
-        Ok(Listener { sockets: Sockets::open(host, port, open, TcpListener::local_addr).await?, greeting })
+        Ok(Listener {
+            sockets: Sockets::open(host, port, open, TcpListener::local_addr).await?,
+            greeting,
+            limits,
+        })
     }
 
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -79,7 +87,7 @@ impl Listener {
 
     /// Serves until the future is dropped, which closes all connections.
     pub(crate) async fn serve(self, idle_timeout: Duration, handler: Handler) {
-        let mut connections = Connections::default();
+        let mut connections = Connections::new(self.limits);
         loop {
             let (socket, remote) = match self.sockets.accept().await {
                 Ok((socket, remote)) => (socket, SocketAddr::new(remote.ip().to_canonical(), remote.port())),
@@ -90,7 +98,7 @@ impl Listener {
                 }
             };
             if !connections.make_room(remote.ip()).await {
-                tracing::debug!(%remote, limit = CONNECTIONS_PER_ADDRESS_MAX, "too many HTTP connections from this address");
+                tracing::debug!(%remote, limit = self.limits.per_address, "too many HTTP connections from this address");
                 continue;
             }
             let (greeting, handler) = (self.greeting.clone(), handler.clone());

@@ -339,11 +339,40 @@ impl Partition {
         self.append_built(batch, None)
     }
 
-    fn append_built(&self, batch: BatchBuilder, guard: Option<Guard>) -> Result<i64, ErrorCode> {
+    /// Like [`Partition::append_own`], but only in `leader_epoch` and if the log ends at `offset`.
+    ///
+    /// # Errors
+    /// Also `FENCED_LEADER_EPOCH` if either has changed.
+    pub fn append_own_at(
+        &self,
+        batch: BatchBuilder,
+        leader_epoch: i32,
+        offset: i64,
+    ) -> Result<i64, ErrorCode> {
+        let batch = self.build_own(batch)?;
+        let appended = self.append(Acks::All, |epoch| match self.log.log_end_offset() {
+            end if (epoch, end) == (leader_epoch, offset) => {
+                self.log.append_guarded(batch, epoch, AppendOrigin::Coordinator, None)
+            }
+            end => Err(LogError::UnexpectedOffset { offset, end }),
+        });
+        match appended {
+            Ok((appended, _)) => Ok(appended.last_offset),
+            Err((_, Some(LogError::UnexpectedOffset { .. }))) => Err(ErrorCode::FENCED_LEADER_EPOCH),
+            Err((code, _)) => Err(code),
+        }
+    }
+
+    fn build_own(&self, batch: BatchBuilder) -> Result<Batch, ErrorCode> {
         let batch = batch.build().map_err(|_| ErrorCode::MESSAGE_TOO_LARGE)?;
         if batch.size() as u64 > self.log.config().max_message_bytes {
             return Err(ErrorCode::MESSAGE_TOO_LARGE);
         }
+        Ok(batch)
+    }
+
+    fn append_built(&self, batch: BatchBuilder, guard: Option<Guard>) -> Result<i64, ErrorCode> {
+        let batch = self.build_own(batch)?;
         let appended = self.append(Acks::All, |epoch| {
             self.log.append_guarded(batch, epoch, AppendOrigin::Coordinator, guard)
         });

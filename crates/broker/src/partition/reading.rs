@@ -349,8 +349,8 @@ impl Partition {
         }
     }
 
-    /// 78 while the high watermark has not reached the beginning of this leader's epoch.
-    fn check_caught_up(&self) -> Result<(), ErrorCode> {
+    /// Returns OFFSET_NOT_AVAILABLE while the high watermark has not reached the beginning of this leader's epoch.
+    pub fn check_caught_up(&self) -> Result<(), ErrorCode> {
         match self.leadership.read().epoch_start > self.log.high_watermark() {
             true => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
             false => Ok(()),

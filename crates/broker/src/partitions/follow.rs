@@ -384,6 +384,7 @@ impl Partitions {
                 sends_throttled: topic.config.leader_throttled_replicas.contains(index, node_id),
                 copies_throttled: topic.config.follower_throttled_replicas.contains(index, node_id),
             };
+            self.validates_schemas.fetch_or(topic.config.validates_schemas(), Ordering::Release);
             let turn = partition.follow(role, config.clone(), terms);
             self.note_state(&partition, state, view);
             if turn.resigned {

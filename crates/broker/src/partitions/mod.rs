@@ -77,6 +77,8 @@ struct Topic {
 
 /// All partitions of this node.
 pub struct Partitions {
+    /// Set before the first partition of a topic with schema validation is served, and never cleared.
+    validates_schemas: AtomicBool,
     world: World,
     /// Where reads wait for the disk.
     pub cold_reads: Arc<ColdReads>,
@@ -117,6 +119,7 @@ impl Partitions {
         let (applied, _) = watch::channel(Arc::new(ClusterView::default()));
         Ok(Partitions {
             cold_reads: ColdReads::new(world.workers),
+            validates_schemas: AtomicBool::new(false),
             lease: BrokerLease::new(world.clock.clone()),
             world,
             peer_brokers,
@@ -149,6 +152,12 @@ impl Partitions {
     /// Whether clients may be answered from the view.
     pub fn lease(&self) -> &BrokerLease {
         &self.lease
+    }
+
+    /// Whether any topic on this node may need schema validation. If not, a produce request skips the lookup.
+    #[inline]
+    pub fn validates_schemas(&self) -> bool {
+        self.validates_schemas.load(Ordering::Acquire)
     }
 
     /// The source of a partition for a client's request.

@@ -64,7 +64,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// A client of one cluster. Its clones share the connections.
 #[derive(Clone, Debug)]
 pub struct Kafka {
-    access: Access<KafkaLogin>,
+    pub(crate) access: Access<KafkaLogin>,
     client_id: &'static str,
     /// Who takes the requests in place of connections.
     carrier: Option<Arc<dyn Transport>>,
@@ -81,6 +81,11 @@ struct Known {
 }
 
 impl Kafka {
+    /// The bootstrap servers and the brokers that are known so far.
+    pub(crate) fn known_servers(&self) -> Vec<Address> {
+        self.known.lock().servers.clone()
+    }
+
     /// A client that has no connection yet.
     pub fn new(bootstrap: Vec<Address>, access: Access<KafkaLogin>) -> Kafka {
         let known = Arc::new(Mutex::new(Known { servers: bootstrap, ..Known::default() }));

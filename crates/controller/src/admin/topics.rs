@@ -256,7 +256,7 @@ impl Controller {
 
     /// The replication factor of an internal topic. One that the configuration sets is never lowered (KIP-115). The default is lowered to the
     /// size of a smaller cluster, counting brokers that are known and not running, so that the first broker to start does not get the only replica.
-    fn factor_of_internal_topic(
+    pub fn factor_of_internal_topic(
         &self,
         view: &ClusterView,
         topic: &str,
@@ -283,6 +283,22 @@ impl Controller {
         let none =
             || AdminError::Unavailable("the broker has no coordination session at the moment".to_owned());
         self.shared.coordinator.load_full().map(|coordinator| (*coordinator).clone()).ok_or_else(none)
+    }
+
+    /// Waits until the view shows a state of the partition that is at least as new as the quorum's at the time of the call.
+    ///
+    /// # Errors
+    /// The quorum is unavailable.
+    pub async fn sync_partition(&self, topic: &str, index: i32) -> Result<(), AdminError> {
+        let coordinator = self.coordinator()?;
+        coordinator.sync().await?;
+        let Some((_, stat)) = coordinator.get(&layout::state_path(topic, index)).await? else {
+            return Ok(());
+        };
+        self.wait_until(u64::MAX, |view| {
+            view.partition(topic, index).is_some_and(|it| it.state_zxid >= stat.mzxid.0)
+        })
+        .await
     }
 
     /// Waits until the picture is as wanted.

@@ -81,6 +81,7 @@ pub mod remove_raft_voter;
 pub mod renew_delegation_token;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
+pub mod schema_registry;
 pub mod share_acknowledge;
 pub mod share_fetch;
 pub mod share_group_describe;

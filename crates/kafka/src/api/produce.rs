@@ -2,7 +2,7 @@
 use super::{Call, HandlerResult, nodes, topics};
 use crate::errors::{for_version, text};
 use crate::frontend::Frontend;
-use broker::{Acks, ProducePartition, ProducedPartition};
+use broker::{Acks, ProducePartition, ProducedPartition, TopicKey};
 use coordinators::transactions::api::InTransaction;
 use kafka_wire::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
@@ -52,17 +52,66 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> HandlerR
                 }
                 None => Vec::new(),
             };
-            call.frontend.node.broker.append(request, &guards).replies().await
+            match needs_validation(call, &admitted.request) {
+                true => Box::pin(append_validated(call, request, guards)).await,
+                false => call.frontend.node.broker.append(request, &guards).replies().await,
+            }
         }
         Err(error) => refuse_all(&admitted.request, error),
     };
     admitted.answer(call, results)
 }
 
+/// Whether the request has a topic with schema validation. It uses the controller's view, which is never older than a partition.
+#[inline]
+fn needs_validation(call: &Call<'_>, request: &ProduceRequest) -> bool {
+    call.frontend.node.broker.partitions().validates_schemas() && {
+        let view = call.frontend.node.controller.view();
+        let topic = |it: &TopicProduceData| {
+            if call.version >= BY_ID_SINCE { view.topic_by_id(it.topic_id) } else { view.topic(&it.name) }
+        };
+        request.topic_data.iter().filter_map(topic).any(|it| it.config.validates_schemas())
+    }
+}
+
+/// Appends the batches whose schema IDs are registered, and rejects the others.
+async fn append_validated(
+    call: &Call<'_>,
+    request: broker::ProduceRequest,
+    mut guards: Vec<Result<Option<broker::Guard>, ErrorCode>>,
+) -> Vec<ProducedPartition> {
+    let (node, mut rejections) = (&call.frontend.node, Vec::<(usize, ProducedPartition)>::new());
+    let view = node.controller.view();
+    guards.resize(request.partitions.len(), Ok(None));
+    for (index, (batch, guard)) in request.partitions.iter().zip(&mut guards).enumerate() {
+        let topic = match &batch.topic {
+            TopicKey::Name(name) => view.topic(name),
+            TopicKey::Id(id) => view.topic_by_id(*id),
+        };
+        let Some(topic) = topic.filter(|it| it.config.validates_schemas() && guard.is_ok()) else { continue };
+        // An unavailable registry is waited for once per request.
+        let outcome = match rejections.last().filter(|it| it.1.error.is_retriable()) {
+            Some((_, unavailable)) => Err(unavailable.clone()),
+            None => node.registry.validate(topic, &batch.records).await,
+        };
+        if let Err(rejection) = outcome {
+            *guard = Err(rejection.error);
+            rejections.push((index, rejection));
+        }
+    }
+    let mut results = node.broker.append(request, &guards).replies().await;
+    for (index, rejection) in rejections {
+        results[index] = rejection;
+    }
+    results
+}
+
 /// Whether a request can be handled together with others: nobody has to be asked before its appends.
 pub(crate) fn can_join(call: &Call<'_>, request: &ProduceRequest) -> bool {
     let is_open = || call.frontend.node.coordinators.transactions().are_within_open(&batches(call, request));
-    !lacks_records(request) && (request.transactional_id.is_none() || is_open())
+    !lacks_records(request)
+        && !needs_validation(call, request)
+        && (request.transactional_id.is_none() || is_open())
 }
 
 /// Appends the batches of requests that [`can_join`]; their answers, which are to be waited for in their order.

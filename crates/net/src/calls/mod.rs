@@ -39,6 +39,8 @@ pub enum Lane {
     Coordinator(u8),
     /// Markers of transactions. They have lanes of their own, because a coordinator's answer may wait for them.
     Markers(u8),
+    /// Requests of the schema registry, by kind.
+    SchemaRegistry(u8),
     /// Whatever else brokers ask each other.
     Broker,
 }

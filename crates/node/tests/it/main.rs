@@ -9,4 +9,5 @@ mod history;
 mod http;
 mod kafka_chroot;
 mod read_only;
+mod schema_registry;
 mod unregister;

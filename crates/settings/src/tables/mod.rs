@@ -15,6 +15,7 @@ mod reasons;
 mod remote;
 mod replication;
 mod sasl;
+mod schemas;
 mod server;
 mod share;
 mod ssl;
@@ -167,7 +168,10 @@ impl Section {
 
 /// The topic keys.
 pub const TOPIC_SECTIONS: &[Section] = &[
-    Section::new("Topics", &[topic::TOPIC, topic::TOPIC_INTERNAL, balancer::BALANCER_TOPIC]),
+    Section::new(
+        "Topics",
+        &[topic::TOPIC, topic::TOPIC_INTERNAL, balancer::BALANCER_TOPIC, schemas::VALIDATION],
+    ),
     Section::new("Topic keys of Kafka before 4.0", &[topic::TOPIC_OLDER]),
 ];
 
@@ -198,6 +202,7 @@ pub const BROKER_SECTIONS: &[Section] = &[
     Section::new("TLS", &[ssl::SSL]),
     Section::new("Share groups", &[share::SHARE, share::SHARE_INTERNAL]),
     Section::new("Tiered storage", &[remote::REMOTE, remote::REMOTE_INTERNAL]),
+    Section::new("Schema registry", &[schemas::REGISTRY]),
     Section::new("Keys that only Zoolog has", &[zoolog::ZOOLOG]),
     Section::new("Keys of Kafka before 4.0", &[legacy::LEGACY]),
 ];
@@ -212,7 +217,13 @@ pub(super) fn rows(sections: &'static [Section]) -> impl Iterator<Item = &'stati
 
 /// Whether Kafka 4.3's own set of broker keys lacks the key: it is dynamic-only, of ZooKeeper mode, its authorizer's, or this server's own.
 pub(super) fn is_outside_kafka_config(name: &str) -> bool {
-    let outside =
-        [legacy::LEGACY, quota::QUOTA_DYNAMIC_ONLY, sasl::AUTHORIZER, zoolog::ZOOLOG, balancer::BALANCER];
+    let outside = [
+        legacy::LEGACY,
+        quota::QUOTA_DYNAMIC_ONLY,
+        sasl::AUTHORIZER,
+        schemas::REGISTRY,
+        zoolog::ZOOLOG,
+        balancer::BALANCER,
+    ];
     outside.into_iter().flatten().any(|def| def.name == name)
 }

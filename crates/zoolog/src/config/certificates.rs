@@ -54,8 +54,11 @@ impl NodeConfig {
         {
             findings.check_zookeeper(options, "ssl");
         }
-        for https in self.admin.iter().filter_map(|port| port.https.as_ref()) {
-            findings.check_zookeeper(&https.options, "ssl.quorum");
+        for (port, https) in self.admin.iter().filter_map(|port| Some((port, port.https.as_ref()?))) {
+            match port.is_schema_registry {
+                true => findings.check(&https.options, |_| None),
+                false => findings.check_zookeeper(&https.options, "ssl.quorum"),
+            }
         }
         let quorum = self.zoo.quorum.tls_options().filter(|_| !self.cluster.is_alone());
         if let Some(options) = &quorum {

@@ -130,9 +130,32 @@ impl Client {
         self.http_as(node, &authorization, path, body).await
     }
 
-    /// Repeats the request while a leader or coordinator is unavailable.
+    /// A request to the schema registry, with a body that fits every route.
+    pub(super) async fn registry(self, node: &Node, method: &str, path: &str) -> (u16, String) {
+        let address =
+            node.places().schema_registry[0].trim_start_matches("https://").parse().expect("an address");
+        let authorization =
+            self.user.map(|name| format!("Basic {}", STANDARD.encode(format!("{name}:{name}"))));
+        let body = br#"{"schema": "\"int\"", "compatibility": "FULL", "mode": "READWRITE"}"#;
+        let (status, body) =
+            self.request(address, method, &authorization.unwrap_or_default(), path, body).await;
+        (status, String::from_utf8_lossy(&body).into_owned())
+    }
+
     async fn http_as(self, node: &Node, authorization: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
         let method = if body.is_empty() { "GET" } else { "POST" };
+        self.request(node.places().admin[0], method, authorization, path, body).await
+    }
+
+    /// Repeats the request while a leader or coordinator is unavailable.
+    async fn request(
+        self,
+        address: SocketAddr,
+        method: &str,
+        authorization: &str,
+        path: &str,
+        body: &[u8],
+    ) -> (u16, Vec<u8>) {
         let host = if self.has_foreign_host { "other.example" } else { "localhost" };
         let proxy = if self.is_remote { "X-Forwarded-For: 192.0.2.9\r\n" } else { "" };
         let head = format!(
@@ -142,8 +165,7 @@ impl Client {
         );
         within(async {
             loop {
-                let mut response =
-                    self.exchange(node.places().admin[0], &[head.as_bytes(), body].concat()).await;
+                let mut response = self.exchange(address, &[head.as_bytes(), body].concat()).await;
                 let end = response.windows(4).position(|it| it == b"\r\n\r\n").expect("a response head");
                 match String::from_utf8_lossy(&response[9..12]).parse().expect("a status") {
                     // `/safe-to-stop` permanently responds with 503 on a node that has the only replica of a partition.

@@ -17,6 +17,8 @@ use tokio::net::TcpStream;
 const MANUAL: &str = include_str!("../../../../../docs/operating/security.md");
 const CONSOLE: &str = "/console/api/";
 const COMMANDS: &str = "/commands/";
+/// The GUID of the Avro schema `"int"`.
+const SCHEMA_GUID: &str = "ef524ea1-b91e-7317-3d93-8ade36c1db32";
 const COUNTER: &str = "/latest_producer_id_block";
 
 #[derive(Clone, Copy, Debug)]
@@ -30,10 +32,14 @@ enum Probe {
     Fetch(&'static str),
     Produce(&'static str),
     Quorum,
+    /// The routes of the schema registry that read global settings, or all its other routes.
+    Registry {
+        is_global: bool,
+    },
     /// A path prefix, the route names below it, and the znode or topic that the requests refer to.
     Http(&'static str, &'static str, &'static str),
 }
-use Probe::{Create, Delete, Fetch, Get, History, Http, Produce, Quorum};
+use Probe::{Create, Delete, Fetch, Get, History, Http, Produce, Quorum, Registry};
 
 const ZNODE_CALLS: &str = "children znode znode/export znode/create znode/set znode/acl znode/delete \
     znode/import znode/search sessions session locks";
@@ -85,6 +91,11 @@ const ROWS: &[(&str, &[Probe])] = &[
         &[Http(CONSOLE, KAFKA_CALLS, "orders"), Http(CONSOLE, "balancer balancer/alter", "")],
     ),
     ("Kafka ACLs, SCRAM users, quotas: console", &[Http(CONSOLE, ACCESS_CALLS, "")]),
+    (
+        "Subjects and all changes: schema registry, console",
+        &[Registry { is_global: false }, Http(CONSOLE, "subjects subject", "")],
+    ),
+    ("Reading global settings: schema registry", &[Registry { is_global: true }]),
     ("`/sql`, with the access of the console", &[Http("/", "sql", "")]),
     ("Cluster overview: console", &[Http(CONSOLE, "overview nodes", "")]),
     ("Quorum requests and voter changes on a client listener", &[Quorum]),
@@ -199,6 +210,7 @@ impl Target<'_> {
             Fetch(topic) => is_granted(client.fetch(node, topic).await),
             Produce(topic) => is_granted(client.produce(node, topic, "/app", Some(b"x")).await),
             History(path) => return self.assert_history(client, path, expected).await,
+            Registry { is_global } => return self.assert_registry(client, is_global, expected).await,
             Quorum => return self.assert_quorum(client, expected).await,
             Http(prefix, names, subject) => {
                 for name in names.split(' ') {
@@ -227,6 +239,21 @@ impl Target<'_> {
                 rejected => is_authorized(rejected),
             };
             assert_eq!(granted, expected, "{operation:?} {path} {client:?}");
+        }
+    }
+
+    /// A permanent deletion is authorized and then rejected, so the subject stays.
+    async fn assert_registry(&self, client: Client, is_global: bool, expected: bool) {
+        let global = ["/", "/schemas/types", "/contexts", "/config", "/mode"].map(|path| ("GET", path));
+        for (method, route) in registry::routes().filter(|it| global.contains(it) == is_global) {
+            let path = route.replace("{subject}", "orders-value").replace("{guid}", SCHEMA_GUID);
+            let path = path.replace("{id}", "1").replace("{version}", "1") + "?permanent=true";
+            let (status, body) = client.registry(self.node, method, &path).await;
+            let granted = match route {
+                "/subjects" | "/schemas" => body.contains("orders"),
+                _ => status == 200 || (status, method) == (404, "DELETE"),
+            };
+            assert_eq!(granted, expected, "{method} {path} {client:?}: {body}");
         }
     }
 
@@ -261,6 +288,7 @@ impl Target<'_> {
         let name = match route {
             "topic/delete" | "group/delete" => "missing",
             "setting/set" => "retention.ms",
+            "subject" => "orders-value",
             "login" => "ann",
             _ => "orders",
         };
@@ -288,7 +316,7 @@ impl Target<'_> {
         let body = String::from_utf8_lossy(&body);
         let granted = match route {
             "metrics" => body.contains("topic=\""),
-            "topics" | "partitions" | "groups" => body.contains("orders"),
+            "topics" | "partitions" | "groups" | "subjects" => body.contains("orders"),
             _ => !matches!(status, 401 | 403),
         };
         (granted, format!("{status} {body}"))
@@ -343,6 +371,7 @@ async fn populate(nodes: &[&Node], client: Client) {
     let body = json!({ "name": "orders", "topic": "orders", "copies": 3, "to": "oldest" }).to_string();
     let call = async |node, name| client.http(node, &format!("{CONSOLE}{name}"), body.as_bytes()).await.0;
     assert_eq!(call(nodes[0], "topic/create").await, 200);
+    assert_eq!(client.registry(nodes[0], "POST", "/subjects/orders-value/versions").await.0, 200);
     for node in nodes {
         until(|| async { call(node, "group/seek").await == 200 }).await;
     }
@@ -380,7 +409,7 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
                     && matches!(probe, Http(CONSOLE, ..))
                     && cells[column] == "no";
                 target.assert(permitted, probe, !is_unsupported).await;
-                if matches!(probe, Http(..)) && title != PUBLIC_ROW {
+                if matches!(probe, Http(..) | Registry { .. }) && title != PUBLIC_ROW {
                     target.assert(Client { has_foreign_host: true, ..Client::default() }, probe, false).await;
                     if !matches!(setup, Setup::TlsOnly | Setup::Loopback) {
                         target.assert(Client { is_remote: true, ..Client::default() }, probe, false).await;

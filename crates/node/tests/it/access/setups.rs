@@ -1,6 +1,6 @@
 //! The ways to secure a node: the columns of the access matrix.
 use crate::http::with_http;
-use admin::Https;
+use admin::{AdminConfig, Https};
 use controller::config::BrokerConfig;
 use net::{ClientAuth, Store, StoreSource, TlsOptions};
 use node::Settings;
@@ -65,6 +65,8 @@ impl Setup {
         settings.admin[0].backup_interval_ms = 0;
         settings.admin[0].https =
             Some(Https { options: tls_options(true, ClientAuth::Requested), is_forced: false });
+        let registry = AdminConfig::for_schema_registry(Some("127.0.0.1".to_owned()), 0);
+        settings.admin.push(AdminConfig { https: settings.admin[0].https.clone(), ..registry });
     }
 
     /// The listeners are `NODES` for the quorum, `SECURE` with `protocol`, and `OPEN` unless Kafka is secured.
@@ -89,6 +91,7 @@ impl Setup {
             ("ssl.keystore.certificate.chain", &PEM[2]),
             ("ssl.client.auth", "requested"),
             ("authorizer.class.name", authorizer),
+            ("schema.registry.listeners", "http://127.0.0.1:0"),
             ("super.users", "User:admin"),
             ("offsets.topic.num.partitions", "1"),
         ];

@@ -1,22 +1,24 @@
 //! A client of any schema registry with Confluent's REST API.
 //!
 //! Invariant: only the configured URLs are contacted. Redirects and URLs in schemas are never followed.
-use crate::{Error, TIMEOUT_DEFAULT, access};
+mod decoder;
+mod servers;
+
+pub use decoder::{Decoded, Decoder};
+
+use crate::kafka::Kafka;
+use crate::{Error, TIMEOUT_DEFAULT};
 use base::properties::Properties;
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use net::{TlsClient, WebAddress, WebError};
+use futures_util::future::BoxFuture;
 use schemas::{Definition, ResolveError, Schema, SchemaId, subject};
-use security::Secret;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use servers::Servers;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
-
-/// The size of a response.
-const RESPONSE_BYTES_MAX: usize = 32 << 20;
+use tokio::sync::OnceCell;
 
 /// Why a registry request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +42,17 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
+    /// The error that a response reports.
+    pub fn from_response(status: u16, body: &Value) -> RegistryError {
+        let message = body["message"].as_str().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
+        let code = body["error_code"].as_u64().map_or(status.into(), |it| it as u32);
+        if status < 500 {
+            RegistryError::Rejected { status, code, message }
+        } else {
+            RegistryError::Unavailable(message)
+        }
+    }
+
     /// Whether the subject, version or schema does not exist.
     pub fn is_missing(&self) -> bool {
         matches!(self, RegistryError::Rejected { status: 404, .. })
@@ -60,62 +73,76 @@ pub struct Version {
     pub definition: Definition,
 }
 
-/// A schema registry. It caches nothing.
-#[derive(Clone, Debug)]
+type Response = BoxFuture<'static, Result<Vec<u8>, RegistryError>>;
+
+enum Backend {
+    Configured(Servers),
+    Discovered(Kafka, Properties, OnceCell<Option<Servers>>),
+    InProcess(Box<dyn Fn(String) -> Response + Send + Sync>),
+}
+
+/// A schema registry. It caches no schemas.
+#[derive(Clone)]
 pub struct Registry {
-    urls: Vec<String>,
-    /// The index of the URL that responded last.
-    preferred: Arc<AtomicUsize>,
-    tls: Option<Arc<TlsClient>>,
-    /// `user:password`.
-    credentials: Option<Secret>,
+    backend: Arc<Backend>,
     /// The time limit of a request, for all URLs together.
     pub timeout: Duration,
 }
 
+impl std::fmt::Debug for Registry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Registry").finish_non_exhaustive()
+    }
+}
+
 impl Registry {
-    /// `urls` is a comma-separated list. `properties` may have the keys of Confluent's clients: `basic.auth.user.info`,
-    /// `basic.auth.credentials.source=SASL_INHERIT`, and `schema.registry.ssl.*`, which defaults to `ssl.*`.
+    /// `urls` is a comma-separated list. `properties` may have the keys of Confluent's clients: `basic.auth.user.info`, and
+    /// `schema.registry.ssl.*`, which defaults to `ssl.*`.
     ///
     /// # Errors
     /// A URL or a setting is invalid.
     pub fn new(urls: &str, properties: &Properties) -> Result<Registry, Error> {
-        let urls: Vec<_> = urls.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
-        let addresses: Option<Vec<_>> = urls.iter().map(|url| WebAddress::parse(url)).collect();
-        let addresses = addresses.ok_or_else(|| {
-            Error::Settings(
-                "a schema registry URL is http://HOST:PORT or https://HOST:PORT, without credentials".into(),
-            )
-        })?;
-        let has_own_tls = properties.entries().iter().any(|it| it.key.starts_with("schema.registry.ssl."));
-        let prefix = if has_own_tls { "schema.registry.ssl" } else { "ssl" };
-        let tls = addresses
-            .iter()
-            .any(WebAddress::is_encrypted)
-            .then(|| access::tls(properties, prefix))
-            .transpose()?;
-        let get = |key: &str| {
-            properties.get(&format!("schema.registry.{key}")).or(properties.get(key)).map(str::trim)
-        };
-        let credentials = match get("basic.auth.credentials.source") {
-            Some("SASL_INHERIT") => crate::Access::for_kafka(properties)?
-                .login
-                .map(|it| format!("{}:{}", it.name, it.password.expose())),
-            _ => get("basic.auth.user.info").map(str::to_owned),
-        };
         Ok(Registry {
-            urls,
-            preferred: Arc::default(),
-            tls,
-            credentials: credentials.as_deref().map(Secret::from),
+            backend: Backend::Configured(Servers::new(urls, properties)?).into(),
             timeout: TIMEOUT_DEFAULT,
         })
     }
 
-    /// Authenticates with HTTP Basic as this user, unless the properties named one.
-    pub fn or_login(mut self, name: &str, password: &Secret) -> Registry {
-        self.credentials.get_or_insert_with(|| format!("{name}:{}", password.expose()).as_str().into());
-        self
+    /// The registry of a cluster. Without `urls`, the first request looks it up in the brokers' settings.
+    ///
+    /// # Errors
+    /// As for [`Registry::new`].
+    pub fn for_cluster(kafka: Kafka, urls: Option<&str>, properties: Properties) -> Result<Registry, Error> {
+        let timeout = kafka.access.timeout;
+        let backend = match urls.map(|urls| Servers::new(urls, &properties)).transpose()? {
+            Some(servers) => {
+                let are_brokers = servers.are_on(&kafka.known_servers());
+                Backend::Configured(servers.inherit_login(&kafka, &properties, are_brokers))
+            }
+            None => Backend::Discovered(kafka, properties, OnceCell::new()),
+        };
+        Ok(Registry { backend: backend.into(), timeout })
+    }
+
+    /// A read-only registry whose GET requests are answered by a function of the path.
+    pub fn in_process(get: impl Fn(String) -> Response + Send + Sync + 'static) -> Registry {
+        Registry { backend: Backend::InProcess(Box::new(get)).into(), timeout: TIMEOUT_DEFAULT }
+    }
+
+    /// Whether a registry is configured or can be discovered.
+    pub async fn exists(&self) -> Result<bool, RegistryError> {
+        Ok(matches!(*self.backend, Backend::InProcess(_)) || self.servers().await?.is_some())
+    }
+
+    async fn servers(&self) -> Result<Option<&Servers>, RegistryError> {
+        match &*self.backend {
+            Backend::Configured(servers) => Ok(Some(servers)),
+            Backend::Discovered(kafka, properties, found) => {
+                let found = found.get_or_try_init(|| Box::pin(Servers::discover(kafka, properties))).await;
+                found.map(Option::as_ref).map_err(unavailable)
+            }
+            Backend::InProcess(_) => Ok(None),
+        }
     }
 
     /// Sends a request to the first server that is available. `path` starts with a slash; see [`escape`].
@@ -134,39 +161,12 @@ impl Registry {
     }
 
     async fn send(&self, method: &str, path: &str, body: &str) -> Result<Vec<u8>, RegistryError> {
-        let mut headers = "Content-Type: application/vnd.schemaregistry.v1+json\r\n".to_owned();
-        headers.extend(
-            self.credentials
-                .iter()
-                .map(|it| format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(it.expose()))),
-        );
-        let (first, count, mut failures) = (self.preferred.load(Relaxed), self.urls.len(), Vec::new());
-        for index in (first..count).chain(0..first) {
-            let url = &self.urls[index];
-            let address = WebAddress::parse(&format!("{url}{path}"))
-                .ok_or_else(|| RegistryError::Unavailable(format!("invalid path {path}")))?;
-            let request =
-                address.request(method, &headers, body.as_bytes(), self.tls.as_deref(), RESPONSE_BYTES_MAX);
-            self.preferred.store(index, Relaxed);
-            let reason = match tokio::time::timeout(self.timeout / count as u32, request).await {
-                Ok(Ok(body)) => return Ok(body),
-                Ok(Err(WebError::Status { status: status @ 400.., body, .. })) => {
-                    let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-                    let message = body["message"]
-                        .as_str()
-                        .map_or_else(|| format!("HTTP status {status}"), str::to_owned);
-                    if status < 500 {
-                        let code = body["error_code"].as_u64().map_or(status.into(), |it| it as u32);
-                        return Err(RegistryError::Rejected { status, code, message });
-                    }
-                    message
-                }
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "the request timed out".to_owned(),
-            };
-            failures.push(format!("{url}: {reason}"));
+        if let (Backend::InProcess(get), "GET") = (&*self.backend, method) {
+            return tokio::time::timeout(self.timeout, get(path.to_owned())).await.map_err(unavailable)?;
         }
-        Err(RegistryError::Unavailable(failures.join("; ")))
+        let advice =
+            "none was found; pass --schema-registry URL, or set schema.registry.listeners on the nodes";
+        self.servers().await?.ok_or_else(|| unavailable(advice))?.send(method, path, body, self.timeout).await
     }
 
     /// A version of a subject, by default the latest.
@@ -190,7 +190,10 @@ impl Registry {
             });
             match resolved {
                 Ok(dependencies) => {
-                    return Ok(Schema::parse(definition.format, &definition.text, &dependencies)?);
+                    let (format, text) = (definition.format, definition.text.clone());
+                    let parsed =
+                        tokio::task::spawn_blocking(move || Schema::parse(format, &text, &dependencies));
+                    return Ok(parsed.await.map_err(unavailable)??);
                 }
                 Err(ResolveError::Invalid(error)) => return Err(error.into()),
                 Err(ResolveError::Missing(subject, version)) => {
@@ -200,6 +203,10 @@ impl Registry {
             }
         }
     }
+}
+
+fn unavailable(reason: impl ToString) -> RegistryError {
+    RegistryError::Unavailable(reason.to_string())
 }
 
 /// Percent-encodes a subject for use in a path or query.

@@ -1,0 +1,139 @@
+"""Third-party serializers and the CLI on three nodes."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import KafkaError, Producer
+from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
+from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
+from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from google.protobuf import descriptor_pb2, json_format, message_factory, text_format
+
+from harness import topics
+from harness.cluster import Cluster
+from harness.command import Zoolog
+from harness.node import Node
+from harness.paths import TOOLS
+from schemas.support import LISTENERS, SECONDS, leader, record, register
+
+NODE_CLIENT = "@kafkajs/confluent-schema-registry@4.1.0"
+VALUE = {"line": {"item": "green tea"}}
+FILES = [
+    'name: "shop/line.proto" syntax: "proto3" message_type { name: "Line" field { name: "item" number: 1 type: TYPE_STRING } }',
+    """name: "order.proto" syntax: "proto3" dependency: "shop/line.proto" message_type { name: "Unused" }
+    message_type { name: "Order" field { name: "line" number: 1 type: TYPE_MESSAGE type_name: ".Line" } }""",
+]
+ORDER = message_factory.GetMessages([text_format.Parse(it, descriptor_pb2.FileDescriptorProto()) for it in FILES])["Order"]
+
+
+def serialize(kind: str, node: Node, context: SerializationContext, conf: dict[str, Any]) -> Any:
+    """Registers a schema with a reference, and encodes VALUE."""
+    client = SchemaRegistryClient({"url": node.settings[LISTENERS]})
+    if kind == "PROTOBUF":
+        return ProtobufSerializer(ORDER, client, conf)(ORDER(**VALUE), context)
+    references = [SchemaReference("Line", f"line-{kind}", 1)]
+    client.register_schema(f"line-{kind}", Schema(record("Line") if kind == "AVRO" else '{"required":["item"]}', kind))
+    if kind == "AVRO":
+        text = '{"type":"record","name":"Order","fields":[{"name":"line","type":"Line"}]}'
+        return AvroSerializer(client, Schema(text, kind, references), conf=conf)(VALUE, context)
+    text = '{"title":"Order","properties":{"line":{"$ref":"Line"}}}'
+    return JSONSerializer(Schema(text, kind, references), client, conf=conf)(VALUE, context)
+
+
+def deserialize(kind: str, node: Node, message: Any) -> Any:
+    client = SchemaRegistryClient({"url": node.settings[LISTENERS]})
+    arguments = message.value(), SerializationContext(message.topic(), MessageField.VALUE, message.headers())
+    if kind == "PROTOBUF":
+        return json_format.MessageToDict(ProtobufDeserializer(ORDER, {}, client)(*arguments))
+    return (AvroDeserializer(client) if kind == "AVRO" else JSONDeserializer(None, schema_registry_client=client))(*arguments)
+
+
+def send(producer: Producer, topic: str, **fields: Any) -> int | None:
+    """Returns the error code."""
+    errors = []
+    producer.produce(topic, on_delivery=lambda error, _: errors.append(error), **fields)
+    producer.flush(SECONDS)
+    return errors[0].code() if errors[0] else None
+
+
+def run_node_client(*nodes: Node) -> Any:
+    directory = TOOLS / NODE_CLIENT.split("/")[1]
+    if not (directory / "package-lock.json").exists():
+        subprocess.check_call(["npm", "install", "-s", "--ignore-scripts", "--no-audit", "--prefix", directory, NODE_CLIENT])
+    command = ["node", Path(__file__).with_name("client.js"), *(node.settings[LISTENERS] for node in nodes)]
+    return json.loads(subprocess.check_output(command, env=os.environ | {"NODE_PATH": str(directory / "node_modules")}))
+
+
+def round_trip(prefix: str, writer: Node, reader: Node, conf: dict[str, Any]) -> None:
+    """The serializers and the CLI read each other's records, on topics with validation."""
+    zoolog, producer = Zoolog(ZOOLOG_KAFKA=str(reader.kafka)), Producer({"bootstrap.servers": writer.kafka})
+    for kind in ("AVRO", "JSON", "PROTOBUF"):
+        topic = f"{prefix}-{kind}"
+        topics.create(writer.kafka, topic, copies=2, confluent_value_schema_validation="true")
+        context = SerializationContext(topic, MessageField.VALUE, [])
+        assert send(producer, topic, value=serialize(kind, writer, context, conf), headers=context.headers) is None
+        zoolog("write", topic, "--schema", json.dumps(VALUE), *(["--message", "Order"] if kind == "PROTOBUF" else []))
+        assert [deserialize(kind, reader, it) for it in topics.read_all(reader.kafka, topic)] == [VALUE] * 2
+        assert [json.loads(it) for it in zoolog("read", topic, "--grep", '"item":"green').splitlines()] == [VALUE] * 2
+
+
+def test_all_formats_work_before_and_after_the_leader_is_killed(cluster: Cluster) -> None:
+    round_trip("prefix", cluster.nodes[1], cluster.nodes[2], {})
+    before = run_node_client(cluster.nodes[2], cluster.nodes[3])
+    assert [item for _, item in before] == ["tea"] * 3
+    killed = leader(cluster)
+    cluster.kill(killed)
+    try:
+        writer, reader = (node for number, node in cluster.nodes.items() if number != killed)
+        assert register(writer, "failover", record("Failover")) > max(number for number, _ in before)
+        assert run_node_client(writer, reader) == before
+        round_trip("header", writer, reader, {"schema.id.serializer": header_schema_id_serializer})
+    finally:
+        cluster.start_node(killed)
+
+
+def test_the_broker_rejects_ids_of_other_subjects(cluster: Cluster) -> None:
+    producer = Producer({"bootstrap.servers": cluster.kafka, "compression.type": "zstd"})
+    subjects = {"Topic": "Topic-key", "Record": "Record", "TopicRecord": "TopicRecord-TopicRecord"}
+    ids = {name: register(cluster.nodes[1], subject, record(name)) for name, subject in subjects.items()}
+    for topic in subjects:
+        strategy = f"io.confluent.kafka.serializers.subject.{topic}NameStrategy"
+        topics.create(
+            cluster.kafka, topic, copies=3, confluent_key_schema_validation="true", confluent_key_subject_name_strategy=strategy)
+        for name, number in [*ids.items(), ("unregistered", 99_999)]:
+            expected = None if name == topic else KafkaError.INVALID_RECORD
+            assert send(producer, topic, key=number.to_bytes(5, "big") + bytes(500), value=b"free") == expected, (topic, name)
+        assert send(producer, topic, value=b"null key") is None
+        assert "the key has no schema ID" in Zoolog(ZOOLOG_KAFKA=cluster.kafka).fails(1, "write", topic, "-k", "plain", "x")
+    pipelined = Producer({"bootstrap.servers": cluster.kafka, "batch.num.messages": 1})
+    for index in range(40):
+        pipelined.produce("Topic", key=b"plain" if index % 2 else None)
+    assert pipelined.flush(SECONDS) == 0
+    assert len(topics.read_all(cluster.kafka, "Topic")) == 2 + 20
+
+
+def test_the_cli_manages_subjects_and_copies_framed_records(cluster: Cluster) -> None:
+    zoolog = Zoolog(ZOOLOG_KAFKA=cluster.kafka, ZOOLOG_SCHEMA_REGISTRY=cluster.nodes[3].settings[LISTENERS])
+    submission = ["cli-value", "-", "--type", "avro"]
+    zoolog("schema", "add", *submission, stdin=record("Cli").encode())
+    incompatible = record("Cli", {"name": "count", "type": "int"}).encode()
+    assert "READER_FIELD_MISSING_DEFAULT_VALUE at Cli.count" in zoolog.fails(1, "schema", "add", *submission, stdin=incompatible)
+    assert b"Cli.count" in zoolog.run("schema", "check", *submission, stdin=incompatible, code=1).stdout
+    (version,) = zoolog.json("schema", "list", "cli-value")
+    assert zoolog("schema", "show", "--id", version["id"]) == zoolog("schema", "show", "cli-value@1") == record("Cli") + "\n"
+    assert "item: expected string" in zoolog.fails(1, "write", "cli", "--schema", '{"item":1}')
+    zoolog("write", "cli", "--schema", "--key-schema=cli-value@1", "-k", '{"item":"k"}', '{"item":"v"}')
+    zoolog("write", "copy", stdin=zoolog("read", "cli", "-o", "json").encode())
+    zoolog("schema", "delete", "cli-value", "--yes")
+    assert zoolog("read", "copy", "--template", "{key.item}={value.item}") == "k=v\n"
+    raw = zoolog.run("read", "copy", "--raw", "--values").stdout
+    assert raw == version["id"].to_bytes(5, "big") + b"\x02v\n"
+    zoolog("schema", "delete", "cli-value", "--permanent", "--yes")
+    zoolog.fails(3, "schema", "show", "cli-value")
+    undecoded = zoolog.run("read", "copy", "--values")
+    assert undecoded.stdout == raw and b"without decoding" in undecoded.stderr

@@ -1,0 +1,134 @@
+//! Subjects and their versions, from the built-in schema registry or an external one.
+use super::Asker;
+use super::paging::Paging;
+use super::problem::{Answer, Problem};
+use base::properties::Properties;
+use client::registry::{Registry, RegistryError, escape};
+use controller::config::BrokerConfig;
+use hyper::StatusCode;
+use registry::Access;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// The timeout of a registry request.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+impl From<RegistryError> for Problem {
+    fn from(error: RegistryError) -> Problem {
+        match error {
+            RegistryError::Rejected { status: 404, message, .. } => {
+                Problem::new(StatusCode::NOT_FOUND, message)
+            }
+            RegistryError::Rejected { status: 403, message, .. } => Problem::forbidden(message),
+            error => Problem::unavailable(error.to_string()),
+        }
+    }
+}
+
+/// The registry as one user sees it.
+pub(super) struct Schemas {
+    pub(super) registry: Registry,
+    /// An external registry knows only the node's account, so the node applies the user's ACLs to subjects.
+    filter: Option<Access>,
+}
+
+fn external(urls: &str, config: &BrokerConfig) -> Result<Registry, client::Error> {
+    let keys = [
+        "schema.registry.basic.auth.user.info",
+        "ssl.truststore.location",
+        "ssl.truststore.password",
+        "ssl.truststore.certificates",
+    ];
+    let properties: Properties =
+        keys.into_iter().filter_map(|key| Some((key, config.file_value(key)?))).collect();
+    Registry::new(urls, &properties)
+}
+
+impl Schemas {
+    /// Returns `None` if no registry is configured.
+    pub(super) fn of(asker: &Asker<'_>) -> Result<Option<Schemas>, Problem> {
+        asker.brokers()?;
+        let (node, client) = (asker.shown.kafka.lock().clone(), asker.internal_clients.kafka.clone());
+        let Some((node, access)) = node.zip(client.map(crate::registry::access)) else { return Ok(None) };
+        let config = node.controller.view().broker_config.clone();
+        let (mut registry, filter) = match config.schema_registry.url.as_deref().filter(|it| !it.is_empty()) {
+            Some(urls) => {
+                (external(urls, &config).map_err(|it| Problem::unavailable(it.to_string()))?, Some(access))
+            }
+            None if config.schema_registry.listeners.is_empty() => return Ok(None),
+            None => (built_in(node.registry, access), None),
+        };
+        registry.timeout = TIMEOUT;
+        Ok(Some(Schemas { registry, filter }))
+    }
+
+    fn may_read(&self, subject: &str) -> bool {
+        self.filter.as_ref().is_none_or(|it| it.may_read_directly(subject))
+    }
+}
+
+fn built_in(registry: std::sync::Arc<registry::Registry>, access: Access) -> Registry {
+    Registry::in_process(move |path| {
+        let (registry, access) = (registry.clone(), access.clone());
+        Box::pin(async move {
+            let response = async {
+                registry.handle(registry::Request::new("GET", &path, Default::default())?, &access).await
+            };
+            response
+                .await
+                .map(Vec::from)
+                .map_err(|it| RegistryError::from_response(it.error_code.status(), &json!(it)))
+        })
+    })
+}
+
+pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
+    let Some(schemas) = Schemas::of(asker)? else {
+        return Ok(json!({ "enabled": false, "total": 0, "rows": [] }));
+    };
+    let mut names: Vec<String> = schemas.registry.request("GET", "/subjects", None).await?;
+    names.retain(|name| paging.finds(name) && schemas.may_read(name));
+    let mut rows = Vec::new();
+    for name in paging.of(&names) {
+        match schemas.registry.version(name, None).await {
+            Ok(it) => rows.push(
+                json!({ "name": name, "version": it.version, "id": it.id, "type": it.definition.format }),
+            ),
+            Err(error) if error.is_missing() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(json!({ "enabled": true, "total": names.len(), "rows": rows }))
+}
+
+#[derive(Deserialize)]
+pub(super) struct Query {
+    name: String,
+    /// The latest by default.
+    version: Option<i32>,
+    /// The version to compare with; the preceding one by default.
+    base: Option<i32>,
+}
+
+pub(super) async fn show(asker: &Asker<'_>, Query { name, version, base }: Query) -> Answer {
+    let schemas = Schemas::of(asker)?
+        .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "No schema registry is configured."))?;
+    if !schemas.may_read(&name) {
+        return Err(Problem::forbidden("You are not authorized to read this subject."));
+    }
+    let (registry, escaped) = (schemas.registry, escape(&name));
+    let versions: Vec<i32> = registry.request("GET", &format!("/subjects/{escaped}/versions"), None).await?;
+    let config: Value = registry
+        .request("GET", &format!("/config/{escaped}?defaultToGlobal=true"), None)
+        .await
+        .unwrap_or_default();
+    let shown = registry.version(&name, version).await?;
+    let base = match base.or(versions.iter().copied().filter(|it| *it < shown.version).max()) {
+        Some(number) => Some(registry.version(&name, Some(number)).await?),
+        None => None,
+    };
+    Ok(
+        json!({ "versions": versions, "compatibility": config["compatibilityLevel"], "shown": shown, "base": base }),
+    )
+}

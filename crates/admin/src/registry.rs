@@ -1,0 +1,184 @@
+//! The HTTP listener of the schema registry: authentication and memory limits. The `registry` crate has the routes.
+//!
+//! Invariants: a client has the identity that the console would give it for Kafka. Large request and response bodies share one
+//! memory budget. Requests from web pages are rejected.
+use crate::caller::{self, Caller};
+use crate::http::{self, ConnectionInfo, Response};
+use crate::state::AdminState;
+use base::Mutex;
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Either};
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue, ORIGIN, WWW_AUTHENTICATE};
+use hyper::{HeaderMap, Request, StatusCode};
+use registry::{Access, Code, Error, Registry};
+use serde_json::json;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+/// The size of a request body. It fits the largest schema as an escaped JSON string.
+const BODY_BYTES_MAX: usize = 3 * schemas::limits::SCHEMA_BYTES_MAX;
+/// The memory of all bodies, not counting the first [`FREE_BYTES`] of each.
+const BUDGET_BYTES: usize = 128 << 20;
+const FREE_BYTES: usize = 16 << 10;
+/// How long a verified password is remembered, because SCRAM takes milliseconds. ACLs are not cached.
+const LOGIN_CACHE_MS: u64 = 10_000;
+const LOGIN_CACHE_ENTRIES_MAX: usize = 4_096;
+
+/// All that decides a client's identity: its credentials, its address, the local address, and whether it is local.
+type LoginKey = (Option<Box<[u8]>>, IpAddr, IpAddr, bool);
+
+pub(crate) struct RegistryRouter {
+    state: Arc<AdminState>,
+    registry: OnceLock<Arc<Registry>>,
+    /// With the time of expiry.
+    logins: Mutex<HashMap<LoginKey, (Access, u64)>>,
+    budget: Arc<Semaphore>,
+}
+
+/// A body with its share of the budget.
+#[derive(Default)]
+struct Charged {
+    bytes: Vec<u8>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+pub(crate) fn access(client: Arc<kafka::InternalClient>) -> Access {
+    Access::new(move |operation, topic| client.is_allowed(operation, topic))
+}
+
+impl RegistryRouter {
+    pub(crate) fn new(state: Arc<AdminState>) -> RegistryRouter {
+        let budget = Arc::new(Semaphore::new(BUDGET_BYTES));
+        RegistryRouter { state, registry: OnceLock::new(), logins: Mutex::default(), budget }
+    }
+
+    pub(crate) async fn dispatch(
+        self: Arc<Self>,
+        connection: ConnectionInfo,
+        request: Request<Incoming>,
+    ) -> Response {
+        let page = match self.respond(connection, request).await {
+            Ok(body) => http::page(StatusCode::OK, CONTENT_TYPE, body),
+            Err(mut error) => {
+                error.message.truncate(error.message.floor_char_boundary(FREE_BYTES));
+                let status =
+                    StatusCode::from_u16(error.error_code.status()).unwrap_or(StatusCode::BAD_GATEWAY);
+                let page = http::page(status, CONTENT_TYPE, json!(error).to_string());
+                match status {
+                    StatusCode::UNAUTHORIZED => http::with(page, WWW_AUTHENTICATE, "Basic realm=\"zoolog\""),
+                    _ => page,
+                }
+            }
+        };
+        page.map(Either::Left)
+    }
+
+    async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Result<Bytes, Error> {
+        let (mut head, body) = request.into_parts();
+        let registry =
+            self.registry().ok_or_else(|| Code::UNAVAILABLE.with("The broker is not running yet."))?;
+        let access = self.authenticate(connection, &mut head.headers).await?;
+        let body = match body.is_end_stream() {
+            true => Bytes::new(),
+            false => tokio::time::timeout(self.state.config.time_limit, self.read(body))
+                .await
+                .map_err(|_| Code::BAD_REQUEST.with("Timed out reading the request."))??,
+        };
+        let target = head.uri.path_and_query().map_or("/", |it| it.as_str());
+        let response =
+            registry.handle(registry::Request::new(head.method.as_str(), target, body)?, &access).await?;
+        let mut response = Charged { bytes: response.into(), permit: None };
+        self.charge(&mut response).map(|()| Bytes::from_owner(response))
+    }
+
+    fn registry(&self) -> Option<&Arc<Registry>> {
+        self.registry.get().or_else(|| {
+            let registry = self.state.kafka.lock().as_ref()?.registry.clone();
+            Some(self.registry.get_or_init(|| registry))
+        })
+    }
+
+    fn charge(&self, body: &mut Charged) -> Result<(), Error> {
+        body.permit = None;
+        if let Some(bytes) = body.bytes.len().checked_sub(FREE_BYTES) {
+            let permit = self.budget.clone().try_acquire_many_owned(bytes.try_into().unwrap_or(u32::MAX));
+            body.permit =
+                Some(permit.map_err(|_| Code::UNAVAILABLE.with("Too many large requests are in progress."))?);
+        }
+        Ok(())
+    }
+
+    async fn read(&self, mut incoming: Incoming) -> Result<Bytes, Error> {
+        let mut body = Charged::default();
+        while let Some(frame) = incoming.frame().await {
+            body.bytes.extend_from_slice(
+                &frame.map_err(|it| Code::BAD_REQUEST.with(it))?.into_data().unwrap_or_default(),
+            );
+            if body.bytes.len() > BODY_BYTES_MAX {
+                return Err(Code::TOO_LARGE.with(format!("The request body exceeds {BODY_BYTES_MAX} bytes.")));
+            }
+            self.charge(&mut body)?;
+        }
+        Ok(Bytes::from_owner(body))
+    }
+
+    async fn authenticate(
+        &self,
+        connection: ConnectionInfo,
+        headers: &mut HeaderMap,
+    ) -> Result<Access, Error> {
+        let AdminState { sources, config, .. } = &*self.state;
+        if headers.contains_key(ORIGIN) {
+            return Err(Code::FORBIDDEN.with("Requests from web pages are not allowed."));
+        }
+        // Remote clients use any DNS name, such as that of a load balancer.
+        if !connection.remote.ip().is_loopback() {
+            headers.remove(HOST);
+        }
+        let caller = Caller::new(connection, headers, sources.hosts.iter().chain(&config.host));
+        let credentials = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes).map(Box::from);
+        let (key, now) = (
+            (credentials, caller.address().ip(), connection.local, caller.is_local),
+            sources.world.clock.monotonic_ms(),
+        );
+        if let Some((access, _)) = self.logins.lock().get(&key).filter(|it| now < it.1) {
+            return Ok(access.clone());
+        }
+        let access = Box::pin(self.log_in(caller, headers)).await?;
+        let mut logins = self.logins.lock();
+        logins.retain(|_, it| now < it.1);
+        if logins.len() < LOGIN_CACHE_ENTRIES_MAX {
+            logins.insert(key, (access.clone(), now + LOGIN_CACHE_MS));
+        }
+        Ok(access)
+    }
+
+    async fn log_in(&self, caller: Caller, headers: &HeaderMap) -> Result<Access, Error> {
+        let needs_login = caller::demands_proof(&self.state.sources);
+        let denied = || match needs_login {
+            true => Code::UNAUTHENTICATED.with("Authenticate with the name and password of a Kafka user."),
+            false => Code::FORBIDDEN.with("No Kafka listener accepts clients from your address."),
+        };
+        let login = match caller::basic(headers).filter(|_| needs_login) {
+            Some((name, password)) => Some(
+                caller
+                    .log_in(&self.state, name, password)
+                    .await
+                    .filter(|it| it.is_known())
+                    .ok_or_else(denied)?,
+            ),
+            None => None,
+        };
+        caller.admit(&self.state.sources, login.as_ref()).kafka.map(access).ok_or_else(denied)
+    }
+}

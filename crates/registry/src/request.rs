@@ -1,0 +1,239 @@
+//! The routes of the REST API, and the parsing of paths, parameters and bodies.
+use crate::error::require;
+use crate::records::{RETIRED_PREFIX, Setting};
+use crate::{Code, Result};
+use bytes::Bytes;
+use schemas::subject::{self, DEFAULT_CONTEXT};
+use schemas::{Guid, SchemaId};
+use serde::de::DeserializeOwned;
+
+/// The length of a qualified subject.
+const SUBJECT_BYTES_MAX: usize = 2_048;
+/// The number of JSON values in a request body. A parsed value is much larger than its text.
+const BODY_VALUES_MAX: usize = 20_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Root,
+    Types,
+    Contexts,
+    Schemas,
+    Schema,
+    SchemaText,
+    SchemaSubjects,
+    SchemaVersions,
+    SchemaIds,
+    Subjects,
+    Versions,
+    Version,
+    VersionText,
+    ReferencedBy,
+    Lookup,
+    Check,
+    Get(Setting),
+    Register,
+    DeleteSubject,
+    DeleteVersion,
+    Put(Setting),
+    Reset(Setting),
+}
+
+const ROUTES: [(&str, &str, Operation); 33] = {
+    use {Operation::*, Setting::*};
+    [
+        ("GET", "/schemas/ids/{id}", Schema),
+        ("GET", "/schemas/guids/{guid}", Schema),
+        ("GET", "/schemas/ids/{id}/schema", SchemaText),
+        ("GET", "/schemas/ids/{id}/subjects", SchemaSubjects),
+        ("GET", "/schemas/ids/{id}/versions", SchemaVersions),
+        ("GET", "/schemas/guids/{guid}/ids", SchemaIds),
+        ("GET", "/", Root),
+        ("GET", "/schemas/types", Types),
+        ("GET", "/schemas", Schemas),
+        ("GET", "/contexts", Contexts),
+        ("GET", "/subjects", Subjects),
+        ("GET", "/subjects/{subject}/versions", Versions),
+        ("GET", "/subjects/{subject}/versions/{version}", Version),
+        ("GET", "/subjects/{subject}/versions/{version}/schema", VersionText),
+        ("GET", "/subjects/{subject}/versions/{version}/referencedby", ReferencedBy),
+        ("POST", "/subjects/{subject}", Lookup),
+        ("POST", "/compatibility/subjects/{subject}/versions", Check),
+        ("POST", "/compatibility/subjects/{subject}/versions/{version}", Check),
+        ("POST", "/subjects/{subject}/versions", Register),
+        ("PUT", "/config", Put(Config)),
+        ("GET", "/config", Get(Config)),
+        ("DELETE", "/config", Reset(Config)),
+        ("PUT", "/config/{subject}", Put(Config)),
+        ("GET", "/config/{subject}", Get(Config)),
+        ("DELETE", "/config/{subject}", Reset(Config)),
+        ("PUT", "/mode", Put(Mode)),
+        ("GET", "/mode", Get(Mode)),
+        ("DELETE", "/mode", Reset(Mode)),
+        ("PUT", "/mode/{subject}", Put(Mode)),
+        ("GET", "/mode/{subject}", Get(Mode)),
+        ("DELETE", "/mode/{subject}", Reset(Mode)),
+        ("DELETE", "/subjects/{subject}/versions/{version}", DeleteVersion),
+        ("DELETE", "/subjects/{subject}", DeleteSubject),
+    ]
+};
+
+/// The method and path pattern of every route.
+pub fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
+    ROUTES.into_iter().map(|(method, pattern, _)| (method, pattern))
+}
+
+/// A routed request.
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub(crate) method: &'static str,
+    /// The path and the query, still encoded.
+    pub(crate) target: String,
+    pub(crate) body: Bytes,
+    pub(crate) operation: Operation,
+    /// The context of a path that starts with `/contexts/NAME`.
+    pub(crate) path_context: Option<String>,
+    /// The qualified subject of the path or of the parameter `subject`. Without one it names just the context.
+    pub(crate) subject: String,
+    /// The version of the path; [`LATEST`] for `latest`.
+    pub(crate) version: Option<i32>,
+    pub(crate) id: Option<SchemaId>,
+}
+
+pub(crate) const LATEST: i32 = -1;
+
+fn segments(path: &str) -> impl Iterator<Item = &str> {
+    path.split('/').filter(|it| !it.is_empty())
+}
+
+fn decode(text: &str) -> Result<String> {
+    subject::percent_decode(text)
+        .ok_or_else(|| Code::BAD_REQUEST.with("The URL has an invalid percent-encoding."))
+}
+
+impl Request {
+    /// Routes a request. `target` is its path with the query.
+    ///
+    /// # Errors
+    /// There is no such route, or a part of the path is invalid.
+    pub fn new(method: &str, target: &str, body: Bytes) -> Result<Request> {
+        let all = Vec::from_iter(segments(target.split('?').next().unwrap_or_default()));
+        let (path_context, path) = match &all[..] {
+            ["contexts", name, rest @ ..] => {
+                (Some(format!(".{}", decode(name)?.trim_matches(':').trim_start_matches('.'))), rest)
+            }
+            path => (None, path),
+        };
+        let fits = |pattern| {
+            segments(pattern).count() == path.len()
+                && segments(pattern).zip(path).all(|(a, b)| a == *b || a.starts_with('{'))
+        };
+        let Some(&(method, pattern, operation)) = ROUTES.iter().find(|it| it.0 == method && fits(it.1))
+        else {
+            require!(ROUTES.iter().any(|it| fits(it.1)), UNKNOWN_PATH, "HTTP 404 Not Found");
+            return Err(Code::METHOD_NOT_ALLOWED.with("HTTP 405 Method Not Allowed"));
+        };
+        let mut request = Request {
+            method,
+            target: target.to_owned(),
+            body,
+            operation,
+            path_context,
+            subject: String::new(),
+            version: None,
+            id: None,
+        };
+        let mut name = None;
+        for (placeholder, text) in segments(pattern).zip(path) {
+            match placeholder {
+                "{subject}" => name = Some(decode(text)?),
+                "{version}" => request.version = Some(parse_version(text)?),
+                "{id}" | "{guid}" => {
+                    let id = if placeholder == "{id}" {
+                        text.parse().ok().map(SchemaId::Id)
+                    } else {
+                        Guid::parse(text).map(SchemaId::Guid)
+                    };
+                    require!(id.is_some(), SCHEMA_NOT_FOUND, "Schema {text} not found");
+                    (request.id, name) = (id, request.parameter("subject"));
+                }
+                _ => {}
+            }
+        }
+        request.subject = subject::qualify(
+            request.path_context.as_deref().unwrap_or(DEFAULT_CONTEXT),
+            &name.unwrap_or_default(),
+        );
+        request.check_subject().map(|()| request)
+    }
+
+    fn check_subject(&self) -> Result<()> {
+        let (context, name) = subject::split(&self.subject);
+        let is_valid = self.subject.len() <= SUBJECT_BYTES_MAX
+            && !self.subject.contains(char::is_control)
+            && context.chars().all(|it| it.is_alphanumeric() || "._-".contains(it))
+            && !["__GLOBAL", "__EMPTY", "*"].contains(&name)
+            && ![RETIRED_PREFIX, ":.", ":*:"].iter().any(|prefix| name.starts_with(prefix))
+            && (!name.is_empty() || self.operation != Operation::Register);
+        let may_create = matches!(self.operation, Operation::Register | Operation::Put(_));
+        let is_reserved = name.starts_with(RETIRED_PREFIX);
+        require!(
+            is_valid || !(may_create || is_reserved),
+            INVALID_SUBJECT,
+            "The subject '{:.300}' is not valid.",
+            self.subject
+        );
+        Ok(())
+    }
+
+    pub(crate) fn context(&self) -> &str {
+        subject::split(&self.subject).0
+    }
+
+    pub(crate) fn parameter(&self, name: &str) -> Option<String> {
+        let mut pairs =
+            self.target.split_once('?')?.1.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
+        subject::percent_decode(&pairs.find(|it| it.0 == name)?.1.replace('+', " "))
+    }
+
+    pub(crate) fn flag(&self, name: &str) -> bool {
+        self.parameter(name).is_some_and(|it| it.eq_ignore_ascii_case("true"))
+    }
+
+    pub(crate) fn wants_descriptor(&self) -> bool {
+        self.parameter("format").is_some_and(|it| it == "serialized")
+    }
+
+    /// Applies `offset` and `limit`.
+    pub(crate) fn page<T>(&self, items: impl IntoIterator<Item = T>, default_limit: usize) -> Vec<T> {
+        let number = |name| self.parameter(name).and_then(|it| it.parse().ok());
+        items
+            .into_iter()
+            .skip(number("offset").unwrap_or(0))
+            .take(number("limit").unwrap_or(default_limit))
+            .collect()
+    }
+
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T> {
+        let (mut in_string, mut is_escaped, mut values) = (false, false, 0);
+        for byte in &self.body {
+            in_string ^= *byte == b'"' && !is_escaped;
+            is_escaped = *byte == b'\\' && !is_escaped;
+            values += usize::from(!in_string && matches!(byte, b',' | b'[' | b'{'));
+        }
+        require!(
+            values <= BODY_VALUES_MAX,
+            TOO_LARGE,
+            "The request has more than {BODY_VALUES_MAX} JSON values."
+        );
+        serde_json::from_slice(&self.body)
+            .map_err(|error| Code::BAD_REQUEST.with(format!("Invalid request body: {error}")))
+    }
+}
+
+fn parse_version(text: &str) -> Result<i32> {
+    let number = if text.eq_ignore_ascii_case("latest") { Some(LATEST) } else { text.parse().ok() };
+    number.filter(|it| *it > 0 || *it == LATEST).ok_or_else(|| {
+        Code::INVALID_VERSION
+            .with(format!("The version '{text}' is not valid; use a positive number or \"latest\"."))
+    })
+}

@@ -1,0 +1,160 @@
+//! The registry of one node: decides when a request needs the leader, and on which thread it runs.
+use crate::catalog::Catalog;
+use crate::follower::Follower;
+use crate::request::Operation;
+use crate::state::State;
+use crate::{Access, Code, Error, Request, Result, queries};
+use base::RwLock;
+use broker::Broker;
+use controller::Controller;
+use kafka_wire::ErrorCode;
+use net::Peers;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, sleep};
+
+/// How long a request waits for a leader. It covers a failover.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a query waits for the leader before it uses what this node already has.
+const STALE_READ_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// The number of blocking threads for queries. Changes use one more.
+const QUERY_THREADS: usize = 2;
+
+type GroupSize = dyn Fn(&str) -> Result<usize, ErrorCode> + Send + Sync;
+
+/// The parts of a node that the registry uses.
+pub struct Cluster {
+    /// The partitions.
+    pub broker: Arc<Broker>,
+    /// The cluster metadata.
+    pub controller: Controller,
+    /// The connections to other nodes, if there are any.
+    pub peers: Option<Peers>,
+    /// The quorum address of a node.
+    pub address_of: Box<dyn Fn(i32) -> Option<net::Address> + Send + Sync>,
+    /// The number of members of a group that this node coordinates.
+    pub group_size: Box<GroupSize>,
+}
+
+/// The registry of a node. It loads nothing and runs no task until it is first used.
+pub struct Registry {
+    pub(crate) cluster: Cluster,
+    pub(crate) runtime: Handle,
+    pub(crate) state: RwLock<State>,
+    pub(crate) follower: Follower,
+    /// Held by the leader from planning a change to its commit.
+    pub(crate) writer: Mutex<()>,
+    /// Held while a change is forwarded, so that changes wait where their clients can cancel them.
+    forwarder: Mutex<()>,
+    query_threads: Arc<Semaphore>,
+}
+
+impl Registry {
+    /// Creates a registry whose tasks run on the current runtime.
+    pub fn new(cluster: Cluster) -> Arc<Registry> {
+        Arc::new(Registry {
+            cluster,
+            runtime: Handle::current(),
+            state: RwLock::new(State::default()),
+            follower: Follower::default(),
+            writer: Mutex::default(),
+            forwarder: Mutex::default(),
+            query_threads: Arc::new(Semaphore::new(QUERY_THREADS)),
+        })
+    }
+
+    /// Executes a request and returns the response body.
+    ///
+    /// # Errors
+    /// The errors of the REST API.
+    pub async fn handle(self: &Arc<Self>, request: Request, access: &Access) -> Result<String> {
+        let is_by_id = matches!(request.operation, Operation::Schema | Operation::SchemaText);
+        if is_by_id && let Some(response) = queries::cached(&self.state.read(), &request, access) {
+            return Ok(response);
+        }
+        let is_immutable = is_by_id || matches!(request.operation, Operation::Root | Operation::Types);
+        let (query, access) = (request.clone(), access.clone());
+        match Box::pin(self.read(is_immutable, move |catalog| catalog.query(&query, &access))).await? {
+            Some(response) => Ok(response),
+            None => Box::pin(self.write(&request)).await,
+        }
+    }
+
+    /// Runs a query on the current state. A successful result may come from an older state if it `is_immutable` or the leader
+    /// is unavailable. An error never does.
+    pub(crate) async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        is_immutable: bool,
+        query: impl Fn(&Catalog) -> Result<T> + Clone + Send + 'static,
+    ) -> Result<T> {
+        if is_immutable || self.catch_up(STALE_READ_TIMEOUT).await.is_err() {
+            if (is_immutable || self.follower.has_loaded())
+                && let Ok(result) = self.query(query.clone()).await
+            {
+                return Ok(result);
+            }
+            self.catch_up(LEADER_TIMEOUT).await?;
+        }
+        self.query(query).await
+    }
+
+    async fn query<T: Send + 'static>(
+        self: &Arc<Self>,
+        query: impl FnOnce(&Catalog) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let permit = tokio::time::timeout(LEADER_TIMEOUT, self.query_threads.clone().acquire_owned())
+            .await
+            .map_err(|_| overloaded())?;
+        self.blocking(move |catalog| {
+            let _permit = permit;
+            query(catalog)
+        })
+        .await
+    }
+
+    pub(crate) async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Catalog) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let this = self.clone();
+        let task = self
+            .runtime
+            .spawn_blocking(move || work(&Catalog::new(&this.state, &*this.cluster.broker.world().clock)));
+        task.await.map_err(Error::unavailable)?
+    }
+
+    async fn write(self: &Arc<Self>, request: &Request) -> Result<String> {
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let turn =
+            tokio::time::timeout_at(deadline, self.forwarder.lock()).await.map_err(|_| overloaded())?;
+        let mut is_in_doubt = false;
+        let response = loop {
+            let error = match self.forward(request).await {
+                Ok(response) => break response,
+                Err(error) => error,
+            };
+            is_in_doubt |= error.error_code == Code::OUTCOME_UNKNOWN;
+            // A repeated deletion could remove another version.
+            if !matches!(error.error_code, Code::UNAVAILABLE | Code::OUTCOME_UNKNOWN)
+                || (is_in_doubt && request.method == "DELETE")
+            {
+                return Err(error);
+            }
+            if Instant::now() >= deadline {
+                return Err(if is_in_doubt { Code::OUTCOME_UNKNOWN.with(error.message) } else { error });
+            }
+            sleep(RETRY_BACKOFF).await;
+        };
+        drop(turn);
+        // The change is committed either way. This only updates lookups by ID sooner.
+        let _caught_up = self.catch_up(STALE_READ_TIMEOUT).await;
+        Ok(response)
+    }
+}
+
+fn overloaded() -> Error {
+    Code::UNAVAILABLE.with("The schema registry is overloaded; retry later.")
+}
