@@ -71,7 +71,7 @@ def test_one_node_answers_for_the_whole_cluster(program):
         topic = sql.topic(orders(300), 3)
         assert post(node, f"SELECT count(*) AS n FROM {topic}").rows == [{"n": 300}]
         assert post(node, "SELECT count(*) > 9 AS some FROM __znodes").rows == [{"some": True}]
-        assert post(node, f"CREATE STREAM {name} WITH (replicas = 3) AS SELECT id FROM {topic}").error is None
+        assert post(node, f"CREATE STREAM {name} WITH (replicas = 3) AS SELECT id FROM {topic}").end["warnings"] == []
         wait_until(lambda: [it["lag"] for it in post(node, "SHOW JOBS").rows] == [0], PATIENCE, every=0.3)
         for statement in [f"PAUSE {name}", f"DROP STREAM {name}"]:
             assert post(node, statement).error is None
