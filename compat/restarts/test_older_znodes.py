@@ -1,4 +1,4 @@
-"""The znodes are older than the partitions, as after a restore: records have a leader epoch that the partition has not reached."""
+"""After a restore of older znodes, records can have a leader epoch that the partition has not reached."""
 
 import json
 
