@@ -89,8 +89,9 @@ async fn only_a_controller_listeners_own_users_are_nodes() {
         (&[own_entry, authorizer], ("ann", "ann-pw"), false),
         (&[own_entry, authorizer], ("voter", "pw"), true),
     ] {
-        let node = Bound::new(&[LOGINS, &listeners, more].concat()).await.open().await;
-        let mut client = Client::connect(node.kafka()).await;
+        let bound = Bound::new(&[LOGINS, &listeners, more].concat()).await;
+        let (controller_listener, node) = (bound.address(0), bound.open().await);
+        let mut client = Client::connect(controller_listener).await;
         assert_eq!(log_in(&mut client, Mechanism::Plain, account).await.error_code, ErrorCode::NONE);
         let error = ask!(client, Envelope 0, EnvelopeRequest::default()).error_code;
         assert_eq!(error != ErrorCode::CLUSTER_AUTHORIZATION_FAILED, is_node, "{account:?} with {more:?}");
