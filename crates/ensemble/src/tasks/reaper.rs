@@ -12,6 +12,8 @@ pub(crate) async fn run(core: Arc<Core>) {
     let check = core.config.container_check_ms.max(1);
     let share = (core.config.containers_per_minute as u64 * check / MINUTE_MS).max(1) as usize;
     let mut interval = tokio::time::interval(Duration::from_millis(check));
+    // As in ZooKeeper, the first check comes one interval after the start.
+    interval.reset();
     while !core.stopped() {
         interval.tick().await;
         if core.order.leading().is_none() {

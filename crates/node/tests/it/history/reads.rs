@@ -197,7 +197,8 @@ async fn write_random_history(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_zxid_of_a_random_history_can_be_read_and_restored() {
-    for seed in [1, 2, World::system().clock.wall_ms().unsigned_abs()] {
+    let chosen = std::env::var("PROPTEST_RNG_SEED").map_or(3, |seed| seed.parse().unwrap());
+    for seed in [1, 2, chosen] {
         let (mut server, mut random) = (Server::start().await, Random(seed));
         let trees = write_random_history(&mut server, &mut random).await;
         assert!(seed > 2 || !server.files(".checkpoint.history").is_empty());
