@@ -97,7 +97,7 @@ impl FollowerState {
     };
 
     /// Whether it has everything, or had not long ago.
-    fn is_caught_up(&self, log_end: i64, now_ms: u64, lag_max_ms: u64) -> bool {
+    pub(super) fn is_caught_up(&self, log_end: i64, now_ms: u64, lag_max_ms: u64) -> bool {
         let recently = |at: u64| now_ms.saturating_sub(at) <= lag_max_ms;
         self.log_end == log_end || self.caught_up_ms.is_some_and(recently)
     }

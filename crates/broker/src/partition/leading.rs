@@ -73,7 +73,12 @@ impl Partition {
         if !leadership.is_leader() || leadership.followers.len() < leadership.role.isr.len() {
             return;
         }
-        let ids: Vec<i32> = leadership.followers.keys().copied().collect();
+        // The last offset of a follower that stopped fetching can still equal a high watermark that stands still.
+        let (now_ms, lag_max_ms) = (self.peer_brokers.now_ms(), self.peer_brokers.lag_max_ms());
+        let log_end = self.log.log_end_offset();
+        let caught_up =
+            leadership.followers.iter().filter(|(_, it)| it.is_caught_up(log_end, now_ms, lag_max_ms));
+        let ids: Vec<i32> = caught_up.map(|(id, _)| *id).collect();
         let high_watermark = self.log.high_watermark();
         let registered = |id| self.peer_brokers.epoch_of(id);
         let expands =
