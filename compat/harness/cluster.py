@@ -48,13 +48,16 @@ class Cluster:
             if proxied:
                 for kind in doors:
                     port = next(taken)
+                    if kind == "kafka":
+                        # A node advertises its own voter entry, so that must name the proxy, or peers would bypass a cut.
+                        # The node listens on that entry's port, at another loopback address.
+                        node.kafka = doors[kind] = f"127.0.0.2:{port}"
                     self.proxy.add(number, doors[kind], port)
                     doors[kind] = f"127.0.0.1:{port}"
             self.doors[number] = doors
         for number, node in self.nodes.items():
             if count > 1:
-                # A node listens where its own entry says; the others reach it at its door.
-                addresses = {other: self.doors[other]["kafka"] for other in self.ids} | {number: node.kafka}
+                addresses = {other: self.doors[other]["kafka"] for other in self.ids}
                 node.settings["controller.quorum.voters"] = ",".join(f"{one}@{addresses[one]}" for one in self.ids)
             node.settings["node.id"] = number
             node.settings["advertised.listeners"] = f"PLAINTEXT://{self.doors[number]['kafka']}"

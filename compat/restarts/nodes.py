@@ -20,16 +20,7 @@ SETTINGS = {
 
 def new_cluster(proxied: bool, settings: dict[str, str] | None = None) -> Cluster:
     """Three nodes that are not started yet. With `proxied`, every connection between them goes through the proxy."""
-    cluster = Cluster(3, SETTINGS | (settings or {}), proxied=proxied)
-    if cluster.proxy is not None:
-        # A node tells the others the address of its own voter entry, so that must be the proxy's, too, or they would
-        # bypass a cut. The node must listen on that entry's port, which it can on another loopback address.
-        voters = ",".join(f"{number}@{cluster.address(number, 'kafka')}" for number in cluster.ids)
-        for number, node in cluster.nodes.items():
-            route = next(route for route in cluster.proxy.doors[number] if route[0] == node.kafka)
-            node.kafka = route[0] = f"127.0.0.2:{route[1]}"
-            node.settings["controller.quorum.voters"] = voters
-    return cluster
+    return Cluster(3, SETTINGS | (settings or {}), proxied=proxied)
 
 
 def create_topic(cluster: Cluster, leader: int, config: dict[str, str] | None = None) -> None:
