@@ -121,6 +121,8 @@ def test_limits_reject_requests_and_leave_the_node_running(new_node: NewNode) ->
     assert "registry is full" in call(node, "POST", "/subjects/a/versions", {"schema": '"int"'})[1]["message"]
     Zoolog(ZOOLOG_KAFKA=str(node.kafka))("schema", "delete", "large", "--permanent", "--yes")
     assert register(node, "a", '"int"') == 2
+    Zoolog(ZOOLOG_KAFKA=str(node.kafka))("config", "set", "schema.registry.max.bytes=1")
+    assert "registry is full" in call(node, "POST", "/subjects/b/versions", {"schema": '"long"'})[1]["message"]
 
 
 @pytest.mark.long

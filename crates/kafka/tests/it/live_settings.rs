@@ -19,12 +19,13 @@ const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const HOUR_MS: &str = "3600000";
-/// Sources that change the keys: this file, and the tests of TLS, SASL and the balancer.
-const TESTS: [&str; 5] = [
+/// Sources that change the keys: this file, and the tests of TLS, SASL, the balancer and the schema registry.
+const TESTS: [&str; 6] = [
     include_str!("live_settings.rs"),
     include_str!("dynamic_sasl.rs"),
     include_str!("dynamic_tls.rs"),
     include_str!("../../../../compat/cluster/test_scaling.py"),
+    include_str!("../../../../compat/schemas/test_failures.py"),
     include_str!("../../../../compat/security/test_inter_node.py"),
 ];
 
