@@ -174,6 +174,7 @@ impl Partition {
     }
 
     /// The read itself, and where the log ended before it. The role cannot change meanwhile.
+    #[inline(always)]
     fn read_as(
         &self,
         request: &FetchPartition,

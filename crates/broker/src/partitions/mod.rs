@@ -176,7 +176,7 @@ impl Partitions {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION` or `UNKNOWN_TOPIC_ID` for what does not exist, `NOT_LEADER_OR_FOLLOWER`
     /// for what this node does not have, `KAFKA_STORAGE_ERROR` for what it cannot open.
-    #[inline]
+    #[inline(always)]
     pub fn source(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
         let view;
         let name = match topic {

@@ -253,6 +253,7 @@ pub(crate) struct DecodeMemory {
 }
 
 /// Decodes a batch of the tail; `None` for a control batch.
+#[inline(always)]
 pub(crate) fn decode_txn(batch: &Batch, memory: &mut DecodeMemory) -> Result<Option<Entry>, RecordFault> {
     let DecodeMemory { scratch, origin: origin_text } = memory;
     let header = batch.header();
@@ -374,7 +375,20 @@ fn session_value(timeout_ms: i32, digest: &PasswordDigest) -> String {
 
 fn parse_session(text: &[u8]) -> Result<SessionId, String> {
     let digits = text.strip_prefix(b"0x").filter(|digits| (1..=16).contains(&digits.len()));
-    let add = |id: i64, digit: &u8| Some(id << 4 | i64::from(char::from(*digit).to_digit(16)?));
+    const VALUES: [i8; 256] = {
+        let (mut values, mut byte) = ([-1; 256], 0);
+        while byte < values.len() {
+            if let Some(value) = (byte as u8 as char).to_digit(16) {
+                values[byte] = value as i8;
+            }
+            byte += 1;
+        }
+        values
+    };
+    let add = |id: i64, digit: &u8| {
+        let value = VALUES[usize::from(*digit)];
+        (value >= 0).then_some(id << 4 | i64::from(value))
+    };
     let id = digits.and_then(|digits| digits.iter().try_fold(0, add));
     id.map(SessionId).ok_or_else(|| format!("invalid session ID {:?}", String::from_utf8_lossy(text)))
 }
