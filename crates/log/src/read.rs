@@ -120,7 +120,7 @@ impl Log {
     /// Reads batches from the one that holds `offset` on. Never crosses the end of a segment, so less than `max_bytes`
     /// doesn't mean the end. At the log end, or between `until` and it, the result is empty.
     pub fn read(&self, offset: i64, limits: ReadLimits) -> Result<FetchData, LogError> {
-        match self.find::<true>(offset, limits, usize::MAX)? {
+        match self.find(offset, limits, usize::MAX, true)? {
             Some((run, _)) => run.read(),
             None => Ok(FetchData::default()),
         }
@@ -128,13 +128,12 @@ impl Log {
 
     /// The same without verification, for a caller that checks the CRC and base offset of each batch itself.
     pub fn read_unverified(&self, offset: i64, limits: ReadLimits) -> Result<FetchData, LogError> {
-        self.find::<false>(offset, limits, usize::MAX)?
-            .map_or(Ok(FetchData::default()), |(run, _)| run.read())
+        self.find(offset, limits, usize::MAX, false)?.map_or(Ok(FetchData::default()), |(run, _)| run.read())
     }
 
     /// [`Log::read`] for a response that can be sent from files: what is not small is only found.
     pub fn lend(&self, offset: i64, limits: ReadLimits) -> Result<ZeroCopyRead, LogError> {
-        match self.find::<true>(offset, limits, ZERO_COPY_BYTES_MIN - 1)? {
+        match self.find(offset, limits, ZERO_COPY_BYTES_MIN - 1, true)? {
             Some((run, Some(file))) if run.size >= ZERO_COPY_BYTES_MIN => {
                 Ok(ZeroCopyRead::Lent(ZeroCopyData {
                     file,
@@ -149,11 +148,12 @@ impl Log {
     }
 
     /// Finds what a read takes, with its file if that can be lent. Up to `copies_max` bytes come from memory if they are there.
-    fn find<const VERIFY: bool>(
+    fn find(
         &self,
         offset: i64,
         limits: ReadLimits,
         copies_max: usize,
+        verify: bool,
     ) -> Result<Option<(Run, Option<ZeroCopyFile>)>, LogError> {
         self.check_open()?;
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
@@ -173,7 +173,7 @@ impl Log {
                 return Ok(Some((run, file)));
             }
         }
-        self.confirming(|reached| self.find_in_files(offset, limits, copies_max, VERIFY, reached))
+        self.confirming(|reached| self.find_in_files(offset, limits, copies_max, verify, reached))
     }
 
     /// The same for batches that are not in the tail cache. `reached` is for [`Log::confirming`].

@@ -171,7 +171,6 @@ impl TailCache {
 
     /// Whole batches from the one that holds `offset` on, below `until`, of one segment. `None` if the cache starts later or there are
     /// none; a run of size 0 if the first is larger than `max_bytes`, which it may only be if `at_least_one` is set.
-    #[inline(always)]
     pub(crate) fn read(
         &mut self,
         offset: i64,

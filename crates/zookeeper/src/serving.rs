@@ -363,7 +363,6 @@ impl Serving {
     }
 
     /// Whether another request may be taken on.
-    #[inline(always)]
     fn has_room(&self) -> bool {
         self.has_room_for_calls()
             && !(self.connection.frontend().is_crowded(0, 0) && self.connection.outstanding() > 0)

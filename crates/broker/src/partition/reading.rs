@@ -122,11 +122,11 @@ impl PartitionRead {
         }
     }
 
-    /// Takes what the log gave; how many bytes that is.
+    /// Puts what the log returned into a result that has no records yet. Returns the size in bytes.
     fn take(&mut self, lending: ZeroCopyRead) -> usize {
         match lending {
             ZeroCopyRead::Copied(FetchData { chunks, size, next_offset }) => {
-                self.records = chunks.into_iter().collect();
+                chunks.into_iter().for_each(|chunk| self.records.push(chunk));
                 self.next_offset = next_offset;
                 size
             }
@@ -174,7 +174,6 @@ impl Partition {
     }
 
     /// The read itself, and where the log ended before it. The role cannot change meanwhile.
-    #[inline(always)]
     fn read_as(
         &self,
         request: &FetchPartition,

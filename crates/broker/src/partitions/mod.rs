@@ -176,7 +176,7 @@ impl Partitions {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION` or `UNKNOWN_TOPIC_ID` for what does not exist, `NOT_LEADER_OR_FOLLOWER`
     /// for what this node does not have, `KAFKA_STORAGE_ERROR` for what it cannot open.
-    #[inline(always)]
+    #[inline]
     pub fn source(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
         let view;
         let name = match topic {
@@ -189,17 +189,20 @@ impl Partitions {
         if &**name == ZNODES_TOPIC {
             return self.znode_source(topic, index);
         }
-        match self.hosted(name, index) {
+        match self.topics.read().get(&**name).and_then(|hosted| hosted.partitions.get(&index)) {
             Some(Hosted::Online(replica)) => {
                 if let TopicKey::Id(id) = topic
                     && *id != replica.partition.topic_id()
                 {
                     return Err(ErrorCode::UNKNOWN_TOPIC_ID);
                 }
-                Ok(Source::Partition(replica.partition.clone()))
+                return Ok(Source::Partition(replica.partition.clone()));
             }
-            Some(Hosted::Offline(_)) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
-            None if self.view().partition(name, index).is_some() => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            Some(Hosted::Offline(_)) => return Err(ErrorCode::KAFKA_STORAGE_ERROR),
+            None => {}
+        }
+        match self.view().partition(name, index) {
+            Some(_) => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         }
     }
