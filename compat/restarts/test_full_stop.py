@@ -3,6 +3,7 @@
 import pytest
 
 from harness import topics
+from harness.command import Zoolog
 from harness.waiting import wait_until
 from restarts import power, wire
 from restarts.nodes import TOPIC, addresses, create_topic, kill_all, start, start_as_first_broker
@@ -95,9 +96,21 @@ def test_one_node_returns_with_an_empty_directory(cluster, how, order):
     assert_recovers(cluster)
 
 
-@pytest.mark.parametrize("how", [long("kill"), long("followers first")])
-def test_the_complete_replicas_do_not_wait_for_a_node_that_never_returns(cluster, how):
+@pytest.mark.long
+def test_cleanly_stopped_replicas_do_not_wait_for_a_node_that_never_returns(cluster):
     write(cluster)
-    stop(cluster, how)
+    stop(cluster, "followers first")
     start(cluster, [2, 3])
+    assert_serves_everything(cluster, [2, 3])
+
+
+@pytest.mark.long
+def test_crashed_replicas_wait_for_a_missing_node_until_it_is_removed(cluster):
+    """After a crash, no replica can prove that the missing one has no more records."""
+    write(cluster)
+    stop(cluster, "kill")
+    start(cluster, [2, 3])
+    wait_until(lambda: "have no leader: brokers [1] are down" in cluster.said(), 60, "the controller's warning")
+    assert wire.leader(cluster.address(2, "kafka"), TOPIC) == -1
+    Zoolog(ZOOLOG_KAFKA=addresses(cluster, [2, 3]), ZOOLOG_ZK=cluster.address(2, "zk"))("node", "remove", DAMAGED, "--yes")
     assert_serves_everything(cluster, [2, 3])
