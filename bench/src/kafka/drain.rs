@@ -52,6 +52,8 @@ fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
         let (write, mut leader) = (Write::with_records(cluster, topic, FILL_BATCH_RECORDS)?, None);
         (0..FILL_BATCHES).try_for_each(|_| send(cluster, &write, &mut leader))?;
     }
+    // Writeback of the 3 GiB above would stall whichever phase it falls into.
+    ensure!(std::process::Command::new("sync").status()?.success(), "sync failed");
     let usual = p99_during(cluster, &topics, || {
         std::thread::sleep(BASELINE_TIME);
         Ok(())
