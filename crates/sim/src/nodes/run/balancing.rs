@@ -69,6 +69,7 @@ impl Simulation {
     }
 
     fn lose_node(&mut self) -> Result<(), String> {
+        const REPLACED: &str = "the replicas of the lost node are replaced";
         let lost = self.node_with_records()?;
         self.machines[lost as usize].stays_down = true;
         self.end(lost as usize, false);
@@ -77,9 +78,22 @@ impl Simulation {
         self.until_view("the lost node has left every ISR", |_, view| {
             partitions(view).all(|it| !it.isr.contains(&lost))
         })?;
-        self.stage("the replicas of the lost node are replaced", |_, view| {
-            partitions(view).all(|it| !it.replicas.contains(&lost))
-        })?;
+        let is_replaced = |view: &ClusterView| partitions(view).all(|it| !it.replicas.contains(&lost));
+        if let Err(timeout) = self.stage(REPLACED, |_, view| is_replaced(view)) {
+            // It also waits for a replica that left just before the crash, until an operator unregisters that node.
+            let is_awaited = |view: &ClusterView| {
+                partitions(view).any(|it| it.leader < 0 && it.evidence.former_isr.contains_key(&lost))
+            };
+            if !timeout.contains(REPLACED) || !self.controller_view().is_some_and(|view| is_awaited(&view)) {
+                return Err(timeout);
+            }
+            self.request(
+                "the lost node is unregistered",
+                |view| !is_awaited(view),
+                |controller| async move { controller.unregister_broker(lost, TIMEOUT_MS).await },
+            )?;
+            self.settle(REPLACED, |_, view| is_replaced(view))?;
+        }
         self.machines[lost as usize].stays_down = false;
         self.settle("the returned node has its share", Simulation::is_balanced)
     }

@@ -9,6 +9,8 @@ use std::path::Path;
 
 /// How many voters there must be, so that a majority can do without one.
 const VOTERS_MIN: usize = 3;
+/// How long the operator waits for a node to join.
+const JOIN_TIMEOUT_MS: u64 = 5_000;
 /// How often the disks are looked at.
 const CHECK_MS: u64 = 50;
 
@@ -36,7 +38,8 @@ impl Simulation {
         for node in 0..self.machines.len() {
             let is_rotten = self.frail == Some(node) && damage::is_rotten(&self.machines[node].medium.lock());
             if self.machines[node].needs_disk
-                || (!self.trouble && (is_rotten || self.has_unreadable_epochs(node)))
+                || (!self.trouble
+                    && (is_rotten || self.has_unreadable_epochs(node) || self.has_corrupt_identity(node)))
             {
                 self.try_harm(DiskFault::Empty, node);
             } else if self.frail == Some(node) && !is_rotten && self.is_whole(node) {
@@ -44,6 +47,14 @@ impl Simulation {
                 self.frail = None;
             }
         }
+    }
+
+    /// Whether a node cannot join because of a flipped bit in `meta.properties`, such as in its cluster ID.
+    fn has_corrupt_identity(&self, node: usize) -> bool {
+        let machine = &self.machines[node];
+        self.now_ms > machine.starts_at_ms.saturating_add(JOIN_TIMEOUT_MS)
+            && machine.process.as_ref().is_some_and(|process| !process.serves())
+            && machine.medium.lock().flipped_files().any(|path| path.ends_with("meta.properties"))
     }
 
     /// Whether a node reports a replica as offline whose leader epoch checkpoint is corrupt.
