@@ -19,7 +19,8 @@ def cluster():
     if from_environment():
         pytest.skip("the suite starts its own nodes")
     # Followers that are gone leave the in-sync replicas within seconds.
-    with Cluster(3, {"replica.lag.time.max.ms": "3000", "zookeeper.session.timeout.ms": "4000"}) as three:
+    settings = {"replica.lag.time.max.ms": "3000", "zookeeper.session.timeout.ms": "4000"}
+    with Cluster(3, settings | {"auto.leader.rebalance.enable": "false"}) as three:
         yield three
 
 
