@@ -111,7 +111,7 @@ impl BrokerConfig {
         Ok((config, warnings.collect()))
     }
 
-    /// The same file with other dynamic settings, those of /config/brokers/<default> and of /config/brokers/<id>.
+    /// The same file with other dynamic settings, those of `/config/brokers/<default>` and of `/config/brokers/<id>`.
     ///
     /// Never fails, because anybody may write those znodes by hand: a value that is not allowed is left out, settings
     /// that contradict each other leave the dynamic settings as they were; each is reported.
