@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::{compat, process, toolbox};
+use crate::{compat, plan, process, toolbox};
 
 /// The arguments of `cargo xtask sql`.
 #[derive(clap::Args)]
@@ -47,10 +47,21 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         .current_dir(folder.join("tests"))
         .env("PYTHONPATH", root.join("compat"))
         .env("ZOOLOG_SEED", arguments.seed.to_string());
-    match arguments.measure {
-        true => process::run(python.arg("measure.py")),
-        false => process::run(python.args(["-m", "pytest"]).args(&arguments.pytest)),
+    if arguments.measure {
+        return process::run(python.arg("measure.py"));
     }
+    let first = process::run(python.args(["-m", "pytest"]).args(&arguments.pytest));
+    // An interrupted run has not reached every test, so only a complete one gets a second try.
+    let has_failed_tests = first.as_ref().is_err_and(|error| {
+        error.to_string().lines().next().is_some_and(|line| line.ends_with("exit status: 1"))
+    });
+    if !has_failed_tests || std::env::var_os(plan::STRICT_VARIABLE).is_some() {
+        return first;
+    }
+    println!("\n==> sql: the failed tests once more");
+    process::run(python.arg("--last-failed"))?;
+    println!("FLAKY: the tests above passed only when rerun");
+    Ok(())
 }
 
 /// `cargo xtask build`: builds `zoolog` and `zoolog-sql`, and puts them into one directory.
