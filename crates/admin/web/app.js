@@ -19,7 +19,7 @@ import { topicsPage } from "./topics.js";
 import { button, card, facts, notice, problem } from "./widgets.js";
 import { znodesPage } from "./znodes.js";
 
-/** Each page with its key behind `g`, its heading in the menu, and the door that it needs. */
+/** Each page with its key behind `g`, its heading in the menu, and the protocol that it needs. */
 const PAGES = [
   ["overview", "Overview", "o", null, null, overviewPage],
   ["topics", "Topics", "t", "Kafka", "kafka", topicsPage],
@@ -35,11 +35,11 @@ const PAGES = [
   ["balancing", "Balancing", "b", "Cluster", "kafka", balancingPage],
   ["settings", "Settings", ",", "Cluster", "kafka", settingsPage],
   ["security", "Security", "a", "Cluster", "kafka", securityPage],
-].map(([name, title, key, section, door, make]) => ({ name, title, key, section, door, make }));
+].map(([name, title, key, section, protocol, make]) => ({ name, title, key, section, protocol, make }));
 const THEME = "zoolog-theme";
 
 const [side, main] = ["side", "main"].map((id) => document.getElementById(id));
-const offered = () => PAGES.filter(({ name, door }) => (!door || me[`has_${door}`]) && (name !== "sql" || me.has_sql));
+const offered = () => PAGES.filter(({ name, protocol }) => (!protocol || me[`has_${protocol}`]) && (name !== "sql" || me.has_sql));
 let shown = new AbortController();
 
 function route() {
@@ -48,7 +48,7 @@ function route() {
   const [, name, query] = location.hash.match(/^#\/(\w+)\??(.*)/s) ?? [];
   const page = offered().find((page) => page.name === name) ?? PAGES[0];
   const asked = Object.fromEntries(new URLSearchParams(query));
-  const isLetIn = page.door ? me[`sees_${page.door}`] : me.sees_kafka || me.sees_zookeeper;
+  const isLetIn = page.protocol ? me[`sees_${page.protocol}`] : me.sees_kafka || me.sees_zookeeper;
   document.title = [asked.name, page.title, "Zoolog"].filter(Boolean).join(" · ");
   document.querySelector("dialog")?.close();
   show(side, menu(page));

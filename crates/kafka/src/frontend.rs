@@ -170,7 +170,7 @@ impl Frontend {
     }
 }
 
-/// An open door. It answers the other nodes, and clients from [`RunningFrontend::serve`] on. Dropping it doesn't stop it; [`RunningFrontend::stop`] does.
+/// A running front end. It answers the other nodes, and clients from [`RunningFrontend::serve`] on. Dropping it doesn't stop it; [`RunningFrontend::stop`] does.
 pub struct RunningFrontend {
     acceptor: Arc<Acceptor>,
     accepting: Vec<JoinHandle<()>>,

@@ -117,7 +117,7 @@ impl Directories {
             || (!self.is_alone && Partitions::are_of_zookeeper_mode(disk, &self.log_dirs)))
     }
 
-    /// Makes the node's log of znodes out of what Apache's server has left. For folders where that [is due](Directories::is_takeover_due).
+    /// Makes the node's log of znodes out of what Apache's server has left. For directories where that [is due](Directories::is_takeover_due).
     ///
     /// # Errors
     /// Data that is in use, damaged or incomplete, or a disk that fails. Then there is no such log.

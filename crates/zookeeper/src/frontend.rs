@@ -132,7 +132,7 @@ struct Visitors {
     identities: Identities,
 }
 
-/// An open door. It answers four-letter words, and lets clients in from [`RunningFrontend::serve`] on. Dropping it doesn't stop it;
+/// A running front end. It answers four-letter words, and lets clients in from [`RunningFrontend::serve`] on. Dropping it doesn't stop it;
 /// [`RunningFrontend::stop`] does.
 pub struct RunningFrontend {
     frontend: Arc<Frontend>,

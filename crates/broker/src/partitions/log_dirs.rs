@@ -123,7 +123,7 @@ impl LogDirectories {
         &self.all
     }
 
-    /// Opens the partition's log where it was found, or makes one in `fresh`. Durable once [`LogDirectories::settle`] was called; a new folder isn't
+    /// Opens the partition's log where it was found, or makes one in `fresh`. Durable once [`LogDirectories::settle`] was called; a new directory isn't
     /// marked yet with the topic that it is for ([`Log::mark_folder`]).
     ///
     /// # Errors

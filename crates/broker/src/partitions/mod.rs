@@ -1,7 +1,7 @@
 //! All partitions of this node: following the cluster's view, and the work on their logs in the background.
 //!
 //! `follow` opens, closes and reconfigures partitions when a view arrives; `maintenance` runs retention, compaction, flushes and
-//! checkpoints; `evidence` reports logs for elections; `created` tells a folder that has gone from one that never was. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
+//! checkpoints; `evidence` reports logs for elections; `created` distinguishes a lost directory from one that never existed. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
 //! the partitions follow it; a partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and no other suffers.
 mod compaction;
 mod created;

@@ -2,7 +2,7 @@
 //!
 //! [`Replica`] owns the consensus core (crate `quorum`) and what it needs: the vote file, the ways to other nodes, the snapshot that is being
 //! fetched. A [`QuorumDriver`] holds it while it takes an event. It carries out what the core asks for, in that order, and stops at each piece of
-//! [`QuorumUpdate`] that concerns the rest of the node; the caller sees to that and goes on. So this folder knows no sequencer, no tree that runs, and
+//! [`QuorumUpdate`] that concerns the rest of the node; the caller sees to that and goes on. So this module knows no sequencer, no tree that runs, and
 //! no thread.
 //!
 //! Find your room: `driver` is the step, `links` where nodes are and what came of a call, `serving` the answers to other nodes, `wire` their
