@@ -17,6 +17,7 @@ const ROWS: &[(&str, u8)] = &[
     ("tree", 1),
     ("client", 2),
     ("ensemble", 2),
+    ("remote", 2),
     ("commands", 3),
     ("controller", 3),
     ("broker", 4),

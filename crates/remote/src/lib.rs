@@ -1,0 +1,1 @@
+//! Object stores for tiered storage and backups.
