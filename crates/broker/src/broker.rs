@@ -12,6 +12,7 @@ use crate::requests::{
     Isolation, ListOffset, ListedOffset, LogDirDescription, ProduceRequest, ProducedPartition, TopicKey,
 };
 use crate::source::Source;
+use crate::tiering::{self, Tiering};
 use crate::traffic::PartitionMetrics;
 use crate::waiters::Waiter;
 use crate::znodes::{ZnodeFeed, Znodes};
@@ -48,6 +49,8 @@ pub struct BrokerOptions {
     pub places: BTreeMap<i32, Address>,
     /// Who keeps the in-sync replicas; none for a node whose partitions have no other replicas.
     pub in_sync_replicas: Option<Arc<dyn InSyncReplicas>>,
+    /// Tiered storage; none in tests without a controller.
+    pub tiering: Option<Arc<Tiering>>,
 }
 
 /// Why a broker cannot start.
@@ -90,6 +93,7 @@ impl Broker {
             peers,
             places,
             in_sync_replicas,
+            tiering,
         } = options;
         let loaded = views.wait_for(|view| !view.cluster_id.is_empty()).await;
         let view = loaded.map_err(|_| StartError::NoView)?.clone();
@@ -104,7 +108,8 @@ impl Broker {
         });
         let peer_brokers = PeerBrokers::new(node_id, world.clock.clone(), places);
         let fetchers = peers.map(|peers| Fetchers::new(peer_brokers.clone(), peers));
-        let partitions = Partitions::new(world.clone(), peer_brokers, log_dirs, tail, znodes.clone())?;
+        let partitions =
+            Partitions::new(world.clone(), peer_brokers, log_dirs, tail, znodes.clone(), tiering.clone())?;
         let partitions = Arc::new(partitions);
         let slots = usize::try_from(view.broker_config.network.fetch_session_slots_max).unwrap_or(0);
         let broker = Arc::new(Broker {
@@ -129,6 +134,7 @@ impl Broker {
             tasks.push(tokio::spawn(carry_proposals(broker.partitions.clone(), keeper)));
             tasks.push(tokio::spawn(watch_lag(broker.partitions.clone())));
         }
+        tasks.extend(tiering.map(|tiering| tokio::spawn(tiering.run(broker.partitions.clone()))));
         tasks.extend(znodes.map(|znodes| tokio::spawn(znodes.run())));
         *broker.tasks.lock() = tasks;
         Ok(broker)
@@ -430,19 +436,39 @@ impl Broker {
         self: &Arc<Self>,
         isolation: Isolation,
         wanted: &[ListOffset],
+        remote_timeout_ms: i32,
     ) -> Vec<ListedOffset> {
         if !wanted.iter().any(ListOffset::is_search) {
             return self.list_offsets(isolation, wanted);
         }
         let (broker, owned) = (self.clone(), wanted.to_vec());
         let listed = self.partitions.cold_reads.search(move || broker.list_offsets(isolation, &owned)).await;
-        let error = ErrorCode::NOT_LEADER_OR_FOLLOWER;
-        listed.unwrap_or_else(|_| {
-            vec![ListedOffset { error, timestamp: -1, offset: -1, leader_epoch: -1 }; wanted.len()]
-        })
+        let failed = |error| ListedOffset { error, timestamp: -1, offset: -1, leader_epoch: -1 };
+        let Ok(mut listed) = listed else {
+            return vec![failed(ErrorCode::NOT_LEADER_OR_FOLLOWER); wanted.len()];
+        };
+        let mut searches = Vec::new();
+        for (one, result) in wanted
+            .iter()
+            .zip(&mut listed)
+            .filter(|(one, result)| one.is_search() && result.error == ErrorCode::NONE)
+        {
+            if let Some(partition) =
+                self.partitions.get(&one.topic, one.partition).filter(|it| it.is_tiered())
+            {
+                searches.push(async move {
+                    *result = partition
+                        .search_remote(one.timestamp, *result, remote_timeout_ms.into())
+                        .await
+                        .unwrap_or_else(failed);
+                });
+            }
+        }
+        futures_util::future::join_all(searches).await;
+        listed
     }
 
-    /// The same on the calling thread, which a search by timestamp may block.
+    /// The same without the bucket and on the calling thread, which a search by timestamp may block.
     pub fn list_offsets(&self, isolation: Isolation, wanted: &[ListOffset]) -> Vec<ListedOffset> {
         let mut seen = HashSet::new();
         let twice: HashSet<(&str, i32)> = wanted
@@ -514,10 +540,12 @@ impl Broker {
         let mut replies = Vec::with_capacity(count);
         for deletion in deleted {
             let outcome = match deletion {
-                Ok(deletion) => match tokio::time::timeout_at(deadline, deletion.completed()).await {
-                    Ok(outcome) => outcome,
-                    Err(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
-                },
+                Ok(deletion) => {
+                    match tokio::time::timeout_at(deadline, deletion.completed(&self.partitions)).await {
+                        Ok(outcome) => outcome,
+                        Err(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
+                    }
+                }
                 Err(error) => Err(error),
             };
             replies.push(match outcome {
@@ -534,8 +562,9 @@ impl Broker {
                 Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
             }
             Source::Partition(partition) => {
+                let leader_epoch = partition.check_leader(-1)?;
                 let offset = partition.delete_records(wanted.offset)?;
-                Ok(Deletion { partition, offset })
+                Ok(Deletion { partition, leader_epoch, offset })
             }
             // The znode log shortens itself by its snapshots.
             Source::Znodes(_) => Err(ErrorCode::POLICY_VIOLATION),
@@ -554,7 +583,7 @@ impl Broker {
     /// The high watermark and log start of a partition that this node has, for metrics and tools.
     pub fn offsets(&self, topic: &TopicKey, partition: i32) -> Result<(i64, i64), ErrorCode> {
         Ok(match self.partitions.source(topic, partition)? {
-            Source::Partition(partition) => (partition.high_watermark(), partition.log().log_start_offset()),
+            Source::Partition(partition) => (partition.high_watermark(), partition.log_start_offset()),
             Source::Znodes(znodes) => (znodes.high_watermark(), znodes.log_start()),
         })
     }
@@ -578,12 +607,14 @@ impl Broker {
 /// Records that were deleted here and perhaps not yet at the followers.
 struct Deletion {
     partition: Arc<Partition>,
+    leader_epoch: i32,
     offset: i64,
 }
 
 impl Deletion {
     /// Waits until all live replicas have deleted the records; the smallest start of their logs.
-    async fn completed(&self) -> Result<i64, ErrorCode> {
+    async fn completed(&self, partitions: &Partitions) -> Result<i64, ErrorCode> {
+        tiering::delete_records(partitions, &self.partition, self.leader_epoch, self.offset).await?;
         let waiter = Waiter::new();
         let outcome = loop {
             let mark = self.partition.waiters().mark();

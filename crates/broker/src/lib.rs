@@ -19,6 +19,7 @@ mod source;
 #[cfg(any(test, feature = "fixtures"))]
 #[doc(hidden)]
 pub mod tests;
+mod tiering;
 mod traffic;
 mod waiters;
 pub mod znodes;
@@ -38,5 +39,6 @@ pub use requests::{
     ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
 };
 pub use source::Source;
+pub use tiering::{OperationMetrics, RemoteMetrics, Tiering};
 pub use traffic::{PartitionMetrics, TrafficMetrics};
 pub use waiters::{Waiter, Waiters};

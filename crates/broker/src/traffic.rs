@@ -127,4 +127,6 @@ pub struct PartitionMetrics {
     pub traffic: TrafficMetrics,
     /// Corruption and truncations of its log.
     pub integrity: log::IntegrityMetrics,
+    /// Tiered storage, if the replica uses or has used it.
+    pub remote: Option<crate::RemoteMetrics>,
 }

@@ -9,7 +9,7 @@ use crate::reassignment::{Assignment, Completion};
 use crate::reconcile::{Action, create};
 use crate::view::ClusterView;
 use base::Random;
-use ensemble::{CoordinatorError, Write};
+use ensemble::{Coordinator, CoordinatorError, Write};
 use log::id::{format_id, random_id};
 use std::collections::BTreeMap;
 
@@ -193,35 +193,43 @@ impl Executor<'_> {
         let coordinator = &self.guarded.coordinator;
         let mut paths = Vec::new();
         if view.topic(topic).is_some() || coordinator.get(&layout::topic_path(topic)).await?.is_some() {
-            self.collect(layout::topic_path(topic), &mut paths).await?;
+            paths = collect_subtree(&**coordinator, layout::topic_path(topic)).await?;
         }
         let config = layout::config_path(&format!("topics/{topic}"));
         if coordinator.get(&config).await?.is_some() {
             paths.push(config);
         }
         paths.push(layout::delete_topic_path(topic));
+        let mut mark = match view.topic(topic) {
+            Some(topic) => crate::tiering::mark_topic_deleted(&**coordinator, topic).await?,
+            None => None,
+        };
         for chunk in paths.chunks(WRITES_MAX) {
-            let done = self.guarded.together(chunk.iter().cloned().map(delete).collect()).await?;
+            let done =
+                self.guarded.together(chunk.iter().cloned().map(delete).chain(mark.take()).collect()).await?;
             if done != Done::Settled {
                 return Ok(done);
             }
         }
         Ok(Done::Settled)
     }
+}
 
-    /// All znodes of a subtree, each behind its children.
-    async fn collect(&self, root: String, paths: &mut Vec<String>) -> Result<(), CoordinatorError> {
-        let mut open = vec![root];
-        let mut found = Vec::new();
-        while let Some(path) = open.pop() {
-            for child in self.guarded.coordinator.children(&path).await?.unwrap_or_default() {
-                open.push(format!("{path}/{child}"));
-            }
-            found.push(path);
+/// All znodes of a subtree, each after its children.
+pub(crate) async fn collect_subtree(
+    coordinator: &dyn Coordinator,
+    root: String,
+) -> Result<Vec<String>, CoordinatorError> {
+    let mut open = vec![root];
+    let mut found = Vec::new();
+    while let Some(path) = open.pop() {
+        for child in coordinator.children(&path).await?.unwrap_or_default() {
+            open.push(format!("{path}/{child}"));
         }
-        paths.extend(found.into_iter().rev());
-        Ok(())
+        found.push(path);
     }
+    found.reverse();
+    Ok(found)
 }
 
 /// The write of a state that is there already.

@@ -12,6 +12,7 @@
 //!   can stop safely.
 //! - After all ISR members were offline, `recovery` elects by the `evidence` in the partition state and the
 //!   brokers' `log_reports`. `incarnation` detects clean shutdowns.
+//! - `tiering` has the znodes that list the segments in the bucket.
 //! - `lease` limits how long a broker may trust its view, and `warnings` reports conditions that need an
 //!   operator.
 //!
@@ -42,6 +43,7 @@ mod recovery;
 mod registration;
 mod shared_map;
 pub mod stop_check;
+pub mod tiering;
 pub mod tokens;
 mod unclean_elections;
 pub mod view;

@@ -8,6 +8,7 @@ use crate::level::{ClusterLevel, MemberLevels};
 use crate::placement::{MoveReason, NodeState, PlacementView};
 use crate::quotas::QuotaView;
 use crate::shared_map::SharedMap;
+use crate::tiering::RemoteView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -47,6 +48,8 @@ pub struct ClusterView {
     pub reassignment_request: Option<Arc<[WantedReplicas]>>,
     /// Node states, the balance request and replica counts.
     pub placement: Arc<PlacementView>,
+    /// The segments in the bucket.
+    pub remote: Arc<RemoteView>,
     /// Subscriptions to clients' metrics by name; none is without settings.
     pub client_metrics: Arc<BTreeMap<String, Arc<ConfigMap>>>,
     /// Dynamic broker settings by entity: a broker's id or `<default>`.

@@ -13,6 +13,7 @@ use crate::level::{ClusterLevel, LevelRecord, MemberLevel};
 use crate::quotas;
 use crate::reconcile::Scope;
 use crate::registration::is_foreign;
+use crate::tiering::RemoteItem;
 use crate::view::{BrokerView, ClusterView, Endpoint, GroupView, PartitionView, TopicView};
 use ensemble::{Coordinator, CoordinatorError, WatchEvent};
 use security::authorizer::ResourcePattern;
@@ -62,6 +63,8 @@ enum Dirty {
     PreferredElection,
     ReassignmentRequest,
     Placement,
+    /// Sorts last, which `refresh` relies on.
+    Remote(RemoteItem),
 }
 
 /// The picture in the making.
@@ -154,6 +157,7 @@ impl ViewBuilder {
         }
         let brokers = follower.children(layout::BROKER_IDS).await?;
         follower.dirty.extend(brokers.iter().filter_map(|id| id.parse().ok()).map(Dirty::Broker));
+        follower.dirty.extend(RemoteItem::all(&*follower.coordinator).await?.into_iter().map(Dirty::Remote));
         follower.refresh().await?;
         Ok(follower)
     }
@@ -239,6 +243,12 @@ impl ViewBuilder {
             }
             self.dirty.remove(&item);
         }
+        // The states that were read can be newer than their events. A leader must see all of its predecessor's uploads.
+        self.drain();
+        while let Some(item @ Dirty::Remote(_)) = self.dirty.last().cloned() {
+            self.refresh_item(&item).await?;
+            self.dirty.remove(&item);
+        }
         Ok(())
     }
 
@@ -317,6 +327,9 @@ impl ViewBuilder {
             Dirty::Placement => {
                 Arc::make_mut(&mut self.view.placement).read_requests(&*self.coordinator).await?
             }
+            Dirty::Remote(item) => {
+                Arc::make_mut(&mut self.view.remote).refresh(&*self.coordinator, *item).await?
+            }
             Dirty::Features => self.refresh_features().await?,
             Dirty::ClusterLevel => {
                 let found = self.coordinator.get(layout::CLUSTER_LEVEL).await?;
@@ -377,6 +390,7 @@ impl ViewBuilder {
             | Dirty::ClusterLevel
             | Dirty::Features
             | Dirty::PreferredElection
+            | Dirty::Remote(_)
             | Dirty::ReassignmentRequest => {}
         }
     }
@@ -695,6 +709,7 @@ fn dirty_of(path: &str) -> Option<Dirty> {
             }
             _ => return None,
         },
+        ("brokers", Some("remote"), Some(topic)) => Dirty::Remote(RemoteItem::of(topic, below.0)?),
         ("config", Some("topics"), Some(topic)) => Dirty::TopicConfig(topic.to_owned()),
         ("config", Some("brokers"), Some(entity)) => Dirty::BrokerConfig(entity.to_owned()),
         ("config", Some("groups"), Some(group)) => Dirty::GroupConfig(group.to_owned()),

@@ -22,6 +22,8 @@ impl ClusterLevel {
     pub const BALANCER: ClusterLevel = ClusterLevel(3);
     /// Version 0.2.0: the operations of ClickHouse Keeper.
     pub const KEEPER_EXTENSIONS: ClusterLevel = ClusterLevel(3);
+    /// Version 0.2.0: tiered storage and backups to its bucket.
+    pub const TIERED_STORAGE: ClusterLevel = ClusterLevel(3);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::ELIGIBLE_LEADERS;
 

@@ -19,6 +19,15 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
+/// Limits on the age and size of a log; -1 is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// The age in milliseconds.
+    pub ms: i64,
+    /// The size in bytes.
+    pub bytes: i64,
+}
+
 /// Settings of a log. They can be swapped while the log is open. A limit of -1 means none where Kafka says so.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
@@ -36,6 +45,8 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`; -1 is no limit.
     pub retention_bytes: i64,
+    /// `local.retention.ms` and `local.retention.bytes`, if the topic is tiered.
+    pub local_retention: Option<Retention>,
     /// `flush.messages`: a flush is due after this many records.
     pub flush_messages: i64,
     /// `flush.ms`: a flush is due this long after the last one.
@@ -99,6 +110,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4096,
             retention_ms: 7 * DAY_MS,
             retention_bytes: -1,
+            local_retention: None,
             flush_messages: i64::MAX,
             flush_ms: i64::MAX,
             cleanup: CleanupPolicy { delete: true, compact: false },

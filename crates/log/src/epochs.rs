@@ -19,7 +19,17 @@ pub struct EpochStart {
 
 /// The epochs of one log, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LeaderEpochs(Vec<EpochStart>);
+pub struct LeaderEpochs(Vec<EpochStart>);
+
+impl FromIterator<EpochStart> for LeaderEpochs {
+    fn from_iter<I: IntoIterator<Item = EpochStart>>(entries: I) -> LeaderEpochs {
+        let mut epochs = LeaderEpochs::default();
+        for entry in entries {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        epochs
+    }
+}
 
 impl LeaderEpochs {
     /// Notes that `epoch` appended at `start_offset`. False if nothing changed. Entries that contradict are dropped.
@@ -29,7 +39,9 @@ impl LeaderEpochs {
         {
             return false;
         }
-        self.0.retain(|entry| entry.epoch < epoch && entry.start_offset < start_offset);
+        self.0.truncate(
+            self.0.partition_point(|entry| entry.epoch < epoch && entry.start_offset < start_offset),
+        );
         self.0.push(EpochStart { epoch, start_offset });
         true
     }
@@ -45,14 +57,14 @@ impl LeaderEpochs {
     }
 
     /// The epoch of a record at `offset`.
-    pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
+    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         let count = self.0.partition_point(|entry| entry.start_offset <= offset);
         count.checked_sub(1).map(|index| self.0[index].epoch)
     }
 
     /// The largest known epoch that is at most `epoch`, and the offset behind its last record. An epoch below all known
     /// ones ends where the first known begins; one above all is undefined (OffsetForLeaderEpoch, KIP-279).
-    pub(crate) fn end_offset_for(&self, epoch: i32, log_end: i64) -> (i32, i64) {
+    pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> (i32, i64) {
         let higher = self.0.partition_point(|entry| entry.epoch <= epoch);
         let floor = higher.checked_sub(1).map(|index| self.0[index].epoch);
         if epoch == UNDEFINED_EPOCH {

@@ -131,6 +131,14 @@ impl Log {
         self.find(offset, limits, usize::MAX, false)?.map_or(Ok(FetchData::default()), |(run, _)| run.read())
     }
 
+    /// The same, but it also verifies batches that were only just written. For data that leaves the replicas' protection.
+    pub(crate) fn read_verified(&self, offset: i64, limits: ReadLimits) -> Result<FetchData, LogError> {
+        self.check_open()?;
+        let found =
+            self.confirming(|reached| self.find_in_files(offset, limits, usize::MAX, true, reached))?;
+        found.map_or(Ok(FetchData::default()), |(run, _)| run.read())
+    }
+
     /// [`Log::read`] for a response that can be sent from files: what is not small is only found.
     pub fn lend(&self, offset: i64, limits: ReadLimits) -> Result<ZeroCopyRead, LogError> {
         match self.find(offset, limits, ZERO_COPY_BYTES_MIN - 1, true)? {

@@ -2,7 +2,7 @@
 //!
 //! Files are renamed to `.deleted` at once and removed after `file.delete.delay.ms`, or sooner on a full disk; readers that still hold a segment
 //! read on from the open file.
-use crate::config::LogConfig;
+use crate::config::{LogConfig, Retention};
 use crate::error::LogError;
 use crate::partition_log::{Log, Writer};
 use crate::segment::{DELETED_SUFFIX, FileKind, Segment, with_suffix};
@@ -73,7 +73,7 @@ impl Log {
     }
 
     /// How many of the oldest segments end at or below the log start.
-    fn below_log_start(&self) -> usize {
+    pub(crate) fn below_log_start(&self) -> usize {
         let segments = self.segments.read();
         let start = self.log_start_offset();
         segments.keys().skip(1).take_while(|base| **base <= start).count()
@@ -90,7 +90,8 @@ impl Log {
         self.roll_if_all_deleted(&mut writer, &config)?;
         let mut count = self.below_log_start();
         if config.cleanup.delete {
-            count = count.max(self.expired(&config)?).max(self.oversized(&config));
+            count =
+                count.max(self.beyond(Retention { ms: config.retention_ms, bytes: config.retention_bytes })?);
         }
         let segments = self.segments.read().len();
         if count == segments {
@@ -102,7 +103,7 @@ impl Log {
     }
 
     /// Segments with the offset behind them, oldest first, as far as they may be removed at all.
-    fn removable(&self) -> Vec<(Arc<Segment>, i64)> {
+    pub(crate) fn removable(&self) -> Vec<(Arc<Segment>, i64)> {
         let segments = self.segments.read();
         let high_watermark = self.high_watermark();
         let ends = segments.keys().skip(1).copied().chain([self.log_end_offset()]);
@@ -113,22 +114,27 @@ impl Log {
         pairs.take_while(|(segment, end)| *end <= high_watermark && !vacant(segment)).collect()
     }
 
-    fn expired(&self, config: &LogConfig) -> Result<usize, LogError> {
-        if config.retention_ms < 0 {
+    /// How many of the oldest segments are too old or exceed the size.
+    pub(crate) fn beyond(&self, retention: Retention) -> Result<usize, LogError> {
+        Ok(self.expired(retention.ms)?.max(self.oversized(retention.bytes)))
+    }
+
+    /// The time from which a segment's age counts: its largest timestamp, or without one its last write.
+    pub(crate) fn retention_timestamp(&self, segment: &Segment) -> Result<i64, LogError> {
+        match segment.max_timestamp()?.timestamp {
+            ..0 => self.world.disk.modified_ms(segment.path()).map_err(|error| segment.io("reading", error)),
+            newest => Ok(newest),
+        }
+    }
+
+    fn expired(&self, retention_ms: i64) -> Result<usize, LogError> {
+        if retention_ms < 0 {
             return Ok(0);
         }
         let now = self.world.clock.wall_ms();
         let mut count = 0;
         for (segment, _) in self.removable() {
-            let mut newest = segment.max_timestamp()?.timestamp;
-            if newest < 0 {
-                newest = self
-                    .world
-                    .disk
-                    .modified_ms(segment.path())
-                    .map_err(|error| segment.io("reading", error))?;
-            }
-            if now.saturating_sub(newest) <= config.retention_ms {
+            if now.saturating_sub(self.retention_timestamp(&segment)?) <= retention_ms {
                 break;
             }
             count += 1;
@@ -136,8 +142,8 @@ impl Log {
         Ok(count)
     }
 
-    fn oversized(&self, config: &LogConfig) -> usize {
-        let Ok(limit) = u64::try_from(config.retention_bytes) else { return 0 };
+    fn oversized(&self, retention_bytes: i64) -> usize {
+        let Ok(limit) = u64::try_from(retention_bytes) else { return 0 };
         let mut excess = self.size().saturating_sub(limit);
         let mut count = 0;
         for (segment, _) in self.removable() {
@@ -151,7 +157,12 @@ impl Log {
     }
 
     /// Removes the `count` oldest segments; the active one is never among them.
-    fn remove_segments(&self, writer: &mut Writer, config: &LogConfig, count: usize) -> Result<(), LogError> {
+    pub(crate) fn remove_segments(
+        &self,
+        writer: &mut Writer,
+        config: &LogConfig,
+        count: usize,
+    ) -> Result<(), LogError> {
         if count == 0 {
             return Ok(());
         }

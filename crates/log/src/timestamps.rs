@@ -3,8 +3,7 @@ use crate::batch::Batch;
 use crate::error::LogError;
 use crate::header::NO_TIMESTAMP;
 use crate::partition_log::Log;
-use crate::records::Scratch;
-
+use crate::records::{RecordFault, Scratch};
 use crate::segment::Segment;
 use std::sync::Arc;
 
@@ -72,10 +71,9 @@ fn first_in_segment(
     *reached = segment.older_until(timestamp)?.max(start);
     let mut scan = log.scan_from(segment, *reached)?;
     while let Some((position, batch)) = scan.step()? {
-        if batch.header().max_timestamp >= timestamp
-            && batch.header().last_offset() >= start
-            && let Some(record) = first_in_batch(segment, position, &batch, timestamp, start)?
-        {
+        // Its CRC is right, so every replica has the same bytes and fetching them again would not help.
+        let invalid = |fault| LogError::bad_file(segment.path(), format!("at byte {position}: {fault}"));
+        if let Some(record) = first_in_batch(&batch, timestamp, start).map_err(invalid)? {
             return Ok(Some(record));
         }
         *reached = batch.header().next_offset();
@@ -83,19 +81,18 @@ fn first_in_segment(
     Ok(None)
 }
 
-fn first_in_batch(
-    segment: &Segment,
-    position: u64,
+/// The first record of a batch whose timestamp is at least `timestamp` and whose offset is at least `start`.
+pub fn first_in_batch(
     batch: &Batch,
     timestamp: i64,
     start: i64,
-) -> Result<Option<TimestampOffset>, LogError> {
-    // Its CRC is right, so every replica has the same bytes and fetching them again would not help.
-    let corrupt =
-        |reason: String| LogError::bad_file(segment.path(), format!("at byte {position}: {reason}"));
+) -> Result<Option<TimestampOffset>, RecordFault> {
+    if batch.header().max_timestamp < timestamp || batch.header().last_offset() < start {
+        return Ok(None);
+    }
     let mut scratch = Scratch::new();
-    for record in batch.records(&mut scratch).map_err(|fault| corrupt(fault.to_string()))? {
-        let record = record.map_err(|fault| corrupt(fault.to_string()))?;
+    for record in batch.records(&mut scratch)? {
+        let record = record?;
         if record.timestamp >= timestamp && record.offset >= start {
             let leader_epoch = batch.header().partition_leader_epoch;
             return Ok(Some(TimestampOffset {

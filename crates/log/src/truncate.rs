@@ -4,6 +4,8 @@
 //! power goes, the log would pass for one of the newer epoch while it holds what an older leader wrote.
 use crate::error::LogError;
 use crate::partition_log::{Log, Writer};
+use crate::segment::FileKind;
+use crate::tiering::ProducerSnapshot;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -23,11 +25,15 @@ impl Log {
             self.forget_epochs_from(self.log_end_offset())?;
             return Ok(self.log_end_offset());
         }
-        if offset <= self.log_start_offset()
+        // The first producer snapshot of a tiered log describes records that still exist, so it must survive.
+        let keeps_producers = offset == self.log_start_offset()
+            && self.config().local_retention.is_some()
+            && self.segments.read().contains_key(&offset);
+        if (offset <= self.log_start_offset() && !keeps_producers)
             || self.segments.read().keys().next().is_none_or(|base| offset < *base)
         {
             let start = self.log_start_offset().min(offset);
-            self.start_over(&mut writer, start, aside_ms).map_err(|error| self.fail(error))?;
+            self.start_over(&mut writer, start, aside_ms, None).map_err(|error| self.fail(error))?;
             return Ok(self.log_end_offset());
         }
         if let Some(segment) = self.segment_at(offset).filter(|segment| segment.base_offset < offset) {
@@ -111,10 +117,17 @@ impl Log {
         let mut writer = self.writer.lock();
         let _flushing = self.flushing.lock();
         self.check_open()?;
-        self.start_over(&mut writer, offset, None).map_err(|error| self.fail(error))
+        self.start_over(&mut writer, offset, None, None).map_err(|error| self.fail(error))
     }
 
-    fn start_over(&self, writer: &mut Writer, offset: i64, aside_ms: Option<i64>) -> Result<(), LogError> {
+    /// `producers` is the state as of `offset`. It is durable before the new segment exists.
+    pub(crate) fn start_over(
+        &self,
+        writer: &mut Writer,
+        offset: i64,
+        aside_ms: Option<i64>,
+        producers: Option<&ProducerSnapshot>,
+    ) -> Result<(), LogError> {
         writer.truncations += 1;
         let config = self.config();
         self.tail.lock().reset(offset);
@@ -126,6 +139,16 @@ impl Log {
         for segment in &old {
             self.rename_aside(segment, aside_ms)?;
             self.doom_segment(writer, segment, &config)?;
+        }
+        if let Some(producers) = producers {
+            self.sync_dir()?;
+            self.forget_epochs_from(i64::MIN)?;
+            let path = FileKind::Producers.path(&self.dir, offset);
+            self.world
+                .disk
+                .write_file_atomic(&path, &producers.encode())
+                .map_err(|error| LogError::io("writing", &path, error))?;
+            writer.snapshots.remove(&offset);
         }
         let fresh = self.create_segment(&config, offset)?;
         self.sync_dir()?;
@@ -141,7 +164,11 @@ impl Log {
         self.last_aborted.store(-1, Ordering::Release);
         self.update_first_unstable(writer);
         for snapshot in std::mem::take(&mut writer.snapshots) {
-            self.remove_file(&crate::segment::FileKind::Producers.path(&self.dir, snapshot))?;
+            self.remove_file(&FileKind::Producers.path(&self.dir, snapshot))?;
+        }
+        if producers.is_some() {
+            writer.snapshots.insert(offset);
+            self.load_producers(writer)?;
         }
         let mut epochs = self.epochs.write();
         epochs.clear();

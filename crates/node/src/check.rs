@@ -5,13 +5,13 @@ use crate::settings::Settings;
 use base::{Disk, SystemRandom};
 use std::path::{Path, PathBuf};
 
-/// Returns the errors with which SASL listeners and inter-node accounts would stop a start. Warnings are logged as at a start.
+/// Returns the errors with which SASL listeners, inter-node accounts and the bucket's credentials would stop a start. Warnings are logged as at a start.
 pub fn check_authentication(disk: &dyn Disk, settings: &Settings) -> Vec<StartError> {
     let (config, file) = (&settings.broker, settings.jaas.as_ref());
     let listeners =
         kafka::Logins::new(&kafka::LoginSources { config, file, disk, kerberos: settings.kerberos }).err();
     let account = settings.inter_node(&SystemRandom).err();
-    listeners.into_iter().chain(account).map(StartError::from).collect()
+    listeners.into_iter().chain(account).map(StartError::from).chain(settings.store().err()).collect()
 }
 
 /// Validates the content of the data directories, without locking or changing them.

@@ -21,7 +21,7 @@ use crate::{
 };
 use admin::{RunningAdmin, Sources};
 use base::World;
-use broker::{Broker, BrokerOptions};
+use broker::{Broker, BrokerOptions, Tiering};
 use controller::config::SecurityProtocol;
 use controller::{ClusterLevel, Controller, ControllerOptions, layout};
 use coordinators::Coordinators;
@@ -109,6 +109,9 @@ pub enum StartError {
     /// The partitions.
     #[error("the partitions cannot be opened: {0}")]
     Broker(#[from] broker::StartError),
+    /// The configuration of the bucket.
+    #[error("{0}")]
+    Bucket(String),
     /// The node failed before it served.
     #[error("the node failed during startup: {0}")]
     Failed(String),
@@ -140,6 +143,7 @@ pub struct Node {
     balancing: Option<tokio::task::JoinSet<()>>,
     broker: Option<Arc<Broker>>,
     coordinators: Option<Arc<Coordinators>>,
+    store: remote::Store,
     fence: Arc<Fence>,
     /// None where the broker has no threads of its own.
     _watchdog: Option<Watchdog>,
@@ -175,6 +179,7 @@ impl Node {
             disk: &*world.disk,
             kerberos: settings.kerberos,
         })?;
+        let store = settings.store()?;
         migration::move_in(&world, &network, &settings).await?;
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
@@ -280,6 +285,7 @@ impl Node {
             balancing: None,
             broker: None,
             coordinators: None,
+            store,
             fence,
             _watchdog: watchdog,
             broker_runtime,
@@ -363,6 +369,7 @@ impl Node {
             peers: self.ways.as_ref().map(|ways| ways.to_brokers.clone()),
             places: broker_fallbacks(&self.settings),
             in_sync_replicas: self.ways.is_some().then(|| Arc::new(controller.clone()) as _),
+            tiering: Some(Tiering::new(self.world.clone(), self.store.clone(), controller.clone())),
         });
         let broker = self.until_failure(starting).await??;
         // The tree knows all that is here by this node's number now; the rest are strays.

@@ -8,6 +8,7 @@ use net::{Address, Peers};
 use security::jaas::JaasFile;
 use security::sasl::gssapi::OpenService;
 use std::path::PathBuf;
+use std::sync::Arc;
 use uuid::Uuid;
 use zookeeper::ZooKeeperConfig;
 
@@ -57,6 +58,8 @@ pub struct Settings {
     pub supported_level: ClusterLevel,
     /// A runtime for the broker that the simulator drives. Without one the node starts the broker's threads itself.
     pub broker_runtime: Option<tokio::runtime::Handle>,
+    /// A bucket that the simulator or a test provides. Without one the node opens `remote.log.storage.url`.
+    pub bucket: Option<Arc<dyn remote::Bucket>>,
 }
 
 impl Settings {
@@ -86,6 +89,7 @@ impl Settings {
             cluster_size: 1,
             supported_level: ClusterLevel::LATEST,
             broker_runtime: None,
+            bucket: None,
             broker,
         }
     }
@@ -97,6 +101,14 @@ impl Settings {
     pub fn inter_node(&self, random: &dyn base::Random) -> Result<kafka::InterNode, kafka::LoginsError> {
         let quorum = crate::peer_transports::quorum_listener(self);
         kafka::InterNode::new(&self.broker, self.jaas.as_ref(), quorum, self.is_alone(), random)
+    }
+
+    /// The bucket, which is not contacted yet.
+    pub(crate) fn store(&self) -> Result<remote::Store, crate::StartError> {
+        match &self.bucket {
+            None => remote::open(&self.broker).map_err(crate::StartError::Bucket),
+            bucket => Ok(remote::Store::new(bucket.clone())),
+        }
     }
 
     /// Whether the configuration names no other node.

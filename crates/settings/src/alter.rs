@@ -147,7 +147,10 @@ fn validate_overrides(
     }
     match resource {
         AlteredResource::ClientMetrics => MetricsSubscription::new(configs).map(drop),
-        AlteredResource::Topic => validate_topic_config(broker, configs),
+        AlteredResource::Topic => {
+            validate_topic_config(broker, configs)?;
+            super::tiering::check_topic_change(broker, current, configs)
+        }
         AlteredResource::Group => validate_group_config(broker, configs),
         AlteredResource::Broker | AlteredResource::ClusterDefault => {
             validate_broker_overrides(broker, resource, configs).map_err(|error| match error {

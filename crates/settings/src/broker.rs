@@ -10,8 +10,8 @@ use super::def::UpdateMode;
 use super::error::ConfigError;
 use super::fields::{
     BalancerSettings, GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings,
-    QuorumSettings, QuotaSettings, ReplicationSettings, SchemaRegistrySettings, ShareSettings, TopicSettings,
-    TransactionSettings, ZooKeeperSettings,
+    QuorumSettings, QuotaSettings, RemoteSettings, ReplicationSettings, SchemaRegistrySettings,
+    ShareSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
 };
 use super::layers::{ConfigMap, Layers};
 use super::listener::{
@@ -20,6 +20,7 @@ use super::listener::{
 };
 use super::registry::{broker_config, broker_config_or_listener_override, listener_override_base};
 use super::support::{ConfigWarning, access_refusal, check_value, judge};
+use super::tiering;
 use super::value::ConfigValue;
 
 /// The effective settings of a broker, from its configuration file and the dynamic settings in the tree.
@@ -61,6 +62,8 @@ pub struct BrokerConfig {
     pub replication: ReplicationSettings,
     /// Drains and automatic balancing.
     pub balancer: BalancerSettings,
+    /// Tiered storage.
+    pub remote: RemoteSettings,
     /// Groups.
     pub groups: GroupSettings,
     /// The settings of a group that has none of its own.
@@ -105,7 +108,8 @@ impl BrokerConfig {
         if !judged.errors.is_empty() {
             return Err(judged.errors);
         }
-        let layers = Layers::new(with_both_ids(judged.kept), ConfigMap::new(), ConfigMap::new());
+        let layers =
+            Layers::new(tiering::normalize(with_both_ids(judged.kept)), ConfigMap::new(), ConfigMap::new());
         let config = BrokerConfig::build(layers)?;
         let warnings = judged.warnings.into_iter().chain(config.access.warning());
         Ok((config, warnings.collect()))
@@ -211,6 +215,7 @@ impl BrokerConfig {
             log: LogSettings::read(&layers),
             replication: ReplicationSettings::read(&layers),
             balancer: BalancerSettings::read(&layers),
+            remote: RemoteSettings::read(&layers),
             groups: GroupSettings::read(&layers),
             group_defaults: GroupConfig::read(&GroupLayers { broker: &layers, own: &ConfigMap::new() }),
             offsets: OffsetsSettings::read(&layers),
@@ -224,6 +229,7 @@ impl BrokerConfig {
         };
         let mut conflicts = config.conflicts();
         conflicts.extend(check_group_bounds(&config.layers));
+        conflicts.extend(tiering::check_broker(&config).err());
         if conflicts.is_empty() { Ok(config) } else { Err(conflicts) }
     }
 

@@ -28,6 +28,26 @@ macro_rules! settings {
 }
 
 settings! {
+    /// Tiered storage. The credentials are left out, so that they cannot be printed by accident.
+    RemoteSettings {
+        url: Option<String> = "remote.log.storage.url",
+        s3_endpoint: Option<String> = "remote.log.storage.s3.endpoint",
+        s3_region: Option<String> = "remote.log.storage.s3.region",
+        s3_instance_credentials: bool = "remote.log.storage.s3.instance.credentials.enable",
+        task_interval_ms: i64 = "remote.log.manager.task.interval.ms",
+        roll_ms: i64 = "remote.log.roll.ms",
+        delete_delay_ms: i64 = "remote.log.delete.delay.ms",
+        sweep_interval_ms: i64 = "remote.log.sweep.interval.ms",
+        cache_bytes: i64 = "remote.log.reader.cache.bytes",
+        copy_bytes_per_second: i64 = "remote.log.manager.copy.max.bytes.per.second",
+        fetch_bytes_per_second: i64 = "remote.log.manager.fetch.max.bytes.per.second",
+        fetch_max_wait_ms: i32 = "remote.fetch.max.wait.ms",
+        list_offsets_timeout_ms: i64 = "remote.list.offsets.request.timeout.ms",
+        follower_starts_at_tiered_end: bool = "follower.fetch.last.tiered.offset.enable",
+    }
+}
+
+settings! {
     /// The schema registry.
     SchemaRegistrySettings {
         listeners: Vec<String> = "schema.registry.listeners",

@@ -22,6 +22,7 @@ mod listener;
 mod registry;
 mod support;
 mod tables;
+mod tiering;
 mod topic;
 mod value;
 mod zookeeper;
@@ -42,8 +43,8 @@ pub use effect::Effect;
 pub use error::ConfigError;
 pub use fields::{
     BalancerSettings, GroupConfig, GroupSettings, LogSettings, NetworkSettings, OffsetsSettings,
-    QuorumSettings, ReplicationSettings, SchemaRegistrySettings, ServerSettings, ShareSettings,
-    TopicSettings, TransactionSettings, ZooKeeperSettings,
+    QuorumSettings, RemoteSettings, ReplicationSettings, SchemaRegistrySettings, ServerSettings,
+    ShareSettings, TopicSettings, TransactionSettings, ZooKeeperSettings,
 };
 pub use layers::ConfigMap;
 pub use listener::{Listener, QuorumVoter, SecurityProtocol};

@@ -229,6 +229,11 @@ impl TopicConfig {
         }
     }
 
+    /// Whether the topic uses tiered storage. A compacted topic never does.
+    pub fn is_tiered(&self) -> bool {
+        self.remote_storage_enable && !self.cleanup_policy.compact
+    }
+
     /// Whether the broker validates the schema IDs of keys or values.
     pub fn validates_schemas(&self) -> bool {
         self.key_schema_validation.or(self.value_schema_validation).is_some()
@@ -260,7 +265,7 @@ pub fn validate_topic_config(broker: &BrokerConfig, overrides: &ConfigMap) -> Re
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         )));
     }
-    Ok(())
+    super::tiering::check_topic(broker, &topic)
 }
 
 /// The smallest segment that a topic may ask for in tests. Kafka sets no bound, but a segment of no bytes holds no record.

@@ -51,6 +51,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
         cluster_size: config.cluster.size,
         supported_level: node::ClusterLevel::LATEST,
         broker_runtime: None,
+        bucket: None,
         broker: config.broker,
     }
 }

@@ -79,6 +79,10 @@ pub(crate) async fn fetch(
         let _in_time = tokio::time::timeout(max_wait, round.wait()).await;
         round.read_stale();
     }
+    if let Some(wait) = round.remote_wait() {
+        round.limits.min_bytes = 1;
+        let _in_time = Box::pin(tokio::time::timeout(wait.saturating_sub(max_wait), round.wait())).await;
+    }
     if round.is_cold() {
         Box::pin(round.wait_for_disk()).await;
     }
@@ -124,6 +128,19 @@ impl Round {
     /// Whether a partition is being read from disk.
     fn is_cold(&self) -> bool {
         self.waiter.is_some() && self.slots.iter().any(|slot| slot.prefetch.is_needed())
+    }
+
+    /// `remote.fetch.max.wait.ms`, if the response would be empty and a partition is being read from the bucket.
+    fn remote_wait(&self) -> Option<Duration> {
+        if self.slots.iter().any(|slot| slot.size > 0 || slot.complete) {
+            return None;
+        }
+        self.slots.iter().find_map(|slot| match &slot.source {
+            Ok(Source::Partition(partition)) if partition.is_remote(slot.request.fetch_offset) => Some(
+                crate::partitions::millis(partition.view().broker_config.remote.fetch_max_wait_ms.into()),
+            ),
+            _ => None,
+        })
     }
 
     /// Waits for the cold partitions only.
@@ -324,6 +341,12 @@ fn refused(
     let Some(source) = source else { return result };
     if matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH) {
         result.current_leader = source.current_leader();
+    }
+    if error == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE
+        && let Source::Partition(partition) = source
+    {
+        // This saves the follower the ListOffsets request that Kafka's sends.
+        result.log_start_offset = partition.follower_start(request);
     }
     if error == ErrorCode::OFFSET_OUT_OF_RANGE
         && matches!(limits.reader, Reader::Replica(_))

@@ -45,15 +45,15 @@ impl Partition {
 
     /// The offsets and the last leader epochs of the log. An epoch without records says nothing about the log and is left out.
     pub(crate) fn extent(&self) -> LogExtent {
-        let (start_offset, end_offset) = (self.log.log_start_offset(), self.log.log_end_offset());
+        let (start_offset, end_offset) = (self.log_start_offset(), self.log.log_end_offset());
         let mut epochs = Vec::new();
         let mut end = end_offset;
         while end > start_offset
             && epochs.len() < LogExtent::EPOCHS_MAX
-            && let Some(epoch) = self.log.epoch_at(end - 1)
+            && let Some(epoch) = self.epoch_at(end - 1)
         {
             epochs.push((epoch, end));
-            end = self.log.end_offset_for_epoch(epoch - 1).1;
+            end = self.end_offset_for_epoch(epoch - 1).1;
         }
         LogExtent { start_offset, end_offset, epochs }
     }

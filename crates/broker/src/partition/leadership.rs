@@ -149,6 +149,8 @@ pub(crate) struct Leadership {
     pub(crate) since_epoch: i32,
     /// Where this leader's epoch began.
     pub(crate) epoch_start: i64,
+    /// Whether this leader lacks records that are in the bucket, and must not serve yet.
+    pub(crate) awaits_restart: bool,
     pub(crate) terms: ReplicaSettings,
     pub(crate) followers: BTreeMap<i32, FollowerState>,
     pending: Option<Pending>,
@@ -161,6 +163,7 @@ impl Leadership {
             role: Role::UNKNOWN,
             since_epoch: -1,
             epoch_start: 0,
+            awaits_restart: false,
             terms: ReplicaSettings::default(),
             followers: BTreeMap::new(),
             pending: None,
@@ -271,7 +274,7 @@ impl Leadership {
         lag_max_ms: u64,
         may_join: impl Fn(i32, &FollowerState) -> bool,
     ) -> Option<i64> {
-        if !self.is_leader() || self.is_under_min_insync() || self.role.has_elr {
+        if !self.is_leader() || self.is_under_min_insync() || self.role.has_elr || self.awaits_restart {
             return None;
         }
         let mut committed = log_end;

@@ -250,7 +250,8 @@ impl Partition {
         best.map(|(id, _)| *id)
     }
 
-    /// Removes the records below an offset, -1 for all that is committed; that offset.
+    /// Removes the records below an offset, -1 for all that is committed; that offset. A tiered partition only validates it,
+    /// because its log start offset changes through the tree.
     ///
     /// # Errors
     /// `POLICY_VIOLATION` for a topic that is only compacted, `OFFSET_OUT_OF_RANGE` for an offset that is not
@@ -265,6 +266,9 @@ impl Partition {
         let offset = if offset == -1 { high_watermark } else { offset };
         if offset < 0 || offset > high_watermark {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+        }
+        if self.is_tiered() {
+            return Ok(offset);
         }
         let deleted = self.log.delete_records_before(offset);
         let note = |error: &LogError| self.note_failure(error);
@@ -283,6 +287,6 @@ impl Partition {
         let followers = leadership.followers.iter();
         let starts =
             followers.filter(|(id, _)| self.peer_brokers.is_alive(**id)).map(|(_, state)| state.log_start);
-        Ok(starts.fold(self.log.log_start_offset(), i64::min))
+        Ok(starts.fold(self.log_start_offset(), i64::min))
     }
 }

@@ -13,12 +13,14 @@ mod leadership;
 mod leading;
 mod reading;
 mod repair;
+mod tiered;
 mod transactions;
 
 use crate::ErrorCode;
 use crate::cold_reads::PARTITION_PREFETCHES_MAX;
 use crate::replication::PeerBrokers;
 use crate::requests::{Acks, ProducedPartition};
+use crate::tiering::Tier;
 use crate::traffic::Traffic;
 use crate::waiters::{Waiter, Waiters};
 use base::RwLock;
@@ -27,8 +29,8 @@ use controller::view::ClusterView;
 use log::{
     AppendInfo, AppendOrigin, Batch, BatchBuilder, BatchError, Codec, Log, LogConfig, LogError, Rules,
 };
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
@@ -40,6 +42,7 @@ use leadership::Leadership;
 pub(crate) use leadership::{FollowerFetch, FollowerState, ReplicaSettings, Role, RoleChange};
 pub(crate) use log::{Guard, Marker};
 pub use reading::{PartitionRead, ReadOptions, Reader};
+pub(crate) use tiered::Restart;
 
 /// A replica on this node.
 pub struct Partition {
@@ -60,6 +63,7 @@ pub struct Partition {
     /// How often the log's end was taken back.
     cuts: AtomicU64,
     integrity: Integrity,
+    tier: OnceLock<Arc<Tier>>,
     /// What went through it.
     traffic: Traffic,
     /// Set when the partition is deleted or moved away; whoever still holds it gets NOT_LEADER_OR_FOLLOWER.
@@ -107,6 +111,7 @@ impl Partition {
             unseen_bytes: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
             integrity: Integrity::default(),
+            tier: OnceLock::new(),
             traffic: Traffic::default(),
             gone: AtomicBool::new(false),
         }
@@ -186,6 +191,7 @@ impl Partition {
         leadership.terms = terms;
         let turn = leadership.take_over(role, self.log.log_end_offset(), self.peer_brokers.now_ms());
         if turn.new_epoch {
+            self.check_against_remote(&mut leadership);
             let outcome = match leadership.is_leader() {
                 true => self.log.start_epoch(leadership.role.leader_epoch),
                 false => self.forget_unattributed(),
@@ -240,7 +246,7 @@ impl Partition {
         must_lead: bool,
     ) -> Result<(), ErrorCode> {
         let own = leadership.role.leader_epoch;
-        if self.gone.load(Ordering::Acquire) {
+        if self.gone.load(Ordering::Acquire) || leadership.awaits_restart {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         if self.log.offline_reason().is_some() {
@@ -412,7 +418,7 @@ impl Partition {
             last_offset: info.last_offset,
             leader_epoch: epoch,
             log_append_time_ms: info.log_append_time,
-            log_start_offset: info.log_start_offset,
+            log_start_offset: self.start_before(info.log_start_offset),
         };
         Ok((appended, info.batches))
     }

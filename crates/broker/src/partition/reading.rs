@@ -157,20 +157,37 @@ impl Partition {
         portion: ReadOptions,
         fresh: bool,
     ) -> Result<PartitionRead, ErrorCode> {
-        let (read, leader_end) = self.read_as(request, reader, portion)?;
-        if let Reader::Replica(replica) = reader
-            && fresh
-            && read.diverging.is_none()
-        {
-            let fetch = FollowerFetch {
-                offset: request.fetch_offset,
-                log_start: request.log_start_offset,
-                broker_epoch: replica.epoch,
-                leader_end,
-            };
-            self.note_fetch(replica.id, fetch)?;
+        let (read, leader_end) = match self.read_as(request, reader, portion) {
+            Ok(found) => found,
+            Err(error) => {
+                if error == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE {
+                    // The follower will empty its log, so it must not count as having any later record.
+                    self.note_request(request, reader, self.log.log_end_offset())?;
+                }
+                return Err(error);
+            }
+        };
+        if fresh && read.diverging.is_none() {
+            self.note_request(request, reader, leader_end)?;
         }
         Ok(read)
+    }
+
+    #[inline]
+    fn note_request(
+        &self,
+        request: &FetchPartition,
+        reader: &Reader,
+        leader_end: i64,
+    ) -> Result<(), ErrorCode> {
+        let Reader::Replica(replica) = reader else { return Ok(()) };
+        let fetch = FollowerFetch {
+            offset: request.fetch_offset,
+            log_start: request.log_start_offset,
+            broker_epoch: replica.epoch,
+            leader_end,
+        };
+        self.note_fetch(replica.id, fetch)
     }
 
     /// The read itself, and where the log ended before it. The role cannot change meanwhile.
@@ -204,7 +221,7 @@ impl Partition {
         let log_end = self.log.log_end_offset();
         let high_watermark = self.log.high_watermark();
         let last_stable_offset = self.log.last_stable_offset().min(high_watermark);
-        let log_start_offset = self.log.log_start_offset();
+        let log_start_offset = self.log_start_offset();
         let until = match reader {
             Reader::Replica(_) => log_end,
             Reader::Consumer { isolation: Isolation::ReadUncommitted, .. } => high_watermark,
@@ -230,7 +247,7 @@ impl Partition {
             return Ok((read, log_end));
         }
         if request.last_fetched_epoch >= 0 {
-            let (epoch, end) = self.log.end_offset_for_epoch(request.last_fetched_epoch);
+            let (epoch, end) = self.end_offset_for_epoch(request.last_fetched_epoch);
             if epoch < 0 || end < 0 || request.fetch_offset < log_start_offset {
                 return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
             }
@@ -245,6 +262,11 @@ impl Partition {
         }
         let throttle = match reader {
             Reader::Replica(replica) => {
+                if self.tier().is_some()
+                    && (log_start_offset..self.follower_start(request)).contains(&request.fetch_offset)
+                {
+                    return Err(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
+                }
                 // The high watermark waits for a replica that has caught up, so throttling it would delay producers.
                 let is_moving = leadership.terms.move_target == Some(replica.id)
                     && request.fetch_offset < read.high_watermark;
@@ -259,14 +281,7 @@ impl Partition {
         let (max_bytes, at_least_one) = if held_back { (0, false) } else { (max_bytes, at_least_one) };
         let limits = ReadLimits { max_bytes, at_least_one, until };
         let size = portion.attempt(|| {
-            let size = read.take(match takes_files && !may_block {
-                true => self.log.lend(request.fetch_offset, limits)?,
-                false => ZeroCopyRead::Copied(self.log.read(request.fetch_offset, limits)?),
-            });
-            if size > 0 && reader.is_read_committed() {
-                self.add_aborted(&mut read, request.fetch_offset)?;
-            }
-            Ok::<_, LogError>(size)
+            self.read_local(&mut read, request.fetch_offset, reader, limits, takes_files && !may_block)
         });
         let Some(size) = size else { return Ok((read.missed(max_bytes > 0 || at_least_one), log_end)) };
         match size {
@@ -278,9 +293,34 @@ impl Partition {
             }
             Err(error) => {
                 drop(leadership);
-                Err(self.read_failed(&error))
+                match error {
+                    LogError::OffsetOutOfRange { .. } => {
+                        Ok((self.read_remote(read, request.fetch_offset, reader, limits)?, log_end))
+                    }
+                    error => Err(self.read_failed(&error)),
+                }
             }
         }
+    }
+
+    /// Puts records of the local log into `read`. Returns their size in bytes.
+    #[inline]
+    pub(super) fn read_local(
+        &self,
+        read: &mut PartitionRead,
+        offset: i64,
+        reader: &Reader,
+        limits: ReadLimits,
+        takes_files: bool,
+    ) -> Result<usize, LogError> {
+        let size = read.take(match takes_files {
+            true => self.log.lend(offset, limits)?,
+            false => ZeroCopyRead::Copied(self.log.read(offset, limits)?),
+        });
+        if size > 0 && reader.is_read_committed() {
+            self.add_aborted(read, offset)?;
+        }
+        Ok(size)
     }
 
     /// Names the aborted transactions among the records that were read from `offset` on.
@@ -300,10 +340,10 @@ impl Partition {
     pub(crate) fn range(&self) -> (i64, i64, i32, i64) {
         let end = self.log.log_end_offset();
         let epoch = self.log.latest_epoch().unwrap_or(-1);
-        (self.log.log_start_offset(), self.log.high_watermark(), epoch, end)
+        (self.log_start_offset(), self.log.high_watermark(), epoch, end)
     }
 
-    /// Looks up an offset by time (ListOffsets).
+    /// Looks up an offset (ListOffsets). A search by time covers the local log; [`Partition::search_remote`] completes it.
     ///
     /// # Errors
     /// `OFFSET_NOT_AVAILABLE` while the high watermark lies before this leader's epoch, and those of
@@ -323,17 +363,21 @@ impl Partition {
             Ok(ListedOffset { error: ErrorCode::NONE, timestamp, offset, leader_epoch })
         };
         let nothing = found(-1, -1, -1);
+        let at = |offset| found(-1, offset, self.epoch_at(offset).unwrap_or(-1));
+        let remote = self.tier().filter(|_| self.is_tiered()).map(|tier| tier.log.load());
         match timestamp {
             LATEST => {
                 self.check_caught_up()?;
                 found(-1, end, leader_epoch)
             }
-            EARLIEST | EARLIEST_LOCAL => {
-                let start = self.log.log_start_offset();
-                found(-1, start, self.log.epoch_at(start).unwrap_or(-1))
+            EARLIEST => at(self.log_start_offset()),
+            EARLIEST_LOCAL => at(self.log.log_start_offset()),
+            LATEST_TIERED => {
+                remote.filter(|it| !it.segments.is_empty()).map_or(nothing, |it| at(it.end_offset() - 1))
             }
-            // Nothing is tiered, so no offset is.
-            LATEST_TIERED | EARLIEST_PENDING_UPLOAD => nothing,
+            EARLIEST_PENDING_UPLOAD => {
+                remote.map_or(nothing, |it| at(it.end_offset().max(self.log_start_offset())))
+            }
             _ => {
                 let located = match timestamp {
                     MAX_TIMESTAMP => self.log.max_timestamp_offset(),
@@ -347,6 +391,46 @@ impl Partition {
                 }
             }
         }
+    }
+
+    /// Completes a search by time, whose result in the local log was `local`, with the records that are only in the
+    /// bucket. Records move from the first tier to the second, so this order misses none. A `timeout_ms` of 0 selects
+    /// `remote.list.offsets.request.timeout.ms`.
+    ///
+    /// # Errors
+    /// `REQUEST_TIMED_OUT` if the bucket does not deliver.
+    pub async fn search_remote(
+        &self,
+        mut timestamp: i64,
+        local: ListedOffset,
+        timeout_ms: i64,
+    ) -> Result<ListedOffset, ErrorCode> {
+        let Some(tier) = self.tier() else { return Ok(local) };
+        let offsets = self.log_start_offset()..self.log.log_start_offset();
+        if timestamp == MAX_TIMESTAMP {
+            timestamp = tier
+                .log
+                .load()
+                .segments
+                .iter()
+                .map(|it| it.max_timestamp)
+                .fold(local.timestamp.max(0), i64::max);
+        }
+        let timeout_ms = if timeout_ms > 0 {
+            timeout_ms
+        } else {
+            self.view().broker_config.remote.list_offsets_timeout_ms
+        };
+        let search = tokio::time::timeout(
+            crate::partitions::millis(timeout_ms),
+            tier.search(self, timestamp, offsets),
+        );
+        Ok(search.await.map_err(|_| ErrorCode::REQUEST_TIMED_OUT)?.map_or(local, |found| ListedOffset {
+            error: ErrorCode::NONE,
+            timestamp: found.timestamp,
+            offset: found.offset,
+            leader_epoch: found.leader_epoch,
+        }))
     }
 
     /// Returns OFFSET_NOT_AVAILABLE while the high watermark has not reached the beginning of this leader's epoch.
@@ -372,7 +456,7 @@ impl Partition {
     /// Those of [`Partition::read`] about leaders.
     pub fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<EpochEnd, ErrorCode> {
         self.check_leader(current_leader_epoch)?;
-        let (leader_epoch, end_offset) = self.log.end_offset_for_epoch(epoch);
+        let (leader_epoch, end_offset) = self.end_offset_for_epoch(epoch);
         Ok(EpochEnd { error: ErrorCode::NONE, leader_epoch, end_offset })
     }
 }

@@ -66,6 +66,7 @@ impl Partitions {
             // old one's start would be removed. Nothing is appended to new logs before this.
             self.checkpoint_all();
         }
+        self.update_changed_tiers(view, &before);
         let own = |view: &ClusterView| view.brokers.get(&self.peer_brokers.node_id()).cloned();
         let registered_anew = own(&before) != own(view);
         let settings_changed = first || !Arc::ptr_eq(&before.broker_config, &view.broker_config);
@@ -314,6 +315,10 @@ impl Partitions {
 
     /// Notes what this node has of a partition. Others are told if it serves again.
     pub(super) fn host(&self, topic: &Arc<str>, index: i32, topic_id: Uuid, hosted: Hosted) {
+        if let Hosted::Online(replica) = &hosted {
+            let is_enabled = replica.partition.log().config().local_retention.is_some();
+            self.update_tier(&replica.partition, &self.peer_brokers.view(), is_enabled);
+        }
         let mut topics = self.topics.write();
         *self.listed.lock() = None;
         self.has_absent.fetch_or(matches!(hosted, Hosted::Offline(_)), Ordering::Relaxed);
@@ -385,6 +390,7 @@ impl Partitions {
                 copies_throttled: topic.config.follower_throttled_replicas.contains(index, node_id),
             };
             self.validates_schemas.fetch_or(topic.config.validates_schemas(), Ordering::Release);
+            self.update_tier(&partition, view, topic.config.is_tiered());
             let turn = partition.follow(role, config.clone(), terms);
             self.note_state(&partition, state, view);
             if turn.resigned {

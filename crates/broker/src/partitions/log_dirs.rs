@@ -202,8 +202,13 @@ impl LogDirectories {
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
         let dir = folder.dir.path().join(format!("{partition}.{}{COPY_SUFFIX}", unique.simple()));
         let log = Log::open(self.options_of(dir, of, (0, 0, 0)))?;
-        if of.log_start_offset() > 0 {
-            log.truncate_fully_and_start_at(of.log_start_offset())?;
+        match of.log_start_offset() {
+            0 => {}
+            // The producers of records that are only in the bucket cannot be derived from the copied ones.
+            start if of.config().local_retention.is_some() && of.segment_offsets().contains(&start) => {
+                log.restart_at(start, &of.producers_at(start)?, false)?
+            }
+            start => log.truncate_fully_and_start_at(start)?,
         }
         Ok(log)
     }

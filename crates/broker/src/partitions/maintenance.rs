@@ -141,7 +141,7 @@ impl Partitions {
     pub(crate) fn enforce_retention(&self) {
         self.expire_set_aside_files();
         self.each(|replica| {
-            let removed = replica.partition.log().enforce_retention()?;
+            let removed = replica.partition.enforce_retention()?;
             if removed > 0 {
                 tracing::debug!(partition = %replica.partition, segments = removed, "old segments removed");
                 // Consumers that wait below the new start must hear of it, and replicas follow it.
@@ -272,6 +272,6 @@ fn high_watermark_interval(config: &BrokerConfig) -> Duration {
 }
 
 /// Milliseconds of a setting; at least one, so that a loop never spins.
-pub(super) fn millis(ms: i64) -> Duration {
+pub(crate) fn millis(ms: i64) -> Duration {
     Duration::from_millis(ms.max(1).unsigned_abs())
 }

@@ -13,6 +13,7 @@ mod moving;
 mod scrub;
 mod settings;
 mod space;
+mod tiered;
 mod topic_id_files;
 
 use crate::ErrorCode;
@@ -22,6 +23,7 @@ use crate::partition::Partition;
 use crate::replication::PeerBrokers;
 use crate::requests::{LogDirDescription, ReplicaSize, TopicKey};
 use crate::source::Source;
+use crate::tiering::Tiering;
 use crate::traffic::PartitionMetrics;
 use crate::znodes::{ZNODES_TOPIC, Znodes};
 use base::{Mutex, RwLock, World};
@@ -39,6 +41,7 @@ use uuid::Uuid;
 
 pub(crate) use evidence::Queue;
 pub(crate) use follow::Change;
+pub(crate) use maintenance::millis;
 pub(crate) use moving::Step;
 pub(crate) use settings::log_config;
 
@@ -83,6 +86,8 @@ pub struct Partitions {
     /// Where reads wait for the disk.
     pub cold_reads: Arc<ColdReads>,
     peer_brokers: Arc<PeerBrokers>,
+    /// Tiered storage; none in tests without a controller.
+    pub tiering: Option<Arc<Tiering>>,
     folders: LogDirectories,
     znodes: Option<Arc<Znodes>>,
     topics: RwLock<HashMap<Arc<str>, Topic>>,
@@ -114,6 +119,7 @@ impl Partitions {
         dirs: Vec<Arc<LogDir>>,
         tail: Arc<TailBudget>,
         znodes: Option<Arc<Znodes>>,
+        tiering: Option<Arc<Tiering>>,
     ) -> Result<Partitions, LogError> {
         let folders = LogDirectories::open(world.clone(), dirs, tail)?;
         let (applied, _) = watch::channel(Arc::new(ClusterView::default()));
@@ -123,6 +129,7 @@ impl Partitions {
             lease: BrokerLease::new(world.clock.clone()),
             world,
             peer_brokers,
+            tiering,
             folders,
             znodes,
             topics: RwLock::new(HashMap::new()),
@@ -329,11 +336,12 @@ impl Partitions {
                 topic: partition.topic().clone(),
                 partition: partition.index(),
                 size: log.size(),
-                log_start_offset: log.log_start_offset(),
+                log_start_offset: partition.log_start_offset(),
                 log_end_offset: log.log_end_offset(),
                 high_watermark: log.high_watermark(),
                 traffic: partition.traffic().numbers(),
                 integrity: log.integrity_metrics(),
+                remote: partition.tier().map(|tier| tier.metrics()),
             }
         };
         self.replicas().iter().map(numbers).collect()

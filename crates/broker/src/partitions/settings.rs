@@ -1,6 +1,6 @@
 //! A topic's effective settings as its logs take them.
 use controller::config::{BrokerConfig, CleanupPolicy, TimestampType, TopicCompression, TopicConfig};
-use log::{Codec, Compression, LogConfig};
+use log::{Codec, Compression, LogConfig, Retention};
 
 /// The settings of a topic's logs on this broker. Sizes that a row of the settings cannot make negative are taken as they are.
 pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
@@ -13,6 +13,9 @@ pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfi
         index_interval_bytes: size(topic.index_interval_bytes),
         retention_ms: topic.retention_ms,
         retention_bytes: topic.retention_bytes,
+        local_retention: topic
+            .is_tiered()
+            .then_some(Retention { ms: topic.local_retention_ms, bytes: topic.local_retention_bytes }),
         flush_messages: topic.flush_messages,
         flush_ms: topic.flush_ms,
         cleanup: log::CleanupPolicy { delete, compact },

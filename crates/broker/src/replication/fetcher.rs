@@ -570,6 +570,10 @@ fn take_data(partition: &Partition, asked: SessionPartition, data: &PartitionDat
                 Err(error) => Err(error),
             }
         }
+        ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {
+            partition.skip_uploaded(epoch, asked.offset, data.log_start_offset);
+            return Err(data.error_code.to_string());
+        }
         error => return Err(error.to_string()),
     };
     done.map_err(|error| {

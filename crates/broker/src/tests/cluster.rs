@@ -168,6 +168,7 @@ impl TestCluster {
         let views = self.shared.views.lock().entry(id).or_insert_with(|| watch::channel(truth).0).subscribe();
         let transport = TestTransport { from: id, shared: self.shared.clone() };
         let broker = Broker::start(BrokerOptions {
+            tiering: None,
             world,
             node_id: id,
             log_dirs: std::iter::once(dir).chain(second).collect(),

@@ -338,6 +338,7 @@ impl Setup {
             log_dirs.push(open_once_free(&world, &self.folder.path().join(format!("data{index}"))).await);
         }
         let broker = Broker::start(BrokerOptions {
+            tiering: None,
             world: world.clone(),
             node_id: NODE,
             log_dirs,

@@ -82,6 +82,9 @@ impl Controller {
                 ConfigChanges::Incremental(changes) => alter_incrementally(broker, kind, current, changes)?,
                 ConfigChanges::Replacement(pairs) => replace_all(broker, kind, current, pairs)?,
             };
+            if let ConfigResource::Topic(name) = resource {
+                crate::tiering::check_topic(&view, name, &wanted)?;
+            }
             if validate_only {
                 return Ok(());
             }

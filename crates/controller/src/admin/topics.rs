@@ -346,6 +346,7 @@ fn check_new(view: &ClusterView, topic: &NewTopic) -> Result<ConfigMap, AdminErr
     let given = topic.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
     let overrides: ConfigMap = given.collect();
     validate_topic_config(&view.broker_config, &overrides)?;
+    crate::tiering::check_topic(view, &topic.name, &overrides)?;
     Ok(overrides)
 }
 

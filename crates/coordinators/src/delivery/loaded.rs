@@ -307,7 +307,8 @@ impl LoadedPartition {
                     (self.partition.clone(), self.store.world.clock.wall_ms().saturating_sub(ms).max(0));
                 let search = move || partition.list_offset(since, -1, Isolation::ReadUncommitted);
                 let listed = self.store.partitions.cold_reads.search(search).await;
-                let found = listed.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??.offset;
+                let local = listed.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)??;
+                let found = self.partition.search_remote(since, local, 0).await?.offset;
                 Ok(if found < 0 { end } else { found })
             }
         }

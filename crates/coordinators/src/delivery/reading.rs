@@ -120,7 +120,7 @@ impl LoadedPartition {
         max_bytes: usize,
         config: &GroupConfig,
     ) -> Result<Option<(i64, PartitionRead)>, ErrorCode> {
-        share.follow_log_start(self.partition.log().log_start_offset());
+        share.follow_log_start(self.partition.log_start_offset());
         let Some(fetch_offset) = share.next_offset(config) else { return Ok(None) };
         let request = FetchPartition {
             topic: TopicKey::Id(self.key.partition.0),

@@ -85,11 +85,9 @@ server_rows! { LOG, Kafka, Always, Acts;
     "log.index.size.max.bytes", Int, Some("10485760"), AtLeast(4), ClusterWide,
         "Server default of segment.index.bytes: the largest size of an index file, in bytes.";
     "log.local.retention.bytes", Long, Some("-2"), AtLeast(-2), ClusterWide,
-        "Server default of local.retention.bytes for tiered topics, in bytes; -2 follows log.retention.bytes.",
-        Nothing(NO_TIERS);
+        "Server default of local.retention.bytes for tiered topics, in bytes; -2 follows log.retention.bytes.";
     "log.local.retention.ms", Long, Some("-2"), AtLeast(-2), ClusterWide,
-        "Server default of local.retention.ms for tiered topics, in milliseconds; -2 follows log.retention.ms.",
-        Nothing(NO_TIERS);
+        "Server default of local.retention.ms for tiered topics, in milliseconds; -2 follows log.retention.ms.";
     "log.message.timestamp.after.max.ms", Long, Some("3600000"), AtLeast(0), ClusterWide,
         "Server default of message.timestamp.after.max.ms: how far timestamps may be ahead of the \
          clock, in milliseconds.";

@@ -201,7 +201,7 @@ pub const BROKER_SECTIONS: &[Section] = &[
     Section::new("Authorization, SASL and delegation tokens", &[sasl::SASL, sasl::AUTHORIZER]),
     Section::new("TLS", &[ssl::SSL]),
     Section::new("Share groups", &[share::SHARE, share::SHARE_INTERNAL]),
-    Section::new("Tiered storage", &[remote::REMOTE, remote::REMOTE_INTERNAL]),
+    Section::new("Tiered storage", &[remote::BUCKET, remote::REMOTE, remote::REMOTE_INTERNAL]),
     Section::new("Schema registry", &[schemas::REGISTRY]),
     Section::new("Keys that only Zoolog has", &[zoolog::ZOOLOG]),
     Section::new("Keys of Kafka before 4.0", &[legacy::LEGACY]),
@@ -224,6 +224,7 @@ pub(super) fn is_outside_kafka_config(name: &str) -> bool {
         schemas::REGISTRY,
         zoolog::ZOOLOG,
         balancer::BALANCER,
+        remote::BUCKET,
     ];
     outside.into_iter().flatten().any(|def| def.name == name)
 }

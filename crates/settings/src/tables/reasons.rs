@@ -10,9 +10,9 @@ pub(super) const ONE_POOL: &str =
     "thread pools are sized by the number of available CPUs; limit those externally (taskset, CPUQuota=)";
 /// Memory and pace of loading and writing coordinators' state.
 pub(super) const COORDINATORS_PACE: &str = "coordinators write without delay and read in fixed-size chunks";
-/// Tiered storage.
-pub(super) const NO_TIERS: &str =
-    "there is no tiered storage; retention.ms and retention.bytes limit disk usage";
+/// Thread pools, quota windows and plug-ins of tiered storage.
+pub(super) const BUILT_IN_TIERING: &str =
+    "tiered storage is built in and has fixed concurrency; see remote.log.storage.url";
 /// Throttles of replication.
 pub(super) const FIXED_WINDOW: &str = "replication throttling uses a fixed window";
 /// Moves between folders.

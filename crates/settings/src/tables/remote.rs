@@ -3,18 +3,21 @@
 //! Names, types, defaults and ranges are those of Kafka 4.3; the sentences are our own.
 use super::server_rows;
 
-server_rows! { REMOTE, Kafka, Always, Nothing(NO_TIERS);
+server_rows! { REMOTE, Kafka, Always, Nothing(BUILT_IN_TIERING);
     "remote.fetch.max.wait.ms", Int, Some("500"), AtLeast(1), ClusterWide,
-        "How long a fetch waits for data from the remote store, in milliseconds.";
+        "How long a fetch waits for data from the remote store, in milliseconds.",
+        Acts;
     "remote.list.offsets.request.timeout.ms", Long, Some("30000"), AtLeast(1), ClusterWide,
-        "How long a ListOffsets request waits for the remote store, in milliseconds.";
+        "How long a ListOffsets request waits for the remote store, in milliseconds.",
+        Acts;
     "remote.log.index.file.cache.total.size.bytes", Long, Some("1073741824"), AtLeast(1), ClusterWide,
         "How many bytes of local disk cache the indexes of remote segments may take.";
     "remote.log.manager.copier.thread.pool.size", Int, Some("10"), AtLeast(1), ClusterWide,
         "How many threads copy segments to the remote store.";
     "remote.log.manager.copy.max.bytes.per.second", Long, Some("9223372036854775807"),
         AtLeast(1), ClusterWide,
-        "The maximum upload rate to the remote store, in bytes per second.";
+        "The maximum upload rate to the remote store, in bytes per second.",
+        Acts;
     "remote.log.manager.copy.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
         "The number of samples retained for the remote copy quota.";
     "remote.log.manager.copy.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
@@ -23,7 +26,8 @@ server_rows! { REMOTE, Kafka, Always, Nothing(NO_TIERS);
         "How many threads remove expired remote segments.";
     "remote.log.manager.fetch.max.bytes.per.second", Long, Some("9223372036854775807"),
         AtLeast(1), ClusterWide,
-        "The maximum read rate from the remote store, in bytes per second.";
+        "The maximum read rate from the remote store, in bytes per second.",
+        Acts;
     "remote.log.manager.fetch.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly,
         "The number of samples retained for the remote fetch quota.";
     "remote.log.manager.fetch.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly,
@@ -31,7 +35,8 @@ server_rows! { REMOTE, Kafka, Always, Nothing(NO_TIERS);
     "remote.log.manager.follower.thread.pool.size", Int, Some("2"), AtLeast(1), ClusterWide,
         "How many threads build followers' state from the remote store.";
     "remote.log.manager.task.interval.ms", Long, Some("30000"), AtLeast(1), ReadOnly,
-        "How often the copying and expiring of remote segments runs, in milliseconds.";
+        "How often the copying and expiring of remote segments runs, in milliseconds.",
+        Acts;
     "remote.log.manager.thread.pool.size", Int, Some("2"), AtLeast(1), ReadOnly,
         "The older, single size for all thread pools of tiered storage.";
     "remote.log.metadata.custom.metadata.max.bytes", Int, Some("128"), AtLeast(0), ReadOnly,
@@ -56,11 +61,11 @@ server_rows! { REMOTE, Kafka, Always, Nothing(NO_TIERS);
     "remote.log.storage.manager.impl.prefix", String, Some("rsm.config."), NonEmptyText, ReadOnly,
         "The prefix of settings that are passed to the remote storage plug-in.";
     "remote.log.storage.system.enable", Boolean, Some("false"), Any, ReadOnly,
-        "Whether tiered storage is available on this broker.",
-        Refused("there is no tiered storage");
+        "Whether tiered storage is available on this broker. Setting remote.log.storage.url implies it.",
+        Acts;
 }
 
-server_rows! { REMOTE_INTERNAL, Kafka, WhenSet, Nothing(NO_TIERS);
+server_rows! { REMOTE_INTERNAL, Kafka, WhenSet, Nothing(BUILT_IN_TIERING);
     "remote.log.index.file.cache.ttl.ms", Long, Some("900000"), AtLeast(-1), ReadOnly,
         "How long an unused remote index stays in the local cache, in milliseconds; -1 sets no limit.";
     "remote.log.manager.task.retry.backoff.max.ms", Long, Some("30000"), AtLeast(1), ReadOnly,
@@ -69,4 +74,28 @@ server_rows! { REMOTE_INTERNAL, Kafka, WhenSet, Nothing(NO_TIERS);
         "The initial retry backoff for remote operations, in milliseconds.";
     "remote.log.manager.task.retry.jitter", Double, Some("0.2"), BetweenReal(0.0, 0.5), ReadOnly,
         "The jitter applied to the retry backoff for remote operations.";
+}
+
+server_rows! { BUCKET, Zoolog, WhenSet, Acts;
+    "remote.log.delete.delay.ms", Long, Some("900000"), AtLeast(0), ReadOnly,
+        "How long the objects of deleted records stay in the bucket, in milliseconds.";
+    "remote.log.reader.cache.bytes", Long, Some("268435456"), AtLeast(1), ReadOnly,
+        "The memory for records and indexes that are read from the bucket, in bytes.";
+    "remote.log.roll.ms", Long, Some("3600000"), AtLeast(1), ReadOnly,
+        "The age at which the active segment of a tiered topic is closed for upload, in milliseconds.";
+    "remote.log.storage.s3.access.key.id", Password, None, Any, ReadOnly,
+        "The access key ID. It overrides the credentials in the environment.";
+    "remote.log.storage.s3.endpoint", String, None, Any, ReadOnly,
+        "The URL of an S3-compatible server. It overrides `AWS_ENDPOINT_URL`.";
+    "remote.log.storage.s3.instance.credentials.enable", Boolean, Some("false"), Any, ReadOnly,
+        "Whether a node without other credentials requests them from the instance metadata service.";
+    "remote.log.storage.s3.region", String, None, Any, ReadOnly,
+        "The region of the bucket. It overrides `AWS_REGION`.";
+    "remote.log.storage.s3.secret.access.key", Password, None, Any, ReadOnly,
+        "The secret of the access key.";
+    "remote.log.storage.url", String, None, Any, ReadOnly,
+        "The bucket for tiered storage and backups: `s3://BUCKET/PREFIX`, or `file:///PATH` for a directory that all \
+         nodes share.";
+    "remote.log.sweep.interval.ms", Long, Some("86400000"), AtLeast(1), ReadOnly,
+        "How often the bucket is searched for objects of failed uploads, and their minimum age, in milliseconds.";
 }

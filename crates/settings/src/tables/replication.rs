@@ -9,9 +9,8 @@ server_rows! { REPLICATION, Kafka, Always, Acts;
     "default.replication.factor", Int, Some("1"), Any, ReadOnly,
         "The default replication factor for new topics, including automatically created ones.";
     "follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide,
-        "Whether a new follower of a tiered topic starts at the last tiered offset and skips what only \
-         the remote store has.",
-        Only(&["false"], NO_TIERS);
+        "Whether a new follower of a tiered topic starts after the last uploaded offset instead of the \
+         leader's first local one.";
     "leader.imbalance.check.interval.seconds", Long, Some("300"), AtLeast(1), ReadOnly,
         "How often preferred leadership is checked, in seconds.";
     "num.replica.alter.log.dirs.threads", Int, None, Any, ReadOnly,

@@ -43,12 +43,10 @@ derived_rows! { TOPIC, Kafka, Always, Acts;
          partition:broker pairs, or `*` for all of them.";
     "local.retention.bytes", Long, Some("-2"), AtLeast(-2), [("log.local.retention.bytes", Same)],
         "With tiered storage, how many bytes of a partition stay on local disk before only the remote \
-         copy is left; -2 means as much as retention.bytes.",
-        Nothing(NO_TIERS);
+         copy is left; -2 means as much as retention.bytes.";
     "local.retention.ms", Long, Some("-2"), AtLeast(-2), [("log.local.retention.ms", Same)],
         "With tiered storage, how long a segment stays on local disk before only the remote copy is left, \
-         in milliseconds; -2 means as long as retention.ms.",
-        Nothing(NO_TIERS);
+         in milliseconds; -2 means as long as retention.ms.";
     "max.compaction.lag.ms", Long, Some("9223372036854775807"), AtLeast(1),
         [("log.cleaner.max.compaction.lag.ms", Same)],
         "The longest time that a record may wait for compaction, in milliseconds. A segment that \
@@ -81,15 +79,12 @@ derived_rows! { TOPIC, Kafka, Always, Acts;
         "Whether new segment files are preallocated.";
     "remote.log.copy.disable", Boolean, Some("false"), Any, [],
         "With tiered storage, stop copying segments to the remote store; what was copied before stays \
-         readable.",
-        Nothing(NO_TIERS);
+         readable.";
     "remote.log.delete.on.disable", Boolean, Some("false"), Any, [],
-        "With tiered storage, delete the remote data of this topic when remote.storage.enable is disabled.",
-        Nothing(NO_TIERS);
+        "With tiered storage, delete the remote data of this topic when remote.storage.enable is disabled.";
     "remote.storage.enable", Boolean, Some("false"), Any, [],
-        "Whether segments of this topic move to a remote store. Needs remote.log.storage.system.enable on \
-         the brokers.",
-        Refused("there is no tiered storage, so the segments would stay on this disk");
+        "Whether segments of this topic move to a remote store. Needs remote.log.storage.url on \
+         the brokers.";
     "retention.bytes", Long, Some("-1"), Any, [("log.retention.bytes", Same)],
         "The maximum size of each partition before the `delete` policy removes its oldest segments, in \
          bytes; -1 sets no limit.";

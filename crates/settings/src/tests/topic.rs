@@ -133,7 +133,7 @@ fn topic_compaction_lags_must_not_contradict() {
 fn topic_settings_that_are_not_done_are_refused() {
     let error = refused(&[("remote.storage.enable", "true")]);
     assert!(matches!(error, ConfigError::NotSupported { .. }) && error.code() == 40, "{error}");
-    assert_eq!(error.key(), Some("remote.storage.enable"));
+    assert!(error.to_string().contains("remote.log.storage.url"), "{error}");
     let allowed = configs(&[
         ("remote.storage.enable", "false"),
         ("remote.log.copy.disable", "true"),

@@ -1,0 +1,259 @@
+//! A partition over both tiers: its offsets, leader epochs and reads below the start of the local log.
+//!
+//! Invariant: a leader serves only if its log continues the uploaded records.
+use super::{Leadership, Partition, PartitionRead, Reader};
+use crate::ErrorCode;
+use crate::requests::FetchPartition;
+use crate::tiering::{Tier, Tiering};
+use controller::tiering::RemoteLog;
+use controller::{ClusterLevel, ClusterView};
+use kafka_wire::Records;
+use log::epochs::LeaderEpochs;
+use log::{LogError, ProducerSnapshot, ReadLimits};
+use remote::{PartitionId, SegmentId};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// A decision to replace a replica's log by an empty one at a later offset.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Restart {
+    /// The epoch in which it was made.
+    pub(crate) leader_epoch: i32,
+    /// The replica's position then.
+    position: i64,
+    /// The new log start offset.
+    offset: i64,
+    /// The uploaded segment that ends there, if there is one.
+    pub(crate) segment: Option<SegmentId>,
+}
+
+impl Partition {
+    pub(crate) fn id(&self) -> PartitionId {
+        PartitionId { topic_id: self.topic_id, index: self.index }
+    }
+
+    pub(crate) fn tier(&self) -> Option<&Arc<Tier>> {
+        self.tier.get()
+    }
+
+    /// Whether the tree decides which records are deleted. It goes on doing so for as long as any are in the bucket.
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.tier().is_some_and(|tier| {
+            self.log.config().local_retention.is_some() || tier.log.load().state.offsets.is_some()
+        })
+    }
+
+    /// The first offset in either tier.
+    #[inline]
+    pub fn log_start_offset(&self) -> i64 {
+        self.start_before(self.log.log_start_offset())
+    }
+
+    /// The same for a local log start offset that was read earlier.
+    #[inline]
+    pub(super) fn start_before(&self, local_start: i64) -> i64 {
+        self.tier().map_or(local_start, |tier| local_start.min(tier.start_offset.load(Ordering::Acquire)))
+    }
+
+    /// Applies the view's remote segments and log start offset. Blocks on the disk.
+    pub(crate) fn follow_remote(self: &Arc<Partition>, service: &Arc<Tiering>, view: &ClusterView) {
+        let tier = self.tier.get_or_init(|| Tier::new(service.clone(), self));
+        let (remote, before) = (view.remote.log(self.id()), self.log_start_offset());
+        let readable = remote.state.offsets.filter(|offsets| offsets.start < offsets.end);
+        tier.log.store(remote.clone());
+        tier.start_offset.store(readable.map_or(i64::MAX, |offsets| offsets.start), Ordering::Release);
+        if let Err(error) = self.follow_remote_start(&remote) {
+            tracing::warn!(partition = %self, %error, "cannot apply the log start offset");
+            self.note_failure(&error);
+        }
+        if self.log_start_offset() != before {
+            self.tell_everybody();
+        }
+    }
+
+    fn follow_remote_start(&self, remote: &RemoteLog) -> Result<(), LogError> {
+        let start = remote.state.offsets.map_or(0, |offsets| offsets.start).min(self.log.high_watermark());
+        if start > self.log.log_start_offset() {
+            self.log.delete_records_before(start)?;
+        }
+        Ok(())
+    }
+
+    /// Removes local segments by `retention.*`, or in a tiered partition by `local.retention.*`. Returns how many.
+    pub(crate) fn enforce_retention(&self) -> Result<usize, LogError> {
+        let Some(tier) = self.tier().filter(|_| self.is_tiered()) else {
+            return self.log.enforce_retention();
+        };
+        let remote = tier.log.load_full();
+        self.follow_remote_start(&remote)?;
+        // A follower of an older version can copy only local records.
+        let keeps_all = self.view().level < ClusterLevel::TIERED_STORAGE || self.diverges_from(&remote);
+        self.log.enforce_local_retention(if keeps_all { 0 } else { remote.end_offset() })
+    }
+
+    /// Whether the last offset that both tiers have is from different leaders.
+    fn diverges_from(&self, remote: &RemoteLog) -> bool {
+        let last = remote.end_offset().min(self.log.log_end_offset()) - 1;
+        self.log.epoch_at(last).zip(remote.epoch_at(last)).is_some_and(|(local, uploaded)| local != uploaded)
+    }
+
+    /// The leader epoch of a record in either tier.
+    pub(super) fn epoch_at(&self, offset: i64) -> Option<i32> {
+        self.log.epoch_at(offset).or_else(|| self.tier()?.log.load().epoch_at(offset))
+    }
+
+    /// [`log::Log::end_offset_for_epoch`] over both tiers.
+    pub(super) fn end_offset_for_epoch(&self, epoch: i32) -> (i32, i64) {
+        let found = self.log.end_offset_for_epoch(epoch);
+        let Some(tier) = self.tier() else { return found };
+        let local_start = self.log.log_start_offset();
+        if self.log.epoch_at(local_start).is_some_and(|first| first <= epoch) {
+            return found;
+        }
+        let (local, remote) = (self.log.leader_epochs(), tier.log.load());
+        let boundary = local.first().map_or(local_start, |first| first.start_offset);
+        let epochs: LeaderEpochs =
+            remote.epochs().take_while(|it| it.start_offset < boundary).chain(local).collect();
+        epochs.end_offset_for(epoch, self.log.log_end_offset())
+    }
+
+    /// Handles a read that the local log has found out of range.
+    #[cold]
+    pub(super) fn read_remote(
+        &self,
+        mut read: PartitionRead,
+        mut offset: i64,
+        reader: &Reader,
+        limits: ReadLimits,
+    ) -> Result<PartitionRead, ErrorCode> {
+        let local_start = self.log.log_start_offset();
+        let is_remote = (self.start_before(local_start)..local_start).contains(&offset);
+        let tier = self.tier().filter(|_| is_remote).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
+        if matches!(reader, Reader::Replica(_)) {
+            return Err(ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE);
+        }
+        (read.records, read.next_offset) = (Records::EMPTY, None);
+        if limits.max_bytes == 0 && !limits.at_least_one {
+            return Ok(read);
+        }
+        match tier.read(self, &mut offset, local_start, limits)? {
+            Some(found) => {
+                read.records.push(found.batches);
+                read.next_offset = Some(found.next_offset);
+                if reader.is_read_committed() {
+                    read.aborted = found.index.aborted_between(offset, found.next_offset);
+                }
+            }
+            // The bucket has only a compaction gap before the local log.
+            None if offset >= local_start => {
+                match super::blocking(|| self.read_local(&mut read, offset, reader, limits, false)) {
+                    Ok(_) => {}
+                    Err(LogError::OffsetOutOfRange { .. }) => return Ok(read.missed(false)),
+                    Err(error) => return Err(self.read_failed(&error)),
+                }
+            }
+            None => {}
+        }
+        Ok(read)
+    }
+
+    /// Whether a consumer at `offset` needs the bucket.
+    pub(crate) fn is_remote(&self, offset: i64) -> bool {
+        self.tier().is_some() && offset < self.log.log_start_offset()
+    }
+
+    /// The offset from which a follower is to copy: the local log start offset, or for an empty follower with
+    /// `follower.fetch.last.tiered.offset.enable` the end of the uploaded records (KIP-1023).
+    pub(crate) fn follower_start(&self, request: &FetchPartition) -> i64 {
+        let local_start = self.log.log_start_offset();
+        let is_new = request.fetch_offset == self.start_before(local_start);
+        match self.tier() {
+            Some(tier) if is_new && self.view().broker_config.remote.follower_starts_at_tiered_end => {
+                local_start.max(tier.log.load().end_offset())
+            }
+            _ => local_start,
+        }
+    }
+
+    /// Handles OFFSET_MOVED_TO_TIERED_STORAGE for a fetch at `position`. The log restarts at the first segment end from
+    /// `leader_start` on, once this node's view shows that the records before it are uploaded.
+    pub(crate) fn skip_uploaded(&self, leader_epoch: i32, position: i64, leader_start: i64) {
+        if self.is_corrupt() && self.leadership.read().role.isr.contains(&self.peer_brokers.node_id()) {
+            return self.propose();
+        }
+        let Some(tier) = self.tier().filter(|_| position < leader_start) else { return };
+        if let Some(segment) = tier.log.load().segments_after(leader_start - 1).first() {
+            tier.bootstrap_follower(Restart {
+                leader_epoch,
+                position,
+                offset: segment.id.end_offset,
+                segment: Some(segment.id),
+            });
+        }
+    }
+
+    /// At a new leader epoch: a leader whose log does not continue the uploaded records serves nothing until it has restarted.
+    pub(super) fn check_against_remote(&self, leadership: &mut Leadership) {
+        leadership.awaits_restart = false;
+        let Some(tier) = self.tier().filter(|_| leadership.is_leader()) else { return };
+        let remote = tier.log.load();
+        let (log_end, offset) = (self.log.log_end_offset(), remote.end_offset());
+        if log_end < offset || self.diverges_from(&remote) {
+            tracing::warn!(partition = %self, log_end, uploaded_end = offset, "the new leader lacks records that are in the bucket; it continues after them");
+            leadership.awaits_restart = true;
+            let segment =
+                remote.segments.last().map(|segment| segment.id).filter(|id| id.end_offset == offset);
+            tier.bootstrap_leader(Restart {
+                leader_epoch: leadership.role.leader_epoch,
+                position: log_end,
+                offset,
+                segment,
+            });
+        }
+    }
+
+    /// Whether this replica leads in `leader_epoch` and has yet to restart its log.
+    pub(crate) fn awaits_restart(&self, leader_epoch: i32) -> bool {
+        let leadership = self.leadership.read();
+        leadership.awaits_restart
+            && leadership.role.leader_epoch == leader_epoch
+            && !self.gone.load(Ordering::Acquire)
+            && self.log.offline_reason().is_none()
+    }
+
+    /// Carries out a restart; false if the replica has changed since it was decided. Blocks on the disk.
+    pub(crate) fn restart(&self, restart: Restart, producers: &ProducerSnapshot) -> Result<bool, LogError> {
+        let restarted = self.restart_locked(&mut self.leadership.write(), restart, producers);
+        self.tell_everybody();
+        restarted.inspect_err(|error| self.note_failure(error))
+    }
+
+    fn restart_locked(
+        &self,
+        leadership: &mut Leadership,
+        restart: Restart,
+        producers: &ProducerSnapshot,
+    ) -> Result<bool, LogError> {
+        let Restart { leader_epoch, position, offset, .. } = restart;
+        let is_due = if leadership.is_leader() {
+            leadership.awaits_restart
+        } else {
+            self.position().log_end == position
+        };
+        if !is_due || leadership.role.leader_epoch != leader_epoch || self.gone.load(Ordering::Acquire) {
+            return Ok(false);
+        }
+        let has_other_records = self.log.log_end_offset() > offset
+            || self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load()));
+        if self.is_corrupt() {
+            self.mark_damaged();
+        }
+        self.cut(|| self.log.restart_at(offset, producers, has_other_records))?;
+        if leadership.is_leader() {
+            self.log.start_epoch(leader_epoch)?;
+            (leadership.epoch_start, leadership.awaits_restart) = (offset, false);
+        }
+        tracing::info!(partition = %self, offset, set_aside = has_other_records, "the log restarts after the records in the bucket");
+        Ok(true)
+    }
+}

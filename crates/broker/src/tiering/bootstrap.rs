@@ -1,0 +1,55 @@
+//! Restarts a replica's log at the end of an uploaded segment, with the producer state from the bucket.
+//!
+//! A follower does this after OFFSET_MOVED_TO_TIERED_STORAGE. A leader does it if it lacks uploaded records, as after an
+//! unclean election: what is uploaded is never taken back.
+use super::Tier;
+use crate::partition::{Partition, Restart};
+use controller::tiering::TieringError;
+use log::ProducerSnapshot;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The pause after a failed attempt.
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+
+impl Tier {
+    /// Makes one attempt in the background, unless one is running. The fetcher's next error causes the next.
+    pub(crate) fn bootstrap_follower(self: &Arc<Tier>, restart: Restart) {
+        let (tier, Some(partition)) = (self.clone(), self.partition.upgrade()) else { return };
+        if !self.is_bootstrapping.swap(true, Ordering::AcqRel) {
+            tokio::spawn(async move {
+                tier.bootstrap(&partition, restart).await;
+                tier.is_bootstrapping.store(false, Ordering::Release);
+            });
+        }
+    }
+
+    /// Retries in the background until it succeeds or the leader epoch ends.
+    pub(crate) fn bootstrap_leader(self: &Arc<Tier>, restart: Restart) {
+        let (tier, Some(partition)) = (self.clone(), self.partition.upgrade()) else { return };
+        tokio::spawn(async move {
+            while partition.awaits_restart(restart.leader_epoch) {
+                tier.bootstrap(&partition, restart).await;
+            }
+        });
+    }
+
+    async fn bootstrap(&self, partition: &Arc<Partition>, restart: Restart) {
+        let result = self.try_bootstrap(partition.clone(), restart).await;
+        if self.service.record(&self.bootstraps, "load the producer state of", partition, result).is_none() {
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    async fn try_bootstrap(&self, partition: Arc<Partition>, restart: Restart) -> Result<(), TieringError> {
+        let _permit = self.service.bootstraps.acquire().await;
+        let producers = match restart.segment {
+            Some(segment) => self.service.store.metadata(partition.id(), segment).await?.producers,
+            None => ProducerSnapshot::default(),
+        };
+        let restarted =
+            self.service.world.workers.blocking(move || partition.restart(restart, &producers)).await??;
+        restarted.then_some(()).ok_or(TieringError::Outdated)
+    }
+}

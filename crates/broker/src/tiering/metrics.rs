@@ -1,0 +1,84 @@
+//! Counters and sizes of tiered storage, for monitoring.
+use super::{Tier, Tiering};
+use base::Counter;
+
+/// The live counters of one kind of operation.
+#[derive(Default)]
+pub(super) struct Counters {
+    pub(super) requests: Counter,
+    pub(super) errors: Counter,
+    pub(super) bytes: Counter,
+}
+
+impl Counters {
+    fn read(&self) -> OperationMetrics {
+        OperationMetrics {
+            requests: self.requests.count(),
+            errors: self.errors.count(),
+            bytes: self.bytes.count(),
+        }
+    }
+}
+
+/// The closed segments that a leader has yet to upload.
+#[derive(Clone, Copy, Default)]
+pub(super) struct UploadLag {
+    pub(super) segments: u64,
+    pub(super) bytes: u64,
+    /// Since when some have waited without any upload succeeding.
+    pub(super) since_ms: Option<u64>,
+}
+
+/// The totals of one kind of operation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OperationMetrics {
+    /// Attempts.
+    pub requests: u64,
+    /// Failed attempts.
+    pub errors: u64,
+    /// Bytes of records that were transferred.
+    pub bytes: u64,
+}
+
+/// One tiered replica. What the bucket holds is in the cluster view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemoteMetrics {
+    /// Uploads of segments.
+    pub copies: OperationMetrics,
+    /// Reads of indexes and chunks.
+    pub fetches: OperationMetrics,
+    /// Restarts of the log from the state in the bucket.
+    pub bootstraps: OperationMetrics,
+    /// Closed segments that are not uploaded; 0 on a follower.
+    pub lag_segments: u64,
+    /// Their size.
+    pub lag_bytes: u64,
+    /// How long they have waited without any upload succeeding.
+    pub stalled_ms: u64,
+}
+
+impl Tier {
+    pub(crate) fn metrics(&self) -> RemoteMetrics {
+        let lag = *self.lag.lock();
+        RemoteMetrics {
+            copies: self.copies.read(),
+            fetches: self.fetches.read(),
+            bootstraps: self.bootstraps.read(),
+            lag_segments: lag.segments,
+            lag_bytes: lag.bytes,
+            stalled_ms: lag.since_ms.map_or(0, |since| self.service.now_ms().saturating_sub(since)),
+        }
+    }
+}
+
+impl Tiering {
+    /// The deletions that this node has attempted while it was the controller.
+    pub fn deletion_metrics(&self) -> OperationMetrics {
+        self.deletions.read()
+    }
+
+    /// The memory that the read cache uses or has reserved.
+    pub fn cache_bytes(&self) -> usize {
+        self.indexes.bytes() + self.chunks.bytes()
+    }
+}

@@ -1,0 +1,219 @@
+//! Tiered storage (KIP-405): older segments of a partition are in a bucket, and znodes list them.
+//!
+//! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache`, and `bootstrap` restarts one
+//! that lacks uploaded records. The controller's node runs `deletion`. `partition/tiered.rs` joins the two tiers.
+//!
+//! Invariants: a segment leaves the disk only after the view shows that its offsets are uploaded or deleted. No lock is
+//! held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
+mod bootstrap;
+mod cache;
+mod deletion;
+mod metrics;
+mod reading;
+mod retention;
+mod upload;
+
+pub use metrics::{OperationMetrics, RemoteMetrics};
+pub(crate) use retention::delete_records;
+
+use crate::partition::Partition;
+use crate::partitions::{Partitions, millis};
+use crate::replication::Throttle;
+use arc_swap::ArcSwap;
+use base::{Mutex, World};
+use cache::Cache;
+use controller::admin::AdminError;
+use controller::config::RemoteSettings;
+use controller::tiering::znodes::PartitionZnode;
+use controller::tiering::{LeaderFence, RemoteLog, TieringError};
+use controller::{ClusterView, Controller};
+use metrics::{Counters, UploadLag};
+use reading::LoadedChunk;
+use remote::{SegmentIndex, Store};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// How long a check of the prefix's owner is valid, unless `remote.log.manager.task.interval.ms` is shorter.
+const OWNER_VALID_MS: u64 = 10_000;
+/// How often each kind of failure is logged.
+const WARNING_INTERVAL_MS: u64 = 30_000;
+/// How long the partitions may take to apply this node's own write.
+const APPLY_TIMEOUT_MS: u64 = 10_000;
+/// Concurrent searches by timestamp, and concurrent bootstraps. Both bypass the cache.
+const UNCACHED_READS_MAX: usize = 8;
+/// Indexes get an eighth of `remote.log.reader.cache.bytes`, but at least this.
+const INDEX_CACHE_BYTES_MIN: usize = 4 << 20;
+
+/// Tiered storage on one broker. It also exists without a bucket, so that such a node reports tiered records as
+/// unavailable and keeps those that are not uploaded.
+pub struct Tiering {
+    world: World,
+    store: Store,
+    controller: Controller,
+    indexes: Cache<SegmentIndex>,
+    chunks: Cache<LoadedChunk>,
+    searches: Semaphore,
+    bootstraps: Semaphore,
+    copy_throttle: Throttle,
+    fetch_throttle: Throttle,
+    owner_valid_until_ms: tokio::sync::Mutex<u64>,
+    next_warning_ms: Mutex<BTreeMap<&'static str, u64>>,
+    deletions: Counters,
+}
+
+/// The state of a replica that is or was tiered.
+pub(crate) struct Tier {
+    service: Arc<Tiering>,
+    partition: Weak<Partition>,
+    pub(crate) log: ArcSwap<RemoteLog>,
+    /// The first readable offset in the bucket, or `i64::MAX`.
+    pub(crate) start_offset: AtomicI64,
+    is_bootstrapping: AtomicBool,
+    copies: Counters,
+    fetches: Counters,
+    bootstraps: Counters,
+    lag: Mutex<UploadLag>,
+}
+
+impl Tier {
+    pub(crate) fn new(service: Arc<Tiering>, partition: &Arc<Partition>) -> Arc<Tier> {
+        Arc::new(Tier {
+            service,
+            partition: Arc::downgrade(partition),
+            log: ArcSwap::from_pointee(RemoteLog::empty(partition.id())),
+            start_offset: AtomicI64::new(i64::MAX),
+            is_bootstrapping: AtomicBool::new(false),
+            copies: Counters::default(),
+            fetches: Counters::default(),
+            bootstraps: Counters::default(),
+            lag: Mutex::default(),
+        })
+    }
+}
+
+impl Tiering {
+    /// Does not contact the bucket.
+    pub fn new(world: World, store: Store, controller: Controller) -> Arc<Tiering> {
+        let cache_bytes =
+            usize::try_from(controller.view().broker_config.remote.cache_bytes).unwrap_or(usize::MAX);
+        Arc::new(Tiering {
+            world,
+            store,
+            controller,
+            indexes: Cache::new((cache_bytes / 8).max(INDEX_CACHE_BYTES_MIN)),
+            chunks: Cache::new(cache_bytes - cache_bytes / 8),
+            searches: Semaphore::new(UNCACHED_READS_MAX),
+            bootstraps: Semaphore::new(UNCACHED_READS_MAX),
+            copy_throttle: Throttle::default(),
+            fetch_throttle: Throttle::default(),
+            owner_valid_until_ms: tokio::sync::Mutex::new(0),
+            next_warning_ms: Mutex::default(),
+            deletions: Counters::default(),
+        })
+    }
+
+    /// The bucket, for a write or a deletion. Call this again before each.
+    ///
+    /// # Errors
+    /// The prefix is not this cluster's, or that cannot be checked.
+    pub async fn owned_store(&self) -> Result<&Store, TieringError> {
+        let mut valid_until_ms = self.owner_valid_until_ms.lock().await;
+        if self.now_ms() >= *valid_until_ms {
+            self.controller.verify_bucket_owner(&self.store).await?;
+            *valid_until_ms =
+                self.now_ms() + OWNER_VALID_MS.min(self.setting(|it| it.task_interval_ms).unsigned_abs());
+        }
+        Ok(&self.store)
+    }
+
+    /// Runs the background work until the future is dropped. Retention does not wait for the loops that use the bucket.
+    pub(crate) async fn run(self: Arc<Tiering>, partitions: Arc<Partitions>) {
+        tokio::join!(
+            self.run_retention(&partitions),
+            self.run_uploads(&partitions),
+            self.run_deletion(),
+            self.run_sweeps()
+        );
+    }
+
+    fn setting<T>(&self, field: impl FnOnce(&RemoteSettings) -> T) -> T {
+        field(&self.controller.view().broker_config.remote)
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.world.clock.monotonic_ms()
+    }
+
+    async fn pause(&self) {
+        tokio::time::sleep(millis(self.setting(|it| it.task_interval_ms))).await;
+    }
+
+    /// Runs disk I/O of a partition on a blocking thread.
+    async fn with_log<T: Send + Unpin + 'static>(
+        &self,
+        partition: &Partition,
+        work: impl FnOnce(&log::Log) -> Result<T, log::LogError> + Send + 'static,
+    ) -> Result<T, TieringError> {
+        let log = partition.log().clone();
+        match self.world.workers.blocking(move || work(&log)).await? {
+            Err(log::LogError::Closed { .. } | log::LogError::OffsetOutOfRange { .. }) => {
+                Err(TieringError::Outdated)
+            }
+            result => Ok(result.inspect_err(|error| partition.note_failure(error))?),
+        }
+    }
+
+    /// Logs a failure, at a limited rate for each `action`.
+    fn warn(&self, action: &'static str, subject: &dyn Display, error: &dyn Display) {
+        let now = self.now_ms();
+        let mut next_warning_ms = self.next_warning_ms.lock();
+        let next = next_warning_ms.entry(action).or_default();
+        if now >= *next {
+            *next = now + WARNING_INTERVAL_MS;
+            tracing::warn!(%error, "tiered storage cannot {action} {subject}; retrying");
+        }
+    }
+
+    /// Counts an operation, and logs its failure.
+    fn record<T>(
+        &self,
+        counters: &Counters,
+        action: &'static str,
+        subject: &dyn Display,
+        result: Result<T, TieringError>,
+    ) -> Option<T> {
+        counters.requests.add(1);
+        match &result {
+            Ok(_) | Err(TieringError::Outdated) => {}
+            Err(error) => {
+                counters.errors.add(1);
+                self.warn(action, subject, error);
+            }
+        }
+        result.ok()
+    }
+}
+
+/// The fence for a write of this partition's leader.
+fn leader_fence(partition: &Partition) -> Result<LeaderFence, TieringError> {
+    let leader_epoch = partition.check_leader(-1).map_err(|_| TieringError::Outdated)?;
+    Ok(LeaderFence { partition: partition.id(), leader_epoch })
+}
+
+/// Waits until the partition has applied `written` or a later state.
+async fn until_applied(
+    partitions: &Partitions,
+    fence: LeaderFence,
+    written: PartitionZnode,
+) -> Result<(), TieringError> {
+    let rank =
+        |state: PartitionZnode| (state.generation, state.offsets.map(|offsets| (offsets.end, offsets.start)));
+    let shows = |view: &Arc<ClusterView>| rank(view.remote.log(fence.partition).state) >= rank(written);
+    let mut views = partitions.applied();
+    let applied = tokio::time::timeout(Duration::from_millis(APPLY_TIMEOUT_MS), views.wait_for(shows)).await;
+    applied.map(drop).map_err(|_| AdminError::RequestTimedOut(APPLY_TIMEOUT_MS).into())
+}

@@ -1,0 +1,69 @@
+//! The metadata of tiered storage: which segments of each partition are in the bucket.
+//!
+//! `znodes` defines paths and payloads, `view` reads them, `commits` has the writes of partition leaders, `deletion`
+//! those that follow the deletion of objects, and `ownership` ties the cluster to one prefix.
+//!
+//! Invariants: the segments of a partition never overlap, and a committed segment is never replaced. A view that shows
+//! a leader epoch also shows every segment that earlier leaders committed.
+mod commits;
+mod deletion;
+mod ownership;
+mod view;
+pub mod znodes;
+
+pub use commits::LeaderFence;
+pub(crate) use deletion::mark_topic_deleted;
+pub(crate) use view::RemoteItem;
+pub use view::{RemoteLog, RemoteView};
+
+use crate::admin::AdminError;
+use crate::config::{ConfigError, ConfigMap, TopicConfig};
+use crate::layout::LayoutError;
+use crate::level::ClusterLevel;
+use crate::view::{ClusterView, is_internal_topic};
+use ensemble::CoordinatorError;
+
+/// Why a step of tiered storage failed.
+#[derive(Debug, thiserror::Error)]
+pub enum TieringError {
+    /// The leader, the topic or the partition's remote offsets have changed. This is no fault.
+    #[error("the partition's leader or remote offsets have changed")]
+    Outdated,
+    /// The prefix is not this cluster's.
+    #[error("{0}")]
+    NotOwner(String),
+    /// A znode cannot be parsed.
+    #[error(transparent)]
+    InvalidZnode(#[from] LayoutError),
+    /// The tree cannot be read or written.
+    #[error(transparent)]
+    Coordination(#[from] CoordinatorError),
+    /// The broker has no session, or its view lags.
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    /// The bucket failed.
+    #[error(transparent)]
+    Bucket(#[from] remote::RemoteError),
+    /// The local log failed.
+    #[error(transparent)]
+    Log(#[from] log::LogError),
+    /// The runtime is shutting down.
+    #[error(transparent)]
+    Runtime(#[from] std::io::Error),
+}
+
+/// Rejects `remote.storage.enable` for internal topics and during a rolling upgrade.
+pub(crate) fn check_topic(view: &ClusterView, name: &str, overrides: &ConfigMap) -> Result<(), ConfigError> {
+    if !overrides.contains_key("remote.storage.enable")
+        || !TopicConfig::effective(&view.broker_config, overrides).0.remote_storage_enable
+        || view.topic(name).is_some_and(|topic| topic.config.remote_storage_enable)
+    {
+        return Ok(());
+    }
+    if is_internal_topic(name) {
+        return Err(ConfigError::Conflict(format!(
+            "the internal topic {name} cannot have remote.storage.enable"
+        )));
+    }
+    view.level.require(ClusterLevel::TIERED_STORAGE, "Tiered topics").map_err(ConfigError::Conflict)
+}

@@ -1,0 +1,95 @@
+//! The paths and payloads below `/brokers/remote`.
+//!
+//! They are keyed by topic ID and lie outside the topic's own znodes, so they outlive it until its objects are deleted.
+use super::TieringError;
+use crate::layout;
+use crate::reconcile::create;
+use ensemble::{Coordinator, Write};
+use log::id::format_id;
+use remote::{PartitionId, RemoteSegment, SegmentId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The root, which holds the [`OwnerZnode`].
+pub const ROOT: &str = "/brokers/remote";
+
+/// The path of a [`TopicZnode`].
+pub fn topic_path(topic_id: Uuid) -> String {
+    format!("{ROOT}/{}", format_id(topic_id))
+}
+
+/// The path of a [`PartitionZnode`].
+pub fn partition_path(partition: PartitionId) -> String {
+    format!("{}/{}", topic_path(partition.topic_id), partition.index)
+}
+
+/// The path of a [`SegmentZnode`].
+pub fn segment_path(partition: PartitionId, segment: SegmentId) -> String {
+    format!("{}/{segment}", partition_path(partition))
+}
+
+/// The cluster's copy of the IDs in [`remote::Owner`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnerZnode {
+    /// Set before the first attempt to claim a prefix.
+    pub owner_id: Option<String>,
+    /// Set once a prefix is claimed. From then on no other is.
+    pub prefix_id: Option<String>,
+}
+
+/// A topic that has used tiered storage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicZnode {
+    /// Its name.
+    pub name: String,
+    /// Whether the controller has deleted it. Nothing else allows its objects to be deleted.
+    pub deleted: bool,
+}
+
+/// A partition that has used tiered storage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionZnode {
+    /// How often tiering was disabled. Segments of earlier generations are to be deleted.
+    pub generation: u32,
+    /// None until this generation has uploaded or deleted records.
+    pub offsets: Option<RemoteOffsets>,
+}
+
+/// The offsets of a tiered partition: `first <= start <= end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoteOffsets {
+    /// The initial value of `start`. Nothing is known about objects below it.
+    pub first: i64,
+    /// The log start offset of both tiers. Segments that end at or below it are to be deleted.
+    pub start: i64,
+    /// Where the next upload begins.
+    pub end: i64,
+}
+
+/// A committed segment. It is removed after its objects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentZnode {
+    /// The partition's generation at the commit.
+    pub generation: u32,
+    /// The segment.
+    pub segment: RemoteSegment,
+}
+
+/// A payload and its znode's version.
+pub(super) async fn read<T: DeserializeOwned>(
+    coordinator: &dyn Coordinator,
+    path: &str,
+) -> Result<Option<(T, i32)>, TieringError> {
+    let Some((data, stat)) = coordinator.get(path).await? else { return Ok(None) };
+    Ok(Some((layout::decode("tiered storage metadata", path, &data.unwrap_or_default())?, stat.version)))
+}
+
+/// Sets a znode that has `version`, or creates it.
+pub(super) fn write(path: String, payload: &impl Serialize, version: Option<i32>) -> Write {
+    let data = Some(layout::encode(payload));
+    match version {
+        Some(version) => Write::Set { path, data, version },
+        None => create(path, data),
+    }
+}

@@ -1,0 +1,154 @@
+//! What tiered storage needs of a log: segments to upload, local retention, and a restart at an uploaded offset.
+//!
+//! A log knows only its own files. For a tiered partition, its log start offset is Kafka's local log start offset.
+use crate::batch::Batch;
+use crate::error::LogError;
+use crate::partition_log::Log;
+use crate::producer::{ProducerEntry, Producers};
+use crate::producer_snapshot;
+use crate::read::ReadLimits;
+use crate::replay::{read_snapshot, replay};
+use base::reserve::Priority;
+use bytes::Bytes;
+use std::collections::HashMap;
+
+/// The producers of a partition as of an offset.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProducerSnapshot(pub HashMap<i64, ProducerEntry>);
+
+impl ProducerSnapshot {
+    /// The content of a `.snapshot` file.
+    pub fn encode(&self) -> Vec<u8> {
+        producer_snapshot::encode(&self.0)
+    }
+
+    /// Parses the content of a `.snapshot` file.
+    pub fn decode(bytes: &[u8]) -> Result<ProducerSnapshot, String> {
+        producer_snapshot::decode(bytes).map(|entries| ProducerSnapshot(entries.into_iter().collect()))
+    }
+}
+
+/// A segment, or its part from an offset on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentInfo {
+    /// The offset after it.
+    pub end_offset: i64,
+    /// Its size.
+    pub bytes: u64,
+    /// The time from which `retention.ms` counts.
+    pub retention_timestamp: i64,
+    /// False for the active segment.
+    pub is_closed: bool,
+}
+
+impl Log {
+    /// The segments that have records at or after `offset`, without their earlier batches.
+    pub fn segments_after(&self, offset: i64) -> Result<Vec<SegmentInfo>, LogError> {
+        self.check_open()?;
+        let active = self.active().base_offset;
+        let mut found = Vec::new();
+        for segment in self.segments_from(offset) {
+            // Read first, so that the timestamp covers every record below it.
+            let end_offset = self.end_offset_of(&segment);
+            let skipped = self.confirming(|reached| {
+                *reached = offset;
+                match segment.base_offset < offset {
+                    true => Ok(segment.locate(offset)?.map_or(u64::MAX, |first| first.position)),
+                    false => Ok(0),
+                }
+            })?;
+            if let bytes @ 1.. = segment.size().saturating_sub(skipped) {
+                let retention_timestamp = self.retention_timestamp(&segment)?;
+                let is_closed = segment.base_offset < active;
+                found.push(SegmentInfo { end_offset, bytes, retention_timestamp, is_closed });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Closes the active segment if it has records and was created at least `age_ms` ago.
+    pub fn roll_if_older(&self, age_ms: i64) -> Result<(), LogError> {
+        let mut writer = self.writer.lock();
+        self.check_open()?;
+        let active = self.active();
+        if active.size() > 0 && self.world.clock.wall_ms().saturating_sub(active.created_ms()) >= age_ms {
+            self.roll_if_space(&mut writer, &self.config())?;
+        }
+        Ok(())
+    }
+
+    /// Reads about `max_bytes` of batches in `offset..until`, with verified CRCs, offsets and leader epochs.
+    pub fn read_for_upload(&self, offset: i64, until: i64, max_bytes: usize) -> Result<Bytes, LogError> {
+        let bytes =
+            self.read_verified(offset, ReadLimits { max_bytes, at_least_one: true, until })?.into_bytes();
+        let (start, end) = (self.log_start_offset(), self.log_end_offset());
+        if offset < start || until > end {
+            return Err(LogError::OffsetOutOfRange { offset, start, end });
+        }
+        let epochs = self.epochs.read().clone();
+        let differs = |batch: Batch| {
+            epochs.epoch_at(batch.header().last_offset()) != Some(batch.header().partition_leader_epoch)
+        };
+        if Batch::iter(bytes.clone()).map_while(Result::ok).any(differs) {
+            // The scrub knows which differences are legitimate.
+            self.scrub(offset, bytes.len() as u64)?;
+        }
+        Ok(bytes)
+    }
+
+    /// The producers as of `offset`, which is the base offset of a segment.
+    pub fn producers_at(&self, offset: i64) -> Result<ProducerSnapshot, LogError> {
+        let mut segments = self.segments_from(0);
+        segments.retain(|segment| segment.base_offset <= offset);
+        let mut bases = segments.iter().rev().map(|segment| segment.base_offset);
+        let snapshot =
+            bases.find_map(|base| Some((base, read_snapshot(&*self.world.disk, &self.dir, base).ok()?)));
+        let (from, entries) = snapshot.unwrap_or_default();
+        let mut producers = Producers::default();
+        entries.into_iter().for_each(|(id, entry)| producers.restore(id, entry));
+        for segment in segments.iter().filter(|segment| (from..offset).contains(&segment.base_offset)) {
+            replay(segment, from, &mut producers, i64::MAX, |_| ())?;
+        }
+        Ok(ProducerSnapshot(producers.entries().clone()))
+    }
+
+    /// Applies `local.retention.*` to the segments that end at or below `uploaded_end`. On a full disk the oldest of
+    /// them is removed in any case. Returns the number of removed segments.
+    pub fn enforce_local_retention(&self, uploaded_end: i64) -> Result<usize, LogError> {
+        let config = self.config();
+        let mut writer = self.writer.lock();
+        self.check_open()?;
+        let due = match config.local_retention {
+            Some(retention) => self.beyond(retention)?.max(self.is_disk_full().into()),
+            None => 0,
+        };
+        let uploaded = self.removable().iter().take_while(|(_, end)| *end <= uploaded_end).count();
+        let segments = self.segments.read().len();
+        // While older segments wait for their upload, a roll would only create small objects.
+        let is_active_due = due == segments && uploaded + 1 >= segments;
+        if (is_active_due || self.log_start_offset() == self.log_end_offset()) && self.active().size() > 0 {
+            self.roll_if_space(&mut writer, &config)?;
+        }
+        let count = due.min(uploaded).max(self.below_log_start());
+        let count = count.min(self.segments.read().len() - 1);
+        self.remove_segments(&mut writer, &config, count)?;
+        Ok(count)
+    }
+
+    /// Replaces the log by an empty one that continues a history ending at `offset`. With `sets_aside`, the old
+    /// segments are kept as `.set-aside` files.
+    pub fn restart_at(
+        &self,
+        offset: i64,
+        producers: &ProducerSnapshot,
+        sets_aside: bool,
+    ) -> Result<(), LogError> {
+        let mut writer = self.writer.lock();
+        let _flushing = self.flushing.lock();
+        self.check_open()?;
+        let _admission = self.admit(Priority::High, producers.encode().len() as u64)?;
+        self.mark(&mut writer)?;
+        let aside_ms = sets_aside.then(|| self.world.clock.wall_ms());
+        self.start_over(&mut writer, offset, aside_ms, Some(producers)).map_err(|error| self.fail(error))
+    }
+}

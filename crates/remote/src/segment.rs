@@ -1,0 +1,153 @@
+//! The names of uploaded segments: `topics/TOPIC_ID/PARTITION/BASE.END-EPOCH-NONCE.log` and `.meta`.
+//!
+//! Kafka's DumpLogSegments takes the base offset from the text before the first dot.
+//!
+//! Invariants: no name is used twice. The `.meta` object is written last, so it proves that the `.log` was complete.
+use crate::bucket::{ObjectInfo, RemoteError};
+use crate::store::Store;
+use log::id::format_id;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
+
+/// A partition of one incarnation of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionId {
+    /// The topic ID.
+    pub topic_id: Uuid,
+    /// The partition index.
+    pub index: i32,
+}
+
+/// The directory of all objects of a topic.
+pub fn topic_prefix(topic_id: Uuid) -> String {
+    format!("topics/{}", format_id(topic_id))
+}
+
+impl PartitionId {
+    /// The directory of the partition's objects.
+    pub fn prefix(self) -> String {
+        format!("{}/{}", topic_prefix(self.topic_id), self.index)
+    }
+
+    /// The key of a segment's batches.
+    pub fn log_key(self, segment: SegmentId) -> String {
+        format!("{}/{segment}.log", self.prefix())
+    }
+
+    /// The key of a segment's metadata.
+    pub fn metadata_key(self, segment: SegmentId) -> String {
+        format!("{}/{segment}.meta", self.prefix())
+    }
+
+    /// The segment that an object belongs to; none for any other object.
+    pub fn segment_of(self, key: &str) -> Option<SegmentId> {
+        let name = key.strip_prefix(&self.prefix())?.strip_prefix('/')?;
+        SegmentId::parse(name.strip_suffix(".log").or(name.strip_suffix(".meta"))?)
+    }
+}
+
+/// One upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SegmentId {
+    /// The first offset. After DeleteRecords, the first batch may begin below it.
+    pub base_offset: i64,
+    /// The offset after the segment.
+    pub end_offset: i64,
+    /// The epoch of the leader that uploaded it.
+    pub leader_epoch: i32,
+    /// A random number.
+    pub nonce: u64,
+}
+
+impl std::fmt::Display for SegmentId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:020}.{}-{}-{:016x}", self.base_offset, self.end_offset, self.leader_epoch, self.nonce)
+    }
+}
+
+impl SegmentId {
+    /// Parses what `Display` writes.
+    pub fn parse(name: &str) -> Option<SegmentId> {
+        let mut fields = name.splitn(4, ['.', '-']);
+        let id = SegmentId {
+            base_offset: fields.next()?.parse().ok()?,
+            end_offset: fields.next()?.parse().ok()?,
+            leader_epoch: fields.next()?.parse().ok()?,
+            nonce: u64::from_str_radix(fields.next()?, 16).ok()?,
+        };
+        (id.base_offset < id.end_offset).then_some(id)
+    }
+}
+
+/// What brokers know of an uploaded segment without reading the bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoteSegment {
+    /// Its name and offsets.
+    pub id: SegmentId,
+    /// The size of the `.log` object.
+    pub bytes: u64,
+    /// The largest timestamp of a record, or -1.
+    pub max_timestamp: i64,
+    /// The time from which `retention.ms` counts.
+    pub retention_timestamp: i64,
+    /// The leader epochs of its records, each with its first offset in the segment.
+    pub epochs: Vec<(i32, i64)>,
+}
+
+impl Store {
+    /// Reconstructs from the bucket alone the newest contiguous run of a partition's segments that end after `offset`,
+    /// oldest first. It may begin after `offset`.
+    pub async fn segments_after(
+        &self,
+        partition: PartitionId,
+        offset: i64,
+    ) -> Result<Vec<SegmentId>, RemoteError> {
+        Ok(newest_run(partition, &self.list(&partition.prefix()).await?, offset))
+    }
+}
+
+/// Each upload begins at the committed end. So of two uploads of the same offsets, only that of the later leader can
+/// have been committed.
+fn newest_run(partition: PartitionId, objects: &[ObjectInfo], offset: i64) -> Vec<SegmentId> {
+    let (mut seen, mut by_end) = (BTreeSet::new(), BTreeMap::new());
+    for id in objects.iter().filter_map(|object| partition.segment_of(&object.key)) {
+        let has_both_objects = !seen.insert(id);
+        if has_both_objects {
+            by_end.insert((id.end_offset, id.leader_epoch), id);
+        }
+    }
+    let last = by_end.values().max_by_key(|id| (id.leader_epoch, id.end_offset)).copied();
+    let previous = |id: &SegmentId| {
+        by_end.range((id.base_offset, 0)..=(id.base_offset, id.leader_epoch)).next_back().map(|(_, id)| *id)
+    };
+    let mut run: Vec<SegmentId> =
+        std::iter::successors(last, previous).take_while(|id| id.end_offset > offset).collect();
+    run.reverse();
+    run
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_run_skips_incomplete_uploads_and_those_of_deposed_leaders() {
+        let partition = PartitionId { topic_id: Uuid::from_u128(7), index: 1 };
+        let id = |base_offset, end_offset, leader_epoch| SegmentId {
+            base_offset,
+            end_offset,
+            leader_epoch,
+            nonce: 9,
+        };
+        let committed = [id(0, 10, 0), id(10, 20, 2), id(20, 25, 2)];
+        let complete = committed.into_iter().chain([id(10, 20, 0), id(10, 90, 1)]);
+        let keys = complete.flat_map(|id| [partition.log_key(id), partition.metadata_key(id)]);
+        let keys =
+            keys.chain([partition.log_key(id(25, 30, 2)), format!("{}/notes.log", partition.prefix())]);
+        let objects: Vec<_> = keys.map(|key| ObjectInfo { key, bytes: 1, modified_ms: 0 }).collect();
+        assert_eq!(newest_run(partition, &objects, 0), committed);
+        assert_eq!(newest_run(partition, &objects, 10), committed[1..]);
+        assert_eq!(newest_run(partition, &objects, 25), []);
+    }
+}

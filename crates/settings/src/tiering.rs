@@ -1,0 +1,90 @@
+//! The rules that relate the keys of tiered storage to each other (KIP-405, KIP-950).
+//!
+//! Invariant: no error repeats a URL, because it could contain a secret.
+use super::broker::BrokerConfig;
+use super::error::ConfigError;
+use super::layers::ConfigMap;
+use super::topic::TopicConfig;
+
+const URL: &str = "remote.log.storage.url";
+const ENABLE: &str = "remote.log.storage.system.enable";
+
+/// Treats empty bucket keys as unset, and lets the URL imply Kafka's switch, which tools read.
+pub(super) fn normalize(mut file: ConfigMap) -> ConfigMap {
+    file.retain(|key, value| !(key.starts_with("remote.log.storage.") && value.trim().is_empty()));
+    if file.contains_key(URL) {
+        file.entry(ENABLE.to_owned()).or_insert_with(|| "true".to_owned());
+    }
+    file
+}
+
+pub(super) fn check_broker(broker: &BrokerConfig) -> Result<(), ConfigError> {
+    let remote = &broker.remote;
+    require(
+        broker.layers().get::<bool>(ENABLE) == remote.url.is_some(),
+        "remote.log.storage.system.enable must be true exactly if remote.log.storage.url is set; set the URL or \
+         remove the key. Java storage plug-ins cannot be loaded",
+    )?;
+    require(
+        remote.url.as_deref().is_none_or(|url| is_plain_url(url, ["s3://", "file:///"])),
+        "remote.log.storage.url must be s3://BUCKET/PREFIX or file:///PATH, without credentials or a query",
+    )?;
+    require(
+        remote.s3_endpoint.as_deref().is_none_or(|url| is_plain_url(url, ["https://", "http://"])),
+        "remote.log.storage.s3.endpoint must be an https:// or http:// URL without credentials or a query",
+    )
+}
+
+fn is_plain_url(url: &str, schemes: [&str; 2]) -> bool {
+    let rest = schemes.iter().find_map(|scheme| url.strip_prefix(scheme)).unwrap_or_default();
+    !rest.is_empty() && !rest.starts_with('/') && !rest.contains(['@', '?', '#'])
+}
+
+pub(super) fn check_topic(broker: &BrokerConfig, topic: &TopicConfig) -> Result<(), ConfigError> {
+    if !topic.remote_storage_enable {
+        return Ok(());
+    }
+    require(
+        broker.remote.url.is_some(),
+        "remote.storage.enable needs remote.log.storage.url on every broker",
+    )?;
+    require(
+        !topic.cleanup_policy.compact,
+        "remote.storage.enable cannot be combined with cleanup.policy=compact",
+    )?;
+    for (unit, local, total) in [
+        ("ms", topic.local_retention_ms, topic.retention_ms),
+        ("bytes", topic.local_retention_bytes, topic.retention_bytes),
+    ] {
+        require(
+            total < 0 || (0..=total).contains(&local),
+            &format!(
+                "local.retention.{unit} ({local}) must not be unlimited or exceed retention.{unit} ({total})"
+            ),
+        )?;
+        require(
+            !topic.remote_log_copy_disable || local == total,
+            &format!(
+                "with remote.log.copy.disable=true, local.retention.{unit} must be -2 or equal retention.{unit}"
+            ),
+        )?;
+    }
+    Ok(())
+}
+
+pub(super) fn check_topic_change(
+    broker: &BrokerConfig,
+    before: &ConfigMap,
+    after: &ConfigMap,
+) -> Result<(), ConfigError> {
+    let [before, after] = [before, after].map(|overrides| TopicConfig::effective(broker, overrides).0);
+    require(
+        !before.remote_storage_enable || after.remote_storage_enable || after.remote_log_delete_on_disable,
+        "disabling remote.storage.enable deletes the records in the bucket: confirm it with \
+         remote.log.delete.on.disable=true, or only stop uploads with remote.log.copy.disable=true",
+    )
+}
+
+fn require(holds: bool, message: &str) -> Result<(), ConfigError> {
+    if holds { Ok(()) } else { Err(ConfigError::Conflict(message.to_owned())) }
+}
