@@ -115,7 +115,7 @@ pub fn idle_overrides(resource: AlteredResource, before: &ConfigMap, now: &Confi
     let new = now.iter().filter(|(key, value)| before.get(*key) != Some(*value));
     let idle = |(key, value): (&String, &String)| match row(resource, key) {
         Some(def) if def.default == Some(value.trim()) => None,
-        Some(def) => idle_setting(def, key, value),
+        Some(def) => idle_setting(def, key, value).or_else(|| super::tiering::idle_without_tiering(key, now)),
         None => Some(ConfigWarning::unknown(key)),
     };
     new.filter_map(idle).collect()

@@ -4,6 +4,7 @@
 use super::broker::BrokerConfig;
 use super::error::ConfigError;
 use super::layers::ConfigMap;
+use super::support::ConfigWarning;
 use super::topic::TopicConfig;
 
 const URL: &str = "remote.log.storage.url";
@@ -85,6 +86,45 @@ pub(super) fn check_topic_change(
     )
 }
 
+/// The warning about `local.retention.*` on a topic that is not tiered.
+pub(super) fn idle_without_tiering(key: &str, overrides: &ConfigMap) -> Option<ConfigWarning> {
+    let is_tiered =
+        overrides.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+    (key.starts_with("local.retention.") && !is_tiered).then(|| {
+        ConfigWarning::new(
+            key,
+            format!("{key} has no effect: the topic does not have remote.storage.enable=true"),
+        )
+    })
+}
+
 fn require(holds: bool, message: &str) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError::Conflict(message.to_owned())) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_url_is_rejected_without_being_repeated() {
+        for url in [
+            "s3://key:hunter2@bucket/a",
+            "s3://bucket?secret=hunter2",
+            "gs://hunter2",
+            "file://hunter2",
+            "s3:///hunter2",
+        ] {
+            let message = BrokerConfig::from_file([(URL, url)]).unwrap_err()[0].to_string();
+            assert!(message.contains(URL) && !message.contains("hunter2"), "{message}");
+        }
+    }
+
+    #[test]
+    fn the_url_implies_the_switch_and_the_switch_needs_the_url() {
+        let (config, warnings) = BrokerConfig::from_file([(URL, "s3://bucket")]).unwrap();
+        assert!(config.layers().get::<bool>(ENABLE) && warnings.is_empty());
+        assert!(BrokerConfig::from_file([(ENABLE, "true"), (URL, " ")]).is_err());
+        assert!(BrokerConfig::from_file([(ENABLE, "false"), (URL, "s3://bucket")]).is_err());
+    }
 }

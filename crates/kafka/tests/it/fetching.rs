@@ -26,7 +26,7 @@ fn only(response: &FetchResponse) -> &PartitionData {
     &response.responses[0].partitions[0]
 }
 
-fn base_offsets(records: &Option<Records>) -> Vec<i64> {
+pub(crate) fn base_offsets(records: &Option<Records>) -> Vec<i64> {
     let bytes = records.as_ref().map(Records::to_bytes).unwrap_or_default();
     let mut rest = &bytes[..];
     let mut offsets = Vec::new();

@@ -19,11 +19,12 @@ const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const HOUR_MS: &str = "3600000";
-/// Sources that change the keys: this file, and the tests of TLS, SASL, the balancer and the schema registry.
-const TESTS: [&str; 6] = [
+/// Sources that change the keys: this file, and the tests of TLS, SASL, tiering, the balancer and the schema registry.
+const TESTS: [&str; 7] = [
     include_str!("live_settings.rs"),
     include_str!("dynamic_sasl.rs"),
     include_str!("dynamic_tls.rs"),
+    include_str!("tiering.rs"),
     include_str!("../../../../compat/cluster/test_scaling.py"),
     include_str!("../../../../compat/schemas/test_failures.py"),
     include_str!("../../../../compat/security/test_inter_node.py"),
@@ -60,7 +61,7 @@ async fn set_with(admin: &mut Client, node: &Node, key: &str, value: &str) {
     ask!(admin, ApiVersions 0, ApiVersionsRequest::default());
 }
 
-async fn set(node: &Node, key: &str, value: &str) {
+pub(crate) async fn set(node: &Node, key: &str, value: &str) {
     set_with(&mut node.client().await, node, key, value).await;
 }
 
@@ -68,7 +69,7 @@ fn log(node: &Node) -> Option<Arc<Log>> {
     Some(node.broker.partitions().get("t", 0)?.log().clone())
 }
 
-async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(10)).await;

@@ -33,6 +33,7 @@ mod share;
 mod share_requests;
 mod stalling_disk;
 mod throttling;
+mod tiering;
 mod tls;
 mod tokens;
 mod transactions;

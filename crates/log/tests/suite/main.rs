@@ -15,5 +15,6 @@ mod model;
 mod producers;
 mod recovery;
 mod runs;
+mod tiering;
 mod transactions;
 mod transactions_model;

@@ -130,9 +130,9 @@ fn topic_compaction_lags_must_not_contradict() {
 }
 
 #[test]
-fn topic_settings_that_are_not_done_are_refused() {
+fn a_tiered_topic_needs_a_bucket() {
     let error = refused(&[("remote.storage.enable", "true")]);
-    assert!(matches!(error, ConfigError::NotSupported { .. }) && error.code() == 40, "{error}");
+    assert_eq!(error.code(), 40);
     assert!(error.to_string().contains("remote.log.storage.url"), "{error}");
     let allowed = configs(&[
         ("remote.storage.enable", "false"),

@@ -1,0 +1,484 @@
+//! Tiered storage on a directory, as clients see it.
+use crate::cluster::Cluster;
+use crate::configs::alter;
+use crate::fetching::{base_offsets, fetch};
+use crate::live_settings::{eventually, set};
+use crate::transactions::Writer;
+use broker::{Partition, RemoteMetrics};
+use controller::layout;
+use controller::tiering::{RemoteLog, znodes};
+use ensemble::{Coordinator, Write};
+use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
+use kafka_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_wire::messages::fetch::PartitionData;
+use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_wire::messages::*;
+use kafka_wire::{Bytes, ErrorCode};
+use log::BatchBuilder;
+use std::fs;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use testkit::kafka::{Client, Node, ask, batch, builder, keyed_batch};
+use testkit::{wait_until, within};
+
+const TIERED: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
+const EARLIEST: i64 = -2;
+
+struct Bucket {
+    dir: tempfile::TempDir,
+    url: String,
+}
+
+impl Bucket {
+    fn new() -> Bucket {
+        let dir = tempfile::tempdir().unwrap();
+        Bucket { url: format!("file://{}/prefix", dir.path().display()), dir }
+    }
+
+    fn settings(&self) -> Vec<(&str, &str)> {
+        vec![
+            ("remote.log.storage.url", &self.url),
+            ("remote.log.manager.task.interval.ms", "20"),
+            ("remote.log.delete.delay.ms", "0"),
+            ("remote.log.sweep.interval.ms", "100"),
+            ("log.retention.check.interval.ms", "20"),
+            ("log.initial.task.delay.ms", "0"),
+            ("transaction.state.log.num.partitions", "1"),
+        ]
+    }
+
+    /// A node with the tiered topic `t`.
+    async fn node(&self) -> Node {
+        let node = Node::with(&self.settings()).await;
+        node.client().await.create_topic_with("t", 1, TIERED).await;
+        node
+    }
+
+    fn path(&self, key: &str) -> PathBuf {
+        self.dir.path().join("prefix").join(key)
+    }
+
+    fn objects(&self, log: &RemoteLog) -> usize {
+        fs::read_dir(self.path(&log.partition.prefix())).map_or(0, Iterator::count)
+    }
+
+    /// Makes every request for a segment fail, or ends that.
+    fn set_failing(&self, fails: bool) {
+        let (topics, moved) = (self.path("topics"), self.dir.path().join("moved"));
+        if fails {
+            fs::rename(&topics, moved).unwrap();
+            fs::write(topics, "").unwrap();
+        } else {
+            fs::remove_file(&topics).unwrap();
+            fs::rename(moved, topics).unwrap();
+        }
+    }
+}
+
+fn partition(node: &Node) -> Arc<Partition> {
+    node.broker.partitions().get("t", 0).unwrap()
+}
+
+fn remote(node: &Node) -> Option<Arc<RemoteLog>> {
+    node.broker.partitions().view().remote.logs.values().next().cloned()
+}
+
+fn metrics(node: &Node) -> RemoteMetrics {
+    node.broker.numbers().iter().find_map(|it| it.remote).unwrap()
+}
+
+async fn configure(node: &Node, pairs: &[(&str, &str)]) -> ErrorCode {
+    let changes: Vec<_> = pairs.iter().map(|(key, value)| (*key, 0, Some(*value))).collect();
+    alter(&mut node.client().await, 2, "t", &changes, false).await
+}
+
+fn record_at(timestamp: i64) -> Bytes {
+    let mut builder = BatchBuilder::new(0);
+    builder.append(timestamp, None, Some(b"value"), &[]).unwrap();
+    builder.build().unwrap().to_bytes()
+}
+
+/// Produces one closed segment.
+async fn segment(node: &Node, batches: impl IntoIterator<Item = Bytes>) {
+    let mut client = node.client().await;
+    for records in batches {
+        assert_eq!(client.produce("t", 0, records).await.error_code, ErrorCode::NONE);
+    }
+    partition(node).log().roll().unwrap();
+}
+
+/// Produces closed segments of two records each.
+async fn segments(node: &Node, count: usize) {
+    for _ in 0..count {
+        segment(node, [record_at(1), record_at(1)]).await;
+    }
+}
+
+async fn until_uploaded(node: &Node) -> Arc<RemoteLog> {
+    wait_until(|| remote(node).is_some_and(|it| it.end_offset() == partition(node).log().log_end_offset()))
+        .await;
+    remote(node).unwrap()
+}
+
+/// Moves all records off the disk.
+async fn offload(node: &Node) -> Arc<RemoteLog> {
+    set(node, "log.local.retention.bytes", "0").await;
+    wait_until(|| partition(node).log().size() == 0).await;
+    set(node, "log.local.retention.bytes", "-2").await;
+    until_uploaded(node).await
+}
+
+async fn fetch_once(client: &mut Client, offset: i64) -> PartitionData {
+    ask!(client, Fetch 12, FetchRequest { isolation_level: 1, ..fetch("t", offset) })
+        .responses
+        .remove(0)
+        .partitions
+        .remove(0)
+}
+
+/// The first response that has records.
+async fn fetch_records(client: &mut Client, offset: i64) -> PartitionData {
+    within(async {
+        loop {
+            let data = fetch_once(client, offset).await;
+            assert_eq!(data.error_code, ErrorCode::NONE);
+            if !base_offsets(&data.records).is_empty() {
+                return data;
+            }
+        }
+    })
+    .await
+}
+
+/// Checks that a consumer gets exactly these single-record batches.
+async fn assert_reads(node: &Node, offsets: Range<i64>) {
+    let (mut client, mut read) = (node.client().await, Vec::<i64>::new());
+    while let next = read.last().map_or(offsets.start, |last| last + 1)
+        && next < offsets.end
+    {
+        let data = fetch_records(&mut client, next).await;
+        assert_eq!(data.log_start_offset, offsets.start);
+        read.extend(base_offsets(&data.records));
+    }
+    assert_eq!(read, Vec::from_iter(offsets));
+}
+
+async fn list_offset(node: &Node, timestamp: i64) -> Result<i64, ErrorCode> {
+    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        topics: vec![ListOffsetsTopic { name: "t".into(), partitions }],
+        ..Default::default()
+    };
+    let listed = ask!(node.client().await, ListOffsets 11, request).topics.remove(0).partitions.remove(0);
+    assert_eq!(listed.offset >= 0, listed.leader_epoch >= 0, "{timestamp}");
+    if listed.error_code == ErrorCode::NONE { Ok(listed.offset) } else { Err(listed.error_code) }
+}
+
+#[tokio::test]
+async fn records_and_offsets_span_both_tiers_after_a_restart() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    assert_eq!((list_offset(&node, -5).await, list_offset(&node, -6).await), (Ok(-1), Ok(0)));
+    segment(&node, [10, 20].map(record_at)).await;
+    segment(&node, [15, 90].map(record_at)).await;
+    let file = fs::read(partition(&node).log().dir().join("00000000000000000000.log")).unwrap();
+    let log = offload(&node).await;
+    assert_eq!(fs::read(bucket.path(&log.partition.log_key(log.segments[0].id))).unwrap(), file);
+    let node = node.restart(&bucket.settings()).await;
+    eventually(async || list_offset(&node, EARLIEST).await.is_ok()).await;
+    assert_eq!(node.client().await.produce("t", 0, record_at(50)).await.log_start_offset, 0);
+    assert_reads(&node, 0..5).await;
+    for (timestamp, offset) in
+        [(-1, 5), (EARLIEST, 0), (-3, 3), (-4, 4), (-5, 3), (-6, 4), (0, 0), (15, 1), (21, 3), (91, -1)]
+    {
+        assert_eq!(list_offset(&node, timestamp).await, Ok(offset), "{timestamp}");
+    }
+    assert_eq!(partition(&node).epoch_end(0, -1).unwrap().end_offset, 4);
+    set(&node, "log.local.retention.ms", "1").await;
+    wait_until(|| partition(&node).log().log_start_offset() == 5).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_multipart_segment_passes_the_quotas_and_a_cache_of_one_chunk() {
+    let bucket = Bucket::new();
+    let node = Node::with(&[bucket.settings(), vec![("remote.log.reader.cache.bytes", "1")]].concat()).await;
+    let mut client = node.client().await;
+    client.create_topic_with("t", 1, TIERED).await;
+    set(&node, "remote.log.manager.copy.max.bytes.per.second", "1").await;
+    segment(&node, vec![batch(&[&"x".repeat(900_000)]); 20]).await;
+    wait_until(|| metrics(&node).stalled_ms > 500).await;
+    assert_eq!((metrics(&node).lag_segments, remote(&node)), (1, None));
+    set(&node, "remote.log.manager.copy.max.bytes.per.second", "10000000000").await;
+    let log = offload(&node).await;
+    set(&node, "remote.log.manager.fetch.max.bytes.per.second", "1").await;
+    fetch_records(&mut client, 1).await;
+    let throttled = fetch_once(&mut client, 2).await;
+    assert_eq!((throttled.error_code, base_offsets(&throttled.records)), (ErrorCode::NONE, vec![]));
+    set(&node, "remote.log.manager.fetch.max.bytes.per.second", "10000000000").await;
+    assert_reads(&node, 0..20).await;
+    assert!(metrics(&node).fetches.bytes < log.bytes() * 5 / 4, "chunks are downloaded once");
+    assert!(node.broker.partitions().tiering.as_ref().unwrap().cache_bytes() < 2 << 20);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_upload_waits_for_a_transaction_and_records_its_abort() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let (mut client, mut writer) =
+        (node.client().await, Writer::new(node.client().await, "x", true, 60_000).await);
+    writer.write(&mut client, "t").await;
+    segment(&node, []).await;
+    wait_until(|| metrics(&node).stalled_ms > 200).await;
+    assert_eq!(remote(&node), None);
+    assert_eq!(writer.end(false).await, ErrorCode::NONE);
+    offload(&node).await;
+    let data = fetch_records(&mut client, 0).await;
+    assert_eq!(base_offsets(&data.records), [0], "the marker is in the next segment");
+    assert_eq!(data.aborted_transactions.unwrap()[0].first_offset, 0);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_failing_bucket_delays_only_remote_reads() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let mut client = node.client().await;
+    segments(&node, 1).await;
+    offload(&node).await;
+    bucket.set_failing(true);
+    let data = fetch_once(&mut client, 0).await;
+    assert_eq!((data.error_code, base_offsets(&data.records)), (ErrorCode::NONE, vec![]));
+    set(&node, "remote.list.offsets.request.timeout.ms", "50").await;
+    assert_eq!(list_offset(&node, 0).await, Err(ErrorCode::REQUEST_TIMED_OUT));
+    set(&node, "remote.fetch.max.wait.ms", "3600000").await;
+    client.create_topic("local", 1).await;
+    client.produce("local", 0, batch(&["a"])).await;
+    let both =
+        FetchRequest { topics: [fetch("t", 0).topics, fetch("local", 0).topics].concat(), ..fetch("t", 0) };
+    assert_eq!(base_offsets(&ask!(client, Fetch 12, both).responses[1].partitions[0].records), [0]);
+    let (data, ()) = tokio::join!(fetch_once(&mut client, 0), async {
+        let errors = metrics(&node).fetches.errors;
+        wait_until(|| metrics(&node).fetches.errors > errors + 1).await;
+        bucket.set_failing(false);
+    });
+    assert_eq!(base_offsets(&data.records), [0, 1]);
+
+    bucket.set_failing(true);
+    segments(&node, 2).await;
+    set(&node, "log.local.retention.bytes", "0").await;
+    wait_until(|| metrics(&node).copies.errors > 10).await;
+    assert_eq!(partition(&node).log().log_start_offset(), 2, "records stay until they are uploaded");
+    assert_eq!(configure(&node, &[("retention.bytes", "1")]).await, ErrorCode::NONE);
+    wait_until(|| partition(&node).log().log_start_offset() == 4).await;
+    assert_reads(&node, 4..6).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn corrupt_and_missing_objects_are_storage_errors() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let mut client = node.client().await;
+    segments(&node, 3).await;
+    let log = offload(&node).await;
+    let flip = |key: String, position: usize| {
+        let mut bytes = fs::read(bucket.path(&key)).unwrap();
+        bytes[position] ^= 1;
+        fs::write(bucket.path(&key), bytes).unwrap();
+    };
+    // The base offset, which the CRC of the batch does not cover.
+    flip(log.partition.log_key(log.segments[0].id), 7);
+    flip(log.partition.metadata_key(log.segments[1].id), 150);
+    fs::remove_file(bucket.path(&log.partition.log_key(log.segments[2].id))).unwrap();
+    set(&node, "remote.fetch.max.wait.ms", "3600000").await;
+    for offset in [0, 2, 4] {
+        assert_eq!(fetch_once(&mut client, offset).await.error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+    }
+    flip(log.partition.log_key(log.segments[0].id), 7);
+    eventually(async || base_offsets(&fetch_once(&mut client, 0).await.records) == [0, 1]).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn delete_records_retention_and_topic_deletion_remove_objects() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let mut client = node.client().await;
+    segments(&node, 3).await;
+    segment(&node, [batch(&["recent"])]).await;
+    let log = offload(&node).await;
+    let topics = vec![DeleteRecordsTopic {
+        name: "t".into(),
+        partitions: vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }],
+    }];
+    let deleted = ask!(client, DeleteRecords 2, DeleteRecordsRequest { topics, timeout_ms: 30_000 });
+    assert_eq!(deleted.topics[0].partitions[0].low_watermark, 3);
+    assert_eq!(fetch_once(&mut client, 2).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
+    assert_eq!(list_offset(&node, 0).await, Ok(3));
+    wait_until(|| bucket.objects(&log) == 6).await;
+    assert_reads(&node, 3..7).await;
+    assert_eq!(configure(&node, &[("retention.ms", "3600000")]).await, ErrorCode::NONE);
+    wait_until(|| bucket.objects(&log) == 2 && partition(&node).log_start_offset() == 6).await;
+    assert_reads(&node, 6..7).await;
+    node.controller.delete_topic("t", None, 30_000).await.unwrap();
+    eventually(async || node.tree.children(znodes::ROOT).await.unwrap().unwrap().is_empty()).await;
+    assert_eq!(bucket.objects(&log), 0);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn tiering_is_disabled_only_with_confirmation_and_can_be_enabled_again() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 1).await;
+    let log = offload(&node).await;
+    segments(&node, 1).await;
+    until_uploaded(&node).await;
+    for invalid in [
+        &[("remote.storage.enable", "false")][..],
+        &[("cleanup.policy", "compact,delete")],
+        &[("retention.ms", "5"), ("local.retention.ms", "6")],
+        &[("retention.bytes", "5"), ("local.retention.bytes", "-1")],
+        &[("remote.log.copy.disable", "true"), ("local.retention.ms", "5")],
+    ] {
+        assert_eq!(configure(&node, invalid).await, ErrorCode::INVALID_CONFIG, "{invalid:?}");
+    }
+    assert_eq!(configure(&node, &[("remote.log.copy.disable", "true")]).await, ErrorCode::NONE);
+    wait_until(|| partition(&node).view().topic("t").unwrap().config.remote_log_copy_disable).await;
+    segments(&node, 1).await;
+    assert_reads(&node, 0..6).await;
+    tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    assert_eq!(list_offset(&node, -5).await, Ok(3));
+    configure(&node, &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]).await;
+    wait_until(|| bucket.objects(&log) == 0 && partition(&node).log_start_offset() == 2).await;
+    assert_eq!(list_offset(&node, -6).await, Ok(-1));
+    configure(&node, &[("remote.storage.enable", "true"), ("remote.log.copy.disable", "false")]).await;
+    offload(&node).await;
+    assert_reads(&node, 2..6).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_cluster_writes_only_to_its_own_prefix() {
+    let (bucket, empty) = (Bucket::new(), Bucket::new());
+    let owner = bucket.node().await;
+    segments(&owner, 1).await;
+    let log = offload(&owner).await;
+    let stranger = bucket.node().await;
+    segments(&stranger, 1).await;
+    wait_until(|| metrics(&stranger).copies.errors > 1).await;
+    assert_eq!(fs::read_dir(bucket.path("topics")).unwrap().count(), 1);
+    stranger.stop().await;
+    let mut owner = owner;
+    for settings in [&empty.settings()[..], &empty.settings()[1..]] {
+        owner = owner.restart(settings).await;
+        eventually(async || list_offset(&owner, EARLIEST).await == Ok(0)).await;
+        segments(&owner, 1).await;
+        wait_until(|| metrics(&owner).copies.errors > 1).await;
+        assert_ne!(fetch_once(&mut owner.client().await, 0).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    assert!(!empty.path("").exists() && remote(&owner) == Some(log));
+    owner.stop().await;
+}
+
+#[tokio::test]
+async fn objects_that_the_tree_has_lost_are_recovered_and_only_superseded_ones_are_swept() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 1).await;
+    let old = until_uploaded(&node).await;
+    segments(&node, 2).await;
+    let log = offload(&node).await;
+    let lost = log.segments[1..]
+        .iter()
+        .map(|it| Write::Delete { path: znodes::segment_path(log.partition, it.id), version: -1 });
+    let rewind = Write::Set {
+        path: znodes::partition_path(log.partition),
+        data: Some(layout::encode(&old.state)),
+        version: -1,
+    };
+    node.tree.multi(lost.chain([rewind]).collect()).await.unwrap();
+    let path = znodes::segment_path(log.partition, log.segments[2].id);
+    eventually(async || node.tree.get(&path).await.unwrap().is_some()).await;
+    assert_reads(&node, 0..6).await;
+    let [pending, foreign, superseded] = ["6.8-0-1.log", "notes.txt", "2.5-0-1.log"].map(|name| {
+        let path = bucket.path(&format!("{}/{name}", log.partition.prefix()));
+        fs::write(&path, "x").unwrap();
+        path
+    });
+    wait_until(|| !superseded.exists()).await;
+    assert!(pending.exists() && foreign.exists() && bucket.objects(&log) == 8);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_formerly_compacted_topic_is_read_across_its_gaps() {
+    let bucket = Bucket::new();
+    let node = Node::with(&[bucket.settings(), vec![("log.cleaner.backoff.ms", "10")]].concat()).await;
+    let mut client = node.client().await;
+    client.create_topic_with("t", 1, &[("segment.bytes", "1048576")]).await;
+    let value = "x".repeat(400_000);
+    for keys in [["a", "b"], ["b", "c"]] {
+        segment(&node, keys.map(|key| keyed_batch(&[(Some(key), Some(&value))]))).await;
+    }
+    configure(&node, &[("cleanup.policy", "compact")]).await;
+    eventually(async || base_offsets(&fetch_once(&mut client, 1).await.records) == [2, 3]).await;
+    configure(&node, &[("cleanup.policy", "delete"), ("remote.storage.enable", "true")]).await;
+    for (kept_bytes, local_start) in [("500000", 2), ("0", 4)] {
+        set(&node, "log.local.retention.bytes", kept_bytes).await;
+        wait_until(|| partition(&node).log().log_start_offset() == local_start).await;
+        assert_eq!(base_offsets(&fetch_records(&mut client, 1).await.records), [2, 3]);
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_leader_that_lost_uploaded_records_continues_after_them() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 2).await;
+    until_uploaded(&node).await;
+    let wipe = |data: &std::path::Path| {
+        fs::remove_dir_all(data.join("t-0")).unwrap();
+        fs::create_dir(data.join("t-0")).unwrap();
+    };
+    let node = node.reopen_after(&bucket.settings(), wipe).await.serve().await;
+    eventually(async || list_offset(&node, -1).await.is_ok()).await;
+    assert_eq!(node.client().await.produce("t", 0, batch(&["next"])).await.base_offset, 4);
+    assert_reads(&node, 0..5).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn new_replicas_copy_only_the_tail_and_know_the_producers() {
+    let bucket = Bucket::new();
+    let cluster = Cluster::with(&bucket.settings()).await;
+    cluster.create("t", &[1]).await;
+    let first = cluster.node(1);
+    configure(first, TIERED).await;
+    let idempotent = builder(&[(None, Some("once"))]).producer(7, 0, 0).build().unwrap().to_bytes();
+    segment(first, [idempotent.clone()]).await;
+    offload(first).await;
+    segments(first, 1).await;
+    until_uploaded(first).await;
+    for (target, local_start) in [(2, 1), (3, 3)] {
+        let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(vec![target]) }];
+        let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
+        let request = AlterPartitionReassignmentsRequest { timeout_ms: 10_000, topics, ..Default::default() };
+        assert_eq!(
+            ask!(first.client().await, AlterPartitionReassignments 1, request).error_code,
+            ErrorCode::NONE
+        );
+        let node = cluster.node(target);
+        eventually(async || list_offset(node, -1).await == Ok(3)).await;
+        assert_eq!(partition(node).log().log_start_offset(), local_start);
+        assert_eq!(node.client().await.produce("t", 0, idempotent.clone()).await.base_offset, 0);
+        assert_reads(node, 0..3).await;
+        set(node, "follower.fetch.last.tiered.offset.enable", "true").await;
+    }
+    cluster.stop().await;
+}

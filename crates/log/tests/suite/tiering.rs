@@ -1,0 +1,72 @@
+//! Local retention, and the producer state of records that are no longer on the disk.
+use crate::common::{Bench, sequenced};
+use log::{AppendOrigin, Log, Retention};
+
+fn tiered() -> Bench {
+    let mut bench = Bench::new();
+    bench.config.local_retention = Some(Retention { ms: -1, bytes: 0 });
+    bench
+}
+
+/// Whether the batch was recognized as a duplicate.
+fn append(log: &Log, sequence: i32) -> bool {
+    log.append(sequenced(7, 0, sequence, 1), 0, AppendOrigin::Client).unwrap().duplicate
+}
+
+fn three_closed_segments(bench: &Bench) -> Log {
+    let log = bench.open();
+    for sequence in 0..3 {
+        append(&log, sequence);
+        log.roll().unwrap();
+    }
+    log.advance_high_watermark(3);
+    log
+}
+
+#[test]
+fn local_retention_removes_only_uploaded_segments() {
+    let bench = tiered();
+    let log = three_closed_segments(&bench);
+    for uploaded_end in 0..=3 {
+        log.enforce_local_retention(uploaded_end).unwrap();
+        assert_eq!(log.log_start_offset(), uploaded_end);
+    }
+}
+
+#[test]
+fn a_truncation_to_the_local_start_keeps_the_producers() {
+    let bench = tiered();
+    let log = three_closed_segments(&bench);
+    log.enforce_local_retention(3).unwrap();
+    append(&log, 3);
+    assert_eq!(log.truncate_to(3).unwrap(), 3);
+    assert!(append(&log, 2));
+}
+
+#[test]
+fn a_restarted_log_keeps_its_producers_through_a_crash() {
+    let (leader, follower) = (tiered(), tiered());
+    let source = three_closed_segments(&leader);
+    let producers = source.producers_at(2).unwrap();
+    std::fs::remove_file(leader.log_path().join("00000000000000000002.snapshot")).unwrap();
+    assert_eq!(source.producers_at(2).unwrap().encode(), producers.encode());
+    follower.open().restart_at(2, &producers, false).unwrap();
+    let log = follower.open();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (2, 2));
+    assert!(append(&log, 1) && !append(&log, 2));
+}
+
+#[test]
+fn a_corrupt_batch_is_not_uploaded() {
+    // A byte of the base offset, of the leader epoch and of a record.
+    for position in [7, 15, 65] {
+        let bench = tiered();
+        let log = three_closed_segments(&bench);
+        let path = bench.log_path().join("00000000000000000001.log");
+        let mut bytes = std::fs::read(&path).unwrap();
+        assert_eq!(log.read_for_upload(1, 2, 1).unwrap(), bytes);
+        bytes[position] ^= 4;
+        std::fs::write(&path, bytes).unwrap();
+        assert!(log.read_for_upload(1, 2, 1).is_err(), "{position}");
+    }
+}
