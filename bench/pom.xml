@@ -53,6 +53,12 @@
           <artifactId>kafka_2.13</artifactId>
           <version>4.3.1</version>
         </dependency>
+        <!-- The producer and consumer performance tools. -->
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka-tools</artifactId>
+          <version>4.3.1</version>
+        </dependency>
       </dependencies>
     </profile>
   </profiles>

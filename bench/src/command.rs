@@ -1,4 +1,6 @@
 //! The two subcommands: `run` selects and measures workloads, `report` regenerates the pages.
+//!
+//! Invariant: the published results come from one commit. A run of selected workloads writes to an untracked directory.
 use crate::runner::Runner;
 use crate::server::Context;
 use crate::store::{Record, Setup, Store};
@@ -13,6 +15,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use time::OffsetDateTime;
+
+/// The results of selected workloads and of quick runs.
+const UNPUBLISHED: &str = "target/bench/results";
 
 /// What to measure, and with what.
 #[derive(clap::Args)]
@@ -29,7 +34,7 @@ pub(crate) struct Arguments {
     /// Nisshi's binary, for the `nisshi/` workloads
     #[arg(long)]
     nisshi: Option<PathBuf>,
-    /// A Python with the packages of compat/requirements.txt, for the `clients/` workloads
+    /// A Python with the packages of compat/requirements.txt, for librdkafka and the `clients/` workloads
     #[arg(long, default_value = "python3")]
     python: PathBuf,
     /// Where the servers' data directories are created; it decides which disk is measured
@@ -38,14 +43,14 @@ pub(crate) struct Arguments {
     /// Fewer workloads and shorter turns: less than ten minutes
     #[arg(long)]
     quick: bool,
-    /// Only workloads whose name contains this; may be given several times
+    /// Run the workloads whose name contains this instead of the published ones; may be repeated
     #[arg(long, value_name = "SUBSTRING")]
     only: Vec<String>,
     /// The number of turns per side and workload; a difference of 10% needs about 12
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     turns: Option<u16>,
-    /// Skip the workloads that already have results for this version
-    #[arg(long)]
+    /// Keep the published results of this commit and measure only the missing ones
+    #[arg(long, conflicts_with = "quick")]
     resume: bool,
     /// Print the names of the workloads and stop
     #[arg(long)]
@@ -63,7 +68,7 @@ pub(crate) struct Arguments {
 /// Where the results go.
 #[derive(clap::Args)]
 pub(crate) struct ReportArguments {
-    /// The checkout in which bench/results and docs/internals/performance.md are updated
+    /// The checkout in which bench/results, README.md and docs/internals/performance.md are updated
     #[arg(long)]
     root: PathBuf,
 }
@@ -84,24 +89,42 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         jars: std::path::absolute(&arguments.jars)?,
         etcd: arguments.etcd.as_ref().map(std::path::absolute).transpose()?,
         nisshi: arguments.nisshi.as_ref().map(std::path::absolute).transpose()?,
-        python: arguments.python.clone(),
+        python: if arguments.python.exists() {
+            std::path::absolute(&arguments.python)?
+        } else {
+            arguments.python.clone()
+        },
         folder: std::path::absolute(&arguments.folder)?,
         clock: Arc::new(SystemClock::new()),
     };
     let root = &arguments.out.root;
-    let mut store = report::read(root)?;
     let setup = setup(arguments, context.clock.wall_ms())?;
-    let mut chosen = choose(&workloads, &arguments.only, &store);
-    ensure!(!chosen.is_empty(), "no workload has one of {:?} in its name", arguments.only);
-    chosen.retain(|workload| !arguments.resume || !store.is_current(&workload.name, &setup));
+    let publishes = arguments.resume || arguments.only.is_empty() && !arguments.quick;
+    let directory = root.join(if publishes { plots::FOLDER } else { UNPUBLISHED });
+    let mut store = if arguments.resume { report::read(&directory)? } else { Store::default() };
+    store.records.retain(|record| record.setup.version == setup.version);
+    if publishes || arguments.only.is_empty() {
+        workloads.retain(is_published);
+    }
+    let names: Vec<String> =
+        choose(&workloads, &arguments.only, &store).iter().map(|it| it.name.clone()).collect();
+    ensure!(!names.is_empty(), "no workload has one of {:?} in its name", arguments.only);
+    workloads.retain(|workload| publishes || names.contains(&workload.name));
+    let is_due = |workload: &&Workload| names.contains(&workload.name) && store.get(&workload.name).is_none();
+    let chosen: Vec<&Workload> = workloads.iter().filter(is_due).collect();
+    if arguments.flames || arguments.before.is_some() {
+        // An open loop takes its rate from the last run against the peer.
+        store = report::read(&directory)?;
+    }
     if arguments.flames {
         return flame_graph::run(&context, &chosen, &store, root);
     }
     if let Some(earlier) = &arguments.before {
         return regression::run(&context, earlier, &chosen, &store);
     }
+    fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
     eprintln!("limits of the machine");
-    store.limits = limits::measure(&context.folder, &context.clock, arguments.quick)?;
+    store.limits = limits::measure(&context.folder, &context.clock, !publishes)?;
     let mut runner = Runner::new(&context, arguments.quick.then_some(chosen.len()));
     let mut failed = Vec::new();
     for (number, workload) in chosen.iter().enumerate() {
@@ -114,14 +137,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             }
             Err(error) => {
                 eprintln!("  failed: {error:#}");
-                store.remove(&workload.name);
                 failed.push(workload.name.as_str());
             }
         }
         eprintln!("  {:.1} s", (crate::now_us(&context.clock) - begun) as f64 / 1e6);
-        report::write(&store, &workloads, root)?;
+        report::write(&store, &workloads, &directory)?;
     }
-    report_again(&arguments.out)?;
+    if publishes {
+        report_again(&arguments.out)?;
+    } else {
+        plots::draw(&store, &workloads, &directory)?;
+    }
+    eprintln!("results: {}", directory.join(report::PAGE).display());
     if !failed.is_empty() {
         bail!("{} workloads failed: {}", failed.len(), failed.join(", "));
     }
@@ -130,10 +157,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
 /// Writes the pages and the plots from the figures that are there; without any, the earlier ones stay.
 pub(crate) fn report_again(arguments: &ReportArguments) -> Result<()> {
-    let (store, workloads) = (report::read(&arguments.root)?, workloads(false));
+    let directory = arguments.root.join(plots::FOLDER);
+    let (mut store, workloads) = (report::read(&directory)?, published());
+    store.records.retain(|record| workloads.iter().any(|workload| workload.name == record.name));
     ensure!(!store.records.is_empty(), "{} has no results; run the benchmark first", report::PAGE);
-    plots::draw(&store, &workloads, &arguments.root)?;
-    report::write(&store, &workloads, &arguments.root)?;
+    plots::draw(&store, &workloads, &directory)?;
+    report::write(&store, &workloads, &directory)?;
     summary::write(&store, &arguments.root)
 }
 
@@ -173,7 +202,16 @@ fn first_line(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&text).lines().next().unwrap_or_default().to_owned())
 }
 
-pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
+/// The workloads of a default run.
+pub(crate) fn published() -> Vec<Workload> {
+    workloads(false).into_iter().filter(is_published).collect()
+}
+
+fn is_published(workload: &Workload) -> bool {
+    !workload.goals.is_empty() || summary::shows(workload)
+}
+
+fn workloads(quick: bool) -> Vec<Workload> {
     let mut workloads = zk::workloads(quick);
     workloads.extend(integration::workloads(quick));
     workloads.extend(kafka::workloads(quick));
@@ -203,7 +241,7 @@ mod tests {
     fn a_page_is_not_replaced_by_one_without_figures() {
         let folder = tempfile::tempdir().expect("a folder");
         let root = folder.path().to_owned();
-        let page = root.join(report::PAGE);
+        let page = root.join(plots::FOLDER).join(report::PAGE);
         std::fs::create_dir_all(root.join(plots::FOLDER)).expect("a folder");
         std::fs::write(&page, "measured").expect("a page");
         let arguments = ReportArguments { root };
@@ -215,10 +253,17 @@ mod tests {
     #[test]
     fn the_pages_in_the_repository_are_those_of_their_figures() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the checkout");
-        let store = report::read(root).expect("the results");
-        let read = |page: &str| std::fs::read_to_string(root.join(page)).expect("the page");
-        assert!(read(report::PAGE) == report::text(&store, &workloads(false)), "{} is stale", report::PAGE);
-        let summary = read(summary::PAGE);
-        assert_eq!(summary::renewed(&summary, &store), Some(summary), "{} is stale", summary::PAGE);
+        let directory = root.join(plots::FOLDER);
+        let store = report::read(&directory).expect("the results");
+        let read = |path: PathBuf| std::fs::read_to_string(path).expect("the page");
+        assert!(
+            read(directory.join(report::PAGE)) == report::text(&store, &published()),
+            "{} is stale",
+            report::PAGE
+        );
+        for section in summary::SECTIONS {
+            let page = read(root.join(section.page));
+            assert_eq!(section.renewed(&page, &store), Some(page), "{} is stale", section.page);
+        }
     }
 }

@@ -59,7 +59,7 @@ pub(crate) fn run(context: &Context, workloads: &[&Workload], store: &Store, roo
 
 fn sample(context: &Context, workload: &Workload, store: &Store) -> Result<Frame> {
     let mut cluster = Cluster::start(context, Kind::Zoolog, workload.nodes, workload.variant)?;
-    let mut plan = Plan { seconds: FULL.ours, rate: rate(workload, store)?, turn: 1 };
+    let mut plan = Plan { seconds: FULL.ours, rate: rate(workload, store)?, turn: 1, is_warm_up: true };
     if workload.state == State::Warm {
         (workload.run)(&mut cluster, &plan).context("warming up")?;
         plan = Plan { seconds: FULL.turn, turn: 2, ..plan };

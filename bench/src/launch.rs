@@ -20,10 +20,10 @@ pub(crate) const NISSHI: &str = "nisshi-0.8.1";
 /// zkServer.sh's and zkEnv.sh's.
 pub(crate) const ZOOKEEPER_JVM: &str = "-Xmx1000m -XX:+HeapDumpOnOutOfMemoryError -Dcom.sun.management.jmxremote \
      -Dcom.sun.management.jmxremote.local.only=false";
-/// kafka-server-start.sh's and kafka-run-class.sh's.
+/// kafka-server-start.sh's and kafka-run-class.sh's. The last option keeps compiler threads alive, so that their CPU time can be subtracted.
 pub(crate) const KAFKA_JVM: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
      -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15 -Djava.awt.headless=true -Dcom.sun.management.jmxremote=true \
-     -Dcom.sun.management.jmxremote.authenticate=false -Dcom.sun.management.jmxremote.ssl=false";
+     -Dcom.sun.management.jmxremote.authenticate=false -Dcom.sun.management.jmxremote.ssl=false -XX:-UseDynamicNumberOfCompilerThreads";
 /// The base64 of 16 bytes, as Kafka wants it.
 const CLUSTER_ID: &str = "em9vbG9nLWJlbmNoLTAwMQ";
 const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT";

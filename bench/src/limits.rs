@@ -17,7 +17,7 @@ use std::thread;
 const ROUNDS: usize = 3;
 /// Of a short run.
 const ROUNDS_QUICK: usize = 1;
-/// How long a round of flushing or sending takes.
+/// How long a round of fsyncs takes.
 const ROUND_US: u64 = 1_000_000;
 /// What a small group of transactions takes.
 const FLUSHED_BYTES: usize = 4 << 10;
@@ -35,13 +35,6 @@ pub(crate) fn measure(folder: &Path, clock: &SystemClock, quick: bool) -> Result
         Some(((*what).to_owned(), Spread::of(rounds.iter().map(|round| round[index].1).collect())?))
     });
     Ok(limits.collect())
-}
-
-/// How many bytes `sendfile` brings from the page cache to a reader on this machine, for each second of the sender's processor time.
-pub(crate) fn sendfile_bytes_per_cpu_second(folder: &Path, clock: &SystemClock) -> Result<f64> {
-    let file = tempfile::tempfile_in(folder).context("a file to send")?;
-    written_per_cpu_second(&file)?;
-    Ok(sent_per_cpu_second(&file, clock)? * MIB)
 }
 
 fn round(folder: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64)>> {
@@ -64,7 +57,10 @@ fn round(folder: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64)>>
         ("pauses of that CPU, % of the time", pauses.share * 100.0),
         ("longest of these pauses, ms", pauses.longest_us as f64 / 1e3),
         ("written to the page cache, MiB per CPU-second", written),
-        ("sendfile over loopback, MiB per CPU-second", sent_per_cpu_second(&file, clock)?),
+        (
+            "sendfile over loopback, MiB per CPU-second",
+            FILE_BYTES as f64 / MIB / sendfile_cpu_seconds(&[file])?,
+        ),
     ])
 }
 
@@ -120,8 +116,8 @@ fn watch_the_clock(clock: &SystemClock, stop: &AtomicBool) -> Pauses {
     Pauses { share: lost_us as f64 / (last - begun).max(1) as f64, longest_us }
 }
 
-/// Sends the file again and again for one round; how many MiB that is for each second of the sending thread's processor time.
-fn sent_per_cpu_second(file: &File, clock: &SystemClock) -> Result<f64> {
+/// The sender's CPU time for sending the files from the page cache to a reader on this host.
+pub(crate) fn sendfile_cpu_seconds(files: &[File]) -> Result<f64> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut reader = TcpStream::connect(listener.local_addr()?)?;
     let (sender, _) = listener.accept()?;
@@ -131,22 +127,19 @@ fn sent_per_cpu_second(file: &File, clock: &SystemClock) -> Result<f64> {
             while reader.read(&mut piece)? > 0 {}
             std::io::Result::Ok(())
         });
-        let (begun, before) = (crate::now_us(clock), thread_cpu_seconds());
-        let mut sent = 0;
-        let mut position = 0;
-        while crate::now_us(clock) - begun < ROUND_US {
-            let left = (FILE_BYTES - position) as usize;
-            sent += rustix::fs::sendfile(&sender, file, Some(&mut position), left.min(PIECE_BYTES * 16))?;
-            position %= FILE_BYTES;
+        let before = thread_cpu_seconds();
+        for file in files {
+            let mut position = 0;
+            while rustix::fs::sendfile(&sender, file, Some(&mut position), PIECE_BYTES * 16)? > 0 {}
         }
         let spent = thread_cpu_seconds() - before;
         drop(sender);
         reading.join().ok().context("the thread that reads")??;
-        Ok(sent as f64 / MIB / spent)
+        Ok(spent)
     })
 }
 
-fn thread_cpu_seconds() -> f64 {
+pub(crate) fn thread_cpu_seconds() -> f64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }

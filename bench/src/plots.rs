@@ -1,10 +1,10 @@
 //! The plots: horizontal bars on a logarithmic scale, ours and the peer's, as SVG.
-use super::figures::{P50_US, P99_US, P999_US, PER_CPU_SECOND, RSS_MIB, TOOK_MS};
+use super::figures::{GET_P99_US, P50_US, PER_CPU_SECOND, SET_P99_US};
 use super::ratios::goal_results;
-use super::store::{Record, Store};
+use super::store::Store;
 use super::tables::number;
 use super::workload::Workload;
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use plotters::backend::SVGBackend;
 use plotters::coord::Shift;
 use plotters::drawing::{DrawingArea, IntoDrawingArea};
@@ -17,11 +17,9 @@ pub(crate) const FOLDER: &str = "bench/results";
 /// The plot of the goals.
 pub(crate) const HEADLINE: &str = "headline.svg";
 /// The others, with their titles.
-pub(crate) const OTHERS: [(&str, &str); 4] = [
+pub(crate) const OTHERS: [(&str, &str); 2] = [
     ("cpu.svg", "Operations per second of server CPU (more is better)"),
     ("latency.svg", "Latency in microseconds (less is better)"),
-    ("memory.svg", "Resident memory in MiB (less is better)"),
-    ("recovery.svg", "Start and recovery in milliseconds (less is better)"),
 ];
 
 pub(crate) const OURS: RGBColor = RGBColor(15, 118, 110);
@@ -61,28 +59,13 @@ enum Form {
 }
 
 /// Draws all plots.
-pub(crate) fn draw(store: &Store, workloads: &[Workload], root: &Path) -> Result<()> {
-    let folder = root.join(FOLDER);
-    std::fs::create_dir_all(&folder).with_context(|| format!("creating {FOLDER}"))?;
+pub(crate) fn draw(store: &Store, workloads: &[Workload], folder: &Path) -> Result<()> {
     let title =
         "How many times better than the peer, by the weakest workload of each goal; the mark is the goal";
     bars(&folder.join(HEADLINE), title, &headline(store, workloads), Form::Advantages)?;
-    let [cpu, latency, memory, recovery] = OTHERS;
-    let is_open = |record: &Record| {
-        record.name.contains("/open/")
-            || record.name.contains("end-to-end")
-            || record.name.starts_with("integration")
-    };
-    // The other points of the matrix are in the tables.
-    let is_plain = |record: &Record| {
-        !["/100p/", "/2000p/", "/1x1/", "/open/"].iter().any(|part| record.name.contains(part))
-    };
-    let plots = [
-        (cpu, rows(store, &[PER_CPU_SECOND], is_plain)),
-        (latency, rows(store, &[P50_US, P99_US, P999_US], is_open)),
-        (memory, rows(store, &[RSS_MIB], |_| true)),
-        (recovery, rows(store, &[TOOK_MS], |_| true)),
-    ];
+    let [cpu, latency] = OTHERS;
+    let plots =
+        [(cpu, rows(store, &[PER_CPU_SECOND])), (latency, rows(store, &[P50_US, GET_P99_US, SET_P99_US]))];
     plots.iter().try_for_each(|((name, title), rows)| bars(&folder.join(name), title, rows, Form::Pairs))
 }
 
@@ -110,9 +93,9 @@ fn headline(store: &Store, workloads: &[Workload]) -> Vec<Row> {
 }
 
 /// The named figures of the workloads that have them.
-fn rows(store: &Store, figures: &[&str], wanted: impl Fn(&Record) -> bool) -> Vec<Row> {
+fn rows(store: &Store, figures: &[&str]) -> Vec<Row> {
     let mut rows = Vec::new();
-    for record in store.records.iter().filter(|record| wanted(record)) {
+    for record in &store.records {
         for figure in figures {
             let Some(found) = record.comparison(figure) else {
                 continue;

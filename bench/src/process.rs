@@ -7,9 +7,6 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// The clock ticks of /proc are hundredths of a second on every Linux that has one.
-const TICK: Duration = Duration::from_millis(10);
-
 /// What processes have used so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
@@ -68,7 +65,7 @@ impl Process {
             let kib = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
             kib.map(|kib| kib << 10).with_context(|| format!("{key} in the status of a server"))
         };
-        Ok(Usage { cpu: cpu(&self.proc("stat")?)?, rss: bytes("VmRSS:")?, rss_peak: bytes("VmHWM:")? })
+        Ok(Usage { cpu: cpu(self.id())?, rss: bytes("VmRSS:")?, rss_peak: bytes("VmHWM:")? })
     }
 
     fn proc(&self, file: &str) -> Result<String> {
@@ -94,7 +91,7 @@ impl Drop for Process {
 
 /// Processor time of this process, the load generator.
 pub(crate) fn own_cpu() -> Result<Duration> {
-    cpu(&fs::read_to_string("/proc/self/stat").context("reading /proc/self/stat")?)
+    cpu(std::process::id())
 }
 
 /// The bytes that a process has read from block devices.
@@ -105,12 +102,29 @@ pub(crate) fn disk_read_bytes(process: u32) -> Result<u64> {
     bytes.with_context(|| format!("{path} has no read_bytes"))
 }
 
-/// User and system time in a file `stat`.
-fn cpu(stat: &str) -> Result<Duration> {
-    // The name in parentheses may hold anything; utime and stime are the 12th and 13th fields behind it.
-    let (_, fields) = stat.rsplit_once(')').context("the fields of stat")?;
-    let ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u32>);
-    Ok(TICK * ticks.sum::<Result<u32, _>>().context("the times of stat")?)
+/// User and system time of a process. /proc counts it in steps of 10 ms, which is too coarse for short runs.
+#[allow(unsafe_code, reason = "rustix cannot read the CPU clock of another process")]
+fn cpu(process: u32) -> Result<Duration> {
+    let (id, mut clock, mut time) = (process.try_into()?, 0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: both functions only write to the local variables that they are given.
+    if unsafe { libc::clock_getcpuclockid(id, &mut clock) != 0 || libc::clock_gettime(clock, &mut time) != 0 }
+    {
+        bail!("cannot read the CPU clock of process {process}");
+    }
+    Ok(Duration::new(time.tv_sec.try_into()?, time.tv_nsec.try_into()?))
+}
+
+/// The CPU time of a JVM's JIT compiler threads; zero for other processes.
+pub(crate) fn compiler_cpu(process: u32) -> Result<Duration> {
+    let mut total = Duration::ZERO;
+    for thread in fs::read_dir(format!("/proc/{process}/task"))? {
+        let path = thread?.path();
+        if fs::read_to_string(path.join("comm")).is_ok_and(|name| name.contains("CompilerThre")) {
+            let times = fs::read_to_string(path.join("schedstat"))?;
+            total += Duration::from_nanos(times.split(' ').next().unwrap_or_default().parse()?);
+        }
+    }
+    Ok(total)
 }
 
 #[cfg(test)]
@@ -118,8 +132,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processor_time_is_found_behind_a_strange_name() {
-        let stat = "7 (a b) c) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20 0";
-        assert_eq!(cpu(stat).expect("times"), Duration::from_secs(2));
+    fn only_compiler_threads_count_as_compiler_time() {
+        let measure = || {
+            // The kernel updates the counter when the thread sleeps.
+            std::thread::sleep(Duration::from_millis(1));
+            compiler_cpu(std::process::id()).unwrap()
+        };
+        assert!(measure().is_zero());
+        let compiler = std::thread::Builder::new().name("C2 CompilerThread0".to_owned()).spawn(measure);
+        let spent = compiler.unwrap().join().unwrap();
+        assert!(!spent.is_zero() && spent < own_cpu().unwrap());
     }
 }

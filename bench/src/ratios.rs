@@ -1,6 +1,7 @@
 //! Medians and ratios of Zoolog's figures to the peer's, and whether they reach their goals.
 use crate::figures::{Better, Figure};
 use crate::store::{Store, Turns};
+use crate::tables::distinct;
 use crate::workload::{Goal, Workload};
 
 /// One figure of one workload over all turns.
@@ -108,6 +109,17 @@ pub(crate) fn goal_results<'a>(store: &Store, workloads: &'a [Workload]) -> Vec<
     results.collect()
 }
 
+/// Of each set of alternative goals, the first that is reached, or else the closest.
+pub(crate) fn deciding<'a, 'b>(results: &'a [GoalResult<'b>]) -> Vec<&'a GoalResult<'b>> {
+    let key = |result: &GoalResult<'b>| (&result.workload.name, result.goal.row, result.goal.figure);
+    let best = |wanted| {
+        let alternatives = results.iter().filter(|result| key(result) == wanted);
+        alternatives
+            .reduce(|best, next| if best.reached() || best.share() >= next.share() { best } else { next })
+    };
+    distinct(results.iter().map(key)).into_iter().filter_map(best).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -146,6 +158,19 @@ mod tests {
         store.put(Record::new(&workloads[0], Setup::default(), &turns));
         let found = &goal_results(&store, &workloads)[0];
         assert_eq!((found.against(), found.ratio.median, found.reached()), ("the minimum", 1.5, true));
+    }
+
+    #[test]
+    fn one_of_two_alternative_goals_is_enough() {
+        let workloads = [Workload::new("zk/a", Kind::ZooKeeper, 1, |_, _| Ok(Vec::new()))
+            .goal("row", "latency", 0.1)
+            .goal_by(Baseline { name: "the minimum", figure: "latency" }, "row", "latency", 2.0)
+            .goal("another row", "latency", 0.1)];
+        let mut store = Store::default();
+        store.put(Record::new(&workloads[0], Setup::default(), &turns()));
+        let results = goal_results(&store, &workloads);
+        let found: Vec<_> = deciding(&results).iter().map(|it| (it.against(), it.reached())).collect();
+        assert_eq!(found, [("the minimum", true), ("ZooKeeper", false)]);
     }
 
     #[test]

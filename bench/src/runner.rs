@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use std::time::Duration;
 
 /// Background work of the last turn (a snapshot, a collection of garbage) shouldn't count for the next.
-pub(crate) const SETTLE: Duration = Duration::from_millis(200);
+pub(crate) const SETTLE: Duration = Duration::from_millis(100);
 
 /// A peer that does better by more than this from one turn to the next isn't warm.
 const STILL_RISING: f64 = 1.1;
@@ -167,15 +167,15 @@ impl<'a> Runner<'a> {
             Some(pair) => pair,
             None => Pair::start(self.context, self.peer(workload), workload)?,
         };
-        self.turn(workload, &mut pair.ours, lengths.ours, rate).context("warming up Zoolog")?;
+        self.warm_up(workload, &mut pair.ours, lengths.ours, rate).context("warming up Zoolog")?;
         if let Some(theirs) = pair.theirs.as_mut().filter(|theirs| !theirs.kind().uses_jit()) {
-            self.turn(workload, theirs, lengths.ours, rate).context("warming up the peer")?;
+            self.warm_up(workload, theirs, lengths.ours, rate).context("warming up the peer")?;
         } else if let Some(theirs) = &mut pair.theirs {
             // The nodes share the processors, and each has to compile its code. One turn as long as all would outlast sessions that are silent.
             let (length, count) =
                 if pair.warmed { (lengths.peer_later, 1) } else { (lengths.peer_first, workload.nodes) };
             for _ in 1..count {
-                self.turn(workload, theirs, length, rate).context("warming up the peer")?;
+                self.warm_up(workload, theirs, length, rate).context("warming up the peer")?;
             }
             self.warm_peer(workload, theirs, length, rate).context("warming up the peer")?;
         }
@@ -198,7 +198,7 @@ impl<'a> Runner<'a> {
         length: Duration,
         rate: Option<f64>,
     ) -> Result<()> {
-        let first = throughput(&self.turn(workload, theirs, length, rate)?);
+        let first = throughput(&self.warm_up(workload, theirs, length, rate)?);
         // The first turn may have made a topic that serves the others, too.
         let begun = crate::now_us(&self.context.clock);
         // What has no rate can't be seen to rise, and may take minutes.
@@ -208,7 +208,7 @@ impl<'a> Runner<'a> {
             if level == LEVEL_TURNS || crate::now_us(&self.context.clock) - begun > WARM_UP_MAX_US {
                 break;
             }
-            match throughput(&self.turn(workload, theirs, self.lengths().peer_later, rate)?) {
+            match throughput(&self.warm_up(workload, theirs, self.lengths().peer_later, rate)?) {
                 Some(next) if next > best * STILL_RISING => (best, level) = (next, 0),
                 _ => level += 1,
             }
@@ -248,22 +248,33 @@ impl<'a> Runner<'a> {
         // What the last turn left to the system to write would be written in this one, and its server would pay for the other's files.
         rustix::fs::sync();
         std::thread::sleep(SETTLE);
-        let figures = self.turn(workload, cluster, self.lengths().turn, rate)?;
+        let figures = self.run(workload, cluster, self.lengths().turn, rate, false)?;
         let shown: Vec<String> =
             figures.iter().map(|figure| format!("{} {:.1}", figure.name, figure.value)).collect();
         eprintln!("  {:?}: {}", cluster.kind(), shown.join(", "));
         Ok(figures)
     }
 
-    fn turn(
+    fn warm_up(
         &mut self,
         workload: &Workload,
         cluster: &mut Cluster,
         seconds: Duration,
         rate: Option<f64>,
     ) -> Result<Vec<Figure>> {
+        self.run(workload, cluster, seconds, rate, true)
+    }
+
+    fn run(
+        &mut self,
+        workload: &Workload,
+        cluster: &mut Cluster,
+        seconds: Duration,
+        rate: Option<f64>,
+        is_warm_up: bool,
+    ) -> Result<Vec<Figure>> {
         self.turns += 1;
-        let plan = Plan { seconds, rate, turn: self.turns };
+        let plan = Plan { seconds, rate, turn: self.turns, is_warm_up };
         let figures = (workload.run)(cluster, &plan).with_context(|| format!("{:?}", cluster.kind()))?;
         cluster.check()?;
         Ok(figures)

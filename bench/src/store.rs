@@ -61,37 +61,12 @@ impl Store {
         }
     }
 
-    /// Removes the result of a workload that has failed since.
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.records.retain(|record| record.name != name);
-    }
-
     pub(crate) fn get(&self, name: &str) -> Option<&Record> {
         self.records.iter().find(|record| record.name == name)
-    }
-
-    /// Whether a workload was measured with this version, in a benchmark of the same length.
-    pub(crate) fn is_current(&self, name: &str, setup: &Setup) -> bool {
-        self.get(name).is_some_and(|it| it.setup.quick == setup.quick && it.setup.version == setup.version)
     }
 
     /// The median of a figure over the peer's turns.
     pub(crate) fn peer_median(&self, name: &str, figure: &str) -> Option<f64> {
         self.get(name)?.comparison(figure)?.theirs
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_results_of_the_same_version_and_length_are_current() {
-        let (mut store, setup) = (Store::default(), Setup::default());
-        assert!(!store.is_current("zk/a", &setup));
-        store.put(Record { name: "zk/a".to_owned(), setup: setup.clone(), comparisons: Vec::new() });
-        assert!(store.is_current("zk/a", &Setup { date: "later".to_owned(), ..setup.clone() }));
-        assert!(!store.is_current("zk/a", &Setup { quick: true, ..setup.clone() }));
-        assert!(!store.is_current("zk/a", &Setup { version: "new".to_owned(), ..setup }));
     }
 }

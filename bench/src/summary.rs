@@ -1,113 +1,169 @@
-//! The few figures that stand for all: a section of docs/internals/performance.md, between two marks. The text around it is written by hand.
-use super::figures::{GET_P99_US, P50_US, P99_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, SET_P99_US, TOOK_MS};
+//! The headline figures: the generated sections of README.md and docs/internals/performance.md.
+use super::figures::{GET_P99_US, P50_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, SET_P99_US};
 use super::plots;
-use super::store::{Record, Store};
-use super::tables::number;
-use super::zk::RESTART_MS;
+use super::server::Kind;
+use super::store::Store;
+use super::tables::{distinct, head, number};
+use super::workload::Workload;
 use anyhow::{Context as _, Result};
 use std::path::Path;
 
-/// The page, below the root of the checkout.
-pub(crate) const PAGE: &str = "docs/internals/performance.md";
-const BEGIN: &str = "<!-- figures: written by `cargo xtask bench --report` -->\n";
-const END: &str = "<!-- figures: end -->\n";
+/// A description, a workload and one of its figures.
+type Row = (&'static str, &'static str, &'static str);
 
-/// What a row says, and the workload and figure that it shows.
-const ROWS: [(&str, &str, &str); 25] = [
-    ("create throughput (znodes/s), 1 node", "zk/create/100B/32x32/1node", PER_SECOND),
-    ("create throughput (znodes/s), 3 nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
-    ("read throughput (znodes/s), 3 nodes", "zk/get/100B/32x32/3nodes", PER_SECOND),
-    ("single-client write latency, median, 1 node", "zk/create/100B/1x1/1node", P50_US),
-    ("single-client multi of 10 writes, median, 3 nodes", "zk/multi10/100B/1x1/3nodes", P50_US),
-    ("write latency at half of ZooKeeper's peak load, p99, 3 nodes", "zk/create/100B/open/3nodes", P99_US),
-    ("memory with 1 million znodes", "zk/znodes-1000000/100B/1node", RSS_MIB),
-    ("memory with 10,000 sessions", "zk/sessions-10000/1node", RSS_MIB),
-    ("write outage after kill -9 of the leader", "zk/recovery/3nodes", TOOK_MS),
+/// The rows of both pages.
+const HEADLINE: [Row; 5] = [
     (
-        "produce throughput (1 KiB records/s), acks=all, 3 nodes",
-        "kafka/produce/1KiB/none/acks=all/1p/3nodes",
+        "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
+        "kafka/java-produce/none/12p/3nodes",
+        PER_CPU_SECOND,
+    ),
+    (
+        "librdkafka producer, lz4, 100 partitions, 1 node",
+        "kafka/librdkafka-produce/lz4/100p/1node",
+        PER_CPU_SECOND,
+    ),
+    (
+        "`kafka-consumer-perf-test`, catching up, 100 partitions, 1 node",
+        "kafka/java-catch-up/none/100p/1node",
+        PER_CPU_SECOND,
+    ),
+    ("Broker memory with one producer and one consumer, 1 node", "kafka/java-tail/none/100p/1node", RSS_MIB),
+    ("One synchronous znode write, median, 1 node", "zk/create/100B/1x1/1node", P50_US),
+];
+/// The additional rows of the performance page.
+const DETAILS: [Row; 10] = [
+    (
+        "`kafka-producer-perf-test`, 12 partitions, 1 node",
+        "kafka/java-produce/none/12p/1node",
+        PER_CPU_SECOND,
+    ),
+    ("`kafka-producer-perf-test`, 12 partitions, 3 nodes", "kafka/java-produce/none/12p/3nodes", PER_SECOND),
+    (
+        "`kafka-consumer-perf-test` at the tail, with its producer, 12 partitions, 3 nodes",
+        "kafka/java-tail/none/12p/3nodes",
+        PER_CPU_SECOND,
+    ),
+    ("1,000 producers of single records, 1 node", "kafka/1000-producers/100B/12p/1node", PER_CPU_SECOND),
+    (
+        "Produce with fsync of every batch, 100 partitions, 1 node",
+        "kafka/produce-flush.messages=1/1KiB/none/acks=all/100p/1node",
         PER_SECOND,
     ),
     (
-        "produce throughput with zstd (records per CPU-second), 1 node",
-        "kafka/produce/1KiB/zstd/acks=all/1p/1node",
+        "Catch-up from recent segments, 100 partitions, 1 node",
+        "kafka/catch-up/1KiB/none/acks=1/100p/1node",
         PER_CPU_SECOND,
     ),
     (
-        "catch-up consumer throughput (records per CPU-second), 1 node",
-        "kafka/catch-up/1KiB/none/acks=1/1p/1node",
+        "Catch-up from old segments, which Zoolog verifies, 100 partitions, 1 node",
+        "kafka/catch-up-old/1KiB/none/acks=1/100p/1node",
         PER_CPU_SECOND,
     ),
-    (
-        "end-to-end latency at 100,000 records/s, p99, 1 node",
-        "kafka/end-to-end/100k-per-s/100B/acks=all/1node",
-        P99_US,
-    ),
-    ("time to create 2,000 partitions", "kafka/partitions/2000/1node", "ms to create"),
-    ("memory under load", "kafka/memory/under-load/1node", RSS_MIB),
-    ("outage after kill -9 of a partition leader", "kafka/recovery/partition-leader/3nodes", TOOK_MS),
-    ("get latency beside saturated producers, p99", "isolation/producers/1node", GET_P99_US),
-    ("set latency beside saturated producers, p99", "isolation/producers/1node", SET_P99_US),
-    ("get latency beside cold consumers, p99", "isolation/cold-consumers/1node", GET_P99_US),
-    ("set latency beside cold consumers, p99", "isolation/cold-consumers/1node", SET_P99_US),
-    ("create throughput (keys per CPU-second), 3 nodes", "etcd/create/100B/32x32/3nodes", PER_CPU_SECOND),
-    ("single-client write latency, median, 3 nodes", "etcd/create/100B/1x1/3nodes", P50_US),
-    ("restart time with 1 million keys, after kill -9", "etcd/znodes-1000000/100B/1node", RESTART_MS),
-    (
-        "produce throughput (1 KiB records per CPU-second)",
-        "nisshi/produce/1KiB/none/acks=all/1p/1node",
-        PER_CPU_SECOND,
-    ),
-    ("time to create 2,000 partitions", "nisshi/partitions/2000/1node", "ms to create"),
+    ("Pipelined znode creates, 3 nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
+    ("Znode get beside saturated producers, p99, 1 node", "isolation/producers/1node", GET_P99_US),
+    ("Znode set beside cold consumers, p99, 1 node", "isolation/cold-consumers/1node", SET_P99_US),
 ];
 
-/// Renews the section in the page.
+/// The generated text between two markers of a page.
+pub(crate) struct Section {
+    /// Relative to the root of the checkout.
+    pub(crate) page: &'static str,
+    begin: &'static str,
+    end: &'static str,
+    text: fn(&Store) -> String,
+}
+
+pub(crate) const SECTIONS: [Section; 2] = [
+    Section {
+        page: "docs/internals/performance.md",
+        begin: "<!-- figures: written by `cargo xtask bench --report` -->\n",
+        end: "<!-- figures: end -->\n",
+        text: details,
+    },
+    Section {
+        page: "README.md",
+        begin: "## Performance\n",
+        end: "These figures ",
+        text: |store| table(store, &HEADLINE),
+    },
+];
+
+impl Section {
+    /// The page with the figures of the store; none if a marker is missing.
+    pub(crate) fn renewed(&self, page: &str, store: &Store) -> Option<String> {
+        let Section { begin, end, text, .. } = self;
+        let (before, rest) = page.split_once(begin)?;
+        let (_, after) = rest.split_once(end)?;
+        Some(format!("{before}{begin}\n{}\n{end}{after}", text(store)))
+    }
+}
+
+/// Whether a workload has a row.
+pub(crate) fn shows(workload: &Workload) -> bool {
+    HEADLINE.iter().chain(&DETAILS).any(|(_, name, _)| *name == workload.name)
+}
+
+/// Updates both pages.
 pub(crate) fn write(store: &Store, root: &Path) -> Result<()> {
-    let path = root.join(PAGE);
-    let page = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-    let page =
-        renewed(&page, store).with_context(|| format!("{} has no marks for the figures", path.display()))?;
-    std::fs::write(&path, page).with_context(|| format!("writing {}", path.display()))
+    SECTIONS.iter().try_for_each(|section| {
+        let path = root.join(section.page);
+        let page = std::fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
+        let page = section.renewed(&page, store);
+        let page =
+            page.with_context(|| format!("{} lacks {:?} or {:?}", section.page, section.begin, section.end))?;
+        std::fs::write(&path, page).with_context(|| format!("writing {}", path.display()))
+    })
 }
 
-/// The page with the figures of the store; none if it has no place for them.
-pub(crate) fn renewed(page: &str, store: &Store) -> Option<String> {
-    let (before, rest) = page.split_once(BEGIN)?;
-    let (_, after) = rest.split_once(END)?;
-    Some(format!("{before}{BEGIN}\n{}\n{END}{after}", section(store)))
-}
-
-fn section(store: &Store) -> String {
-    let mut text = format!(
-        "![How many times better than the peer](../../{}/{})\n\n| Metric | Zoolog | Peer | Times better | Setup |\n|---|---|---|---|---|\n",
+fn details(store: &Store) -> String {
+    let setups = store
+        .records
+        .iter()
+        .map(|it| format!("Measured with {} on {}.\n", it.setup.version, it.setup.machine));
+    format!(
+        "{}\n{}\n{}\n![How many times better than the peer](../../{}/{})\n",
+        table(store, &[&HEADLINE[..], &DETAILS].concat()),
+        distinct(setups).concat(),
+        peers_ahead(store),
         plots::FOLDER,
         plots::HEADLINE
-    );
-    let (mut runs, workloads) = (Vec::new(), crate::command::workloads(false));
-    for (what, workload, figure) in ROWS {
-        let Some(record) = store.get(workload) else { continue };
-        let Some(workload) = workloads.iter().find(|it| it.name == workload) else { continue };
-        let setup = (&record.setup.version, &record.setup.machine);
-        if !runs.contains(&setup) {
-            runs.push(setup);
-        }
-        let run = runs.iter().take_while(|run| **run != setup).count() + 1;
-        text.extend(row(workload.peer.name(), what, record, figure).map(|row| format!("{row} {run} |\n")));
-    }
-    text += "\n| Setup | Zoolog version | Host |\n|---|---|---|\n";
-    text.extend(
-        (1..).zip(runs).map(|(run, (version, machine))| format!("| {run} | {version} | {machine} |\n")),
-    );
-    text
+    )
 }
 
-fn row(peer: &str, what: &str, record: &Record, figure: &str) -> Option<String> {
-    let found = record.comparison(figure)?;
-    let ratio = found.quotient();
-    let better = ratio.map_or("-".to_owned(), |ratio| format!("{:.1}", found.better.advantage(ratio)));
-    let theirs = found.theirs.map_or("-".to_owned(), |value| with_unit(figure, value));
-    let ours = with_unit(figure, found.ours);
-    Some(format!("| {peer}: {what} | {ours} | {theirs} | {better} |"))
+fn table(store: &Store, rows: &[Row]) -> String {
+    let line = |(what, workload, figure): &Row| {
+        let found = store.get(workload)?.comparison(figure)?;
+        let [ours, theirs] = [found.ours, found.theirs?].map(|value| with_unit(figure, value));
+        let advantage = found.better.advantage(found.quotient()?);
+        let note = if advantage < 1.0 { " (Apache is ahead)" } else { "" };
+        Some(format!("| {what} | {ours} | {theirs} | {advantage:.1}{note} |\n"))
+    };
+    head("| Workload | Zoolog | Apache Kafka or ZooKeeper | Times better |")
+        + &rows.iter().filter_map(line).collect::<String>()
+}
+
+/// Lists every rate and every figure of a goal in which the peer's median is better, including those without a row.
+fn peers_ahead(store: &Store) -> String {
+    let mut lines = String::new();
+    for workload in crate::command::published().iter().filter(|it| it.peer != Kind::Zoolog) {
+        let Some(record) = store.get(&workload.name) else { continue };
+        let figures =
+            distinct(workload.goals.iter().map(|goal| goal.figure).chain([PER_SECOND, PER_CPU_SECOND]));
+        let behind = figures.into_iter().filter_map(|figure| {
+            let found = record.comparison(figure)?;
+            let factor = 1.0 / found.better.advantage(found.quotient()?);
+            (factor > 1.0).then(|| format!("{factor:.2} times ({figure})"))
+        });
+        let behind: Vec<String> = behind.collect();
+        if !behind.is_empty() {
+            lines += &format!("- `{}`: {}\n", workload.name, behind.join(", "));
+        }
+    }
+    if lines.is_empty() {
+        return "Apache's servers are not ahead in any workload of this run.\n".to_owned();
+    }
+    format!("Apache's servers are ahead in these workloads:\n\n{lines}")
 }
 
 /// A value as people say it.
@@ -116,7 +172,8 @@ fn with_unit(figure: &str, value: f64) -> String {
         _ if figure.ends_with(" us") && value < 1_000.0 => format!("{} µs", number(value)),
         _ if figure.ends_with(" us") => format!("{} ms", number(value / 1_000.0)),
         RSS_MIB => format!("{} MiB", number(value)),
-        PER_SECOND | PER_CPU_SECOND => number(value),
+        PER_SECOND => format!("{} per second", number(value)),
+        PER_CPU_SECOND => format!("{} per CPU-second", number(value)),
         _ => format!("{} ms", number(value)),
     }
 }
@@ -125,32 +182,30 @@ fn with_unit(figure: &str, value: f64) -> String {
 mod tests {
     use super::*;
     use crate::figures::Figure;
-    use crate::server::Kind;
-    use crate::store::{Setup, Turns};
-    use crate::workload::Workload;
+    use crate::store::{Record, Setup, Turns};
 
     #[test]
-    fn the_section_is_renewed_and_the_rest_of_the_page_stays() {
-        let workload = Workload::new("zk/recovery/3nodes", Kind::ZooKeeper, 3, |_, _| Ok(Vec::new()));
-        let [ours, theirs] = [50.0, 500.0].map(|ms| vec![vec![Figure::lower(TOOK_MS, ms)]]);
-        let setup =
-            Setup { version: "0.1".to_owned(), machine: "a small one".to_owned(), ..Setup::default() };
-        let record = Record::new(&workload, setup, &Turns { ours, theirs });
+    fn a_section_is_replaced_and_says_where_the_peer_is_ahead() {
+        let (what, name, figure) = HEADLINE[0];
+        let workload = Workload::new(name, Kind::Kafka, 3, |_, _| Ok(Vec::new()));
+        let [ours, theirs] = [100.0, 200.0].map(|rate| vec![vec![Figure::higher(figure, rate)]]);
+        let record = Record::new(&workload, Setup::default(), &Turns { ours, theirs });
         let store = Store { records: vec![record], ..Store::default() };
-        let page = format!("# Speed\n\n{BEGIN}old\n{END}\nThe method.\n");
-        let page = renewed(&page, &store).expect("the marks are there");
-        let row = "| ZooKeeper: write outage after kill -9 of the leader | 50.0 ms | 500 ms | 10.0 | 1 |\n";
-        assert!(page.contains("| 1 | 0.1 | a small one |\n"), "{page}");
-        assert!(page.starts_with("# Speed\n") && page.ends_with(&format!("{END}\nThe method.\n")), "{page}");
-        assert!(page.contains(row) && !page.contains("old"), "{page}");
-        assert_eq!(renewed(&page, &store).as_deref(), Some(page.as_str()));
-        assert_eq!(renewed("# Speed\n", &store), None);
+        for section @ Section { begin, end, .. } in &SECTIONS {
+            let page = section.renewed(&format!("before\n{begin}stale\n{end}after"), &store).unwrap();
+            let row = format!("| {what} | 100 per CPU-second | 200 per CPU-second | 0.5 (Apache is ahead) |");
+            assert!(page.starts_with("before\n") && page.ends_with("after"), "{page}");
+            assert!(page.contains(&row) && !page.contains("stale"), "{page}");
+            assert_eq!(section.renewed(&page, &store), Some(page));
+            assert_eq!(section.renewed("no markers", &store), None);
+        }
+        assert!(peers_ahead(&store).contains(&format!("`{name}`: 2.00 times")));
     }
 
     #[test]
     fn every_row_has_a_workload() {
-        let workloads = crate::command::workloads(false);
-        for (what, name, _) in ROWS {
+        let workloads = crate::command::published();
+        for (what, name, _) in HEADLINE.into_iter().chain(DETAILS) {
             assert!(workloads.iter().any(|workload| workload.name == name), "{what}: {name}");
         }
     }

@@ -1,4 +1,4 @@
-//! The store as Markdown tables, in both directions: a partial benchmark reads the results page, replaces its own rows and keeps the rest.
+//! The store as Markdown tables, in both directions: `--resume` and `--report` read the results page back.
 //!
 //! Invariants: values keep at least three significant digits; a row that cannot be parsed is an error and is never dropped.
 use crate::figures::Better;

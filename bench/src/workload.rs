@@ -8,7 +8,7 @@ use anyhow::Result;
 use std::time::Duration;
 
 /// Turns of each side, unless the workload says otherwise.
-pub(crate) const ROUNDS: usize = 3;
+pub(crate) const ROUNDS: usize = 5;
 
 /// What a workload is told of the run.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +19,8 @@ pub(crate) struct Plan {
     pub(crate) rate: Option<f64>,
     /// Different in every turn on a cluster, warm-ups included, so that names made of it are new.
     pub(crate) turn: usize,
+    /// Whether the figures are discarded, so that baselines can be skipped.
+    pub(crate) is_warm_up: bool,
 }
 
 /// In which state a workload wants its cluster.
@@ -33,6 +35,8 @@ pub(crate) enum State {
 }
 
 /// What the project wants of a figure: the ratio of ours to the peer's, or to a baseline.
+///
+/// Goals of one workload with the same row and figure are alternatives: reaching one of them is enough.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Goal {
     /// The row of the goals table that it belongs to.

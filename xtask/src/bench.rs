@@ -23,7 +23,7 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     let mut command = bench(root, "run");
     command.arg("--binary").arg(compat::server(root)).arg("--jars").arg(jars);
     command.arg("--python").arg(toolbox::python(root)?.join("bin").join("python"));
-    if let Some(etcd) = build_etcd(root)? {
+    if let Some(etcd) = build_etcd(root, arguments)? {
         command.arg("--etcd").arg(etcd);
     }
     if let Some(nisshi) = build_nisshi(root, arguments)? {
@@ -32,9 +32,11 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     process::run(command.args(arguments))
 }
 
-/// Builds bench/etcd and returns the program; none on a machine without Go.
-fn build_etcd(root: &Path) -> Result<Option<PathBuf>> {
-    if !process::succeeds(Command::new("go").arg("version")) {
+/// Builds bench/etcd and returns the program; none on a machine without Go, or if no argument names etcd.
+fn build_etcd(root: &Path, arguments: &[String]) -> Result<Option<PathBuf>> {
+    if !arguments.iter().any(|argument| argument.contains("etcd"))
+        || !process::succeeds(Command::new("go").arg("version"))
+    {
         return Ok(None);
     }
     let program = root.join("target").join("bench").join("etcd");
@@ -59,7 +61,7 @@ fn build_nisshi(root: &Path, arguments: &[String]) -> Result<Option<PathBuf>> {
 
 fn asks_for_nisshi(arguments: &[String]) -> bool {
     let has = |part: &str| arguments.iter().any(|argument| argument.contains(part));
-    !["--quick", "--list", "--flames", "--help"].into_iter().any(has) && (!has("--only") || has("nisshi"))
+    !["--quick", "--list", "--flames", "--help"].into_iter().any(has) && has("nisshi")
 }
 
 /// A profile names functions, which the stripped release binary can't.
@@ -85,9 +87,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nisshi_is_built_for_a_whole_run_and_for_its_own_workloads() {
+    fn nisshi_is_built_only_for_its_own_workloads() {
         let asks = |line: &str| asks_for_nisshi(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
-        assert!(asks("") && asks("--resume") && asks("--only zk/ --only=nisshi/start"));
+        assert!(!asks("") && !asks("--resume") && asks("--only zk/ --only=nisshi/start"));
         assert!(!asks("--quick") && !asks("--only zk/") && !asks("--list --only nisshi/"));
     }
 }

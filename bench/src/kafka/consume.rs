@@ -7,10 +7,10 @@ use super::consumer::Consumer;
 use super::meter::Meter;
 use super::payload::Template;
 use super::produce::{Produce, TIMEOUT, begin, pump};
+use super::segments;
 use super::topic::Topic;
 use super::traffic::{Observer, Traffic};
 use crate::figures::Figure;
-use crate::limits;
 use crate::server::{Cluster, Kind};
 use crate::workload::Plan;
 use anyhow::{Context as _, Result, ensure};
@@ -36,12 +36,24 @@ pub(super) struct Consume {
 impl Consume {
     /// Readers that read what is there again and again. The first turn on a cluster writes it.
     pub(super) fn catch_up(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
+        self.read_repeatedly(cluster, plan, false)
+    }
+
+    /// The same from old segments, whose batches Zoolog verifies. Kafka never does, so it is not restarted and stays warm.
+    pub(super) fn catch_up_old(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
+        self.read_repeatedly(cluster, plan, true)
+    }
+
+    fn read_repeatedly(&self, cluster: &mut Cluster, plan: &Plan, is_old: bool) -> Result<Vec<Figure>> {
         let Produce { payload, partitions, batch_bytes, .. } = self.produce;
-        let name = format!("catch-up-{}-{:?}-{partitions}", payload.record_bytes, payload.codec);
+        let name = format!("catch-up-{}-{:?}-{partitions}-{is_old}", payload.record_bytes, payload.codec);
         let (topic, is_new) = Topic::get_or_create(cluster, &name, partitions)?;
         let template = Template::with_bytes(cluster.clock(), payload, batch_bytes)?;
         if is_new {
             self.fill(cluster, &topic, &template, FILLED / cluster.kafka().len() as u64)?;
+            if is_old && cluster.kind() == Kind::Zoolog {
+                topic.restart_nodes(cluster)?;
+            }
         }
         let mut consumers = Vec::new();
         for (node, consumer) in self.consumers(cluster, &topic, &template)? {
@@ -56,10 +68,10 @@ impl Consume {
         }
         let mut figures = meter.throughput(cluster, traffic.consumed())?;
         drop(traffic);
-        if cluster.kind() == Kind::Zoolog && cluster.secured(0).is_none() && partitions == 1 {
-            let bytes = limits::sendfile_bytes_per_cpu_second(&cluster.context().folder, cluster.clock())?;
-            let records = bytes / template.batch.size() as f64 * template.records as f64;
-            figures.push(Figure::higher(SENDFILE_PER_CPU_SECOND, records));
+        if cluster.kind() == Kind::Zoolog && cluster.secured(0).is_none() {
+            let rate =
+                topic.total_records(cluster)? as f64 / segments::sendfile_cpu_seconds(cluster, &topic)?;
+            figures.push(Figure::higher(SENDFILE_PER_CPU_SECOND, rate));
         }
         Ok(figures)
     }

@@ -18,7 +18,7 @@ pub(super) const IDLE_CPU: &str = "idle CPU %";
 const MIB: f64 = 1_048_576.0;
 /// What a server does behind a start or a creation has ended after this.
 const SETTLE: Duration = Duration::from_secs(3);
-/// Processor time is counted in ticks of 10 ms, so that an idle server is watched for longer than a turn takes.
+/// An idle server is watched for longer than a run, to include its periodic work.
 const IDLE_TURNS: u32 = 3;
 /// Memory grows to what a load needs only after a while.
 const LOAD_TURNS: u32 = 5;

@@ -7,6 +7,7 @@ use super::consumer::Consumer;
 use super::meter::{Meter, histogram};
 use super::payload::{LARGE, Template};
 use super::produce::{Produce, TIMEOUT, WRITTEN_MAX, begin, pump};
+use super::segments::{self, evict};
 use super::topic::Topic;
 use super::traffic::Traffic;
 use super::{ALL, CLUSTER, HALF, SINGLE, base, on};
@@ -19,8 +20,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
 use jute::Request;
 use log::Codec;
-use rustix::fs::{Advice, fadvise};
-use std::fs::{self, File};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -30,7 +29,6 @@ const RECORDS_PER_SECOND: &str = "Kafka records per second";
 const DISK_SHARE: &str = "% of consumed bytes read from disk";
 /// Below this percentage, the consumers did not read from a cold disk.
 const DISK_SHARE_MIN: f64 = 50.0;
-const ROUNDS: usize = 5;
 const PARTITIONS: usize = 4;
 /// The size of each cold partition.
 const COLD_BYTES: u64 = 128 << 20;
@@ -43,7 +41,6 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
     let sizes: &[usize] = if quick { &[SINGLE] } else { &[SINGLE, CLUSTER] };
     let workload = |load: &str, nodes, run: fn(&mut Cluster, &Plan) -> Result<Vec<Figure>>| {
         Workload::new(format!("isolation/{load}/{}", on(nodes)), Kind::ZooKeeperAndKafka, nodes, run)
-            .rounds(ROUNDS)
             .goal(MEDIAN_ROW, GET_P50_US, 1.0)
             .goal(MEDIAN_ROW, SET_P50_US, 1.0)
             .goal(P99_ROW, GET_P99_US, HALF)
@@ -93,7 +90,8 @@ fn cold_consumers(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
             .records(&mut Client::open(cluster.kafka()[node])?, node)?
             .context("the leader has changed")?;
         consumers.push(Consumer::new(cluster, node, &topic, &[0], &template)?.again_after(records));
-        let files = segments(cluster, &topic)?;
+        let files = segments::of_leaders(cluster, &topic)?;
+        segments::fsync(&files)?;
         evict(&files)?;
         partitions.push((files, records, 0));
     }
@@ -117,25 +115,6 @@ fn cold_consumers(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     ensure!(share >= DISK_SHARE_MIN, "only {share:.0}% came from disk; choose a --folder on a local disk");
     figures.push(Figure::lower(DISK_SHARE, share));
     Ok(figures)
-}
-
-/// The leader's segments of a topic with one partition. They are fsynced, because dirty pages cannot be evicted.
-fn segments(cluster: &Cluster, topic: &Topic) -> Result<Vec<File>> {
-    let data = cluster.data().nth(topic.leaders[0]).context("the leader has no data directory")?;
-    let mut files = Vec::new();
-    for entry in fs::read_dir(data.join(format!("{}-0", topic.name.as_str())))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "log") {
-            let file = File::open(path)?;
-            file.sync_data()?;
-            files.push(file);
-        }
-    }
-    Ok(files)
-}
-
-fn evict(files: &[File]) -> Result<()> {
-    Ok(files.iter().try_for_each(|file| fadvise(file, 0, None, Advice::DontNeed))?)
 }
 
 /// On a new cluster, creates the znode and warms up the ZooKeeper side: the measured requests are too few for a JIT compiler.

@@ -5,13 +5,11 @@ use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
 use std::time::Duration;
 
-/// The servers' processor time is counted in ticks; less than one tick counts as one.
-const TICK: Duration = Duration::from_millis(10);
 /// Latencies are kept with three digits, up to two minutes.
 const DIGITS: u8 = 3;
 const LATENCY_MAX_US: u64 = 120_000_000;
 /// Between two looks at whether the servers rest.
-const LOOK: Duration = Duration::from_millis(200);
+const LOOK: Duration = Duration::from_millis(100);
 /// Servers that use more of one processor than this while nobody asks for anything are still at what they put off.
 const RESTING: f64 = 0.25;
 /// Servers that don't rest for a minute are measured as they are.
@@ -27,10 +25,10 @@ impl Meter {
     /// Begins once the servers rest: followers make and fill their files behind the answers, and what comes next must not pay for that.
     pub(super) fn start(cluster: &Cluster) -> Result<Meter> {
         for _ in 0..LOOKS {
-            let look = Meter::now(cluster)?;
+            let before = cluster.usage()?.cpu;
             std::thread::sleep(LOOK);
-            let used = cluster.usage()?.cpu - look.cpu;
-            if used.as_secs_f64() < RESTING * look.elapsed(cluster).as_secs_f64() {
+            let used = cluster.usage()?.cpu - before;
+            if used.as_secs_f64() < RESTING * LOOK.as_secs_f64() {
                 break;
             }
         }
@@ -39,7 +37,7 @@ impl Meter {
 
     /// Begins at once, for clients that must not keep still.
     pub(super) fn now(cluster: &Cluster) -> Result<Meter> {
-        Ok(Meter { begun_us: crate::now_us(cluster.clock()), cpu: cluster.usage()?.cpu })
+        Ok(Meter { cpu: serving_cpu(cluster)?, begun_us: crate::now_us(cluster.clock()) })
     }
 
     /// Since the beginning.
@@ -49,7 +47,7 @@ impl Meter {
 
     /// The servers' processor time since the beginning.
     pub(super) fn cpu(&self, cluster: &Cluster) -> Result<Duration> {
-        Ok((cluster.usage()?.cpu - self.cpu).max(TICK))
+        Ok(serving_cpu(cluster)?.saturating_sub(self.cpu))
     }
 
     /// Records per second of wall time and per second of the servers' processor time.
@@ -62,6 +60,12 @@ impl Meter {
             Figure::higher(PER_CPU_SECOND, records as f64 / cpu.as_secs_f64()),
         ])
     }
+}
+
+/// The servers' CPU time without JIT compilation, which a long-running server has finished.
+fn serving_cpu(cluster: &Cluster) -> Result<Duration> {
+    let compiling = cluster.processes().map(crate::process::compiler_cpu).sum::<Result<Duration>>()?;
+    Ok(cluster.usage()?.cpu.saturating_sub(compiling))
 }
 
 /// An empty histogram of microseconds.

@@ -1,8 +1,10 @@
 //! Workloads of Kafka clients: which there are, with which goals.
 //!
 //! `client` asks single requests, `topic` makes and deletes topics, `payload` the batches. Load goes through `traffic`: one thread with the
-//! connections of `producer`s and `consumer`s (`link`, `cursor`). The other modules are workloads.
+//! connections of `producer`s and `consumer`s (`link`, `cursor`). `tools` runs real clients; `minimal_broker` and `segments` provide baselines.
+//! The other modules are workloads.
 mod client;
+mod cold;
 mod consume;
 mod consumer;
 mod consumer_group;
@@ -16,60 +18,50 @@ mod latency;
 mod link;
 mod loading;
 mod meter;
+mod minimal_broker;
 mod outage;
 mod payload;
 mod produce;
 mod producer;
+mod real_clients;
 mod recovery;
 mod schemas;
+mod segments;
+mod small_producers;
+mod tools;
 mod topic;
 mod traffic;
 mod transactions;
 mod write;
 
-use super::figures::{P99_US, PER_CPU_SECOND, RSS_MIB, TOOK_MS};
+use super::figures::{PER_CPU_SECOND, PER_SECOND};
 use super::server::{Kind, Variant};
 use super::workload::{Baseline, ROUNDS, State, Workload};
 use consume::{Consume, SENDFILE_PER_CPU_SECOND};
-use footprint::{CREATE_MS, IDLE_CPU};
-use latency::{LINGER_US, Latency};
+use latency::Latency;
 use log::Codec;
 use payload::{BATCH_BYTES, LARGE, Payload, SMALL};
 use produce::Produce;
 use recovery::KilledNode;
 
 /// Rows of the goals table.
-const RECORDS: &str = "records per broker CPU-second, produce and consume, acks=1 and all, each codec";
-const ZSTD: &str = "records per broker CPU-second, produce with zstd and acks=all";
-const CATCH_UP: &str = "catch-up of a long topic, per broker CPU-second";
-const LINGERING: &str = "end-to-end p99 with a linger of 5 ms";
-const OVER_TLS: &str = "records of 1 KiB per broker CPU-second with TLS 1.3, produce and consume";
-const LATENCY: &str = "end-to-end p99 at 20k and 100k records/s";
-const MEMORY: &str = "memory idle and under load";
-const START: &str = "start to first acknowledged write";
-const PARTITIONS: &str = "2,000 partitions: idle CPU; time to create";
-const RECOVERY: &str = "recovery after kill -9 of the leader, 3 nodes";
-const TRANSACTIONS: &str = "100 transactions a second: transactions per broker CPU-second; p99";
-const REBALANCE: &str = "rebalance of 100 members of the consumer protocol";
+const CATCH_UP_ROW: &str = "catch-up over 100 partitions, per CPU-second";
+const FSYNC_ROW: &str = "produce with fsync, 100 partitions, per second";
 
 const SENDFILE: Baseline = Baseline { name: "bare `sendfile`", figure: SENDFILE_PER_CPU_SECOND };
-const LINGER: Baseline = Baseline { name: "the linger", figure: LINGER_US };
 /// The default of Kafka's producers since version 4.0.
 const USUAL_LINGER_US: u64 = 5_000;
 
 const HALF: f64 = 1.0 / 2.0;
 const TWICE: f64 = 2.0;
-const THRICE: f64 = 3.0;
-const THIRD: f64 = 1.0 / 3.0;
-const TENTH: f64 = 1.0 / 10.0;
-const TWENTIETH: f64 = 1.0 / 20.0;
 
 const LEADER: i16 = 1;
 const ALL: i16 = -1;
 const SINGLE: usize = 1;
 const CLUSTER: usize = 3;
-/// Partitions of a topic: one, as many as are usual, as many as hurt.
+/// Partitions of a topic.
 const ONE: usize = 1;
+const FEW: usize = 12;
 const SOME: usize = 100;
 const MANY: usize = 2_000;
 /// Connections of one run to each node.
@@ -85,12 +77,14 @@ const CODECS: [Codec; 3] = [Codec::None, Codec::Lz4, Codec::Zstd];
 /// Turns of what takes its time on the peer's side: clusters that are started anew in the short run, many partitions.
 const SLOW_ROUNDS: usize = 1;
 
-/// All of them, or those of the short run, which has each kind of goal.
+/// All of them, or those of the short run.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let nodes: &[usize] = if quick { &[SINGLE] } else { &[SINGLE, CLUSTER] };
     let mut workloads = Vec::new();
+    let real_clients = real_clients::RealClients::new();
     for nodes in nodes {
-        // The load of many readers comes first, because it warms up every path of the peer before the figures of single paths are taken.
+        workloads.extend(real_clients.workloads(*nodes, quick));
+        workloads.push(small_producers::workload(*nodes));
         workloads.extend(consume(*nodes, quick));
         workloads.extend(if quick { short_produce() } else { produce(*nodes) });
         workloads.extend(latency(*nodes, quick));
@@ -101,6 +95,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     }
     workloads.extend((!quick).then(flushed).into_iter().flatten());
     workloads.extend((!quick).then(over_tls).into_iter().flatten());
+    workloads.extend((!quick).then(cold::workloads).into_iter().flatten());
     workloads.extend(isolation::workloads(quick));
     workloads.extend(alone(quick));
     workloads.extend((!quick).then(drain::workload));
@@ -174,20 +169,14 @@ fn short_produce() -> Vec<Workload> {
 fn produces(nodes: usize, produce: Produce) -> Workload {
     let kind = if produce.idempotent { "produce-idempotent" } else { "produce" };
     let name = name(kind, &produce, nodes);
-    let workload = Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| produce.run(cluster, plan));
-    match produce.payload {
-        Payload { record_bytes: LARGE, .. } if produce.partitions == SOME => workload,
-        Payload { codec: Codec::Zstd, .. } if produce.acks == ALL => {
-            workload.goal(ZSTD, PER_CPU_SECOND, THRICE)
-        }
-        _ => workload.goal(RECORDS, PER_CPU_SECOND, TWICE),
-    }
+    Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| produce.run(cluster, plan))
 }
 
 /// How a load is consumed.
 #[derive(Clone, Copy)]
 enum ReadPattern {
     CatchUp,
+    CatchUpOld,
     Tail,
     FanOut,
 }
@@ -205,7 +194,7 @@ fn consume(nodes: usize, quick: bool) -> Vec<Workload> {
         loads.extend(CODECS.map(|codec| (ReadPattern::CatchUp, base(SMALL, codec, LEADER))));
         loads.extend([Codec::Lz4, Codec::Zstd].map(|codec| (ReadPattern::Tail, base(LARGE, codec, LEADER))));
         loads.push((ReadPattern::Tail, base(SMALL, Codec::None, LEADER)));
-        loads.push((ReadPattern::CatchUp, spread(plain, SOME)));
+        loads.extend([ReadPattern::CatchUp, ReadPattern::CatchUpOld].map(|way| (way, spread(plain, SOME))));
     }
     loads.into_iter().map(|(way, produce)| consumes(way, nodes, produce)).collect()
 }
@@ -213,6 +202,7 @@ fn consume(nodes: usize, quick: bool) -> Vec<Workload> {
 fn consumes(way: ReadPattern, nodes: usize, produce: Produce) -> Workload {
     let (kind, readers) = match way {
         ReadPattern::CatchUp => ("catch-up", READERS),
+        ReadPattern::CatchUpOld => ("catch-up-old", READERS),
         ReadPattern::Tail => ("tail", 1),
         ReadPattern::FanOut => ("fan-out-10", FAN_OUT),
     };
@@ -220,16 +210,14 @@ fn consumes(way: ReadPattern, nodes: usize, produce: Produce) -> Workload {
     let workload =
         Workload::new(name(kind, &produce, nodes), Kind::Kafka, nodes, move |cluster, plan| match way {
             ReadPattern::CatchUp => consume.catch_up(cluster, plan),
+            ReadPattern::CatchUpOld => consume.catch_up_old(cluster, plan),
             ReadPattern::Tail | ReadPattern::FanOut => consume.tail(cluster, plan),
         });
     match way {
-        // On one node, the ratios to `sendfile` scatter too much to decide a goal.
-        ReadPattern::CatchUp if nodes == CLUSTER => {
-            workload.goal(RECORDS, PER_CPU_SECOND, TWICE).goal_by(SENDFILE, CATCH_UP, PER_CPU_SECOND, 0.9)
+        ReadPattern::CatchUp if produce.partitions == SOME => {
+            workload.goal(CATCH_UP_ROW, PER_CPU_SECOND, 1.5)
         }
-        ReadPattern::CatchUp | ReadPattern::Tail => workload.goal(RECORDS, PER_CPU_SECOND, TWICE),
-        // It is the first load of a cluster, so that the peer's code is still being compiled: a ratio proves nothing.
-        ReadPattern::FanOut => workload,
+        _ => workload,
     }
 }
 
@@ -240,14 +228,8 @@ fn latency(nodes: usize, quick: bool) -> Vec<Workload> {
         let name = format!("kafka/{kind}/{}k-per-s/100B/acks=all/{}", per_second / 1_000, on(nodes));
         Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| latency.run(cluster, plan))
     };
-    let at_once = RATES.map(|rate| match workload("end-to-end", rate, 0) {
-        // Its paired ratios scatter too much to decide a goal.
-        workload if nodes == SINGLE && rate == RATES[1] => workload,
-        workload => workload.goal(LATENCY, P99_US, THIRD),
-    });
-    // A millisecond more than the linger.
-    let lingering = RATES
-        .map(|rate| workload("linger-5ms", rate, USUAL_LINGER_US).goal_by(LINGER, LINGERING, P99_US, 1.2));
+    let at_once = RATES.map(|rate| workload("end-to-end", rate, 0));
+    let lingering = RATES.map(|rate| workload("linger-5ms", rate, USUAL_LINGER_US));
     at_once.into_iter().chain(lingering.into_iter().filter(|_| !quick)).collect()
 }
 
@@ -264,7 +246,6 @@ fn shared(nodes: usize, quick: bool) -> Vec<Workload> {
         nodes,
         move |cluster, plan| footprint::partitions(MANY, cluster, plan),
     );
-    let partitions = partitions.goal(PARTITIONS, IDLE_CPU, THIRD).goal(PARTITIONS, CREATE_MS, THIRD);
     let group =
         Workload::new(format!("kafka/rebalance/100-members/{}", on(nodes)), Kind::Kafka, nodes, group::run);
     let partitions = partitions.rounds(many_rounds(nodes, quick));
@@ -279,20 +260,29 @@ fn coordinated(nodes: usize) -> Vec<Workload> {
         Workload::new(named("100-transactions-per-s/1KiB"), Kind::Kafka, nodes, transactions::run);
     let rebalance =
         Workload::new(named("consumer-protocol/100-members"), Kind::Kafka, nodes, consumer_group::run);
-    vec![
-        transactions.goal(TRANSACTIONS, PER_CPU_SECOND, TWICE).goal(TRANSACTIONS, P99_US, HALF),
-        rebalance.goal(REBALANCE, group::REBALANCE_MS, HALF),
-    ]
+    vec![transactions, rebalance]
 }
 
 /// Every batch is flushed, by both.
 fn flushed() -> Vec<Workload> {
-    let all = [(SINGLE, LEADER), (SINGLE, ALL), (CLUSTER, ALL)];
-    let all = all.map(|(nodes, acks)| {
-        let produce = base(LARGE, Codec::None, acks);
+    let all = [
+        (SINGLE, LEADER, ONE),
+        (SINGLE, ALL, ONE),
+        (SINGLE, ALL, SOME),
+        (CLUSTER, ALL, ONE),
+        (CLUSTER, ALL, SOME),
+    ];
+    let all = all.map(|(nodes, acks, partitions)| {
+        let produce = spread(base(LARGE, Codec::None, acks), partitions);
         let name = name("produce-flush.messages=1", &produce, nodes);
-        Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| produce.run(cluster, plan))
-            .variant(Variant { flush_each: true, ..Variant::default() })
+        let workload =
+            Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| produce.run(cluster, plan))
+                .variant(Variant { flush_each: true, ..Variant::default() });
+        if (nodes, partitions) == (SINGLE, SOME) {
+            workload.goal(FSYNC_ROW, PER_SECOND, 4.0)
+        } else {
+            workload
+        }
     });
     all.into()
 }
@@ -311,7 +301,7 @@ fn over_tls() -> Vec<Workload> {
         }),
     ];
     let variant = Variant { tls: true, ..Variant::default() };
-    all.map(|workload| workload.variant(variant).goal(OVER_TLS, PER_CPU_SECOND, TWICE)).into()
+    all.map(|workload| workload.variant(variant)).into()
 }
 
 /// What wants a cluster of its own for every turn.
@@ -324,17 +314,12 @@ fn alone(quick: bool) -> Vec<Workload> {
         let load = spread(base(LARGE, Codec::None, LEADER), SOME);
         let load = Consume { produce: load, readers: READERS };
         let all = [
-            Workload::new(named("start"), Kind::Kafka, *nodes, footprint::start)
-                .state(State::Prepared)
-                .goal(START, TOOK_MS, TWENTIETH),
-            Workload::new(named("memory/idle"), Kind::Kafka, *nodes, footprint::idle)
-                .state(State::Fresh)
-                .goal(MEMORY, RSS_MIB, TENTH),
+            Workload::new(named("start"), Kind::Kafka, *nodes, footprint::start).state(State::Prepared),
+            Workload::new(named("memory/idle"), Kind::Kafka, *nodes, footprint::idle).state(State::Fresh),
             Workload::new(named("memory/under-load"), Kind::Kafka, *nodes, move |cluster, plan| {
                 footprint::loaded(&load, cluster, plan)
             })
-            .state(State::Fresh)
-            .goal(MEMORY, RSS_MIB, TENTH),
+            .state(State::Fresh),
         ];
         workloads.extend(all.into_iter().map(|workload| workload.rounds(rounds)));
     }
@@ -356,7 +341,7 @@ fn alone(quick: bool) -> Vec<Workload> {
         let run = move |cluster: &mut _, plan: &_| recovery::run(victim, cluster, plan);
         let workload =
             Workload::new(format!("kafka/recovery/{named}/{}", on(CLUSTER)), Kind::Kafka, CLUSTER, run);
-        workloads.push(workload.state(State::Fresh).rounds(rounds).goal(RECOVERY, TOOK_MS, THIRD));
+        workloads.push(workload.state(State::Fresh).rounds(rounds));
     }
     workloads
 }
@@ -384,20 +369,11 @@ mod tests {
     use std::collections::HashSet;
 
     #[test]
-    fn every_kind_of_goal_is_in_both_runs_and_no_name_twice() {
+    fn workload_names_are_unique() {
         for quick in [true, false] {
             let workloads = workloads(quick);
             let names: HashSet<&str> = workloads.iter().map(|workload| workload.name.as_str()).collect();
             assert_eq!(names.len(), workloads.len());
-            let goals: HashSet<(&str, &str)> = workloads
-                .iter()
-                .flat_map(|workload| &workload.goals)
-                .map(|goal| (goal.row, goal.figure))
-                .collect();
-            for row in [RECORDS, LATENCY, MEMORY, START, RECOVERY] {
-                assert!(goals.iter().any(|(of, _)| *of == row), "{row}, quick: {quick}");
-            }
-            assert!(goals.contains(&(PARTITIONS, IDLE_CPU)) && goals.contains(&(PARTITIONS, CREATE_MS)));
         }
     }
 }

@@ -52,6 +52,12 @@ impl Template {
     }
 }
 
+/// A file with one record per line, for real clients.
+pub(super) fn lines(records: usize, record_bytes: usize) -> Vec<u8> {
+    let mut random = Random::new();
+    (0..records).map(|_| value(&mut random, record_bytes)).collect::<Vec<_>>().join(&b'\n')
+}
+
 /// One event of exactly `bytes`: field names and words that repeat, numbers and ids that don't.
 fn value(random: &mut Random, bytes: usize) -> Vec<u8> {
     let mut text = String::with_capacity(bytes + 128);

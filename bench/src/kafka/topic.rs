@@ -50,6 +50,40 @@ impl Topic {
         Ok((Topic::wait(cluster, name, partitions)?, is_new))
     }
 
+    /// Like [`Topic::get_or_create`], but first deletes the previous topic of this function, which bounds the disk space in use.
+    pub(super) fn replacing_others(
+        cluster: &Cluster,
+        name: &str,
+        partitions: usize,
+    ) -> Result<(Topic, bool)> {
+        const PREFIX: &str = "temporary-";
+        let name = format!("{PREFIX}{name}");
+        let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
+        let response: MetadataResponse = Client::open(first(cluster)?)?.ask(ApiKey::Metadata, &request)?;
+        for topic in response.topics {
+            if let Some(other) = topic.name.filter(|it| it.starts_with(PREFIX) && it.as_str() != name) {
+                Topic { name: other, id: topic.topic_id, leaders: Vec::new() }.delete(cluster)?;
+            }
+        }
+        Topic::get_or_create(cluster, &name, partitions)
+    }
+
+    /// Restarts the nodes and waits for the topic. Afterwards, Zoolog treats all segments as old and verifies what it reads from them.
+    pub(super) fn restart_nodes(&self, cluster: &mut Cluster) -> Result<()> {
+        (0..cluster.kafka().len()).try_for_each(|node| cluster.terminate(node))?;
+        cluster.spawn()?;
+        cluster.wait()?;
+        Topic::wait(cluster, self.name.as_str(), self.leaders.len()).map(drop)
+    }
+
+    /// The sum of the end offsets of all partitions.
+    pub(super) fn total_records(&self, cluster: &Cluster) -> Result<u64> {
+        let of_node = |(node, address)| {
+            self.records(&mut Client::open(address)?, node)?.context("a leader has changed")
+        };
+        cluster.kafka().iter().copied().enumerate().map(of_node).sum()
+    }
+
     /// Waits until every partition has all its replicas in sync and its leader answers for it.
     fn wait(cluster: &Cluster, name: &str, partitions: usize) -> Result<Topic> {
         let mut client = Client::open(first(cluster)?)?;

@@ -1,0 +1,133 @@
+//! Workloads of Apache's performance tools and librdkafka, with default client settings and records of 1 KiB.
+//!
+//! Both sides get jobs with the same number of records. A workload keeps its topic for all runs, because the first batch of a
+//! partition is expensive in Kafka (see `produce`).
+use super::consume::SENDFILE_PER_CPU_SECOND;
+use super::meter::Meter;
+use super::tools::{Action, Job, Library, Tool};
+use super::topic::{Topic, first};
+use super::{FEW, SENDFILE, SINGLE, SOME, TWICE, minimal_broker, on, segments};
+use crate::figures::{Figure, PER_CPU_SECOND, PER_SECOND, RSS_MIB};
+use crate::server::{Cluster, Kind};
+use crate::workload::{Baseline, Plan, Workload};
+use anyhow::{Result, ensure};
+use std::rc::Rc;
+
+const PRODUCE_ROW: &str = "produce with real clients, per CPU-second";
+const CONSUME_ROW: &str = "consume with Apache's tool, per CPU-second";
+const MINIMAL: Baseline =
+    Baseline { name: "the minimal broker", figure: "per CPU-second of the minimal broker" };
+/// The records of one job, on one node and on three.
+const RECORDS: [u64; 2] = [200_000, 80_000];
+/// A catch-up job has this many times more records, because consuming is faster.
+const CATCH_UP_FACTOR: u64 = 4;
+
+/// The client processes that all workloads share.
+pub(super) struct RealClients {
+    java: Rc<Tool>,
+    librdkafka: Rc<Tool>,
+}
+
+impl RealClients {
+    pub(super) fn new() -> RealClients {
+        let [java, librdkafka] = [Library::Java, Library::Librdkafka].map(|it| Rc::new(Tool::new(it)));
+        RealClients { java, librdkafka }
+    }
+
+    pub(super) fn workloads(&self, nodes: usize, quick: bool) -> Vec<Workload> {
+        // `Tail` is first, so that the long initial warm-up covers both the produce and the fetch path.
+        let clients = [
+            ("java", &self.java, Action::Tail),
+            ("java", &self.java, Action::Produce),
+            ("librdkafka", &self.librdkafka, Action::Produce),
+            ("java", &self.java, Action::CatchUp),
+        ];
+        let topics = [(FEW, "none"), (FEW, "lz4"), (SOME, "none"), (SOME, "lz4")];
+        let mut workloads = Vec::new();
+        for (client, tool, action) in clients {
+            for &(partitions, codec) in if quick { &topics[..1] } else { &topics } {
+                let name = format!("kafka/{client}-{}/{codec}/{partitions}p/{}", action.name(), on(nodes));
+                let load =
+                    Load { tool: tool.clone(), action, topic: name.replace('/', "-"), partitions, codec };
+                let workload =
+                    Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| load.run(cluster, plan));
+                workloads.push(with_goals(workload, action));
+            }
+        }
+        workloads
+    }
+}
+
+fn with_goals(workload: Workload, action: Action) -> Workload {
+    let (row, ratio) = if action == Action::Produce { (PRODUCE_ROW, 2.5) } else { (CONSUME_ROW, TWICE) };
+    let workload = workload.goal(row, PER_CPU_SECOND, ratio);
+    match action {
+        // The minimal broker does not replicate.
+        Action::Produce if workload.nodes == SINGLE => workload.goal_by(MINIMAL, row, PER_CPU_SECOND, 0.85),
+        Action::CatchUp => workload.goal_by(SENDFILE, row, PER_CPU_SECOND, 0.9),
+        Action::Produce | Action::Tail => workload,
+    }
+}
+
+struct Load {
+    tool: Rc<Tool>,
+    action: Action,
+    topic: String,
+    partitions: usize,
+    codec: &'static str,
+}
+
+impl Load {
+    fn run(&self, cluster: &Cluster, plan: &Plan) -> Result<Vec<Figure>> {
+        let (context, is_single) = (cluster.context(), cluster.kafka().len() == SINGLE);
+        let writes = self.action != Action::CatchUp;
+        let (topic, is_new) = Topic::replacing_others(cluster, &self.topic, self.partitions)?;
+        let job = Job {
+            action: self.action,
+            bootstrap: first(cluster)?,
+            topic: topic.name.as_str(),
+            records: RECORDS[usize::from(!is_single)] * if writes { 1 } else { CATCH_UP_FACTOR },
+            codec: self.codec,
+        };
+        if is_new && !writes {
+            self.tool.run(context, Job { action: Action::Produce, ..job })?;
+        }
+        let before = topic.total_records(cluster)?;
+        Meter::start(cluster)?;
+        if writes {
+            segments::recycle_page_cache(cluster, &topic)?;
+        }
+        let meter = Meter::now(cluster)?;
+        let mut rates = vec![self.tool.run(context, job)?];
+        while plan.is_warm_up
+            && meter.elapsed(cluster) * (rates.len() as u32 + 1) < plan.seconds * rates.len() as u32
+        {
+            rates.push(self.tool.run(context, job)?);
+        }
+        let (cpu, records) = (meter.cpu(cluster)?, job.records * rates.len() as u64);
+        let appended = topic.total_records(cluster)? - before;
+        ensure!(!writes || appended == records, "{appended} of {records} records were appended");
+        let mut figures = vec![
+            Figure::higher(PER_SECOND, rates.iter().sum::<f64>() / rates.len() as f64),
+            Figure::higher(PER_CPU_SECOND, records as f64 / cpu.as_secs_f64()),
+            Figure::lower(RSS_MIB, cluster.usage()?.rss as f64 / f64::from(1 << 20)),
+        ];
+        if cluster.kind() == Kind::Zoolog && !plan.is_warm_up {
+            figures.extend(self.baseline(cluster, &topic, job)?);
+        }
+        Ok(figures)
+    }
+
+    fn baseline(&self, cluster: &Cluster, topic: &Topic, job: Job<'_>) -> Result<Option<Figure>> {
+        let (name, cpu_seconds) = match self.action {
+            Action::Produce if cluster.kafka().len() == SINGLE => {
+                segments::recycle_page_cache(cluster, topic)?;
+                let client = |bootstrap| self.tool.run(cluster.context(), Job { bootstrap, ..job }).map(drop);
+                (MINIMAL.figure, minimal_broker::cpu_seconds(cluster.context(), topic, job.records, client)?)
+            }
+            Action::CatchUp => (SENDFILE_PER_CPU_SECOND, segments::sendfile_cpu_seconds(cluster, topic)?),
+            Action::Produce | Action::Tail => return Ok(None),
+        };
+        Ok(Some(Figure::higher(name, job.records as f64 / cpu_seconds)))
+    }
+}
