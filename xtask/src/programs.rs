@@ -68,6 +68,7 @@ pub(crate) fn for_suite(root: &Path, folder: &str) -> Result<()> {
         "console" => require(&[CHROMIUM]),
         "packages" => helm(root),
         "service" => prometheus(root),
+        "tiered" if std::env::var("ZOOLOG_BUCKET").is_ok_and(|kind| kind == "s3") => seaweedfs(root),
         _ => Ok(()),
     }
 }
@@ -105,10 +106,23 @@ fn helm(root: &Path) -> Result<()> {
     if is_installed || !runs("micromamba") {
         return Ok(());
     }
-    println!("installing Helm");
-    let arguments = ["create", "--yes", "--quiet", "--channel", "conda-forge", "kubernetes-helm", "--prefix"];
+    conda_forge("kubernetes-helm", &prefix).context("the suite `packages` needs Helm; put it on the PATH")
+}
+
+/// The S3 server, which the tests start themselves.
+fn seaweedfs(root: &Path) -> Result<()> {
+    let prefix = toolbox::folder(root).join("seaweedfs");
+    if prefix.join("bin/weed").exists() || process::succeeds(Command::new("weed").arg("version")) {
+        return Ok(());
+    }
+    conda_forge("seaweedfs=4.18", &prefix)
+        .context("ZOOLOG_BUCKET=s3 needs SeaweedFS; put `weed` or `micromamba` on the PATH")
+}
+
+fn conda_forge(package: &str, prefix: &Path) -> Result<()> {
+    println!("installing {package}");
+    let arguments = ["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"];
     process::run(Command::new("micromamba").args(arguments).arg(prefix))
-        .context("the suite `packages` needs Helm; put it on the PATH")
 }
 
 fn apt() -> Command {

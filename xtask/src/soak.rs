@@ -37,6 +37,8 @@ enum Part {
     Chaos,
     /// Rolling upgrades from each release, under load
     Upgrade,
+    /// Tiered storage on a real S3 server
+    S3,
     /// The Flink examples
     Flink,
     /// ClickHouse's client against three nodes
@@ -55,13 +57,14 @@ enum Part {
 
 impl Part {
     /// In the order of a round: what finds most in a minute comes first.
-    const ALL: [Part; 12] = [
+    const ALL: [Part; 13] = [
         Part::Builds,
         Part::Storms,
         Part::Nodes,
         Part::Properties,
         Part::Chaos,
         Part::Upgrade,
+        Part::S3,
         Part::Flink,
         Part::Clickhouse,
         Part::Sql,
@@ -87,6 +90,7 @@ impl Part {
             Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Upgrade => one("cargo xtask upgrade".to_owned()),
+            Part::S3 => one("env ZOOLOG_BUCKET=s3 cargo xtask compat tiered".to_owned()),
             Part::Flink => one("cargo xtask compat examples -k flink".to_owned()),
             Part::Clickhouse => one("cargo xtask compat clickhouse -k chdb".to_owned()),
             Part::Sql => one(format!("cargo xtask sql --seed {seed}")),

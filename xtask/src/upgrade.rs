@@ -24,6 +24,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
         "pytest",
         "released/test_upgrade.py",
         "clickhouse/test_upgrade.py",
+        "tiered/test_cluster.py::test_tiering_is_refused_until_the_upgrade_ends",
     ]);
     process::run(pytest.args(arguments))
 }
