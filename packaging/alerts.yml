@@ -81,6 +81,10 @@ groups:
         expr: increase(looking_count{job="zookeeper"}[15m]) > 3
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} repeatedly loses its quorum leader."}
+      - alert: ZoologBackupStale
+        expr: zoolog_backup_age_seconds{job="kafka-broker"} - 2 * zoolog_backup_interval_seconds{job="kafka-broker"} > 600
+        labels: {severity: warning}
+        annotations: {summary: "The backup of {{ $labels.instance }} to the bucket is more than 10 minutes overdue."}
       - alert: ZoologSlowFsync
         expr: rate(fsynctime_sum{job="zookeeper"}[5m]) / rate(fsynctime_count{job="zookeeper"}[5m]) > 100
         for: 5m

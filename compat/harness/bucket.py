@@ -50,6 +50,10 @@ class FileBucket:
         """Replaces an object."""
         (self.directory / key).write_bytes(data)
 
+    def delete(self, key: str) -> None:
+        """Deletes an object."""
+        (self.directory / key).unlink()
+
     def stop(self) -> None:
         """Makes all requests of nodes fail."""
         self._link_to("not-a-directory")
@@ -97,6 +101,10 @@ class S3Bucket:
     def write(self, key: str, data: bytes) -> None:
         """Replaces an object."""
         self.server.request("PUT", f"{self.prefix}/{key}", data)
+
+    def delete(self, key: str) -> None:
+        """Deletes an object."""
+        self.server.request("DELETE", f"{self.prefix}/{key}")
 
 
 Bucket = FileBucket | S3Bucket

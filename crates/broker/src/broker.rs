@@ -72,6 +72,7 @@ pub struct Broker {
     replica_sessions: ReplicaSessions,
     listener: OnceLock<Arc<dyn PartitionListener>>,
     fetchers: Option<Fetchers>,
+    pub(crate) backup: OnceLock<Arc<tiering::backup::Backup>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while partitions change and those who build on them hear of it.
     following: tokio::sync::Mutex<()>,
@@ -118,6 +119,7 @@ impl Broker {
             sessions: FetchSessions::new(slots),
             replica_sessions: ReplicaSessions::default(),
             listener: OnceLock::new(),
+            backup: OnceLock::new(),
             fetchers,
             tasks: Mutex::new(Vec::new()),
             following: tokio::sync::Mutex::default(),

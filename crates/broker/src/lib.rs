@@ -39,6 +39,7 @@ pub use requests::{
     ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
 };
 pub use source::Source;
+pub use tiering::backup::BackupMetrics;
 pub use tiering::{OperationMetrics, RemoteMetrics, Tiering};
 pub use traffic::{PartitionMetrics, TrafficMetrics};
 pub use waiters::{Waiter, Waiters};

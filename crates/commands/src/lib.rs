@@ -59,6 +59,7 @@ pub use output::printable;
 pub use subcommand::ClientCommand;
 pub use target::{ClusterConnections, Target};
 pub use terminal::{agrees, wants_colour};
+pub use time::parse as parse_time;
 
 use failure::Failure;
 use std::process::ExitCode;

@@ -18,7 +18,7 @@ pub(crate) fn format(ms: i64) -> String {
 }
 
 /// Reads a date with or without a time, a Unix time, or a span before now such as `-15m`.
-pub(crate) fn parse(text: &str, now_ms: i64) -> Option<i64> {
+pub fn parse(text: &str, now_ms: i64) -> Option<i64> {
     if let Some(span) = text.strip_prefix('-') {
         return now_ms.checked_sub(parse_span(span)?);
     }

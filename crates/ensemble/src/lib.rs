@@ -19,6 +19,7 @@
 //!
 //! This crate knows no sockets and no topic except `__znodes`. A front end provides a [`Subscriber`] and
 //! receives events and responses in log order.
+mod backup;
 mod chroot;
 mod client;
 mod client_policy;
@@ -50,6 +51,7 @@ mod wakeups;
 mod wire_stat;
 
 pub use crate::log::ZNODES_TOPIC;
+pub use backup::{TreeReplay, TreeStream};
 pub use chroot::Chroot;
 pub use client::EmbeddedClient;
 pub use client_policy::{AccessDenied, ClientPolicy, PortPolicy, is_encrypted, with_transport};

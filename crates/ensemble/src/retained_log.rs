@@ -42,6 +42,20 @@ pub struct RetainedLog<'a> {
     check: &'a dyn Fn() -> io::Result<()>,
 }
 
+/// The position of a sequential read.
+pub(crate) struct Cursor {
+    pub(crate) next: i64,
+    /// The archived segment that is being read, with its end.
+    segment: Option<(Chunks, i64)>,
+    previous_end: Option<i64>,
+}
+
+impl Cursor {
+    pub(crate) fn at(offset: i64) -> Cursor {
+        Cursor { next: offset, segment: None, previous_end: None }
+    }
+}
+
 impl Ensemble {
     /// Opens the retained log. Reads call `check` regularly, and fail with its error.
     pub fn retained_log<'a>(&'a self, check: &'a dyn Fn() -> io::Result<()>) -> io::Result<RetainedLog<'a>> {
@@ -151,7 +165,7 @@ impl<'a> RetainedLog<'a> {
                     return Err(corrupt(&"wrong CRC").into());
                 }
                 if batch.header().is_control() {
-                    declared = SnapshotFile::declared_records(&batch);
+                    declared = SnapshotFile::summary(&batch).map(|summary| summary.records);
                     continue;
                 }
                 for record in batch.records(&mut scratch).map_err(|fault| corrupt(&fault))? {
@@ -200,11 +214,23 @@ impl<'a> RetainedLog<'a> {
     fn read_batches<E: From<io::Error>>(
         &self,
         offsets: Range<i64>,
+        visit: impl FnMut(&Batch) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.read_on(&mut Cursor::at(offsets.start), offsets.end, usize::MAX, visit)
+    }
+
+    /// Visits the batches from the cursor up to `until`, and returns early after it has read about `max_bytes`.
+    pub(crate) fn read_on<E: From<io::Error>>(
+        &self,
+        cursor: &mut Cursor,
+        until: i64,
+        mut max_bytes: usize,
         mut visit: impl FnMut(&Batch) -> Result<(), E>,
     ) -> Result<(), E> {
         let corrupt = |offset| invalid(format!("the log is corrupt at offset {offset}"));
-        let (mut next, mut segment, mut previous_end) = (offsets.start, None, None);
-        while next < offsets.end {
+        let (mut next, mut segment, mut previous_end) =
+            (cursor.next, cursor.segment.take(), cursor.previous_end);
+        while next < until && max_bytes > 0 {
             self.check()?;
             let mut batches =
                 Batch::iter(self.read_chunk(next, &mut segment)?).map_while(Result::ok).peekable();
@@ -224,12 +250,14 @@ impl<'a> RetainedLog<'a> {
                 // A newly opened archived segment is read from its start, which may be before `next`.
                 previous_end = Some(batch.header().next_offset());
                 next = next.max(batch.header().next_offset());
-                if next >= offsets.end {
+                max_bytes = max_bytes.saturating_sub(batch.size());
+                if next >= until {
                     break;
                 }
             }
             previous_end = previous_end.filter(|_| segment.is_some());
         }
+        *cursor = Cursor { next, segment, previous_end };
         Ok(())
     }
 
@@ -270,7 +298,7 @@ fn path_of(key: Option<&[u8]>) -> Option<&str> {
     std::str::from_utf8(key?).ok().filter(|key| key.starts_with('/'))
 }
 
-fn invalid(cause: impl ToString) -> io::Error {
+pub(crate) fn invalid(cause: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
 }
 

@@ -49,7 +49,8 @@ impl From<Error> for HistoryResponse {
     }
 }
 
-fn utc(time_ms: i64) -> String {
+/// Formats milliseconds since 1970 as ISO 8601.
+pub fn utc(time_ms: i64) -> String {
     let time = time::UtcDateTime::UNIX_EPOCH.saturating_add(time::Duration::milliseconds(time_ms));
     let (hour, minute, second, ms) = time.as_hms_milli();
     format!("{}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z", time.date())

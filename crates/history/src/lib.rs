@@ -20,6 +20,7 @@ mod service;
 mod undo;
 pub mod znodes;
 
+pub use error::utc;
 pub use restore::Restore;
 pub use service::History;
 pub use znodes::Znodes;

@@ -359,6 +359,7 @@ impl Node {
         self.kafka.load_dynamic_tls(&controller).await;
         self.inherit(&controller).await?;
         self.find_level(&controller).await?;
+        let tiering = Tiering::new(self.world.clone(), self.store.clone(), controller.clone());
         let starting = Broker::start(BrokerOptions {
             world: self.world.clone(),
             node_id: self.settings.ensemble.node_id,
@@ -369,12 +370,13 @@ impl Node {
             peers: self.ways.as_ref().map(|ways| ways.to_brokers.clone()),
             places: broker_fallbacks(&self.settings),
             in_sync_replicas: self.ways.is_some().then(|| Arc::new(controller.clone()) as _),
-            tiering: Some(Tiering::new(self.world.clone(), self.store.clone(), controller.clone())),
+            tiering: Some(tiering.clone()),
         });
         let broker = self.until_failure(starting).await??;
         // The tree knows all that is here by this node's number now; the rest are strays.
         self.folders.identity.forget_former_node_ids().map_err(DirectoryError::from)?;
         broker.require_lease(controller.lease());
+        broker.start_backups(tiering, self.ensemble());
         self.broker = Some(broker.clone());
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
         self.balancing = Some(crate::balancing::start(&controller, &broker, self.ensemble(), peers.clone()));

@@ -104,7 +104,7 @@ impl Settings {
     }
 
     /// The bucket, which is not contacted yet.
-    pub(crate) fn store(&self) -> Result<remote::Store, crate::StartError> {
+    pub fn store(&self) -> Result<remote::Store, crate::StartError> {
         match &self.bucket {
             None => remote::open(&self.broker).map_err(crate::StartError::Bucket),
             bucket => Ok(remote::Store::new(bucket.clone())),

@@ -16,6 +16,23 @@ pub struct Owner {
     pub owner_id: String,
     /// A random ID of the prefix, by which a node notices that it has another URL than the others.
     pub prefix_id: String,
+    /// Where the cluster began, if it was restored from the bucket.
+    #[serde(default)]
+    pub restore: RestorePosition,
+}
+
+impl Owner {
+    /// How long a node relies on a check of the owner, unless `remote.log.manager.task.interval.ms` is shorter.
+    pub const VALID_MS: u64 = 10_000;
+}
+
+/// The first zxid and epoch of a restored cluster. The next restore begins above them, even from the same backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestorePosition {
+    /// The zxid.
+    pub zxid: i64,
+    /// The epoch of the quorum, the controller and all partitions.
+    pub epoch: i32,
 }
 
 impl Store {

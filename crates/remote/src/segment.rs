@@ -107,9 +107,11 @@ impl Store {
     }
 }
 
+/// [`Store::segments_after`] for a given listing.
+///
 /// Each upload begins at the committed end. So of two uploads of the same offsets, only that of the later leader can
 /// have been committed.
-fn newest_run(partition: PartitionId, objects: &[ObjectInfo], offset: i64) -> Vec<SegmentId> {
+pub fn newest_run(partition: PartitionId, objects: &[ObjectInfo], offset: i64) -> Vec<SegmentId> {
     let (mut seen, mut by_end) = (BTreeSet::new(), BTreeMap::new());
     for id in objects.iter().filter_map(|object| partition.segment_of(&object.key)) {
         let has_both_objects = !seen.insert(id);

@@ -36,6 +36,8 @@ settings! {
         s3_instance_credentials: bool = "remote.log.storage.s3.instance.credentials.enable",
         task_interval_ms: i64 = "remote.log.manager.task.interval.ms",
         roll_ms: i64 = "remote.log.roll.ms",
+        backup_interval_ms: i64 = "remote.backup.interval.ms",
+        backup_retention_ms: i64 = "remote.backup.retention.ms",
         delete_delay_ms: i64 = "remote.log.delete.delay.ms",
         sweep_interval_ms: i64 = "remote.log.sweep.interval.ms",
         cache_bytes: i64 = "remote.log.reader.cache.bytes",

@@ -32,6 +32,12 @@ pub enum TakeoverError {
     /// A running cluster doesn't answer, or refuses.
     #[error(transparent)]
     Source(#[from] client::Error),
+    /// A request to the bucket failed.
+    #[error(transparent)]
+    Bucket(#[from] remote::RemoteError),
+    /// The bucket's content cannot be restored.
+    #[error("cannot restore from the bucket: {0}")]
+    Backup(String),
 }
 
 impl TakeoverError {

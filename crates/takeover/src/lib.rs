@@ -8,10 +8,12 @@
 //! - `zookeeper/` has snapshots, transaction logs and the import from a running ensemble.
 //! - `kafka/` has KRaft metadata, checks of the partitions, which are used in place, and the import from a
 //!   running cluster.
+//! - `bucket/` restores a Zoolog cluster from its backups and uploaded segments.
 //!
 //! Invariants: Apache's files are never changed. A migration atomically creates one directory, `__znodes-0`.
 //! Servers with the same history create the same one, and a later history wins the election. The rest of the
 //! node does not know where its data came from.
+mod bucket;
 mod error;
 mod files;
 mod kafka;
@@ -22,6 +24,7 @@ mod source;
 mod znodes;
 mod zookeeper;
 
+pub use bucket::{BucketRestore, RestoreReport};
 pub use error::TakeoverError;
 pub use kafka::export::export_kafka;
 pub use kafka::mirror::{Mirror, Progress};

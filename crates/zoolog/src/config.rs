@@ -391,6 +391,11 @@ impl Loading {
         let znodes_dir = self.znodes_dir(&zoo, &broker);
         let log_dirs = self.log_dirs(&broker);
         let used = if frontends.kafka == PortSetting::Closed { &[][..] } else { &log_dirs };
+        if frontends.kafka == PortSetting::Closed && broker.remote.url.is_some() {
+            let text = "remote.log.storage.url has no effect on a node without a broker; the znodes are backed up only \
+                        if the cluster has a broker with this setting";
+            self.warnings.push(Diagnostic { origin: None, text: text.to_owned() });
+        }
         self.check_mounted(disk, &zoo, &znodes_dir, used);
         if zoo.session_timeout_min_ms() > zoo.session_timeout_max_ms() {
             self.refuse(format!(

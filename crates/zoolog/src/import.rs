@@ -19,7 +19,7 @@ use std::time::Duration;
 use takeover::{Mirror, Observer, Progress, Report};
 
 const HELP: &str = "\
-Imports a running Kafka, ZooKeeper or ClickHouse Keeper cluster into a new node, or does a dry run of an in-place migration.
+Imports a running Kafka, ZooKeeper or ClickHouse Keeper cluster into a new node, restores a cluster from its bucket, or does a dry run of an in-place migration.
 
 If you have the Apache servers' data directories, no import is needed: stop the servers and run `zoolog \
 serve` with their configuration files. --check reports what would be migrated, what would be skipped, \
@@ -29,13 +29,16 @@ and how long it would take. It writes nothing, so the Apache server can keep run
 configuration files and overrides that it will run with. Both replicate continuously and report when \
 they have caught up. --from-keeper writes to such directories too, but copies once: stop the source's clients first.
 
+--from-bucket restores a lost Zoolog cluster into such directories, and reports what was lost.
+
 Examples:
   zoolog import --check zoo.cfg server.properties
   zoolog import --check /var/lib/zookeeper /var/lib/kafka
   zoolog import server.properties --from-kafka old1:9092            replicates until Ctrl-C
   zoolog import server.properties --from-kafka old1:9092 --finish   after stopping the source's clients
   zoolog import zoo.cfg --from-zookeeper zk1:2888,zk2:2888,zk3:2888
-  zoolog import zoo.cfg --from-keeper keeper1:9181";
+  zoolog import zoo.cfg --from-keeper keeper1:9181
+  zoolog import server.properties --from-bucket s3://bucket/prefix --dry-run";
 
 /// The first port of a line `server.N`, as most files have it.
 const QUORUM_PORT_DEFAULT: u16 = 2888;
@@ -76,6 +79,13 @@ pub(crate) struct Import {
     #[arg(long, value_name = "NAME", conflicts_with_all = ["check", "from_kafka", "from_zookeeper"])]
     user: Option<String>,
 
+    /// The remote.log.storage.url of a Zoolog cluster; requires --dry-run or --take-over
+    #[arg(long, value_name = "URL", group = "what", requires = "bucket_mode", conflicts_with_all = ["finish", "command_config", "user"])]
+    from_bucket: Option<String>,
+
+    #[command(flatten)]
+    bucket: crate::import_bucket::BucketOptions,
+
     /// The configuration files that the new node will be started with
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -92,7 +102,13 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
     let world = crate::machine::world();
     let settings = || configured(&world, &import.files, &import.overrides, &[]).map(wiring::settings);
     let outcome = match (&import.from_kafka, &import.from_zookeeper, &import.from_keeper) {
-        (None, None, None) => rehearse(&world, import),
+        (None, None, None) => match import.from_bucket.as_ref().map(|url| (url, settings())) {
+            Some((url, Ok(settings))) => {
+                crate::import_bucket::run(&world, url, &import.bucket, settings).await
+            }
+            Some((_, Err(code))) => Ok(code),
+            None => rehearse(&world, import),
+        },
         (_, _, Some(servers)) => match settings() {
             Ok(settings) => from_keeper(&world, servers, &settings, import).await,
             Err(code) => Ok(code),

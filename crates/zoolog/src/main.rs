@@ -14,6 +14,7 @@ mod diagnostics;
 mod export;
 mod image;
 mod import;
+mod import_bucket;
 mod import_keeper;
 #[cfg(feature = "gssapi")]
 mod kerberos;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: boards add up what the nodes say, so that each thing is said by one node: a partition by its leader, a group by its coordinator, the
 //! cluster by its controller; counters of topics have no total beside them.
+mod backup;
 mod balancer;
 mod clients;
 mod cluster;
@@ -74,6 +75,7 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
         out.append(partitions);
         balancer::put(&mut out, &controller);
         consistency::put(&mut out, &coordinators);
+        backup::put(&mut out, broker.backup_metrics());
         if with_names {
             clients::put(&mut out, &telemetry.numbers());
         }

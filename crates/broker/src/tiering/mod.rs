@@ -2,9 +2,11 @@
 //!
 //! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache`, and `bootstrap` restarts one
 //! that lacks uploaded records. The controller's node runs `deletion`. `partition/tiered.rs` joins the two tiers.
+//! `backup` copies the tree, groups and schemas to the same bucket.
 //!
 //! Invariants: a segment leaves the disk only after the view shows that its offsets are uploaded or deleted. No lock is
 //! held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
+pub(crate) mod backup;
 mod bootstrap;
 mod cache;
 mod deletion;
@@ -37,8 +39,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// How long a check of the prefix's owner is valid, unless `remote.log.manager.task.interval.ms` is shorter.
-const OWNER_VALID_MS: u64 = 10_000;
 /// How often each kind of failure is logged.
 const WARNING_INTERVAL_MS: u64 = 30_000;
 /// How long the partitions may take to apply this node's own write.
@@ -124,8 +124,8 @@ impl Tiering {
         let mut valid_until_ms = self.owner_valid_until_ms.lock().await;
         if self.now_ms() >= *valid_until_ms {
             self.controller.verify_bucket_owner(&self.store).await?;
-            *valid_until_ms =
-                self.now_ms() + OWNER_VALID_MS.min(self.setting(|it| it.task_interval_ms).unsigned_abs());
+            *valid_until_ms = self.now_ms()
+                + remote::Owner::VALID_MS.min(self.setting(|it| it.task_interval_ms).unsigned_abs());
         }
         Ok(&self.store)
     }

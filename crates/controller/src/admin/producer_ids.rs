@@ -64,7 +64,7 @@ impl Controller {
 /// An ID above all that were allocated before the transaction with this time and zxid.
 ///
 /// Each block takes at least one zxid. The time covers a counter that was imported from another cluster.
-fn above_all_ids(time_ms: i64, zxid: Zxid) -> i64 {
+pub fn above_all_ids(time_ms: i64, zxid: Zxid) -> i64 {
     time_ms.max(0).saturating_add(zxid.0).saturating_mul(BLOCK)
 }
 

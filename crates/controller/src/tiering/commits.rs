@@ -93,7 +93,7 @@ impl Controller {
     }
 
     /// The checks of the leadership and the topic, and the creation of missing parents.
-    async fn preconditions(
+    pub(super) async fn preconditions(
         &self,
         coordinator: &dyn Coordinator,
         fence: LeaderFence,

@@ -1,10 +1,11 @@
 //! The metadata of tiered storage: which segments of each partition are in the bucket.
 //!
 //! `znodes` defines paths and payloads, `view` reads them, `commits` has the writes of partition leaders, `deletion`
-//! those that follow the deletion of objects, and `ownership` ties the cluster to one prefix.
+//! those that follow the deletion of objects, and `ownership` ties the cluster to one prefix. `backup` fences backups.
 //!
 //! Invariants: the segments of a partition never overlap, and a committed segment is never replaced. A view that shows
 //! a leader epoch also shows every segment that earlier leaders committed.
+mod backup;
 mod commits;
 mod deletion;
 mod ownership;
@@ -20,8 +21,11 @@ use crate::admin::AdminError;
 use crate::config::{ConfigError, ConfigMap, TopicConfig};
 use crate::layout::LayoutError;
 use crate::level::ClusterLevel;
-use crate::view::{ClusterView, is_internal_topic};
+use crate::view::{ClusterView, OFFSETS_TOPIC, SHARE_STATE_TOPIC, is_internal_topic};
 use ensemble::CoordinatorError;
+
+/// The topics that are backed up in addition to the tree.
+pub const BACKED_UP_TOPICS: [&str; 3] = ["_schemas", OFFSETS_TOPIC, SHARE_STATE_TOPIC];
 
 /// Why a step of tiered storage failed.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +51,7 @@ pub enum TieringError {
     /// The local log failed.
     #[error(transparent)]
     Log(#[from] log::LogError),
-    /// The runtime is shutting down.
+    /// The runtime is shutting down, or the znode log cannot be read.
     #[error(transparent)]
     Runtime(#[from] std::io::Error),
 }

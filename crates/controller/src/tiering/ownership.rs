@@ -33,7 +33,14 @@ impl Controller {
         };
         if prefix_id.is_none() && store.owner().await?.is_none() {
             let cluster_id = self.view().cluster_id.to_string();
-            store.claim(&Owner { cluster_id, owner_id: owner_id.clone(), prefix_id: new_id() }).await?;
+            store
+                .claim(&Owner {
+                    cluster_id,
+                    owner_id: owner_id.clone(),
+                    prefix_id: new_id(),
+                    restore: Default::default(),
+                })
+                .await?;
         }
         match store.owner().await? {
             Some(owner) if owner.owner_id != owner_id => Err(TieringError::NotOwner(format!(

@@ -216,9 +216,9 @@ impl SnapshotFile {
         Ok(None)
     }
 
-    /// The number of records that the first batch of a snapshot declares.
-    pub(crate) fn declared_records(header: &Batch) -> Option<u64> {
-        declared_summary(header, LogOffset::default(), &mut Scratch::new()).map(|summary| summary.records)
+    /// What the first batch of a snapshot declares; none for any other batch.
+    pub(crate) fn summary(header: &Batch) -> Option<Summary> {
+        declared_summary(header, LogOffset::default(), &mut Scratch::new())
     }
 
     /// Whether someone reads it, as far as its last read tells.

@@ -77,6 +77,11 @@ server_rows! { REMOTE_INTERNAL, Kafka, WhenSet, Nothing(BUILT_IN_TIERING);
 }
 
 server_rows! { BUCKET, Zoolog, WhenSet, Acts;
+    "remote.backup.interval.ms", Long, Some("60000"), AtLeast(0), ReadOnly,
+        "How often znodes, groups and schemas are backed up to the bucket, in milliseconds; 0 disables backups. They \
+         contain all znodes, including credentials.";
+    "remote.backup.retention.ms", Long, Some("86400000"), AtLeast(0), ReadOnly,
+        "How long a backup is kept after a newer full backup has replaced it, in milliseconds.";
     "remote.log.delete.delay.ms", Long, Some("900000"), AtLeast(0), ReadOnly,
         "How long the objects of deleted records stay in the bucket, in milliseconds.";
     "remote.log.reader.cache.bytes", Long, Some("268435456"), AtLeast(1), ReadOnly,

@@ -9,7 +9,7 @@ use super::partitions::Partitions;
 use super::records::{METADATA_VERSION_NAME, encode};
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
-use crate::report::{Report, counted};
+use crate::report::{Report, counted, examples};
 use base::{Disk, World};
 use ensemble::Chroot;
 use history::znodes::Znodes;
@@ -46,6 +46,19 @@ pub fn export_kafka(
     let id =
         cluster_id(&znodes, place).ok_or_else(|| senseless("the tree contains no cluster ID".to_owned()))?;
     let cluster = Cluster::from_znodes(&znodes, place).map_err(senseless)?;
+    let mut tiered = crate::bucket::topics_with_remote_records(&znodes, place);
+    tiered.extend(cluster.tiered_topics().cloned());
+    if !tiered.is_empty() {
+        return Err(refused(
+            target,
+            format!(
+                "an export cannot include the records in the bucket, and these topics are tiered: {}",
+                examples(tiered)
+            ),
+            "Copy the running cluster with `zoolog import --from-kafka` into a node without a bucket, and export that node. \
+             To discard those records instead, set remote.storage.enable=false and remote.log.delete.on.disable=true on each topic.",
+        ));
+    }
     let records = encode(&cluster).map_err(senseless)?;
     let paths: Vec<PathBuf> = log_dirs.iter().map(|dir| dir.path().to_owned()).collect();
     let partitions = Partitions::read(disk, &paths)?;

@@ -6,7 +6,7 @@
 mod cluster;
 pub(crate) mod export;
 mod fields;
-mod layout;
+pub(crate) mod layout;
 pub(crate) mod metadata_log;
 pub(crate) mod mirror;
 pub(crate) mod partitions;

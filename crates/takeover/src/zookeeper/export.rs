@@ -3,7 +3,7 @@ use super::data_dir::DIR;
 use super::snapshot::write_snapshot;
 use crate::error::{Result, absolute, failed};
 use crate::files;
-use crate::report::{Report, counted};
+use crate::report::{Report, counted, examples};
 use crate::znodes::apache_password;
 use base::Disk;
 use controller::layout;
@@ -60,5 +60,9 @@ pub fn export_zookeeper(
             counted(own, "session")
         )
     });
-    Ok(Report { taken: vec![what], left: left.into_iter().collect() })
+    let tiered = kafka.map(|place| crate::bucket::topics_with_remote_records(&znodes, place));
+    let tiered = tiered.filter(|topics| !topics.is_empty()).map(|topics| {
+        format!("the records of {} in the bucket, which Apache Kafka cannot read", examples(topics))
+    });
+    Ok(Report { taken: vec![what], left: left.into_iter().chain(tiered).collect() })
 }

@@ -26,7 +26,7 @@ pub(super) struct Copy {
 }
 
 /// Opens a log in a folder that no node uses. `known` are the checkpoints of what is flushed, and of where logs begin.
-pub(super) fn open_log(
+pub(crate) fn open_log(
     world: &World,
     dir: &LogDir,
     partition: &TopicPartition,

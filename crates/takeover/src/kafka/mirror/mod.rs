@@ -18,6 +18,7 @@ use base::World;
 use client::kafka::Kafka;
 use controller::config::BrokerConfig;
 use copy::Copy;
+pub(crate) use copy::open_log;
 use ensemble::ZNODES_TOPIC;
 use futures_util::future::join_all;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};

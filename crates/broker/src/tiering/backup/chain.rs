@@ -1,0 +1,114 @@
+//! Writes the chain of one log: a full backup, then increments until they cost more to restore than a new full backup.
+//!
+//! Invariants: a chain's sequence number is chosen before the leadership is confirmed, so every successor's chain sorts
+//! after it. A leader deletes only chains that sort before its own, and only while a listing shows its own to be complete.
+use super::Backup;
+use super::source::Source;
+use controller::tiering::TieringError;
+use remote::RemoteError;
+use remote::backup::{BackupWriter, ChainId, expired_chains};
+
+/// What an increment counts in addition to its size, because a restore needs a request for it.
+const REQUEST_BYTES: u64 = 64 << 10;
+/// The increments that may follow even the smallest full backup.
+const INCREMENT_BYTES_MIN: u64 = 16 << 20;
+
+/// The chain that this broker appends to.
+pub(super) struct OpenChain {
+    id: ChainId,
+    end_offset: i64,
+    /// When that was last seen to be the high watermark.
+    current_ms: u64,
+    /// How many more bytes of increments may follow.
+    remaining_bytes: u64,
+}
+
+impl OpenChain {
+    pub(super) fn end(&self) -> (ChainId, i64) {
+        (self.id.clone(), self.end_offset)
+    }
+}
+
+impl Backup {
+    /// Brings the backup of a log up to date.
+    pub(super) async fn back_up(
+        &self,
+        source: &Source,
+        open: &mut Option<OpenChain>,
+        is_check_due: bool,
+    ) -> Result<(), TieringError> {
+        let now_ms = self.tiering.now_ms();
+        let usable = open.as_mut().filter(|chain| {
+            (chain.id.epoch, &chain.id.topic_id) == (source.epoch, &source.topic_id)
+                && chain.remaining_bytes > 0
+                && source.continues(chain.end_offset, now_ms - chain.current_ms)
+        });
+        if let Some(chain) = usable {
+            match self.upload(source, &chain.id, Some(chain.end_offset)).await {
+                Ok((end_offset, cost)) => {
+                    (chain.end_offset, chain.current_ms) = (end_offset, now_ms);
+                    chain.remaining_bytes = chain.remaining_bytes.saturating_sub(cost);
+                    return if is_check_due { self.check_and_prune(source, chain).await } else { Ok(()) };
+                }
+                Err(TieringError::Runtime(error)) => {
+                    tracing::info!(log = %source.name, %error, "cannot read an increment; writing a full backup");
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        // An attempt that seems to fail may still create a newer chain, so the old one must not continue.
+        *open = None;
+        let newest = self.tiering.store.backup_chains(&source.name).await?.pop();
+        source.confirm(&self.tiering).await?;
+        let sequence = newest.as_ref().map_or(0, |chain| chain.id.sequence.saturating_add(1));
+        let id = ChainId { sequence, epoch: source.epoch, topic_id: source.topic_id.clone() };
+        let (end_offset, cost) = self.upload(source, &id, None).await?;
+        let remaining_bytes = cost.max(INCREMENT_BYTES_MIN);
+        let chain = open.insert(OpenChain { id, end_offset, current_ms: now_ms, remaining_bytes });
+        if newest.is_some() { self.check_and_prune(source, chain).await } else { Ok(()) }
+    }
+
+    /// Writes an increment, unless it is empty, or a full backup. Returns the end offset and the cost in bytes.
+    async fn upload(
+        &self,
+        source: &Source,
+        id: &ChainId,
+        from: Option<i64>,
+    ) -> Result<(i64, u64), TieringError> {
+        let time_ms = self.tiering.world.clock.wall_ms();
+        let (mut batches, end_offset) = source.batches(from);
+        if from == Some(end_offset) {
+            return Ok((end_offset, 0));
+        }
+        let key = id.key(&source.name, from, end_offset, time_ms);
+        let mut writer = BackupWriter::new(self.tiering.owned_store().await?, key)?;
+        while let Some(bytes) = batches.read(&self.tiering).await? {
+            writer.write(&bytes).await?;
+        }
+        self.tiering.owned_store().await?;
+        let bytes = writer.finish().await?;
+        self.counters.bytes.add(bytes);
+        Ok((end_offset, bytes + REQUEST_BYTES))
+    }
+
+    /// Ends the chain if it has lost an object or is not the newest. Otherwise deletes the expired chains.
+    async fn check_and_prune(&self, source: &Source, own: &mut OpenChain) -> Result<(), TieringError> {
+        let chains = self.tiering.store.backup_chains(&source.name).await?;
+        if chains.last().is_some_and(|newest| newest.id > own.id) {
+            own.remaining_bytes = 0;
+            return Err(TieringError::Outdated);
+        }
+        let listed = chains.last().filter(|chain| chain.id == own.id);
+        if listed.and_then(|chain| Some(chain.contiguous().last()?.end_offset)) < Some(own.end_offset) {
+            own.remaining_bytes = 0;
+            return Err(RemoteError::NotFound(format!("with a part of the backup of {}", source.name)).into());
+        }
+        let retention_ms = self.tiering.setting(|it| it.backup_retention_ms);
+        let cutoff_ms = self.tiering.world.clock.wall_ms().saturating_sub(retention_ms);
+        for chain in expired_chains(&chains, &own.id, cutoff_ms) {
+            let keys: Vec<String> = chain.objects.iter().rev().map(|object| object.key.clone()).collect();
+            self.tiering.owned_store().await?.delete(&keys).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,113 @@
+//! A log that this broker backs up: the tree while it is the controller, or a partition while it is the leader.
+use crate::partition::Partition;
+use crate::tiering::{Tiering, leader_fence};
+use base::Mutex;
+use bytes::Bytes;
+use controller::tiering::TieringError;
+use ensemble::{Ensemble, TreeStream, ZNODES_TOPIC};
+use log::id::format_id;
+use log::{Batch, TopicPartition};
+use remote::CHUNK_BYTES;
+use std::ops::Range;
+use std::sync::Arc;
+use uuid::Uuid;
+
+pub(super) struct Source {
+    pub(super) name: TopicPartition,
+    pub(super) topic_id: String,
+    /// The epoch since which this broker has had the role.
+    pub(super) epoch: i32,
+    log: SourceLog,
+}
+
+enum SourceLog {
+    Tree(Ensemble),
+    Partition(Arc<Partition>),
+}
+
+/// The committed batches that one object is to contain.
+pub(super) enum Batches {
+    Tree(Arc<Mutex<TreeStream>>),
+    Partition { partition: Arc<Partition>, epoch: i32, offsets: Range<i64> },
+}
+
+impl Source {
+    pub(super) fn tree(ensemble: &Ensemble, epoch: i32) -> Source {
+        let (name, topic_id) = (TopicPartition::new(ZNODES_TOPIC, 0), format_id(Uuid::nil()));
+        Source { name, topic_id, epoch, log: SourceLog::Tree(ensemble.clone()) }
+    }
+
+    pub(super) fn partition(partition: Arc<Partition>) -> Source {
+        let (name, topic_id) = (partition.log().partition().clone(), format_id(partition.topic_id()));
+        Source { name, topic_id, epoch: partition.leading_since(), log: SourceLog::Partition(partition) }
+    }
+
+    /// Confirms with the quorum that this broker has the role, and that it can read all that its predecessors could.
+    pub(super) async fn confirm(&self, tiering: &Tiering) -> Result<(), TieringError> {
+        match &self.log {
+            SourceLog::Tree(_) => tiering.controller.confirm_controller(self.epoch).await,
+            SourceLog::Partition(partition) => {
+                partition.check_caught_up().map_err(|_| TieringError::Outdated)?;
+                tiering.controller.confirm_leader(leader_fence(partition)?).await
+            }
+        }
+    }
+
+    /// Whether an increment can follow a backup that ended at `offset`, `age_ms` ago.
+    pub(super) fn continues(&self, offset: i64, age_ms: u64) -> bool {
+        let SourceLog::Partition(partition) = &self.log else { return true };
+        // Later, compaction may remove tombstones and transaction markers that the backup lacks.
+        let limit_ms = partition.log().config().delete_retention_ms.unsigned_abs() / 2;
+        let end = partition.high_watermark();
+        offset == end || ((partition.log().log_start_offset()..end).contains(&offset) && age_ms < limit_ms)
+    }
+
+    /// The batches from an offset, or all, and their end offset.
+    pub(super) fn batches(&self, from: Option<i64>) -> (Batches, i64) {
+        match &self.log {
+            SourceLog::Tree(ensemble) => {
+                let stream = TreeStream::new(ensemble, from);
+                let end = stream.end_offset();
+                (Batches::Tree(Arc::new(Mutex::new(stream))), end)
+            }
+            SourceLog::Partition(partition) => {
+                let (start, end) =
+                    (from.unwrap_or(partition.log().log_start_offset()), partition.high_watermark());
+                (
+                    Batches::Partition {
+                        partition: partition.clone(),
+                        epoch: self.epoch,
+                        offsets: start..end,
+                    },
+                    end,
+                )
+            }
+        }
+    }
+}
+
+impl Batches {
+    /// The next verified batches; none at the end.
+    pub(super) async fn read(&mut self, tiering: &Tiering) -> Result<Option<Bytes>, TieringError> {
+        match self {
+            Batches::Tree(stream) => {
+                let stream = stream.clone();
+                Ok(tiering.world.workers.blocking(move || stream.lock().read(CHUNK_BYTES)).await??)
+            }
+            Batches::Partition { offsets, .. } if offsets.is_empty() => Ok(None),
+            Batches::Partition { partition, epoch, offsets } => {
+                let Range { start, end } = *offsets;
+                let bytes = tiering
+                    .with_log(partition, move |log| log.read_for_upload(start, end, CHUNK_BYTES))
+                    .await?;
+                // A follower's log may have been truncated.
+                if partition.check_leader(-1).is_err() || partition.leading_since() != *epoch {
+                    return Err(TieringError::Outdated);
+                }
+                let last = Batch::iter(bytes.clone()).map_while(Result::ok).last();
+                offsets.start = last.map_or(end, |batch| batch.header().next_offset());
+                Ok(Some(bytes))
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The committed znode log as a stream of batches for a backup, and the tree that such a stream contains.
+//!
+//! A full stream is the newest snapshot, if there is one, followed by the log. Reading it takes no new snapshot.
+//!
+//! Invariant: every batch is verified before it is returned, and no offset is skipped.
+use crate::ensemble::Ensemble;
+use crate::log::{DecodeMemory, SnapshotFile, SnapshotRecord, Summary, decode_snapshot_record, decode_txn};
+use crate::retained_log::{Cursor, invalid};
+use bytes::{Bytes, BytesMut};
+use log::{Batch, Scratch};
+use std::io;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use tree::{Applied, Image, Tree, TreeBuilder};
+
+/// Reads the log up to what was applied when it was created.
+pub struct TreeStream {
+    ensemble: Ensemble,
+    /// The snapshot, and the next offset in it.
+    snapshot: Option<(Arc<SnapshotFile>, i64)>,
+    cursor: Cursor,
+    end: i64,
+}
+
+impl TreeStream {
+    /// The log from an offset, or a full stream.
+    pub fn new(ensemble: &Ensemble, from: Option<i64>) -> TreeStream {
+        let snapshot = ensemble.core.log.newest_snapshot_file().filter(|_| from.is_none());
+        let start = snapshot.as_ref().map(|it| it.end.offset).or(from).unwrap_or(0);
+        let end = ensemble.core.state.read().applied_end.max(start);
+        TreeStream {
+            ensemble: ensemble.clone(),
+            snapshot: snapshot.map(|it| (it, 0)),
+            cursor: Cursor::at(start),
+            end,
+        }
+    }
+
+    /// The offset after the last batch.
+    pub fn end_offset(&self) -> i64 {
+        self.end
+    }
+
+    /// Up to about `max_bytes` of whole batches, which may be empty; none at the end. It blocks on the disk.
+    ///
+    /// # Errors
+    /// The log is corrupt, or retention has removed the offset.
+    pub fn read(&mut self, max_bytes: usize) -> io::Result<Option<Bytes>> {
+        if let Some((snapshot, offset)) = &mut self.snapshot
+            && let Some(bytes) =
+                snapshot.read(*offset, max_bytes, true, self.ensemble.world().clock.monotonic_ms())?
+        {
+            for batch in Batch::iter(bytes.clone()) {
+                let batch = batch.ok().filter(Batch::crc_is_valid);
+                let next =
+                    batch.map(|it| it.header().next_offset()).filter(|it| (*offset..=self.end).contains(it));
+                *offset = next.ok_or_else(|| invalid(format!("{} is corrupt", snapshot.path.display())))?;
+            }
+            return Ok(Some(bytes));
+        }
+        self.snapshot = None;
+        if self.cursor.next >= self.end {
+            return Ok(None);
+        }
+        let mut bytes = BytesMut::new();
+        self.ensemble.retained_log(&|| Ok(()))?.read_on::<io::Error>(
+            &mut self.cursor,
+            self.end,
+            max_bytes,
+            |batch| {
+                bytes.extend_from_slice(batch.head());
+                bytes.extend_from_slice(batch.body());
+                Ok(())
+            },
+        )?;
+        Ok(Some(bytes.freeze()))
+    }
+}
+
+/// Builds a tree from a full [`TreeStream`] and those that continue it.
+#[derive(Default)]
+pub struct TreeReplay {
+    until_ms: Option<i64>,
+    /// While the snapshot is read. The summary counts the records that are still to come.
+    snapshot: Option<(TreeBuilder, Summary)>,
+    tree: Option<Tree>,
+    epoch: i32,
+    memory: DecodeMemory,
+    applied: Applied,
+}
+
+impl TreeReplay {
+    /// With `until_ms`, it stops at the first snapshot or transaction after that time.
+    pub fn new(until_ms: Option<i64>) -> TreeReplay {
+        TreeReplay { until_ms, ..TreeReplay::default() }
+    }
+
+    /// Applies the next batch, unless it is after the time limit.
+    ///
+    /// # Errors
+    /// The batch is invalid. The tree must then be discarded.
+    pub fn apply(&mut self, batch: &Batch) -> io::Result<ControlFlow<()>> {
+        self.epoch = self.epoch.max(batch.header().partition_leader_epoch);
+        if let Some((mut builder, mut summary)) = self.snapshot.take() {
+            for record in batch.records(&mut Scratch::new()).map_err(invalid)? {
+                let image = match decode_snapshot_record(&record.map_err(invalid)?).map_err(invalid)? {
+                    SnapshotRecord::Node(node) => Image::Node(node),
+                    SnapshotRecord::Session(session) => Image::Session(session),
+                };
+                builder.add(image).map_err(invalid)?;
+                summary.records = summary.records.saturating_sub(1);
+            }
+            match summary.records {
+                0 => self.tree = Some(builder.finish(summary.last_zxid).map_err(invalid)?),
+                _ => self.snapshot = Some((builder, summary)),
+            }
+        } else if self.until_ms.is_some_and(|until_ms| batch.header().base_timestamp > until_ms) {
+            return Ok(ControlFlow::Break(()));
+        } else if let Some(entry) = decode_txn(batch, &mut self.memory).map_err(invalid)? {
+            self.applied.clear();
+            self.tree.get_or_insert_with(Tree::new).apply(&entry.txn, &mut self.applied).map_err(invalid)?;
+        } else if self.tree.is_none() {
+            self.snapshot = SnapshotFile::summary(batch).map(|summary| (TreeBuilder::new(), summary));
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// The tree; none before the snapshot or the first transaction is complete.
+    pub fn tree(&self) -> Option<&Tree> {
+        self.tree.as_ref()
+    }
+
+    /// The highest quorum epoch so far.
+    pub fn epoch(&self) -> i32 {
+        self.epoch
+    }
+}

@@ -1,0 +1,103 @@
+//! A backup object is a series of documents. Each has a chunk of the log's batches as its attachment, and the last has none.
+//!
+//! The document's CRC also covers the offsets and epochs of those batches. Its value detects a renamed or truncated object.
+use super::chain::BackupObject;
+use crate::bucket::RemoteError;
+use crate::document::{decode_document, encode_document};
+use crate::store::{ObjectWriter, Store};
+use bytes::{Bytes, BytesMut};
+use log::BatchHeader;
+use log::header::HEADER_SIZE;
+use serde::{Deserialize, Serialize};
+
+const READ_BYTES: u64 = 8 << 20;
+/// A chunk that ends with the largest batch of the znode log is smaller than this.
+const DOCUMENT_BYTES_MAX: usize = 512 << 20;
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct Position {
+    key: String,
+    index: u64,
+}
+
+/// Writes a backup object in bounded memory. Dropping it aborts the upload.
+pub struct BackupWriter {
+    object: ObjectWriter,
+    next: Position,
+    bytes: u64,
+}
+
+impl BackupWriter {
+    /// Starts the upload.
+    pub fn new(store: &Store, key: String) -> Result<BackupWriter, RemoteError> {
+        Ok(BackupWriter { object: store.writer(&key)?, next: Position { key, index: 0 }, bytes: 0 })
+    }
+
+    /// Appends whole batches.
+    pub async fn write(&mut self, batches: &[u8]) -> Result<(), RemoteError> {
+        if batches.is_empty() { Ok(()) } else { self.append(batches).await }
+    }
+
+    /// Completes the object and returns its size.
+    pub async fn finish(mut self) -> Result<u64, RemoteError> {
+        self.append(&[]).await?;
+        self.object.finish().await?;
+        Ok(self.bytes)
+    }
+
+    async fn append(&mut self, attachment: &[u8]) -> Result<(), RemoteError> {
+        let document = encode_document(&self.next.key, &self.next, attachment)?;
+        self.next.index += 1;
+        self.bytes += document.len() as u64;
+        self.object.write(document).await
+    }
+}
+
+/// Reads and verifies a backup object in bounded memory.
+pub struct BackupReader<'a> {
+    store: &'a Store,
+    next: Position,
+    unread: std::ops::Range<u64>,
+    buffer: BytesMut,
+}
+
+impl<'a> BackupReader<'a> {
+    /// Sends no request yet.
+    pub fn new(store: &'a Store, object: &BackupObject) -> BackupReader<'a> {
+        let next = Position { key: object.key.clone(), index: 0 };
+        BackupReader { store, next, unread: 0..object.bytes, buffer: BytesMut::new() }
+    }
+
+    /// The next whole batches; none at the end.
+    pub async fn read(&mut self) -> Result<Option<Bytes>, RemoteError> {
+        self.fill(HEADER_SIZE).await?;
+        let size = BatchHeader::parse(&self.buffer).map_err(|fault| self.corrupt(fault))?.size();
+        if size > DOCUMENT_BYTES_MAX {
+            return Err(self.corrupt("a batch has an invalid length"));
+        }
+        self.fill(size).await?;
+        let (position, batches): (Position, _) =
+            decode_document(&self.next.key, &self.buffer.split_to(size).freeze())?;
+        if position != self.next {
+            return Err(self.corrupt(format!("it contains chunk {} of {}", position.index, position.key)));
+        }
+        self.next.index += 1;
+        Ok((!batches.is_empty()).then(|| batches.into()))
+    }
+
+    async fn fill(&mut self, bytes: usize) -> Result<(), RemoteError> {
+        while self.buffer.len() < bytes {
+            let range = self.unread.start..self.unread.end.min(self.unread.start + READ_BYTES);
+            if range.is_empty() {
+                return Err(self.corrupt("it is truncated"));
+            }
+            self.unread.start = range.end;
+            self.buffer.extend_from_slice(&self.store.get(&self.next.key, range).await?);
+        }
+        Ok(())
+    }
+
+    fn corrupt(&self, reason: impl ToString) -> RemoteError {
+        RemoteError::corrupt(&self.next.key, reason)
+    }
+}

@@ -1,0 +1,220 @@
+//! Reads Kafka's metadata from a restored tree, and rewrites it for a cluster of one node.
+//!
+//! Invariant: an invalid znode does not prevent a restore. It stays as it is, as in a running cluster.
+use super::segments::Uploaded;
+use crate::kafka::layout::Growing;
+use base::Random;
+use controller::layout::{self, ConfigEntity, PartitionState, ProducerIdBlock, TopicAssignment};
+use controller::tiering::znodes::{
+    self, OwnerZnode, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode,
+};
+use ensemble::{Chroot, ZNODES_TOPIC};
+use history::Znodes;
+use log::TopicPartition;
+use log::id::random_id;
+use remote::{Owner, PartitionId, RemoteSegment, SegmentId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use tree::Zxid;
+
+/// The znodes that describe the lost nodes, or request work of them.
+const OBSOLETE: [&str; 6] = [
+    layout::CLUSTER_LEVEL,
+    layout::INCARNATIONS,
+    layout::NODE_STATES,
+    layout::BALANCE_REQUEST,
+    layout::REASSIGN_PARTITIONS,
+    layout::PREFERRED_ELECTION,
+];
+/// How far new producer IDs are at least above the last block in the backup.
+const PRODUCER_IDS_AHEAD: i64 = 1 << 36;
+
+/// A partition as of the tree's backup.
+pub(super) struct StoredPartition {
+    pub(super) name: TopicPartition,
+    pub(super) id: PartitionId,
+    pub(super) replication_factor: usize,
+    pub(super) leader_epoch: i32,
+    pub(super) is_tiered: bool,
+    remote: PartitionZnode,
+    /// The readable segments, oldest first.
+    pub(super) segments: Vec<RemoteSegment>,
+    /// The segments that await their deletion.
+    pub(super) expired: BTreeSet<SegmentId>,
+}
+
+impl StoredPartition {
+    pub(super) fn remote_offsets(&self) -> Range<i64> {
+        self.remote.offsets.map_or(0..0, |offsets| offsets.start..offsets.end)
+    }
+}
+
+/// A tree with Kafka's chroot.
+pub(super) struct Metadata {
+    pub(super) tree: Growing,
+    pub(super) chroot: Chroot,
+}
+
+fn read<T: DeserializeOwned>(tree: &Znodes, path: &str) -> Option<T> {
+    layout::decode("metadata", path, tree.data(path)?).ok()
+}
+
+/// The topics that have records in the bucket.
+pub(crate) fn topics_with_remote_records(tree: &Znodes, chroot: &Chroot) -> BTreeSet<String> {
+    let root = chroot.full(znodes::ROOT);
+    let topic = |path: &str| {
+        let offsets = read::<PartitionZnode>(tree, &format!("{root}/{path}"))?.offsets?;
+        let topic: TopicZnode = read(tree, &format!("{root}/{}", path.split_once('/')?.0))?;
+        (offsets.start < offsets.end && !topic.deleted).then_some(topic.name)
+    };
+    tree.below(&root).filter_map(|(path, _)| topic(path)).collect()
+}
+
+impl Metadata {
+    pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+        read(&self.tree.znodes, &self.chroot.full(path))
+    }
+
+    fn children(&self, path: &str) -> impl Iterator<Item = &str> + use<'_> {
+        self.tree
+            .znodes
+            .below(&self.chroot.full(path))
+            .map(|(name, _)| name)
+            .filter(|name| !name.contains('/'))
+    }
+
+    fn put(&mut self, path: &str, payload: &impl Serialize) -> Result<(), String> {
+        let path = self.chroot.full(path);
+        let version =
+            self.tree.znodes.nodes.get(&*path).map_or(0, |node| node.stat.version.saturating_add(1));
+        self.tree.put(&path, Some(&layout::encode(payload)), version)
+    }
+
+    fn remove(&mut self, path: &str) {
+        self.tree.znodes.remove_all(&self.chroot.full(path));
+    }
+
+    /// All partitions in order, including that of `__znodes`.
+    pub(super) fn partitions(&self, random: &dyn Random, lost: &mut Vec<String>) -> Vec<StoredPartition> {
+        let mut partitions = Vec::new();
+        for topic in self.children(layout::TOPICS) {
+            let assignment = self.get::<TopicAssignment>(&layout::topic_path(topic));
+            let Some(assignment) = assignment.filter(|it| it.partitions.keys().all(|index| *index >= 0))
+            else {
+                lost.push(format!("topic {topic}: its znode is invalid"));
+                continue;
+            };
+            let topic_id = assignment.id().unwrap_or_else(|| random_id(random));
+            let config = self.get::<ConfigEntity>(&layout::config_path(&format!("topics/{topic}")));
+            let enable = config.as_ref().and_then(|it| it.config.get("remote.storage.enable"));
+            for (&index, replicas) in &assignment.partitions {
+                let id = PartitionId { topic_id, index };
+                let removing = assignment.removing_replicas.get(&index).map_or(0, Vec::len);
+                partitions.push(
+                    self.with_segments(StoredPartition {
+                        name: TopicPartition::new(topic, index),
+                        id,
+                        replication_factor: replicas.len().saturating_sub(removing),
+                        leader_epoch: self
+                            .get::<PartitionState>(&layout::state_path(topic, index))
+                            .map_or(0, |it| it.leader_epoch),
+                        is_tiered: topic != ZNODES_TOPIC
+                            && enable.is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
+                        remote: self.get(&znodes::partition_path(id)).unwrap_or_default(),
+                        segments: Vec::new(),
+                        expired: BTreeSet::new(),
+                    }),
+                );
+            }
+        }
+        partitions
+    }
+
+    fn with_segments(&self, mut partition: StoredPartition) -> StoredPartition {
+        for id in self.children(&znodes::partition_path(partition.id)).filter_map(SegmentId::parse) {
+            let Some(SegmentZnode { generation, segment }) =
+                self.get(&znodes::segment_path(partition.id, id))
+            else {
+                continue;
+            };
+            if generation == partition.remote.generation && id.end_offset > partition.remote_offsets().start {
+                partition.segments.push(segment);
+            } else {
+                partition.expired.insert(id);
+            }
+        }
+        partition
+    }
+
+    /// Forgets the lost nodes, and advances the zxid, the controller epoch and the producer IDs. Call it before other changes.
+    pub(super) fn begin_cluster(&mut self, owner: &Owner) -> Result<(), String> {
+        self.tree.last = Zxid(owner.restore.zxid);
+        self.tree.znodes.remove_all(ensemble::LEVELS_ZNODE);
+        OBSOLETE.iter().for_each(|path| self.remove(path));
+        self.put(layout::CONTROLLER_EPOCH, &owner.restore.epoch)?;
+        let used = self
+            .get::<ProducerIdBlock>(layout::PRODUCER_ID_BLOCK)
+            .and_then(|it| it.block_end.parse::<i64>().ok());
+        let floor = controller::admin::above_all_producer_ids(self.tree.time_ms, self.tree.last);
+        let last = used.unwrap_or(0).saturating_add(PRODUCER_IDS_AHEAD).max(floor).to_string();
+        self.put(
+            layout::PRODUCER_ID_BLOCK,
+            &ProducerIdBlock { version: 1, broker: -1, block_start: last.clone(), block_end: last },
+        )?;
+        let Owner { owner_id, prefix_id, .. } = owner.clone();
+        self.put(znodes::ROOT, &OwnerZnode { owner_id: Some(owner_id), prefix_id: Some(prefix_id) })
+    }
+
+    /// Makes a node the only replica of all partitions of a topic.
+    pub(super) fn assign(
+        &mut self,
+        topic: &[StoredPartition],
+        node_id: i32,
+        epoch: i32,
+    ) -> Result<(), String> {
+        let Some(StoredPartition { name, id, .. }) = topic.first() else { return Ok(()) };
+        let replicas = topic.iter().map(|partition| (partition.id.index, vec![node_id])).collect();
+        self.put(&layout::topic_path(&name.topic), &TopicAssignment::new(id.topic_id, replicas))?;
+        let state = PartitionState {
+            controller_epoch: epoch,
+            leader: -1,
+            version: 1,
+            leader_epoch: epoch,
+            isr: vec![node_id],
+            leader_recovery_state: 0,
+            evidence: Default::default(),
+        };
+        topic
+            .iter()
+            .try_for_each(|partition| self.put(&layout::state_path(&name.topic, partition.id.index), &state))
+    }
+
+    /// Replaces the readable segments of a partition.
+    pub(super) fn set_segments(
+        &mut self,
+        stored: &StoredPartition,
+        uploaded: &Uploaded,
+    ) -> Result<(), String> {
+        if stored.segments == uploaded.segments {
+            return Ok(());
+        }
+        let (id, generation, Range { start, end }) =
+            (stored.id, stored.remote.generation, uploaded.offsets.clone());
+        self.put(
+            &znodes::topic_path(id.topic_id),
+            &TopicZnode { name: stored.name.topic.clone(), deleted: false },
+        )?;
+        let first = stored.remote.offsets.map_or(start, |offsets| offsets.first);
+        self.put(
+            &znodes::partition_path(id),
+            &PartitionZnode { generation, offsets: Some(RemoteOffsets { first, start, end }) },
+        )?;
+        stored.segments.iter().for_each(|segment| self.remove(&znodes::segment_path(id, segment.id)));
+        for segment in uploaded.segments.iter().cloned() {
+            self.put(&znodes::segment_path(id, segment.id), &SegmentZnode { generation, segment })?;
+        }
+        Ok(())
+    }
+}

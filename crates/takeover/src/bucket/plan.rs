@@ -1,0 +1,379 @@
+//! Reads the bucket and computes the new node's tree, its logs and the report.
+//!
+//! Invariant: nothing is written.
+use super::chains::{BackupEnd, replay};
+use super::metadata::{Metadata, StoredPartition};
+use super::segments::Uploaded;
+use super::state_topics::{Ends, Lowered, Record, StateLog};
+use super::{BucketRestore, READS_MAX, RestoreReport, unless_damaged};
+use crate::error::{Result, TakeoverError};
+use crate::kafka::layout::Growing;
+use crate::report::{counted, examples};
+use controller::layout::{self, ClusterId};
+use controller::tiering::BACKED_UP_TOPICS;
+use controller::tiering::znodes::{self, OwnerZnode, TopicZnode};
+use controller::view::TRANSACTIONS_TOPIC;
+use ensemble::{TreeReplay, ZNODES_TOPIC};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use history::{Znodes, utc};
+use log::TopicPartition;
+use log::id::{format_id, parse_id, random_id};
+use remote::backup::BrokerOffsets;
+use remote::{ObjectInfo, Owner, PartitionId, RestorePosition, Store};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use tree::SessionId;
+
+/// More than the lost cluster can have used after its last backup: a week of 100,000 writes per second.
+const ZXIDS_AHEAD: i64 = 1 << 36;
+/// The same for elections.
+const EPOCHS_AHEAD: i32 = 100_000;
+
+/// The content of the new node.
+pub(super) struct Plan {
+    pub(super) owner: Owner,
+    pub(super) tree: Growing,
+    pub(super) logs: Vec<PlannedLog>,
+    pub(super) report: RestoreReport,
+}
+
+/// A local log. It begins after the uploaded records.
+pub(super) struct PlannedLog {
+    pub(super) stored: StoredPartition,
+    pub(super) uploaded: Uploaded,
+    pub(super) records: Vec<Record>,
+}
+
+/// The highest offsets that a broker has recorded for a partition.
+struct Recorded {
+    name: TopicPartition,
+    offsets: Range<i64>,
+    time_ms: i64,
+}
+
+struct Planner<'a> {
+    store: &'a Store,
+    brokers: Vec<BrokerOffsets>,
+    recorded: BTreeMap<PartitionId, Recorded>,
+    report: RestoreReport,
+}
+
+impl Plan {
+    /// `owner` is that of an earlier plan of the same restore.
+    pub(super) async fn read(restore: &BucketRestore<'_>, owner: Option<Owner>) -> Result<Plan> {
+        let (store, random) = (restore.store, &*restore.world.random);
+        let mut planner = Planner {
+            store,
+            brokers: Vec::new(),
+            recorded: BTreeMap::new(),
+            report: RestoreReport::default(),
+        };
+        // Before the backups, so that these are at least as new even if the cluster is running.
+        for offsets in store.broker_offsets().await? {
+            planner.brokers.extend(unless_damaged(offsets, &mut planner.report.damage)?);
+        }
+        let (mut metadata, used) = planner.read_tree(restore).await?;
+        planner.select_offsets(&metadata);
+        let mut partitions = metadata.partitions(random, &mut planner.report.lost);
+        let previous = unless_damaged(store.owner().await, &mut planner.report.damage)?.flatten();
+        let previous = previous.map(|owner| owner.restore).unwrap_or_default();
+        let epoch =
+            partitions.iter().map(|it| it.leader_epoch).fold(used.epoch.max(previous.epoch), i32::max);
+        let position =
+            used.zxid.max(previous.zxid).checked_add(ZXIDS_AHEAD).zip(epoch.checked_add(EPOCHS_AHEAD));
+        let (zxid, epoch) = position.ok_or_else(|| unusable("its zxids or epochs are exhausted"))?;
+        let cluster = metadata
+            .get::<ClusterId>(layout::CLUSTER_ID)
+            .ok_or_else(|| unusable("its tree has no cluster ID"))?;
+        let owner = owner.unwrap_or_else(|| Owner {
+            cluster_id: cluster.id,
+            owner_id: format_id(random_id(random)),
+            prefix_id: format_id(random_id(random)),
+            restore: RestorePosition { zxid, epoch },
+        });
+        metadata.begin_cluster(&owner).map_err(unusable)?;
+        for topic in partitions.chunk_by(|left, right| left.name.topic == right.name.topic) {
+            metadata.assign(topic, restore.broker.node_id, owner.restore.epoch).map_err(unusable)?;
+            let (name, factor) =
+                (&topic[0].name.topic, topic.iter().map(|it| it.replication_factor).fold(0, usize::max));
+            if factor > 1 && name != ZNODES_TOPIC {
+                planner
+                    .report
+                    .commands
+                    .push(format!("zoolog topic set {name} --replication-factor {factor} --wait"));
+            }
+        }
+        partitions.retain(|partition| partition.name.topic != ZNODES_TOPIC);
+        let (id, count, node) =
+            (&owner.cluster_id, counted(partitions.len(), "partition"), restore.broker.node_id);
+        planner.report.restored.push(format!("cluster {id}: {count}, each with one replica on node {node}"));
+        let mut logs = planner.read_segments(&mut metadata, partitions).await?;
+        planner.read_state_topics(&mut logs).await?;
+        planner.report.lost.extend(crate::settle(&mut metadata.tree.znodes).map_err(unusable)?);
+        planner
+            .report
+            .lost
+            .push("anything that was written after the times above and is not listed as restored".to_owned());
+        Ok(Plan { owner, tree: metadata.tree, logs, report: planner.report })
+    }
+
+    pub(super) fn accept(self, allows_damage: bool) -> Result<Plan> {
+        if allows_damage || self.report.damage.is_empty() {
+            return Ok(self);
+        }
+        Err(unusable(format!(
+            "{}. Repair the bucket, or check the loss with --dry-run and accept it with --allow-missing",
+            examples(&self.report.damage)
+        )))
+    }
+
+    pub(super) fn into_owner(self) -> Owner {
+        self.owner
+    }
+}
+
+impl Planner<'_> {
+    /// The tree without sessions, and the highest zxid and epoch in any of its backups.
+    async fn read_tree(&mut self, restore: &BucketRestore<'_>) -> Result<(Metadata, RestorePosition)> {
+        let (log, report, until_ms) =
+            (TopicPartition::new(ZNODES_TOPIC, 0), &mut self.report, restore.until_ms);
+        let chains = self.store.backup_chains(&log).await?;
+        let replayed = replay(self.store, &chains, || TreeReplay::new(until_ms), &mut report.damage).await?;
+        let Some((tree, epoch, end)) =
+            replayed.as_ref().and_then(|(it, end)| Some((it.tree()?, it.epoch(), end)))
+        else {
+            return Err(unusable(match chains.first().and_then(|chain| chain.objects.first()) {
+                None => "it has no backup of the tree; check the URL".to_owned(),
+                Some(_) if !report.damage.is_empty() => {
+                    format!("no backup of the tree is readable: {}", examples(&report.damage))
+                }
+                Some(oldest) => format!("its oldest backup is from {}", utc(oldest.time_ms)),
+            }));
+        };
+        if until_ms.is_none() {
+            report.damage.extend(end.missing_objects(&log, &self.brokers));
+        }
+        let chroot = crate::kafka_place(tree).map_err(unusable)?;
+        let chroot = chroot
+            .ok_or_else(|| unusable("its tree has no Kafka metadata; choose another time with --at"))?;
+        let (mut znodes, last) = (Znodes::of(tree), tree.last_zxid());
+        let is_client = |id: &i64| !ensemble::is_of_a_node(SessionId(*id));
+        let sessions = std::mem::take(&mut znodes.sessions).into_keys().filter(is_client).count();
+        let ephemerals = znodes.nodes.extract_if(.., |_, node| node.session().is_some());
+        let ephemerals = ephemerals.filter(|(_, node)| is_client(&node.owner)).count();
+        let time = utc(end.time_ms.min(until_ms.unwrap_or(i64::MAX)));
+        report.restored.push(format!("{} as of {time}, zxid {last}", counted(znodes.node_count(), "znode")));
+        report.lost.push(format!(
+            "{} with {}",
+            counted(sessions, "session"),
+            counted(ephemerals, "ephemeral znode")
+        ));
+        let used = RestorePosition {
+            zxid: chains
+                .iter()
+                .flat_map(|chain| &chain.objects)
+                .map(|it| it.end_offset)
+                .fold(last.0, i64::max),
+            epoch: chains.iter().map(|chain| chain.id.epoch).fold(epoch, i32::max),
+        };
+        Ok((
+            Metadata { tree: Growing { znodes, last, time_ms: restore.world.clock.wall_ms() }, chroot },
+            used,
+        ))
+    }
+
+    fn select_offsets(&mut self, metadata: &Metadata) {
+        let owner_id = metadata.get::<OwnerZnode>(znodes::ROOT).and_then(|root| root.owner_id);
+        for BrokerOffsets { replicas, time_ms, .. } in
+            self.brokers.iter().filter(|it| it.owner_id == owner_id)
+        {
+            for replica in replicas {
+                let Some(topic_id) = parse_id(&replica.topic_id) else { continue };
+                let id = PartitionId { topic_id, index: replica.partition };
+                if self
+                    .recorded
+                    .get(&id)
+                    .is_none_or(|it| (it.offsets.end, it.time_ms) < (replica.end, *time_ms))
+                {
+                    let name = TopicPartition::new(&replica.topic, replica.partition);
+                    self.recorded.insert(
+                        id,
+                        Recorded { name, offsets: replica.start..replica.end, time_ms: *time_ms },
+                    );
+                }
+            }
+        }
+    }
+
+    async fn read_segments(
+        &mut self,
+        metadata: &mut Metadata,
+        partitions: Vec<StoredPartition>,
+    ) -> Result<Vec<PlannedLog>> {
+        let store = self.store;
+        let read = async |stored: StoredPartition| {
+            let has_objects = stored.is_tiered || !stored.segments.is_empty();
+            let objects = if has_objects { store.list(&stored.id.prefix()).await? } else { Vec::new() };
+            let uploaded = Uploaded::find(store, &stored, &objects).await?;
+            Result::Ok(PlannedLog { stored, uploaded, records: Vec::new() })
+        };
+        let mut logs: Vec<PlannedLog> =
+            stream::iter(partitions).map(read).buffered(READS_MAX).try_collect().await?;
+        for PlannedLog { stored, uploaded, .. } in &mut logs {
+            metadata.set_segments(stored, uploaded).map_err(unusable)?;
+            self.report.damage.append(&mut uploaded.damage);
+            match &*stored.name.topic {
+                TRANSACTIONS_TOPIC if stored.id.index == 0 => self
+                    .report
+                    .lost
+                    .push("the state of transactional IDs: restart their producers".to_owned()),
+                topic if topic == TRANSACTIONS_TOPIC || BACKED_UP_TOPICS.contains(&topic) => {}
+                _ => self.report_partition(stored, uploaded),
+            }
+        }
+        self.report_unknown(metadata, &logs).await;
+        Ok(logs)
+    }
+
+    fn report_partition(&mut self, stored: &StoredPartition, uploaded: &Uploaded) {
+        let (name, listed, recorded) = (&stored.name, stored.remote_offsets(), self.recorded.get(&stored.id));
+        if !uploaded.segments.is_empty() {
+            let adopted = uploaded.segments.iter().filter(|it| it.id.end_offset > listed.end).count();
+            let (offsets, count) = (describe(&uploaded.offsets), counted(uploaded.segments.len(), "segment"));
+            self.report
+                .restored
+                .push(format!("{name}: {offsets} in {count}, {adopted} of them newer than the tree"));
+        }
+        let known = recorded
+            .map_or(listed.clone(), |it| it.offsets.start.max(listed.start)..it.offsets.end.max(listed.end));
+        for gap in uploaded.gaps(known) {
+            let reason = match recorded {
+                Some(it) if gap.start >= listed.end.max(uploaded.offsets.end) => {
+                    format!(
+                        "not {}, as of {}",
+                        if stored.is_tiered { "uploaded" } else { "tiered" },
+                        utc(it.time_ms)
+                    )
+                }
+                _ if gap.end <= uploaded.offsets.start => "deleted from the bucket".to_owned(),
+                _ if gap.end < uploaded.offsets.end => format!(
+                    "not in the bucket; consumers stop there until you reset them to offset {}",
+                    gap.end
+                ),
+                _ => "not in the bucket".to_owned(),
+            };
+            self.report.lost.push(format!("{name}: {}, {reason}", describe(&gap)));
+        }
+        if recorded.is_none() {
+            self.report.lost.push(format!(
+                "{name}: any records from offset {}; its end offset is unknown",
+                uploaded.offsets.end
+            ));
+        }
+        for marker in uploaded.markers.iter().filter(|marker| marker.commits) {
+            let (producer, end) = (marker.producer_id, uploaded.offsets.end);
+            self.report.lost.push(format!(
+                "{name}: any records from offset {end} of a committed transaction of producer {producer}"
+            ));
+        }
+    }
+
+    /// Reports the partitions that have records or objects, but are not in the tree.
+    async fn report_unknown(&mut self, metadata: &Metadata, logs: &[PlannedLog]) {
+        let known: BTreeSet<PartitionId> = logs.iter().map(|log| log.stored.id).collect();
+        let is_unknown = |id: &PartitionId| {
+            !known.contains(id)
+                && !metadata.get::<TopicZnode>(&znodes::topic_path(id.topic_id)).is_some_and(|it| it.deleted)
+        };
+        let lost = &mut self.report.lost;
+        for (_, Recorded { name, offsets, time_ms }) in
+            self.recorded.iter().filter(|(id, it)| is_unknown(id) && !it.offsets.is_empty())
+        {
+            lost.push(format!(
+                "{name}: {}, as of {}; the restored tree does not have this partition",
+                describe(offsets),
+                utc(*time_ms)
+            ));
+        }
+        // The listing of a very large bucket can time out, which must not prevent its restore.
+        let objects = self.store.list("topics").await.unwrap_or_else(|error| {
+            lost.push(format!("any partitions that are newer than the tree; cannot list them: {error}"));
+            Vec::new()
+        });
+        let segments: BTreeMap<_, _> = objects.iter().filter_map(segment_of).collect();
+        for (id, last) in segments.into_iter().filter(|(id, _)| is_unknown(id)) {
+            let topic =
+                self.store.metadata(id, last).await.map_or_else(|_| format_id(id.topic_id), |it| it.topic);
+            lost.push(format!(
+                "{topic}-{}: the restored tree does not have this partition; its objects remain in {}",
+                id.index,
+                id.prefix()
+            ));
+        }
+    }
+
+    async fn read_state_topics(&mut self, logs: &mut [PlannedLog]) -> Result<()> {
+        let (store, mut ends, mut lowered) = (self.store, Ends::default(), Lowered::new());
+        for PlannedLog { stored, uploaded, .. } in &*logs {
+            ends.topics.insert(stored.id.topic_id, stored.name.topic.clone());
+            ends.offsets.insert(stored.name.clone(), uploaded.offsets.end);
+        }
+        for topic in BACKED_UP_TOPICS {
+            let reads = logs.iter_mut().filter(|log| log.stored.name.topic == topic).map(|log| async move {
+                let (mut chains, mut damage) = (store.backup_chains(&log.stored.name).await?, Vec::new());
+                chains.retain(|chain| chain.id.topic_id == format_id(log.stored.id.topic_id));
+                let replayed = replay(store, &chains, || StateLog::new(topic), &mut damage).await?;
+                Result::Ok((log, replayed, damage))
+            });
+            let (mut reads, mut count, mut newest_ms) = (stream::iter(reads).buffered(READS_MAX), 0, None);
+            while let Some((log, replayed, damage)) = reads.try_next().await? {
+                self.report.damage.extend(damage);
+                self.report_backup(&log.stored, replayed.as_ref().map(|(_, end)| end));
+                if let Some((state, end)) = replayed {
+                    log.records = state.into_records(&ends, &mut lowered);
+                    (count, newest_ms) = (count + log.records.len(), newest_ms.max(Some(end.time_ms)));
+                }
+            }
+            self.report.restored.extend(
+                newest_ms.map(|ms| {
+                    format!("{topic}: {}, last backed up at {}", counted(count, "record"), utc(ms))
+                }),
+            );
+        }
+        self.report.lost.extend(lowered.into_values());
+        Ok(())
+    }
+
+    fn report_backup(&mut self, StoredPartition { name, id, .. }: &StoredPartition, end: Option<&BackupEnd>) {
+        self.report.damage.extend(match end {
+            Some(end) => end.missing_objects(name, &self.brokers),
+            None => Some(format!("{name} has no readable backup")),
+        });
+        if let Some(Recorded { offsets, time_ms, .. }) = self.recorded.get(id) {
+            let gap = end.map_or(offsets.start, |end| end.offset)..offsets.end;
+            if !gap.is_empty() {
+                self.report.lost.push(format!(
+                    "{name}: {}, not in the backup, as of {}",
+                    describe(&gap),
+                    utc(*time_ms)
+                ));
+            }
+        }
+    }
+}
+
+/// The segment that a `.meta` object describes.
+fn segment_of(object: &ObjectInfo) -> Option<(PartitionId, remote::SegmentId)> {
+    let mut names = object.key.strip_suffix(".meta")?.split('/').skip(1);
+    let id = PartitionId { topic_id: parse_id(names.next()?)?, index: names.next()?.parse().ok()? };
+    Some((id, id.segment_of(&object.key)?))
+}
+
+fn describe(offsets: &Range<i64>) -> String {
+    let count = counted(offsets.end.abs_diff(offsets.start) as usize, "record");
+    format!("{count} (offsets {} to {})", offsets.start, offsets.end.saturating_sub(1))
+}
+
+fn unusable(reason: impl ToString) -> TakeoverError {
+    TakeoverError::Backup(reason.to_string())
+}

@@ -1,0 +1,68 @@
+//! `zoolog import --from-bucket`: restores a cluster into a new node, or reports what a restore would lose.
+use base::World;
+use clap::Args;
+use controller::config::BrokerConfig;
+use std::error::Error;
+use std::process::ExitCode;
+use takeover::BucketRestore;
+
+const URL_KEY: &str = "remote.log.storage.url";
+
+/// The options of `--from-bucket`.
+#[derive(Args, Clone, Debug)]
+#[group(multiple = true, conflicts_with_all = ["check", "from_kafka", "from_zookeeper", "from_keeper"])]
+pub(crate) struct BucketOptions {
+    /// With --from-bucket: verifies the backups and reports what would be lost, without writing anything
+    #[arg(long, group = "bucket_mode")]
+    dry_run: bool,
+
+    /// With --from-bucket: restores the cluster and makes it the bucket's owner, so the old cluster can no longer write to it
+    #[arg(long, group = "bucket_mode")]
+    take_over: bool,
+
+    /// With --from-bucket: restores the tree as of a time, such as 2026-03-01T08:30Z or -2h
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
+    at: Option<i64>,
+
+    /// With --from-bucket: restores what is readable even if objects are missing or corrupt
+    #[arg(long)]
+    allow_missing: bool,
+}
+
+fn parse_time(text: &str) -> Result<i64, &'static str> {
+    commands::parse_time(text, crate::machine::world().clock.wall_ms())
+        .ok_or("expected a time such as 2026-03-01T08:30Z or -2h")
+}
+
+pub(crate) async fn run(
+    world: &World,
+    url: &str,
+    options: &BucketOptions,
+    mut settings: node::Settings,
+) -> Result<ExitCode, Box<dyn Error>> {
+    if BrokerConfig::from_file([(URL_KEY, url)]).is_err() {
+        return Err(
+            "--from-bucket must be s3://BUCKET/PREFIX or file:///PATH, without credentials or a query".into(),
+        );
+    }
+    let configured = settings.broker.remote.url.replace(url.to_owned());
+    if options.take_over
+        && configured.as_deref().map(|it| it.trim_end_matches('/')) != Some(url.trim_end_matches('/'))
+    {
+        return Err(
+            format!("the restored node needs this bucket; set {URL_KEY}={url} in its configuration").into()
+        );
+    }
+    let store = settings.store()?;
+    let restore = BucketRestore { world, store: &store, broker: &settings.broker, until_ms: options.at };
+    if options.take_over {
+        print!("{}", restore.take_over(&node::folders_of(&settings), options.allow_missing).await?);
+        return Ok(ExitCode::SUCCESS);
+    }
+    let report = restore.dry_run().await?;
+    println!("{report}this was a dry run; nothing was changed");
+    match options.allow_missing || report.damage.is_empty() {
+        true => Ok(ExitCode::SUCCESS),
+        false => Err("objects are missing or corrupt; a restore would need --allow-missing".into()),
+    }
+}
