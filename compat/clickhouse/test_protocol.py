@@ -13,6 +13,7 @@ from clickhouse.keeper import ANY_STAT, Error, Keeper
 from harness import raw
 from harness.cluster import Cluster
 from harness.feed import Feed
+from harness.node import Node
 from harness.waiting import wait_until
 
 CREATED, DELETED, CHILDREN_CHANGED = 1, 2, 4
@@ -49,6 +50,18 @@ def test_discovery(client: Keeper) -> None:
     assert [n for n in range(16) if client.flags[n // 8] & 0x80 >> n % 8] == [0, 1, 2, 3, 4, 5, 6, 9, 10, 11, 13]
     assert client(k.get("/keeper/api_version")) == b"2"
     assert client(k.get("/keeper/availability_zone")) == Error.NO_NODE
+
+
+def test_stored_znodes_take_precedence_over_virtual_ones(node: Node) -> None:
+    with closing(raw.Session(node.zk)) as session, closing(raw.Session(node.zk)) as reader:
+        session.call(1, 1, raw.create_body("/keeper"))
+        for path in k.FLAGS, "/keeper/api_version":
+            # The read is pipelined behind the creation.
+            session.send(2, 1, raw.create_body(path, b"mine"))
+            session.send(3, 4, raw.get_body(path))
+            assert session.reply()[2] == Error.OK and session.reply()[3].startswith(raw.text("mine"))
+            assert reader.call(1, 4, raw.get_body(path))[3].startswith(raw.text("mine"))
+        assert reader.call(2, *k.multi(k.try_remove("/a"))[:2])[2] == Error.MARSHALLING
 
 
 def test_other_clients_get_zookeepers_responses(zk: KazooClient, zk_door: str) -> None:

@@ -29,8 +29,7 @@ def test_flags_are_announced_only_while_all_members_support_them() -> None:
         last = ensemble.wait_leader()
         first, second = (number for number in ensemble.ids if number != last)
         with closing(raw.Session(ensemble.address(last, "zk"))) as session:
-            # A copy of Keeper's own znode must not count.
-            for path in "/keeper", k.FLAGS:
+            for path in "/keeper", "/keeper/api_version":
                 assert session.call(1, 1, raw.create_body(path, b"\xff"))[2] == Error.OK
         replace(first, None)
         replace(second, None)
@@ -44,6 +43,7 @@ def test_flags_are_announced_only_while_all_members_support_them() -> None:
         wait_until(lambda: flags(*ensemble.ids) == {True})
 
         with closing(Keeper(ensemble.address(first, "zk"))) as client:
+            assert client(k.get("/keeper/api_version")) == b"\xff", "the stored znode survives the upgrade"
             assert client(k.multi(k.create_if_not_exists("/a"), k.remove_recursive("/keeper"))) == ["/a", None]
             replace(last, old)
             wait_until(lambda: flags(*ensemble.ids) == {False})

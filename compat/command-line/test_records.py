@@ -59,6 +59,9 @@ def test_unix_seconds_do_not_rewind_a_group(zoolog, name):
     zoolog("write", name, "a", "b")
     assert zoolog.json("group", "seek", name, f"@{int(time.time()) + 60}", name)[0]["to"] == 2
     assert "10 digits" in zoolog.fails(2, "group", "seek", name, "@20260301")
+    for position, date in ("@1", b"1970-01-01"), ("@946684800000", b"2000-01-01"):
+        done = zoolog.run("read", name, "-o", position)
+        assert done.stdout == b"a\nb\n" and date in done.stderr
     assert b"a time starts with @" in zoolog.run("group", "seek", name, int(time.time())).stderr
 
 

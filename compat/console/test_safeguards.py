@@ -24,12 +24,12 @@ def test_every_way_to_delete_a_topic_through_znodes_needs_a_confirmation(visit, 
         ("record/create", {"topic": "__znodes", "key": request, "value": ""}),
         ("record/create", {"topic": "__znodes", "key": path}),
     ]:
-        response = api(node, route, **body)
+        response = api(node, route, **{"confirm": ""} | body)
         assert response.get("status") == CONFIRMATION_REQUIRED and "ledger" in response["error"], (route, response)
-    assert api(node, "znode/set", path=path, version=-1)["status"] == CONFIRMATION_REQUIRED
+    assert api(node, "znode/set", path=path, version=-1, confirm="")["status"] == CONFIRMATION_REQUIRED
     # Outside the chroot, the name belongs to an application.
     api(node, "znode/create", path="/cluster")
-    assert api(node, "znode/delete", path="/cluster") == {"deleted": 1}
+    assert api(node, "znode/delete", path="/cluster", confirm="") == {"deleted": 1}
 
     page = visit(node, "znodes?name=/kafka/admin/delete_topics")
     press(page, "Child")
@@ -45,6 +45,14 @@ def test_every_way_to_delete_a_topic_through_znodes_needs_a_confirmation(visit, 
     assert api(node, "topic", name="ledger")["total"] == 1
     page.get_by_label("I understand").check()
     submit(page, "Delete")
+    wait_until(lambda: api(node, "topic", name="ledger").get("status") == 404)
+
+
+def test_scripts_that_omit_confirm_need_no_confirmation(new_console_node):
+    node = new_console_node({})
+    topics.create(node.kafka, "ledger", copies=1)
+    assert "status" not in api(node, "setting/set", of="cluster", name="num.io.threads", value="16")
+    assert "status" not in api(node, "znode/create", path="/admin/delete_topics/ledger")
     wait_until(lambda: api(node, "topic", name="ledger").get("status") == 404)
 
 
@@ -69,7 +77,7 @@ def test_a_keyed_record_goes_to_the_partition_that_producers_choose(console, clu
 def test_settings_without_effect_are_reported(console, cluster):
     node = cluster.nodes[1]
     for key in ("num.io.threads", "num.partitons"):
-        assert api(node, "setting/set", of="cluster", name=key, value="16").get("status") == CONFIRMATION_REQUIRED
+        assert api(node, "setting/set", of="cluster", name=key, value="16", confirm="").get("status") == CONFIRMATION_REQUIRED
     assert "status" not in api(node, "setting/set", of={"broker": 2}, name="log.retention.ms", value="900000000")
     page = console("settings")
     row = page.locator("tr[data-key='num.io.threads']")

@@ -46,7 +46,7 @@ def test_settings_with_dots_lists_and_large_numbers(settings_of):
 @pytest.mark.parametrize(("values", "named"), [
     ({"replicaCount": 5}, "replicaCount"),
     ({"persistence": {"size": "1Ti"}}, "persistence"),
-    ({"storage": {"class": "fast"}}, "class"),
+    ({"spread": {"zone": "required"}}, "zone"),
     ({"external": {"enabled": True}}, "external.protocol"),
     ({"external": EXTERNAL}, "external.domain"),
     ({"external": {**EXTERNAL, "type": "NodePort", "sourceRanges": ["192.0.2.0/24"]}}, "sourceRanges"),
@@ -56,6 +56,24 @@ def test_settings_with_dots_lists_and_large_numbers(settings_of):
 def test_values_that_would_not_work_are_rejected(values, named):
     with pytest.raises(RenderError, match=named):
         render(**values)
+
+
+def test_unknown_values_that_the_released_chart_accepted_are_reported():
+    objects, defaults = render(anchors={"a": 1}, image={"digest": ""}, storage={"class": "fast"}), render()
+    assert objects["ConfigMap"]["metadata"].pop("annotations") == {
+        "zoolog/ignored-values": "anchors, image.digest, storage.class"}
+    assert objects == defaults
+
+
+def test_the_bucket_and_its_credentials_come_from_secrets(settings_of, tmp_path):
+    secret = {"url": "s3://b/p", "s3.endpoint": "http://127.0.0.1:1", "s3.access.key.id": "id", "s3.secret.access.key": "key"}
+    secret = {f"remote.log.storage.{key}": value for key, value in secret.items()}
+    (tmp_path / "secrets").mkdir()
+    (tmp_path / "secrets/zoolog.properties").write_text("".join(f"{key}={value}\n" for key, value in secret.items()))
+    objects = render(secretName="bucket", extraEnvFrom=[{"secretRef": {"name": "aws"}}])
+    assert secret.items() <= settings_of(objects).items()
+    assert {"name": "secrets", "secret": {"secretName": "bucket"}} in pod(objects)["volumes"]
+    assert pod(objects)["containers"][0]["envFrom"] == [{"secretRef": {"name": "aws"}}]
 
 
 def test_the_probes_and_the_console_work_under_the_service_name(settings_of, new_node):

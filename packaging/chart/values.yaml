@@ -1,4 +1,4 @@
-# values.schema.json rejects values that are not listed here.
+# values.schema.json validates these values. Unknown top-level values cause a warning.
 image:
   # The repository to which you pushed the image from `cargo xtask package image`.
   repository: zoolog

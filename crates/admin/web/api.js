@@ -7,7 +7,8 @@ export const me = {};
 
 /** Makes a call; an error has the node's sentence and the status. */
 export async function call(name, body = {}) {
-  return answerOf(await post(`api/${name}`, body));
+  // The node asks for a confirmation only if the request has this field.
+  return answerOf(await post(`api/${name}`, { ...body, confirm: body.confirm ?? "" }));
 }
 
 /** Makes a call whose answer is lines of JSON, and gives them as they come, some at a time. Large whole numbers keep their digits. */

@@ -29,8 +29,14 @@ impl Position {
                 .and_then(|at| time::parse(at, SystemClock::new().wall_ms()))
                 .map(Position::Time),
         };
+        if let Some(Position::Time(ms @ 1..)) = parsed
+            && text == format!("@{ms}")
+            && ms.to_string().len() != 13
+        {
+            warn(format!("{text} is read as milliseconds: {}", time::format(ms)));
+        }
         parsed.ok_or_else(|| {
-            "expected start, end, an offset, -10 for the last ten, or a time: @2026-03-01T08:30, @-15m, Unix seconds (@ and 10 digits) or milliseconds (13 digits, or the suffix ms)"
+            "expected start, end, an offset, -10 for the last ten, or a time: @2026-03-01T08:30, @-15m, Unix seconds (@ and 10 digits) or milliseconds (with the suffix ms if they look like seconds or a date)"
                 .to_owned()
         })
     }

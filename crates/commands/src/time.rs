@@ -40,8 +40,7 @@ pub fn parse(text: &str, now_ms: i64) -> Option<i64> {
     Some(midnight_ms + time_of_day(time)? - ahead)
 }
 
-/// Reads seconds or milliseconds since 1970. Their lengths distinguish them from 2001 to 2286. Any other number, such as
-/// `20260301`, needs the suffix `ms`.
+/// Reads a Unix time: seconds if it has 10 digits and no suffix `ms`, otherwise milliseconds.
 fn parse_unix(text: &str) -> Option<i64> {
     if let Some(ms) = text.strip_suffix("ms") {
         return ms.parse().ok();
@@ -51,8 +50,15 @@ fn parse_unix(text: &str) -> Option<i64> {
     match whole.parse().ok()? {
         seconds @ (0 | 1_000_000_000..10_000_000_000) => Some(seconds * 1000 + i64::from(ms)),
         ms @ 1_000_000_000_000..10_000_000_000_000 => Some(ms),
-        _ => None,
+        ms => (fraction.is_empty() && !is_compact_date(whole)).then_some(ms),
     }
+}
+
+/// Whether digits look like `20260301` or `202603010830`, which as milliseconds would be a wrong time.
+fn is_compact_date(digits: &str) -> bool {
+    [8, 12, 14].contains(&digits.len())
+        && digits.starts_with("20")
+        && parse(&format!("{}-{}-{}", &digits[..4], &digits[4..6], &digits[6..8]), 0).is_some()
 }
 
 /// Reads `500ms`, `30s`, `15m`, `2h` or `7d` as milliseconds.
@@ -106,6 +112,9 @@ mod tests {
             assert_eq!(parse(text, 0), Some(1_709_251_200_000), "{text}");
         }
         assert_eq!((parse("-2m", 200_000), parse("17ms", 0)), (Some(80_000), Some(17)));
+        for ms in [0, 17, 2024, 20_000_000, 946_684_800_000, i64::MAX] {
+            assert_eq!(parse(&ms.to_string(), 0), Some(ms));
+        }
         for wrong in [
             "",
             "-5",
@@ -115,10 +124,8 @@ mod tests {
             "2024-03-01T24:00",
             "2024-03-01T1:1Zx",
             "noon",
-            "2024",
             "20240301",
             "202403010000",
-            "1709251200000000",
         ] {
             assert_eq!(parse(wrong, 0), None, "{wrong}");
         }

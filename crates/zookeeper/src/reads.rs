@@ -66,7 +66,10 @@ impl<'a> Reader<'a> {
             }
             Read::Multi(ops) => self.multi(asked, &ops),
             Read::Keeper(op, body) => self.keeper(asked, op, body),
-            Read::VirtualZnode(data) => self.put(asked, |out| {
+            Read::VirtualZnode { path, watch, .. } if self.view.tree().get(&path).is_some() => {
+                self.get_data(asked, &path, watch)
+            }
+            Read::VirtualZnode { data, .. } => self.put(asked, |out| {
                 put_buffer(Some(&data), out);
                 put_stat(out, &Stat { data_length: data.len() as i32, ..Stat::default() });
             }),

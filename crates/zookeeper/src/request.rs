@@ -87,8 +87,12 @@ pub(crate) enum Read {
     Multi(Vec<MultiOp>),
     /// A read of ClickHouse Keeper, with its encoded body.
     Keeper(OpCode, Bytes),
-    /// The data of a znode that is not in the tree.
-    VirtualZnode(Bytes),
+    /// A getData request that returns `data` if the znode is not in the tree.
+    VirtualZnode {
+        path: Text,
+        watch: bool,
+        data: Bytes,
+    },
     SetWatches(jute::SetWatches2Request),
     AddWatch {
         path: Text,
@@ -287,8 +291,7 @@ fn action(request: jute::Request, gate: &mut Authentication, connection: &Connec
         Asks::Ping => Read::Ping,
         Asks::Exists(request) => Read::Exists { path: request.path, watch: request.watch },
         Asks::GetData(request) if request.path.starts_with(keeper::PATH_PREFIX) => {
-            keeper::discover(connection, &request.path)
-                .unwrap_or(Read::GetData { path: request.path, watch: request.watch })
+            keeper::discover(connection, request.path, request.watch)
         }
         Asks::GetData(request) => Read::GetData { path: request.path, watch: request.watch },
         Asks::GetAcl(request) => Read::GetAcl { path: request.path },

@@ -1,7 +1,8 @@
 //! Requires a confirmation for changes whose effect the user may not expect, such as writes to Kafka's znodes.
 //!
 //! Such a request fails with status 428 and a warning, and succeeds when it is repeated with that warning in `confirm`. If the warning
-//! has changed in between, it needs a new confirmation.
+//! has changed in between, it needs a new confirmation. The console's pages always send `confirm`, at first empty. A request
+//! without that field comes from a script and is applied at once.
 use super::Asker;
 use super::problem::Problem;
 use client::zookeeper::kafka_layout::{TOPICS, classify};
@@ -16,7 +17,7 @@ const CHROOTS_MAX: usize = 16;
 
 pub(super) fn require(warning: Option<String>, confirm: Option<&str>) -> Result<(), Problem> {
     match warning {
-        Some(warning) if confirm != Some(&warning) => {
+        Some(warning) if confirm.is_some_and(|text| text != warning) => {
             Err(Problem::new(StatusCode::PRECONDITION_REQUIRED, warning))
         }
         _ => Ok(()),

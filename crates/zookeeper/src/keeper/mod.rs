@@ -10,7 +10,7 @@ use crate::request::{Action, Body, Read, Refused, Write, multi_op};
 use bytes::Bytes;
 use ensemble::ClusterLevel;
 use jute::keeper::KeeperOp;
-use jute::{DecodeError, ErrorCode, MultiOp, OpCode};
+use jute::{DecodeError, ErrorCode, MultiOp, OpCode, Text};
 use std::sync::atomic::Ordering::Relaxed;
 use tree::{ExtensionOp, Op, Request};
 
@@ -55,23 +55,22 @@ fn is_supported(connection: &Connection) -> bool {
     connection.frontend().ensemble.ensemble_level() >= ClusterLevel::KEEPER_EXTENSIONS
 }
 
-/// The response to getData, if `path` is a virtual znode. A stored znode with that path is ignored: a copy of
-/// Keeper's own would announce features that this ensemble may lack.
+/// Decodes a getData request below [`PATH_PREFIX`]. A stored znode takes precedence over a virtual one.
 #[cold]
-pub(crate) fn discover(connection: &Connection, path: &str) -> Option<Read> {
-    let data = match path.strip_prefix(PATH_PREFIX)? {
-        "feature_flags" => &FEATURE_FLAGS[..],
-        "api_version" => API_VERSION,
-        "max_request_size" if connection.uses_keeper.load(Relaxed) => {
-            return Some(Read::VirtualZnode(frame_limit(connection).to_string().into()));
+pub(crate) fn discover(connection: &Connection, path: Text, watch: bool) -> Read {
+    let data = match path.strip_prefix(PATH_PREFIX) {
+        Some("feature_flags") if is_supported(connection) => Bytes::from_static(&FEATURE_FLAGS),
+        Some("api_version") if is_supported(connection) => Bytes::from_static(API_VERSION),
+        Some("max_request_size") if connection.uses_keeper.load(Relaxed) => {
+            frame_limit(connection).to_string().into()
         }
-        _ => return None,
+        _ => return Read::GetData { path, watch },
     };
-    if !is_supported(connection) {
-        return Some(Refused::with(ErrorCode::NoNode));
+    // The next request may be decoded before this one is executed.
+    if connection.frontend().ensemble.read(|view| view.tree().get(&path).is_none()) {
+        connection.uses_keeper.store(true, Relaxed);
     }
-    connection.uses_keeper.store(true, Relaxed);
-    Some(Read::VirtualZnode(Bytes::from_static(data)))
+    Read::VirtualZnode { path, watch, data }
 }
 
 /// Whether Keeper adds or extends this request.
