@@ -18,6 +18,7 @@ def test_without_variables_both_doors_serve_and_the_node_is_not_root(bundle):
             "nc -vz -w 2 localhost 2181 && ! nc -z localhost 1",
             "bash -c '</dev/tcp/localhost/9092'", "zkServer.sh status | grep standalone", "zkCli.sh ls /",
             "wget -q -O - http://localhost:8080/readyz", "grep -E '^Uid:.1000' /proc/1/status",
+            "test $(grep -c 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt) -gt 50",
             "kafka-topics --create --if-not-exists --topic t --partitions 2 --config retention.ms=5000",
             "kafka-topics --describe --topic t | grep 5000", "kafka-topics --delete --if-exists --topic none",
         ):

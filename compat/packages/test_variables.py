@@ -39,3 +39,13 @@ def test_a_broker_waits_for_its_zookeeper_and_joins_it(tmp_path):
             assert zoolog("ls", "/kafka/brokers/ids") == "1001\n"
             assert zoolog("read", "t").split() in (["first"], ["first", "again"]) and value in zoolog("read", "t")
             assert (broker.interrupt(), server.interrupt()) == (0, 0)
+
+
+def test_variables_configure_the_bucket(bucket, tmp_path):
+    address = f"localhost:{ports.block(1)}"
+    image = Zoolog(
+        KAFKA_LOG_DIRS=str(tmp_path), KAFKA_LISTENERS=f"PLAINTEXT://{address}", KAFKA_REMOTE_LOG_STORAGE_URL=bucket.url,
+        KAFKA_REMOTE_LOG_STORAGE_S3_SECRET_ACCESS_KEY="unused", **bucket.variables)
+    with image.start(*SERVE, "--override", "clientPort=") as broker:
+        broker.until("ready")
+        assert Zoolog(ZOOLOG_KAFKA=address).json("topic", "create", "t", "remote.storage.enable=true")["created"]

@@ -8,6 +8,7 @@ Version: @VERSION@
 Release: 1
 Summary: ZooKeeper server and Kafka broker in one process
 License: Apache-2.0
+Recommends: ca-certificates
 Requires(post): /usr/sbin/useradd
 
 %description

@@ -25,6 +25,9 @@ const SCRIPTS: [(&str, &[&str]); 8] = [
     ("zookeeper-shell", &["usr/bin/zookeeper-shell", "usr/bin/zkCli.sh"]),
 ];
 
+/// Debian's public CAs. The host's own bundle may also contain private ones.
+const PUBLIC_CAS: &str = "/usr/share/ca-certificates/mozilla";
+
 pub(super) fn build(shop: &Workshop) -> Result<PathBuf> {
     let context = shop.scratch.join("image");
     fill(shop, &context.join("root"))?;
@@ -75,7 +78,10 @@ fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
     put(b"root:x:0:\nzoolog:x:1000:\n", tree, "etc/group", 0o644)?;
     put(b"hosts: files dns\n", tree, "etc/nsswitch.conf", 0o644)?;
     copy(&shop.root.join("LICENSE"), tree, "usr/share/doc/zoolog/copyright", 0o644)?;
-    for package in ["busybox-static", "bash-static"] {
+    let bundle = ca_bundle(Path::new(PUBLIC_CAS))
+        .with_context(|| format!("cannot read {PUBLIC_CAS}; on Debian: apt-get install ca-certificates"))?;
+    put(bundle.as_bytes(), tree, "etc/ssl/certs/ca-certificates.crt", 0o644)?;
+    for package in ["busybox-static", "bash-static", "ca-certificates"] {
         let notice = format!("usr/share/doc/{package}/copyright");
         let installed = Path::new("/").join(&notice);
         if installed.exists() {
@@ -88,4 +94,12 @@ fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
         fs::set_permissions(tree.join(path), fs::Permissions::from_mode(mode))?;
     }
     Ok(())
+}
+
+/// The certificates with which a node verifies S3 and OAuth servers.
+fn ca_bundle(directory: &Path) -> std::io::Result<String> {
+    let files = fs::read_dir(directory)?.map(|entry| fs::read_to_string(entry?.path()));
+    let mut certificates = files.collect::<Result<Vec<_>, _>>()?;
+    certificates.sort_unstable();
+    Ok(certificates.join("\n"))
 }
