@@ -57,6 +57,11 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "Metrics that need disk access time out on {{ $labels.instance }}."}
+      - alert: ZoologUploadStalled
+        expr: zoolog_remote_stalled_partitions{job="kafka-broker"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} cannot upload to tiered storage, so their local size grows."}
       - alert: ZoologCertificateExpiring
         expr: zoolog_certificate_expiry_timestamp_seconds{job="kafka-broker"} - time() < 14 * 86400
         for: 5m

@@ -12,6 +12,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from service.monitoring import HTTP, get, key_store, scrape
 
 from harness import topics
+from harness.bucket import SHORT_INTERVALS
 from harness.cluster import Cluster
 from harness.node import from_environment
 from harness.paths import ROOT, TOOLS
@@ -134,6 +135,17 @@ def test_a_full_disk_and_an_expiring_certificate_raise_alerts(new_node, assert_a
     node.settings["log.dir.reserved.bytes"] = shutil.disk_usage(node.data).free * 3 // 2
     node.restart()
     assert_alerts(healthy, snapshot(node), "CertificateExpiring DiskFull")
+    assert_well_formed(node)
+
+
+def test_a_stalled_upload_raises_an_alert(bucket, new_node, assert_alerts):
+    bucket.stop()
+    node = new_node(HTTP | SHORT_INTERVALS | bucket.settings).start()
+    topics.create(node.kafka, "tiered", remote_storage_enable="true", internal_segment_bytes=1500)
+    before = snapshot(node)
+    topics.produce(node.kafka, "tiered", [(None, bytes(1000))] * 2, batch_num_messages=1)
+    wait_until(lambda: scrape(node)["zoolog_remote_stalled_partitions"] == 1)
+    assert_alerts(before, snapshot(node), "UploadStalled")
     assert_well_formed(node)
 
 

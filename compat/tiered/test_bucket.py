@@ -1,10 +1,13 @@
 """Large objects, and outages of the bucket."""
 
+import pytest
+
 from harness.bucket import Bucket
 from harness.waiting import wait_until
 from tiered.nodes import TIERED, TOPIC, WAIT, TieredCluster, read, value
 
 
+@pytest.mark.long
 def test_a_multipart_object_equals_its_segment(bucket: Bucket) -> None:
     with TieredCluster(bucket, 1) as cluster:
         cluster.create(TIERED | {"internal.segment.bytes": "18000000", "local.retention.bytes": "-2"})

@@ -30,19 +30,27 @@ const COLUMNS = [
   ["Replicas", (row) => row.replicas.map((id) => replica(row, id)), "", "replicas"],
   ["State", state, "", "-severity"],
 ];
-const draw = (columns) => ({ rows }, _, order) => (rows.length ? table(columns, rows, undefined, order) : empty("No matching partitions."));
+
+/** The size columns for these topics or partitions. */
+export const sizeColumns = (rows) => (rows.every((row) => row.remote_bytes == null) ? [["Size", (row) => bytes(row.bytes), "number", "-bytes"]] : [
+  ["Local size", (row) => bytes(row.bytes), "number", "-bytes"],
+  ["Remote size", (row) => bytes(row.remote_bytes), "number", "-remote_bytes"],
+  ["Upload lag", (row) => (row.upload_stalled ? badge(`${bytes(row.upload_lag_bytes)}, stalled`, "warn") : bytes(row.upload_lag_bytes)), "number", "-upload_lag_bytes"],
+]);
+
+const draw = (columns) => ({ rows }, _, order) => (rows.length ? table(columns(rows), rows, undefined, order) : empty("No matching partitions."));
 
 export function partitionsTab(signal, name) {
-  return paged(signal, { name: "topic", body: { name }, filters: [STATE_FILTER], noun: "partition" }, draw([
+  return paged(signal, { name: "topic", body: { name }, filters: [STATE_FILTER], noun: "partition" }, draw((rows) => [
     ...COLUMNS,
     ["Start offset", (row) => number(row.start), "number", "-start"],
     ["End offset", (row) => number(row.end), "number", "-end"],
-    ["Size", (row) => bytes(row.bytes), "number", "-bytes"],
+    ...sizeColumns(rows),
   ]));
 }
 
 export function allPartitions(signal) {
   const filters = [STATE_FILTER, ["node", "Replica on node"], ["out_of_sync", "Out of sync on node"]];
   return paged(signal, { name: "partitions", label: "Search topics", filters, noun: "partition" },
-    draw([["Topic", (row) => h("a.name", { href: partitionsLink({}, row.topic) }, row.topic), "clip", "topic"], ...COLUMNS]));
+    draw(() => [["Topic", (row) => h("a.name", { href: partitionsLink({}, row.topic) }, row.topic), "clip", "topic"], ...COLUMNS]));
 }

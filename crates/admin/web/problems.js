@@ -30,6 +30,12 @@ function ofNode(node, hasQuorum) {
   return [replicas && { tone: "warn", href: replicas[1], title: `${name} has ${replicas[0]}` }, ...disks];
 }
 
+const stalledUploads = ({ id, stalled_uploads: stalled }) => stalled?.partitions > 0 && {
+  tone: "warn", href: partitionsLink({ sort: "-upload_lag_bytes" }, stalled.topics[0]),
+  title: `Uploads of ${count(stalled.partitions, "partition")} are stalled on node ${id}`,
+  detail: `Segments of ${stalled.topics.join(", ")} stay on the disk. Check the node's log for "tiered storage".`,
+};
+
 /** The problems in a response to `overview`, the most severe first. */
 export function problems({ has_quorum, voters, missing, nodes, kafka }) {
   const own = link("nodes", me.node);
@@ -41,6 +47,7 @@ export function problems({ has_quorum, voters, missing, nodes, kafka }) {
     ...(has_quorum ? missing : []).map((detail) => ({ tone: "bad", href: own, title: `Node ${me.node} is not ready`, detail })),
     has_quorum && !missing.length && me.sees_kafka && !kafka && { tone: "bad", href: own, title: `The broker of node ${me.node} does not respond` },
     ...nodes.flatMap((node) => ofNode(node, has_quorum)),
+    ...nodes.map(stalledUploads),
     ...STATES.map(({ state, field, label, tone, effect }) => kafka?.[field] > 0 && {
       tone, href: partitionsLink({ state }), title: `${number(kafka[field])} of ${count(kafka.all_partitions, "partition")} ${label}`, detail: effect,
     }),

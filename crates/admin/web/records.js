@@ -28,11 +28,12 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
   signal.addEventListener("abort", () => reading.abort());
 
   const draw = () => {
-    const { rows, left, error, isBusy, silent = [], unread, undecoded, query, fresh } = state;
+    const { rows, left, error, isBusy, silent = [], unread, loading, undecoded, query, fresh } = state;
     const rest = Object.values(left ?? {}).reduce((sum, { start, end }) => sum + end - start, 0);
     show(element,
       error && problem(error),
       silent.length > 0 && notice(["No leader is available for ", h("a", { href: partitionsLink({ sort: "-severity" }, query.topic) }, `partition ${silent.join(", ")}`), "."]),
+      loading && notice("Some records are not shown yet: they are in tiered storage, and the bucket is slow or unavailable."),
       undecoded && notice(`Some records are not decoded: ${undecoded}`),
       unread > 0 && notice(`${number(unread)} more partitions are not read. Choose one to see it.`),
       rows.length ? table(columns, rows, (row) => opening(keyOf(row), () => open(query.topic, row), fresh.has(row) ? "fresh" : ""))
@@ -46,10 +47,10 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
     try {
       for (let [calls, found] = [0, 0]; calls < CALLS_MAX && found < (rowsMax ?? ENOUGH) && own === state && !signal.aborted; calls++) {
         draw();
-        const { rows, left, ends, silent, unread, undecoded } = await call("records", { ...own.query, left: own.left });
+        const { rows, left, ends, silent, unread, loading, undecoded } = await call("records", { ...own.query, left: own.left });
         const all = [...own.rows, ...rows];
-        const isStuck = JSON.stringify(left) === JSON.stringify(own.left);
-        Object.assign(own, { rows: all.slice(0, rowsMax), left, silent, unread, undecoded: undecoded ?? own.undecoded, ends: own.ends ?? ends });
+        const isStuck = !loading && JSON.stringify(left) === JSON.stringify(own.left);
+        Object.assign(own, { rows: all.slice(0, rowsMax), left, silent, unread, loading, undecoded: undecoded ?? own.undecoded, ends: own.ends ?? ends });
         found += rows.length;
         if (!hasAny(left) || isStuck || rows.some(isLast)) break;
       }

@@ -6,7 +6,7 @@ import { action, badge, empty, header, live, notice, ordering, search, table } f
 
 const SOURCES = { topic: "this topic", broker: "this node", cluster: "all nodes", file: "file", zookeeper: "ZooKeeper" };
 /** The keys that decide which records are kept. */
-const RETENTION_KEY = /^(log\.)?(retention\.(ms|bytes)|cleanup\.policy)$/;
+const RETENTION_KEY = /^(log\.)?(retention\.(ms|bytes)|cleanup\.policy|remote\.storage\.enable)$/;
 
 export function settingsPage(signal, { name = me.node }) {
   const note = ["Configuration of ", h("a", { href: link("nodes") }, `node ${name}`), ". Explicit settings are listed first."];

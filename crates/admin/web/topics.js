@@ -2,9 +2,9 @@
 import { call, me } from "./api.js";
 import { ask, confirm, field } from "./dialogs.js";
 import { h, link } from "./dom.js";
-import { bytes, count, number } from "./format.js";
+import { count, number } from "./format.js";
 import { groupList } from "./groups.js";
-import { STATES, STATE_FILTER, allPartitions, partitionsLink, partitionsTab } from "./partitions.js";
+import { STATES, STATE_FILTER, allPartitions, partitionsLink, partitionsTab, sizeColumns } from "./partitions.js";
 import { recordsTab } from "./records.js";
 import { settingsTab } from "./settings.js";
 import { askAbout } from "./sql.js";
@@ -18,17 +18,19 @@ function health(topic) {
   return h(`a.badge.${found.tone}`, { href: partitionsLink({ state: found.state }, topic.name) }, `${number(topic[found.field])} ${found.label}`);
 }
 
-const COLUMNS = [
+const sizeFacts = (topic) => sizeColumns([topic]).map(([label, cell]) => [label, cell(topic)]);
+
+const columns = (rows) => [
   ["Name", (row) => [h("a.name", { href: link("topics", row.name), tabindex: -1 }, row.name), row.internal && badge("internal")], "clip", "name"],
   ["Partitions", (row) => number(row.partitions), "number", "-partitions"],
   ["Replicas", (row) => number(row.copies), "number", "-copies"],
   ["Records", (row) => number(row.records), "number", "-records"],
-  ["Size", (row) => bytes(row.bytes), "number", "-bytes"],
+  ...sizeColumns(rows),
   ["State", health, "number", "-severity"],
 ];
 
 function all(signal, tab) {
-  const draw = ({ rows }, _, order) => rows.length ? table(COLUMNS, rows, (row) => opening(row.name, () => (location.hash = link("topics", row.name))), order)
+  const draw = ({ rows }, _, order) => rows.length ? table(columns(rows), rows, (row) => opening(row.name, () => (location.hash = link("topics", row.name))), order)
     : empty("No matching topics.");
   return [
     header("Topics", null, creation("New topic", create)),
@@ -49,7 +51,7 @@ function create() {
 
 function one(signal, name, tab) {
   const summary = ({ topic }) => facts([
-    ["Records", number(topic.records)], ["Size", bytes(topic.bytes)], ["Partitions", number(topic.partitions)], ["Replicas", number(topic.copies)], ["State", health(topic)],
+    ["Records", number(topic.records)], ...sizeFacts(topic), ["Partitions", number(topic.partitions)], ["Replicas", number(topic.copies)], ["State", health(topic)],
   ]);
   const content = { partitions: partitionsTab, groups: groupList, settings: (signal) => settingsTab(signal, { topic: name }, "topic") };
   return [
@@ -95,7 +97,7 @@ function write(topic) {
 
 function remove(name) {
   const describe = ([{ topic }, { rows, total }]) => [
-    ["Records", number(topic.records)], ["Size", bytes(topic.bytes)], total > 0 && [`Offsets of ${count(total, "group")}`, rows.map((row) => row.name).join(", ")],
+    ["Records", number(topic.records)], ...sizeFacts(topic), total > 0 && [`Offsets of ${count(total, "group")}`, rows.map((row) => row.name).join(", ")],
   ];
   const losses = h("div");
   Promise.all([call("topic", { name }), call("groups", { topic: name })]).then((both) => facts(describe(both)), (error) => notice(error.message))

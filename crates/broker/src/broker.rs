@@ -312,6 +312,16 @@ impl Broker {
         self.partitions.numbers()
     }
 
+    /// The tiered partitions that this node leads, grouped by topic.
+    pub fn remote_logs(&self) -> Vec<tiering::RemoteLogStatus> {
+        self.partitions.remote_logs()
+    }
+
+    /// Tiered storage; none in tests without a controller.
+    pub fn tiering(&self) -> Option<&Tiering> {
+        self.partitions.tiering.as_deref()
+    }
+
     /// Partitions that are online and offline on this node.
     pub fn partition_counts(&self) -> (usize, usize) {
         self.partitions.counts()

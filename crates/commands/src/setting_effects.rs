@@ -1,12 +1,22 @@
 //! Finds changes of settings that a broker accepts although they have no effect. Kafka's responses cannot carry warnings.
 use crate::failure::Failure;
 use crate::output::{note, warn};
-use client::kafka::{Kafka, Resource, Source};
+use client::kafka::{Kafka, Resource, Setting, Source};
 use futures_util::future::join_all;
 use settings::{AlteredResource, ConfigMap, ConfigWarning};
 
 /// A key with its new value; `None` resets it.
 pub(crate) type Change = (String, Option<String>);
+
+/// The topic key that enables tiered storage.
+pub(crate) const TIERED: &str = "remote.storage.enable";
+
+/// Whether a topic with these settings is tiered after the changes.
+pub(crate) fn is_tiered(settings: &[Setting], changes: &[Change]) -> bool {
+    let old = || settings.iter().find(|it| it.key == TIERED)?.value.as_deref();
+    let value = changes.iter().rfind(|it| it.0 == TIERED).map_or_else(old, |it| it.1.as_deref());
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
 
 /// Applies changes, unless one of them would have no effect. Returns false if they only reset keys that were not set.
 pub(crate) async fn apply(
@@ -49,8 +59,20 @@ pub(crate) async fn problems(
     of: Resource<'_>,
     changes: &[Change],
 ) -> Result<(Vec<String>, bool), Failure> {
-    let found: Vec<_> =
-        changes.iter().filter_map(|(key, value)| Some((key, problem(of, key, value.as_ref()?)?))).collect();
+    let find = |others: &ConfigMap| -> Vec<_> {
+        changes
+            .iter()
+            .filter_map(|(key, value)| Some((key, problem(of, others, key, value.as_ref()?)?)))
+            .collect()
+    };
+    let mut found = find(&ConfigMap::new());
+    if !found.is_empty() && matches!(of, Resource::Topic(_)) {
+        let may_be_tiered = match kafka.settings(of).await {
+            Ok(settings) => is_tiered(&settings, changes),
+            Err(error) => !error.is_missing() || is_tiered(&[], changes),
+        };
+        found = find(&ConfigMap::from([(TIERED.to_owned(), may_be_tiered.to_string())]));
+    }
     if found.is_empty() {
         return Ok((Vec::new(), false));
     }
@@ -71,7 +93,8 @@ pub(crate) async fn problems(
     Ok((texts.collect(), is_zoolog == Some(true)))
 }
 
-fn problem(of: Resource<'_>, key: &str, value: &str) -> Option<String> {
+/// `others` are the settings on which the effect of `key` may depend.
+fn problem(of: Resource<'_>, others: &ConfigMap, key: &str, value: &str) -> Option<String> {
     // Brokers reject unknown keys of topics and groups.
     let (resource, def) = match of {
         Resource::Loggers(_) => return None,
@@ -93,8 +116,9 @@ fn problem(of: Resource<'_>, key: &str, value: &str) -> Option<String> {
             None => return Some(ConfigWarning::unknown(key).to_string()),
         },
     };
-    let new = ConfigMap::from([(key.to_owned(), value.to_owned())]);
-    let warning = settings::idle_overrides(resource, &ConfigMap::new(), &new).pop();
+    let mut new = others.clone();
+    new.insert(key.to_owned(), value.to_owned());
+    let warning = settings::idle_overrides(resource, others, &new).pop();
     let for_default = || ConfigWarning::idle(def, key, value).filter(|_| resource == AlteredResource::Broker);
     warning.or_else(for_default).map(|it| it.to_string())
 }

@@ -8,11 +8,10 @@ use crate::setting_effects::{self, Change};
 use crate::target::Context;
 use crate::terminal::Confirmation;
 use base::{Clock as _, SystemClock};
-use client::kafka::{Cluster, Isolation, Kafka, NewTopic, OffsetSpec, Resource, Source, Topic};
+use client::kafka::{Cluster, Isolation, Kafka, NewTopic, OffsetSpec, Resource, Size, Sizes, Source, Topic};
 use futures_util::future::join_all;
 use regex::Regex;
 use serde_json::{Value, json};
-use std::collections::HashMap;
 
 /// Health checks list topics, so an unresponsive broker must not delay the list for long.
 const SIZE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
@@ -204,7 +203,7 @@ impl Set {
 /// The existing records that new settings make deletable, if there are any and this client can tell.
 async fn retention_loss(kafka: &Kafka, name: &str, changes: &[Change]) -> Option<String> {
     let is_relevant = |key: &str| ["cleanup.policy", "retention.ms", "retention.bytes"].contains(&key);
-    changes.iter().find(|(key, _)| is_relevant(key))?;
+    changes.iter().find(|(key, _)| is_relevant(key) || key == setting_effects::TIERED)?;
     let (cluster, settings) =
         (kafka.cluster_with(&[name]).await.ok()?, kafka.settings(Resource::Topic(name)).await.ok()?);
     let topic = cluster.topic(name).ok()?;
@@ -239,6 +238,9 @@ async fn retention_loss(kafka: &Kafka, name: &str, changes: &[Change]) -> Option
         (has(after, "compact") && !has(before, "compact"))
             .then(|| "all but the last record of each key".to_owned()),
     );
+    if setting_effects::is_tiered(&settings, &[]) && !setting_effects::is_tiered(&settings, changes) {
+        losses.push("all records that are only in tiered storage".to_owned());
+    }
     (!losses.is_empty()).then(|| losses.join(" and "))
 }
 
@@ -254,6 +256,27 @@ async fn count_records(kafka: &Kafka, topic: &Topic, end: OffsetSpec) -> Option<
 
 /// One row per topic. Its size is that of the leader replicas, and null unless all of them report it.
 pub(crate) async fn summaries(kafka: &Kafka, cluster: &Cluster) -> Value {
+    let sizes = leader_sizes(kafka, cluster).await;
+    let has_remote = sizes.has_remote();
+    let rows = cluster.topics.iter().map(|topic| {
+        let mut row = summary(topic);
+        put_size(&mut row, sizes.total(topic), has_remote);
+        row
+    });
+    rows.collect()
+}
+
+fn put_size(row: &mut Value, size: Option<Size>, with_remote: bool) {
+    row["size_bytes"] = size.map(|it| it.local_bytes).into();
+    if with_remote {
+        let size = size.unwrap_or_default();
+        row["remote_bytes"] = size.remote_bytes.into();
+        row["upload_lag_bytes"] = size.upload_lag_bytes.into();
+        row["upload_stalled"] = size.remote_bytes.map(|_| size.is_stalled).into();
+    }
+}
+
+async fn leader_sizes(kafka: &Kafka, cluster: &Cluster) -> Sizes {
     let requests = cluster.brokers.iter().map(async |broker| {
         let all = cluster.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
         let led: Vec<_> = all
@@ -268,11 +291,10 @@ pub(crate) async fn summaries(kafka: &Kafka, cluster: &Cluster) -> Value {
             .ok()?
             .ok()
     });
-    let sizes = join_all(requests).await.into_iter().flatten().flatten().collect();
-    cluster.topics.iter().map(|topic| summary(topic, &sizes)).collect()
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
-fn summary(topic: &Topic, sizes: &HashMap<(String, i32), i64>) -> Value {
+fn summary(topic: &Topic) -> Value {
     let partitions = || topic.partitions.iter();
     json!({
         "topic": topic.name,
@@ -280,7 +302,6 @@ fn summary(topic: &Topic, sizes: &HashMap<(String, i32), i64>) -> Value {
         "replicas": partitions().map(|partition| partition.replicas.len()).max(),
         "offline": partitions().filter(|partition| partition.leader < 0).count(),
         "under_replicated": partitions().filter(|it| it.in_sync.len() < it.replicas.len()).count(),
-        "size_bytes": partitions().map(|it| sizes.get(&(topic.name.clone(), it.index))).sum::<Option<i64>>(),
     })
 }
 
@@ -307,6 +328,12 @@ async fn details(kafka: &Kafka, name: &str, has_defaults: bool) -> Result<Value,
     });
     match kafka.settings(Resource::Topic(name)).await {
         Ok(settings) => {
+            if setting_effects::is_tiered(&settings, &[]) {
+                let sizes = leader_sizes(kafka, &cluster).await;
+                for (row, partition) in topic.partitions.iter().enumerate() {
+                    put_size(&mut details["partitions"][row], sizes.get(name, partition.index), true);
+                }
+            }
             let shown = settings.iter().filter(|setting| has_defaults || setting.source != Source::Default);
             details["settings"] = shown.map(config::row).collect();
         }

@@ -2,10 +2,10 @@
 use super::carrier;
 use super::problem::{Problem, about};
 use client::kafka::list_offsets::Offsets;
-use client::kafka::{BrokerClient, Cluster, Kafka, Topic};
+use client::kafka::{BrokerClient, Cluster, Kafka, Sizes, Topic};
 use ensemble::ZNODES_TOPIC;
 use futures_util::future::join_all;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 #[derive(Clone, Copy)]
 pub(super) struct Brokers<'a> {
@@ -64,15 +64,15 @@ impl<'a> Brokers<'a> {
     }
 
     /// The sizes of the leaders' replicas by topic and partition, if the user may describe the cluster.
-    pub(super) async fn sizes(self, places: &[Place<'_>]) -> HashMap<(String, i32), i64> {
+    pub(super) async fn sizes(self, places: &[Place<'_>]) -> Sizes {
         if !self.internal_client.may_describe_cluster() {
-            return HashMap::new();
+            return Sizes::default();
         }
         let mut requests = Vec::new();
         for (node, partitions) in by_node(places) {
             requests.push(async move { self.at(node).replica_sizes(&partitions).await });
         }
-        join_all(requests).await.into_iter().flatten().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 }
 

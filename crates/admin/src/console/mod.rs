@@ -25,6 +25,7 @@ mod problem;
 mod record_export;
 mod records;
 mod relay;
+mod remote_reads;
 mod sampler;
 mod scan;
 mod schemas;

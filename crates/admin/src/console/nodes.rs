@@ -20,6 +20,8 @@ use tokio::time::timeout;
 
 /// How many elections are shown.
 const ELECTIONS_MAX: usize = 12;
+/// How many topics with stalled uploads are named for each node.
+const STALLED_TOPICS_MAX: usize = 5;
 /// The type of the control record with which a leader begins.
 const LEADER_CHANGE: [u8; 2] = 2_i16.to_be_bytes();
 
@@ -140,8 +142,8 @@ async fn rows(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
     let (sources, mut rows) = (&asker.shown.sources, Rows::new());
     let (own, brokers) = (sources.ensemble.config().node_id, describable(asker));
     let quorum = async { timeout(TIMEOUT, brokers?.local().quorum()).await.ok()?.ok() };
-    let ((states, covers_observers), quorum, disks) =
-        tokio::join!(liveness::probe(sources), quorum, disks(asker, metadata));
+    let ((states, covers_observers), quorum, storage) =
+        tokio::join!(liveness::probe(sources), quorum, storage(asker, metadata));
     row(&mut rows, own)["votes"] = (sources.ensemble.standing().0 != Mode::Observer).into();
     sources.ensemble.voter_ids().into_iter().for_each(|id| row(&mut rows, id)["votes"] = true.into());
     if let Ok(internal_client) = asker.tree() {
@@ -156,7 +158,10 @@ async fn rows(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
         }
     }
     row(&mut rows, own)["version"] = env!("CARGO_PKG_VERSION").into();
-    disks.into_iter().for_each(|(id, disks)| row(&mut rows, id)["disks"] = disks);
+    for (id, disks, stalled_uploads) in storage {
+        row(&mut rows, id)["disks"] = disks;
+        row(&mut rows, id)["stalled_uploads"] = stalled_uploads;
+    }
     if covers_observers {
         rows.values_mut().for_each(|row| row["state"] = json!(Liveness::Unresponsive));
     }
@@ -171,8 +176,8 @@ async fn rows(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
     rows.into_values().collect()
 }
 
-/// The data directories of the brokers, or those of this node if it has no broker.
-async fn disks(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Value)> {
+/// The data directories and stalled uploads of the brokers, or the directories of this node if it has no broker.
+async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Value, Value)> {
     let sources = &asker.shown.sources;
     if sources.internal_connector.is_none() {
         let disk = sources.world.disk.clone();
@@ -183,17 +188,20 @@ async fn disks(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Value
             });
             directories.collect::<Value>()
         });
-        return Vec::from_iter(own.await.map(|own| (sources.ensemble.config().node_id, own)));
+        return Vec::from_iter(own.await.map(|own| (sources.ensemble.config().node_id, own, Value::Null)));
     }
     let Some((brokers, metadata)) = describable(asker).zip(metadata) else { return Vec::new() };
     let mut requests = Vec::new();
     for broker in &metadata.brokers {
         requests.push(timeout(TIMEOUT, async move {
-            let directories = brokers.kafka.data_directories(&super::carrier::address_of(broker.id)).await.ok()?;
-            let directories = directories.iter().map(|it| {
+            let health = brokers.kafka.storage_health(&super::carrier::address_of(broker.id)).await.ok()?;
+            let directories = health.data_directories.iter().map(|it| {
                 json!({ "path": &*it.path, "size": it.total_bytes, "free": it.usable_bytes, "full": it.is_full })
             });
-            Some((broker.id, directories.collect()))
+            let topics = health.remote_logs.chunk_by(|one, next| one.topic == next.topic);
+            let topics: Value = topics.take(STALLED_TOPICS_MAX).map(|all| &*all[0].topic).collect();
+            let stalled = json!({ "partitions": health.remote_logs.len(), "topics": topics });
+            Some((broker.id, directories.collect(), stalled))
         }));
     }
     join_all(requests).await.into_iter().flatten().flatten().collect()

@@ -4,6 +4,7 @@
 use super::Asker;
 use super::problem::{Answer, Problem};
 use super::records::{Position, place_of};
+use super::remote_reads::RemoteReads;
 use super::scan;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
@@ -19,7 +20,14 @@ pub(super) async fn export(asker: &Asker<'_>, position: Position) -> Answer {
     let brokers = asker.brokers()?;
     let topic = brokers.topic(&position.topic).await?;
     let place = place_of(&brokers.places(&topic), position.partition)?;
-    let batches = scan::fetch(brokers, place, position.offset, 1).await?;
+    let mut remote = RemoteReads::default();
+    let batches = loop {
+        let batches = scan::fetch(brokers, place, position.offset, 1).await?;
+        if !batches.is_empty() || !remote.note_empty(asker, place, position.offset) {
+            break batches;
+        }
+        remote.check_limit()?;
+    };
     tokio::task::spawn_blocking(move || find(batches, &position)).await.map_err(unreadable)?
 }
 

@@ -7,6 +7,7 @@ use super::brokers::{Brokers, Place};
 use super::confirmation::{self, Write, kafka_losses};
 use super::paging::ROWS;
 use super::problem::{Answer, Problem, about};
+use super::remote_reads::RemoteReads;
 use super::scan::{Filter, Found, Scan};
 use super::schemas::Schemas;
 use client::kafka::list_offsets::{EARLIEST, LATEST};
@@ -88,9 +89,15 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
         registry: Schemas::of(asker)?.map(|it| it.registry),
         ..Scan::default()
     };
-    let mut scanned = Vec::new();
+    let (mut scanned, mut remote) = (Vec::new(), RemoteReads::default());
     for (place, range) in wanted {
-        let (found, left) = scan.run(brokers, place, range).await?;
+        let (found, left) = match remote.check_limit() {
+            Ok(()) => scan.run(brokers, place, range).await?,
+            Err(_) => (Vec::new(), range),
+        };
+        if let Some(offset) = scan.empty_at.take() {
+            remote.note_empty(asker, place, offset);
+        }
         scanned.push(Scanned { partition: place.partition, found: found.into(), left });
     }
     let rows = merge(&mut scanned, scan.is_backwards);
@@ -100,7 +107,7 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
     still.extend(left.into_iter().flatten().filter(|(partition, _)| silent.contains(partition)));
     still.retain(|_, range| !range.is_empty());
     Ok(
-        json!({ "rows": rows, "left": still, "ends": ends, "silent": silent, "unread": unread, "undecoded": scan.decoder.problem() }),
+        json!({ "rows": rows, "left": still, "ends": ends, "silent": silent, "unread": unread, "loading": remote.is_waiting(), "undecoded": scan.decoder.problem() }),
     )
 }
 
@@ -169,7 +176,14 @@ pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, o
         registry: Schemas::of(asker)?.map(|it| it.registry),
         ..Scan::default()
     };
-    let (mut found, _) = scan.run(brokers, place, offset..offset.saturating_add(1)).await?;
+    let mut remote = RemoteReads::default();
+    let mut found = loop {
+        let (found, _) = scan.run(brokers, place, offset..offset.saturating_add(1)).await?;
+        if scan.empty_at.is_none() || !remote.note_empty(asker, place, offset) {
+            break found;
+        }
+        remote.check_limit()?;
+    };
     let gone =
         || Problem::new(StatusCode::NOT_FOUND, format!("{name} no longer has a record at offset {offset}."));
     found.pop().map(|found| found.shown).ok_or_else(gone)

@@ -91,6 +91,8 @@ pub(super) struct Scan {
     pub(super) shown_bytes: usize,
     pub(super) registry: Option<Registry>,
     pub(super) decoder: Decoder,
+    /// The offset at which the latest run stopped because a fetch returned nothing.
+    pub(super) empty_at: Option<i64>,
 }
 
 /// What one fetch has brought.
@@ -112,13 +114,21 @@ impl Scan {
     ) -> Result<(Vec<Found>, Range<i64>), Problem> {
         let (mut found, mut spent, mut has_moved) = (Vec::new(), 0, false);
         let mut span = i64::try_from(self.enough).unwrap_or(1);
+        let mut has_narrowed = false;
+        self.empty_at = None;
         while !range.is_empty() && found.len() < self.enough && (spent < self.budget || !has_moved) {
             let from =
                 if self.is_backwards { range.end.saturating_sub(span).max(range.start) } else { range.start };
             let piece = self.look(brokers, place, from..range.end).await?;
             spent += piece.cost;
             let Some(next) = piece.next.filter(|next| *next > from) else {
-                // The partition has nothing there at the moment, or a quota holds it back: the next call asks again.
+                if self.is_backwards && from + 1 < range.end && !has_moved && !has_narrowed {
+                    // The newest records may be on the disk although older ones are not.
+                    (span, has_narrowed) = (1, true);
+                    continue;
+                }
+                // The records are not there yet, are throttled or are being loaded from the bucket. The next call retries.
+                self.empty_at = Some(from);
                 break;
             };
             if !self.is_backwards {

@@ -27,13 +27,18 @@ impl Owner {
     }
 
     /// Why the broker would accept a value without applying it.
-    fn warning(&self, key: &str, value: &str) -> Option<String> {
+    fn warning(&self, asker: &Asker<'_>, key: &str, value: &str) -> Option<String> {
         let resource = match self {
             // The broker rejects unknown topic keys.
             Owner::Topic(_) => self.definition(key).map(|_| AlteredResource::Topic)?,
             _ => AlteredResource::Broker,
         };
-        let new = ConfigMap::from([(key.to_owned(), value.to_owned())]);
+        let mut new = ConfigMap::from([(key.to_owned(), value.to_owned())]);
+        if let (Owner::Topic(name), Some(view)) = (self, asker.view())
+            && view.topic(name).is_some_and(|topic| topic.config.remote_storage_enable)
+        {
+            new.insert("remote.storage.enable".to_owned(), "true".to_owned());
+        }
         config::idle_overrides(resource, &ConfigMap::new(), &new).pop().map(|warning| warning.to_string())
     }
 
@@ -111,7 +116,10 @@ pub(super) struct Change {
 pub(super) async fn set(asker: &Asker<'_>, Change { of, name, value, confirm }: Change) -> Answer {
     let brokers = asker.brokers()?;
     let (resource, node) = of.resource(brokers);
-    confirmation::require(value.as_ref().and_then(|value| of.warning(&name, value)), confirm.as_deref())?;
+    confirmation::require(
+        value.as_ref().and_then(|value| of.warning(asker, &name, value)),
+        confirm.as_deref(),
+    )?;
     brokers.at(node).change_settings(resource, &[(name.clone(), value)]).await.map_err(about(&name))?;
     let overridden_by =
         if resource == Resource::Cluster { nodes_with_own_value(brokers, &name).await } else { Vec::new() };

@@ -4,11 +4,10 @@ use super::brokers::{Brokers, Place};
 use super::paging::Paging;
 use super::partitions::{Health, State};
 use super::problem::{Answer, about};
-use client::kafka::Topic;
 use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
+use client::kafka::{Size, Sizes, Topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::HashMap;
 
 /// Of how many partitions one page asks for offsets and sizes; further topics are shown without, unless the list is sorted by them.
 const MEASURED_MAX: usize = 20_000;
@@ -18,7 +17,7 @@ const MEASURED_MAX: usize = 20_000;
 struct Measures {
     starts: Offsets,
     ends: Offsets,
-    sizes: HashMap<(String, i32), i64>,
+    sizes: Sizes,
 }
 
 impl Measures {
@@ -31,16 +30,12 @@ impl Measures {
         Measures { starts, ends, sizes }
     }
 
-    fn size(&self, topic: &str, partition: i32) -> Option<i64> {
-        self.sizes.get(&(topic.to_owned(), partition)).copied()
-    }
-
     /// A sum is null unless every partition has told its part.
     fn summary(&self, topic: &Topic, health: &Health) -> Value {
         let name = &topic.name;
         let numbers = || topic.partitions.iter().map(|partition| partition.index);
         let span = |number| Some(self.ends.get(name, number)? - self.starts.get(name, number)?);
-        json!({
+        let mut summary = json!({
             "name": name,
             "internal": topic.is_internal,
             "partitions": topic.partitions.len(),
@@ -50,8 +45,18 @@ impl Measures {
             "under_min_isr": health.count(State::UnderMinIsr, topic),
             "severity": topic.partitions.iter().map(|partition| health.severity(topic, partition)).max(),
             "records": numbers().map(span).sum::<Option<i64>>(),
-            "bytes": numbers().map(|number| self.size(name, number)).sum::<Option<i64>>(),
-        })
+        });
+        put_size(&mut summary, self.sizes.total(topic));
+        summary
+    }
+}
+
+fn put_size(row: &mut Value, size: Option<Size>) {
+    row["bytes"] = size.map(|it| it.local_bytes).into();
+    if let Some(size) = size.filter(|it| it.remote_bytes.is_some()) {
+        row["remote_bytes"] = size.remote_bytes.into();
+        row["upload_lag_bytes"] = size.upload_lag_bytes.into();
+        row["upload_stalled"] = size.is_stalled.into();
     }
 }
 
@@ -69,7 +74,7 @@ pub(super) async fn list(asker: &Asker<'_>, Query { state, paging }: Query) -> A
         paging.finds(&topic.name) && state.is_none_or(|state| health.count(state, topic) > 0)
     });
     topics.sort_unstable_by(|one, other| (one.is_internal, &one.name).cmp(&(other.is_internal, &other.name)));
-    let (measured, limit) = if paging.sorts_by(&["records", "bytes"]) {
+    let (measured, limit) = if paging.sorts_by(&["records", "bytes", "remote_bytes", "upload_lag_bytes"]) {
         (&topics[..], usize::MAX)
     } else {
         paging.sort(&mut topics, |topic| Measures::default().summary(topic, &health));
@@ -99,7 +104,7 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, query }: Named) -> Ans
         let mut row = health.row(&topic, partition);
         row["start"] = measures.starts.get(&name, partition.index).into();
         row["end"] = measures.ends.get(&name, partition.index).into();
-        row["bytes"] = measures.size(&name, partition.index).into();
+        put_size(&mut row, measures.sizes.get(&name, partition.index));
         row
     });
     page["topic"] = measures.summary(&topic, &health);

@@ -16,6 +16,7 @@ mod node;
 mod partitions;
 mod process;
 mod requests;
+mod tiering;
 mod zookeeper;
 
 use crate::state::AdminState;
@@ -64,6 +65,7 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
                 let (mut out, numbers) = (empty(), broker.numbers());
                 partitions::put(&mut out, &view, znodes.as_ref(), &numbers, &broker, own);
                 disks::put_integrity(&mut out, &numbers);
+                tiering::put(&mut out, &broker, &numbers);
                 (out, numbers)
             }
         });

@@ -1,6 +1,12 @@
 //! Counters and sizes of tiered storage, for monitoring.
 use super::{Tier, Tiering};
+use crate::partitions::Partitions;
 use base::Counter;
+use controller::tiering::RemoteLog;
+use std::sync::Arc;
+
+/// How long closed segments may wait without an upload or an error before the partition counts as stalled.
+const STALLED_AFTER_MS: u64 = 900_000;
 
 /// The live counters of one kind of operation.
 #[derive(Default)]
@@ -27,6 +33,8 @@ pub(super) struct UploadLag {
     pub(super) bytes: u64,
     /// Since when some have waited without any upload succeeding.
     pub(super) since_ms: Option<u64>,
+    /// Whether the latest attempt failed.
+    pub(super) has_failed: bool,
 }
 
 /// The totals of one kind of operation.
@@ -55,18 +63,45 @@ pub struct RemoteMetrics {
     pub lag_bytes: u64,
     /// How long they have waited without any upload succeeding.
     pub stalled_ms: u64,
+    /// Whether their latest upload failed, or they have waited for 15 minutes.
+    pub is_stalled: bool,
+}
+
+/// A tiered partition that this node leads.
+#[derive(Clone, Debug)]
+pub struct RemoteLogStatus {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// Its segments in the bucket.
+    pub log: Arc<RemoteLog>,
+    /// Its upload lag and counters.
+    pub metrics: RemoteMetrics,
+}
+
+impl Partitions {
+    pub(crate) fn remote_logs(&self) -> Vec<RemoteLogStatus> {
+        let led = self.tiered().into_iter().filter(|(it, _)| it.is_leader() && it.is_tiered());
+        led.map(|(partition, tier)| RemoteLogStatus {
+            topic: partition.topic().clone(),
+            log: tier.log.load_full(),
+            metrics: tier.metrics(),
+        })
+        .collect()
+    }
 }
 
 impl Tier {
     pub(crate) fn metrics(&self) -> RemoteMetrics {
         let lag = *self.lag.lock();
+        let stalled_ms = lag.since_ms.map_or(0, |since| self.service.now_ms().saturating_sub(since));
         RemoteMetrics {
             copies: self.copies.read(),
             fetches: self.fetches.read(),
             bootstraps: self.bootstraps.read(),
             lag_segments: lag.segments,
             lag_bytes: lag.bytes,
-            stalled_ms: lag.since_ms.map_or(0, |since| self.service.now_ms().saturating_sub(since)),
+            stalled_ms,
+            is_stalled: lag.segments > 0 && (lag.has_failed || stalled_ms >= STALLED_AFTER_MS),
         }
     }
 }

@@ -15,7 +15,7 @@ mod reading;
 mod retention;
 mod upload;
 
-pub use metrics::{OperationMetrics, RemoteMetrics};
+pub use metrics::{OperationMetrics, RemoteLogStatus, RemoteMetrics};
 pub(crate) use retention::delete_records;
 
 use crate::partition::Partition;

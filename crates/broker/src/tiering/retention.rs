@@ -90,6 +90,7 @@ impl Tiering {
             segments: closed.len() as u64,
             bytes: closed.iter().map(|segment| segment.bytes).sum(),
             since_ms: closed.first().map(|_| lag.since_ms.unwrap_or(now)),
+            has_failed: lag.has_failed,
         };
         let stable = partition.log().last_stable_offset();
         if let Some((first, since_ms)) = closed.first().zip(lag.since_ms)

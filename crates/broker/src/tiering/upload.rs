@@ -55,6 +55,7 @@ impl Tiering {
         tier: Arc<Tier>,
     ) -> (Arc<Partition>, Option<Arc<Tier>>) {
         let attempt = self.try_upload(partitions, &partition, &tier).await.transpose();
+        tier.lag.lock().has_failed = !matches!(attempt, None | Some(Ok(_) | Err(TieringError::Outdated)));
         let uploaded = attempt.and_then(|result| self.record(&tier.copies, "upload", &partition, result));
         if let Some(bytes) = uploaded {
             tier.copies.bytes.add(bytes);

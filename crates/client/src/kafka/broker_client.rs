@@ -3,7 +3,7 @@
 //! This file has the requests about partitions. The others are next to the retrying methods of [`Kafka`] that use them.
 use super::cluster::{cluster_of, question};
 use super::list_offsets::{self, Offsets};
-use super::{Call, Cluster, Kafka, Topic, check, only};
+use super::{Call, Cluster, Kafka, Sizes, Topic, check, only};
 use crate::Error;
 use kafka_wire::Bytes;
 use kafka_wire::messages::describe_log_dirs::DescribableLogDirTopic;
@@ -11,7 +11,6 @@ use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::{DescribeLogDirsRequest, FetchRequest, ProduceRequest};
 use net::Address;
-use std::collections::HashMap;
 
 /// The last Fetch version in which a leader does not redirect consumers to a follower.
 const FETCH_FROM_LEADER: i16 = 10;
@@ -47,22 +46,17 @@ impl BrokerClient<'_> {
     }
 
     /// The sizes in bytes of the broker's replicas of `partitions`, which must be grouped by topic.
-    pub async fn replica_sizes(
-        &self,
-        partitions: &[(&str, i32)],
-    ) -> Result<HashMap<(String, i32), i64>, Error> {
+    pub async fn replica_sizes(&self, partitions: &[(&str, i32)]) -> Result<Sizes, Error> {
         let topics = partitions.chunk_by(|one, other| one.0 == other.0).map(|same| DescribableLogDirTopic {
             topic: same[0].0.into(),
             partitions: same.iter().map(|(_, partition)| *partition).collect(),
         });
-        let request = DescribeLogDirsRequest { topics: Some(topics.collect()), ..Default::default() };
-        let mut sizes = HashMap::new();
-        for topic in self.call(&request).await?.results.into_iter().flat_map(|directory| directory.topics) {
-            let replicas = topic.partitions.iter().filter(|replica| !replica.is_future_key);
-            sizes
-                .extend(replicas.map(|it| ((topic.name.to_string(), it.partition_index), it.partition_size)));
-        }
-        Ok(sizes)
+        let request = DescribeLogDirsRequest {
+            topics: Some(topics.collect()),
+            include_remote_logs: true,
+            ..Default::default()
+        };
+        Ok(Sizes::new(self.call(&request).await?))
     }
 
     /// About `max_bytes` of record batches from `offset` on, and at least one. It does not wait for new records.

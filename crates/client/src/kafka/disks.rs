@@ -1,8 +1,8 @@
-//! The free space of a broker's data directories.
+//! The free space of a broker's data directories, and its stalled uploads.
 use super::Kafka;
 use crate::Error;
-use kafka_wire::messages::DescribeLogDirsRequest;
 use kafka_wire::messages::describe_log_dirs::DataDirectory;
+use kafka_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use net::Address;
 
 impl Kafka {
@@ -12,7 +12,19 @@ impl Kafka {
     /// # Errors
     /// The broker cannot be reached.
     pub async fn data_directories(&self, broker: &Address) -> Result<Vec<DataDirectory>, Error> {
-        let request = DescribeLogDirsRequest { topics: Some(Vec::new()), include_data_directories: true };
-        Ok(self.call(broker, &request).await?.data_directories)
+        Ok(self.storage_health(broker).await?.data_directories)
+    }
+
+    /// A response with the data directories and the tiered partitions whose uploads are stalled.
+    ///
+    /// # Errors
+    /// The broker cannot be reached.
+    pub async fn storage_health(&self, broker: &Address) -> Result<DescribeLogDirsResponse, Error> {
+        let request = DescribeLogDirsRequest {
+            topics: Some(Vec::new()),
+            include_data_directories: true,
+            include_remote_logs: true,
+        };
+        self.call(broker, &request).await
     }
 }

@@ -1,5 +1,6 @@
 //! DescribeLogDirs, key 35: the tables of its request and its response. Kafka lacks `data_directories`, which also covers the
 //! directory of the znode log and says where writes have stopped for lack of space. It is sent only to a client that asks for it.
+//! So is `remote_logs`: the tiered partitions that the broker leads, if they are requested or their uploads are stalled.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};
@@ -8,6 +9,7 @@ messages! {
     DescribeLogDirsRequest [1-5] flexible [2+] {
         topics: Option<Vec<DescribableLogDirTopic>> [0+] null[0+];
         include_data_directories: bool [4+] tag 10000 [4+], ignorable;
+        include_remote_logs: bool [4+] tag 10001 [4+], ignorable;
     }
 
     DescribableLogDirTopic {
@@ -20,6 +22,15 @@ messages! {
         error_code: ErrorCode [3+], ignorable;
         results: Vec<DescribeLogDirsResult> [0+];
         data_directories: Vec<DataDirectory> [4+] tag 10000 [4+], ignorable;
+        remote_logs: Vec<RemoteLog> [4+] tag 10001 [4+], ignorable;
+    }
+
+    RemoteLog {
+        topic: Str [4+];
+        partition_index: i32 [4+];
+        size_bytes: i64 [4+];
+        upload_lag_bytes: i64 [4+];
+        is_stalled: bool [4+];
     }
 
     DataDirectory {

@@ -2,11 +2,11 @@
 use super::{Call, topics};
 use crate::errors::Failure;
 use base::reserve::{Priority, Reserve};
-use broker::{LogDirDescription, ReplicaSize};
+use broker::{LogDirDescription, RemoteLogStatus, ReplicaSize};
 use kafka_wire::Str;
 use kafka_wire::messages::describe_log_dirs::{
     DataDirectory, DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult,
-    DescribeLogDirsTopic,
+    DescribeLogDirsTopic, RemoteLog,
 };
 use kafka_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use std::collections::{HashMap, HashSet};
@@ -23,10 +23,24 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> 
     let folders = call.frontend.node.broker.describe_log_dirs(&is_wanted);
     let reserves =
         call.frontend.node.world.disk.reserves().iter().filter(|_| request.include_data_directories);
+    let mut remote_logs =
+        if request.include_remote_logs { call.frontend.node.broker.remote_logs() } else { Vec::new() };
+    remote_logs.retain(|it| it.metrics.is_stalled || is_wanted(&it.topic, it.log.partition.index));
     DescribeLogDirsResponse {
+        remote_logs: remote_logs.iter().map(remote_log).collect(),
         results: folders.into_iter().map(to_wire).collect(),
         data_directories: reserves.filter_map(|reserve| data_directory(reserve)).collect(),
         ..Default::default()
+    }
+}
+
+fn remote_log(status: &RemoteLogStatus) -> RemoteLog {
+    RemoteLog {
+        topic: Str::from(&*status.topic),
+        partition_index: status.log.partition.index,
+        size_bytes: status.log.bytes().try_into().unwrap_or(i64::MAX),
+        upload_lag_bytes: status.metrics.lag_bytes.try_into().unwrap_or(i64::MAX),
+        is_stalled: status.metrics.is_stalled,
     }
 }
 
