@@ -96,13 +96,15 @@ fn hand_over(core: &Arc<Core>, asked: QuorumRequest) -> Option<oneshot::Receiver
         return None;
     }
     if core.wakes.is_behind(core.state.announced()) {
-        // The answer goes out first: other nodes' clients wait for it.
-        let (runtime, core) = (&core.runtime, core.clone());
-        runtime.spawn(async move {
-            if let Err(error) = core.apply_if_calm() {
-                core.fail(error);
-            }
-        });
+        let applying = core.clone();
+        let apply = move || applying.apply_if_calm().unwrap_or_else(|error| applying.fail(error));
+        if core.order.outstanding() <= 1 {
+            // A single write costs less to apply than a task costs to wake.
+            apply();
+        } else {
+            // The response goes out first: other nodes' clients wait for it.
+            core.runtime.spawn(async move { apply() });
+        }
     }
     Some(answer)
 }

@@ -174,7 +174,12 @@ impl<'a> QuorumDriver<'a> {
                 return Ok(Some(QuorumUpdate::Follows { leader, epoch }));
             }
             Action::SetTimer(deadline) => {
-                self.replica.timer.send_replace(deadline.0);
+                // Every fetch postpones the deadline. An early tick sets it again, which is cheaper than waking the timer each time.
+                self.replica.timer.send_if_modified(|due| {
+                    let is_earlier = deadline.0 < *due;
+                    *due = deadline.0.min(*due);
+                    is_earlier
+                });
             }
             Action::ShutdownComplete => {
                 if let Some(shutdown) = consensus.shutdown.take() {

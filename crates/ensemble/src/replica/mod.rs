@@ -57,7 +57,7 @@ pub(crate) struct Replica {
     /// How fast this node catches up. Its lock may be taken under any other, and no other under it.
     pace: Mutex<CatchUpThrottle>,
     measures: Arc<Metrics>,
-    /// When the quorum's timer is due, in monotonic milliseconds.
+    /// The earliest deadline that the quorum has set since its last tick, in monotonic milliseconds.
     timer: watch::Sender<u64>,
     consensus: Mutex<Consensus>,
 }

@@ -126,7 +126,8 @@ impl Connection<'_> {
             }
             let again = self.late.as_ref().map(|late| late.look_at);
             let look_at = calls.look_at().map_or(idle_at, |due| again.map_or(due, |again| due.max(again)));
-            if timer.deadline() != look_at {
+            // A timer that fires early is harmless, so it is not moved for every request.
+            if look_at < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(look_at);
             }
             let interest = if self.outbox.is_empty() {
@@ -154,6 +155,9 @@ impl Connection<'_> {
                 }
                 () = &mut timer => {
                     let now = Instant::now();
+                    if now < look_at {
+                        continue;
+                    }
                     if !calls.is_overdue(now) {
                         self.late = None;
                     } else if !self.still_arrives(now) {
