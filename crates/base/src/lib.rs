@@ -12,6 +12,7 @@ mod histogram;
 pub mod lock;
 mod meters;
 pub mod page_cache;
+mod pipeline;
 pub mod properties;
 pub mod random;
 mod removal;

@@ -4,14 +4,14 @@
 //!
 //! Invariant: every batch is verified before it is returned, and no offset is skipped.
 use crate::ensemble::Ensemble;
-use crate::log::{DecodeMemory, SnapshotFile, SnapshotRecord, Summary, decode_snapshot_record, decode_txn};
+use crate::log::{DecodeMemory, SnapshotFile, Summary, decode_snapshot_record, decode_txn};
 use crate::retained_log::{Cursor, invalid};
 use bytes::{Bytes, BytesMut};
 use log::{Batch, Scratch};
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use tree::{Applied, Image, Tree, TreeBuilder};
+use tree::{Applied, Tree, TreeBuilder};
 
 /// Reads the log up to what was applied when it was created.
 pub struct TreeStream {
@@ -103,11 +103,8 @@ impl TreeReplay {
         self.epoch = self.epoch.max(batch.header().partition_leader_epoch);
         if let Some((mut builder, mut summary)) = self.snapshot.take() {
             for record in batch.records(&mut Scratch::new()).map_err(invalid)? {
-                let image = match decode_snapshot_record(&record.map_err(invalid)?).map_err(invalid)? {
-                    SnapshotRecord::Node(node) => Image::Node(node),
-                    SnapshotRecord::Session(session) => Image::Session(session),
-                };
-                builder.add(image).map_err(invalid)?;
+                let image = decode_snapshot_record(&record.map_err(invalid)?, None).map_err(invalid)?;
+                builder.add(&image).map_err(invalid)?;
                 summary.records = summary.records.saturating_sub(1);
             }
             match summary.records {

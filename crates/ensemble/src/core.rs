@@ -408,7 +408,7 @@ impl Core {
 
     /// Log, tree and sessions are replaced at one moment under the tree's lock.
     fn install(self: &Arc<Self>, receiver: &SnapshotReceiver) -> Result<Event, String> {
-        let Some((snapshot, restored)) = replica::judge(&*self.world.disk, receiver)? else {
+        let Some((snapshot, restored)) = replica::judge(&self.world, receiver)? else {
             return Ok(Event::SnapshotRejected);
         };
         let (end, bytes, voters) = (snapshot.end.offset, snapshot.size, snapshot.voters.clone());

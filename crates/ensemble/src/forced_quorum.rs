@@ -115,7 +115,7 @@ fn read(world: &World, config: &EnsembleConfig) -> io::Result<(VoteState, ZnodeL
     let vote = Replica::recall_vote(&*world.disk, &config.dir.join(DIR))?.unwrap_or_default();
     let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
     let nobody_else = |_: Option<&VoterSet>| true;
-    let log = ZnodeLog::open(world.clone(), &config.dir, segment_bytes, history, &nobody_else, |_| Ok(()))?;
+    let log = ZnodeLog::open(world.clone(), &config.dir, segment_bytes, history, &nobody_else, None)?;
     let in_snapshot = log.newest_snapshot_file().and_then(|snapshot| snapshot.voters.clone());
     let newest = log.voter_sets()?.pop().or(in_snapshot);
     Ok((vote, log, newest.map(|(_, voters)| voters).unwrap_or_default()))

@@ -4,15 +4,13 @@
 //! read here includes every complete entry, because the last entries of a stopped node may have been
 //! acknowledged without its knowledge.
 use crate::config::EnsembleConfig;
-use crate::log::{
-    AclHorizon, ApplyQueue, Content, Restoring, SnapshotRecord, SnapshotWriter, Summary, ZnodeLog,
-};
+use crate::log::{AclHorizon, ApplyQueue, Content, SnapshotWriter, Summary, ZnodeLog};
 use crate::start::StartError;
 use base::{Disk, World};
 use quorum::{LogOffset, VoterSet};
 use std::io;
 use std::path::Path;
-use tree::{Applied, Image, Tree, TreeBuilder, View, Zxid};
+use tree::{Applied, Tree, TreeBuilder, View, Zxid};
 
 /// Where a log begins whose tree was made elsewhere. Nodes take two logs with the same head for the same, and elect the highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,33 +61,22 @@ impl Head {
 pub fn stored_tree(world: World, config: &EnsembleConfig) -> Result<Tree, StartError> {
     let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };
     let mut builder = TreeBuilder::new();
-    let restore = |step: Restoring| {
-        let image = match step {
-            Restoring::Anew => {
-                builder = TreeBuilder::new();
-                return Ok(());
-            }
-            Restoring::Record(SnapshotRecord::Node(node)) => Image::Node(node),
-            Restoring::Record(SnapshotRecord::Session(session)) => Image::Session(session),
-        };
-        builder.add(image).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-    };
     let nobody_else = |_: Option<&VoterSet>| true;
     let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
-    let log =
-        ZnodeLog::open(world, &config.dir, segment_bytes, history, &nobody_else, restore).map_err(failed)?;
+    let log = ZnodeLog::open(world, &config.dir, segment_bytes, history, &nobody_else, Some(&mut builder))
+        .map_err(failed)?;
     let (mut tree, mut next) = match log.newest_snapshot_file() {
         Some(snapshot) => (builder.finish(snapshot.last_zxid)?, snapshot.end.offset),
         None => (Tree::new(), 0),
     };
-    let (mut upcoming, mut applied) = (ApplyQueue::new(), Applied::default());
+    let (mut upcoming, mut applied) = (ApplyQueue::default(), Applied::default());
     while next < log.end() {
         upcoming.fill(&log, next, log.end()).map_err(StartError::Failed)?;
         let missing = || StartError::Failed(format!("__znodes has no entry at offset {next}"));
         let logged = upcoming.at(next).ok_or_else(missing)?;
         if let Content::Entry(entry) = &logged.content {
             applied.clear();
-            tree.apply(&entry.txn, &mut applied).map_err(|misfit| StartError::Failed(misfit.to_string()))?;
+            tree.replay(&entry.txn, &mut applied).map_err(|misfit| StartError::Failed(misfit.to_string()))?;
         }
         next = logged.end;
         upcoming.advance();

@@ -5,20 +5,16 @@
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::log::{
-    Base, Catalog, DecodeMemory, SnapshotFile, SnapshotRecord, decode_snapshot_record, decode_txn,
-    segment_path,
+    Base, Catalog, Chunks, DecodeMemory, SnapshotFile, decode_snapshot_record, decode_txn, segment_path,
 };
-use base::{File, OpenMode};
+use base::OpenMode;
 use bytes::Bytes;
-use log::{Batch, BatchHeader, Scratch};
+use log::{Batch, Scratch};
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 use tree::{NodeImage, Txn, Zxid};
 
 const CHUNK_BYTES: usize = 256 << 10;
-/// A larger length in a batch header is treated as corruption.
-const BATCH_BYTES_MAX: usize = 256 << 20;
 
 /// How far back a node's history reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,8 +168,8 @@ impl<'a> RetainedLog<'a> {
                     let record = record.map_err(|fault| corrupt(&fault))?;
                     found += 1;
                     if path_of(record.key).is_some_and(&selects)
-                        && let SnapshotRecord::Node(node) =
-                            decode_snapshot_record(&record).map_err(|fault| corrupt(&fault))?
+                        && let tree::Image::Node(node) =
+                            decode_snapshot_record(&record, None).map_err(|fault| corrupt(&fault))?
                     {
                         visit(node)?;
                     }
@@ -300,42 +296,4 @@ fn path_of(key: Option<&[u8]>) -> Option<&str> {
 
 pub(crate) fn invalid(cause: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
-}
-
-/// Reads a file in chunks of whole batches.
-struct Chunks {
-    file: Arc<dyn File>,
-    position: u64,
-    length: u64,
-}
-
-impl Chunks {
-    fn new(file: Arc<dyn File>) -> io::Result<Chunks> {
-        Ok(Chunks { length: file.length()?, file, position: 0 })
-    }
-
-    fn next(&mut self) -> io::Result<Option<Bytes>> {
-        let remaining = usize::try_from(self.length - self.position).unwrap_or(usize::MAX);
-        if remaining == 0 {
-            return Ok(None);
-        }
-        let mut chunk = vec![0; CHUNK_BYTES.min(remaining)];
-        self.file.read_exact_at(&mut chunk, self.position)?;
-        let mut size = BatchHeader::parse(&chunk).map_err(invalid)?.size();
-        if size > remaining.min(BATCH_BYTES_MAX) {
-            return Err(invalid("a batch has an invalid length"));
-        }
-        if size > chunk.len() {
-            chunk.resize(size, 0);
-            self.file.read_exact_at(&mut chunk, self.position)?;
-        }
-        while let Some(header) =
-            BatchHeader::parse(&chunk[size..]).ok().filter(|it| size + it.size() <= chunk.len())
-        {
-            size += header.size();
-        }
-        chunk.truncate(size);
-        self.position += size as u64;
-        Ok(Some(chunk.into()))
-    }
 }

@@ -2,7 +2,7 @@
 use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::log::{AclHorizon, DIR, Restoring, SnapshotRecord, ZnodeLog};
+use crate::log::{AclHorizon, DIR, ZnodeLog};
 use crate::metrics::Metrics;
 use crate::order::{Order, Place};
 use crate::replica::{LISTENER, Replica};
@@ -16,7 +16,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tree::{Image, Tree, TreeBuilder};
+use tree::{Tree, TreeBuilder};
 
 /// How long a stopping leader waits for the others to take note.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(100);
@@ -89,19 +89,15 @@ impl RunningEnsemble {
             let voters = newest.filter(|_| !config.is_transplanted).unwrap_or(&configured);
             voters.len() == 1 && voters.contains(local)
         };
-        let znode_log =
-            ZnodeLog::open(world.clone(), &config.dir, segment_bytes, history, &is_only_voter, |step| {
-                let image = match step {
-                    Restoring::Anew => {
-                        builder = TreeBuilder::new();
-                        return Ok(());
-                    }
-                    Restoring::Record(SnapshotRecord::Node(node)) => Image::Node(node),
-                    Restoring::Record(SnapshotRecord::Session(session)) => Image::Session(session),
-                };
-                builder.add(image).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-            })
-            .map_err(failed)?;
+        let znode_log = ZnodeLog::open(
+            world.clone(),
+            &config.dir,
+            segment_bytes,
+            history,
+            &is_only_voter,
+            Some(&mut builder),
+        )
+        .map_err(failed)?;
         if !may_be_new && znode_log.end() == 0 {
             return Err(no_data());
         }

@@ -93,6 +93,8 @@ pub struct Examined {
     checked: BTreeSet<i64>,
     /// Those of them that hold the marker of an abort.
     aborting: BTreeSet<i64>,
+    /// The offsets of the control batches, with [`Trust::Nothing`].
+    control_offsets: Vec<i64>,
     /// Files of work that was not finished, and indexes without their segment.
     leftovers: Vec<PathBuf>,
     pub(crate) has_set_aside: bool,
@@ -142,6 +144,7 @@ impl Log {
             gapless: trust != Trust::Flushed,
             checked: BTreeSet::new(),
             aborting: BTreeSet::new(),
+            control_offsets: Vec::new(),
             leftovers: Vec::new(),
             has_set_aside: false,
         };
@@ -190,6 +193,11 @@ impl Examined {
     /// The offset behind what can be read.
     pub fn end_offset(&self) -> i64 {
         self.end
+    }
+
+    /// The base offsets of the intact control batches. Only [`Trust::Nothing`] collects them.
+    pub fn control_offsets(&self) -> &[i64] {
+        &self.control_offsets
     }
 
     /// Where reading ended before the end: damage, or a torn write.
@@ -392,6 +400,9 @@ impl Examined {
                 let header = batch.header();
                 if gapless {
                     self.epoch_comparison.note(header, &self.stored_epochs);
+                    if header.is_control() {
+                        self.control_offsets.push(header.base_offset);
+                    }
                 }
                 if epochs.latest().is_none_or(|latest| header.partition_leader_epoch > latest.epoch) {
                     epochs.assign(header.partition_leader_epoch, header.base_offset);

@@ -44,13 +44,12 @@ impl Log {
                 segment.sync(sealed).map_err(|error| self.fail(error))?;
             }
         }
-        self.shorten_page_cache(target);
+        self.shorten_page_cache(target, self.config().page_cache_bytes);
         self.sync_new_files(from).map_err(|error| self.fail(error))
     }
 
-    /// Leaves the system's memory with the last `page_cache_bytes` of the segments that begin below `flushed`.
-    fn shorten_page_cache(&self, flushed: i64) {
-        let mut keep = self.config().page_cache_bytes;
+    /// Evicts all but the last `keep` bytes of the segments that begin below `flushed` from the page cache.
+    pub fn shorten_page_cache(&self, flushed: i64, mut keep: u64) {
         if keep == u64::MAX {
             return;
         }

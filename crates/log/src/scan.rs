@@ -4,7 +4,7 @@
 use crate::batch::Batch;
 use crate::header::{BatchHeader, HEADER_SIZE};
 use base::File;
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use std::io;
 use std::ops::RangeInclusive;
 
@@ -181,7 +181,7 @@ impl<'a> BatchScan<'a> {
         };
         let position = self.position;
         self.position += size as u64;
-        self.buffer = self.buffer.slice(size..);
+        self.buffer.advance(size);
         Ok(Step::Found((position, batch)))
     }
 }

@@ -142,7 +142,7 @@ fn main() {
     let restored = run.time("restore", nodes, |_| {
         let mut builder = TreeBuilder::new();
         for image in images {
-            builder.add(image).expect("each image comes once");
+            builder.add(&image).expect("each image comes once");
         }
         builder.finish(last).expect("the tree is whole")
     });

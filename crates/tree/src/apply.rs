@@ -10,7 +10,7 @@ use crate::ids::{SessionId, Zxid};
 use crate::node::{NO_NODE, Node, NodeId};
 use crate::owner::Owner;
 use crate::path;
-use crate::stat::{RawStat, Stat};
+use crate::stat::RawStat;
 use crate::tree::{Session, Tree};
 use crate::txn::{Applied, Change, Event, EventKind, PasswordDigest, SecretChanges, Txn};
 use crate::znode_path::ZnodePath;
@@ -40,30 +40,48 @@ impl Tree {
     /// [`Inconsistency`] if the transaction was not prepared against this tree; a part of it may have been executed then, and
     /// the tree is of no more use.
     pub fn apply(&mut self, txn: &Txn, applied: &mut Applied) -> Result<(), Inconsistency> {
+        applied.results.reserve(txn.changes.len());
+        self.execute::<true>(txn, applied)
+    }
+
+    /// Like [`Tree::apply`] without results and events, for a transaction that no request or watch waits for.
+    ///
+    /// # Errors
+    /// As for [`Tree::apply`].
+    pub fn replay(&mut self, txn: &Txn, applied: &mut Applied) -> Result<(), Inconsistency> {
+        self.execute::<false>(txn, applied)
+    }
+
+    fn execute<const REPORTS: bool>(
+        &mut self,
+        txn: &Txn,
+        applied: &mut Applied,
+    ) -> Result<(), Inconsistency> {
         let misfit =
             |index: usize, reason: InconsistencyReason| Inconsistency { zxid: txn.zxid, index, reason };
         if txn.zxid <= self.last_zxid {
             return Err(misfit(0, InconsistencyReason::OutOfOrder(self.last_zxid)));
         }
-        applied.results.reserve(txn.changes.len());
         for (index, change) in txn.changes.iter().enumerate() {
-            let step = Step {
+            let step = Step::<REPORTS> {
                 zxid: txn.zxid,
                 time_ms: txn.time_ms,
                 offset: txn.zxid.0 + index as i64,
                 events: &mut applied.events,
                 secret: &mut applied.secret,
             };
-            let stat = step.run(self, change).map_err(|reason| misfit(index, reason))?;
-            applied.results.push(stat);
+            let changed = step.run(self, change).map_err(|reason| misfit(index, reason))?;
+            if REPORTS {
+                applied.results.push(changed.map(|id| self.node_ref(id).stat()));
+            }
         }
         self.last_zxid = txn.zxid;
         Ok(())
     }
 }
 
-/// The execution of one change.
-struct Step<'a> {
+/// The execution of one change. It collects watch events if `REPORTS` is set.
+struct Step<'a, const REPORTS: bool> {
     zxid: Zxid,
     time_ms: i64,
     /// Offset of the change's record.
@@ -72,8 +90,9 @@ struct Step<'a> {
     secret: &'a mut SecretChanges,
 }
 
-impl Step<'_> {
-    fn run(mut self, tree: &mut Tree, change: &Change) -> Result<Option<Stat>, InconsistencyReason> {
+impl<const REPORTS: bool> Step<'_, REPORTS> {
+    /// Returns the znode that was created or changed.
+    fn run(mut self, tree: &mut Tree, change: &Change) -> Result<Option<NodeId>, InconsistencyReason> {
         match change {
             Change::Create { path, data, acl, owner } => {
                 self.create(tree, path, data.as_deref(), acl, *owner).map(Some)
@@ -101,7 +120,7 @@ impl Step<'_> {
         data: Option<&[u8]>,
         acl: &AclList,
         owner: Owner,
-    ) -> Result<Stat, InconsistencyReason> {
+    ) -> Result<NodeId, InconsistencyReason> {
         if let Owner::Session(session) = owner
             && !tree.sessions.contains_key(&session)
         {
@@ -144,19 +163,19 @@ impl Step<'_> {
         {
             session.ephemerals.insert(id);
         }
-        self.fire(EventKind::Created, path.clone(), acl.clone());
+        self.fire(EventKind::Created, || path.clone(), acl);
         if let Some((parent, parent_path)) = parent {
             self.touch_parent(tree, parent, parent_path, !path::is_reserved(path));
         }
-        Ok(tree.node_ref(id).stat())
+        Ok(id)
     }
 
     /// Notes in a parent that a child came (`counted`) or went.
     fn touch_parent(&mut self, tree: &mut Tree, parent: NodeId, parent_path: &str, counted: bool) {
         let node = tree.slab.get_mut(parent);
         node.children_changed(self.zxid, counted);
-        let acl = tree.acls.get(node.acl()).clone();
-        self.fire(EventKind::ChildrenChanged, parent_path.into(), acl);
+        let acl = tree.acls.get(node.acl());
+        self.fire(EventKind::ChildrenChanged, || parent_path.into(), acl);
     }
 
     fn set_data(
@@ -165,7 +184,7 @@ impl Step<'_> {
         path: &ZnodePath,
         data: Option<&[u8]>,
         version: i32,
-    ) -> Result<Stat, InconsistencyReason> {
+    ) -> Result<NodeId, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         tree.set_data(id, data);
@@ -173,9 +192,8 @@ impl Step<'_> {
         node.data_changed(version, self.zxid, self.time_ms, self.offset);
         let acl = node.acl();
         self.note_without_acl(tree, acl);
-        let acl = tree.acls.get(acl).clone();
-        self.fire(EventKind::DataChanged, path.clone(), acl);
-        Ok(tree.node_ref(id).stat())
+        self.fire(EventKind::DataChanged, || path.clone(), tree.acls.get(acl));
+        Ok(id)
     }
 
     fn set_acl(
@@ -184,14 +202,14 @@ impl Step<'_> {
         path: &ZnodePath,
         acl: &AclList,
         aversion: i32,
-    ) -> Result<Stat, InconsistencyReason> {
+    ) -> Result<NodeId, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         let new = tree.acls.acquire(acl);
         let old = tree.slab.get_mut(id).set_acl(new, aversion, self.offset);
         self.secret.all += usize::from(tree.acls.has_secrets(new) || tree.acls.has_secrets(old));
         tree.acls.release(old);
-        Ok(tree.node_ref(id).stat())
+        Ok(id)
     }
 
     fn set_usage(
@@ -199,7 +217,7 @@ impl Step<'_> {
         tree: &mut Tree,
         path: &ZnodePath,
         data: &Bytes,
-    ) -> Result<Stat, InconsistencyReason> {
+    ) -> Result<NodeId, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         tree.set_data(id, Some(data));
@@ -207,7 +225,7 @@ impl Step<'_> {
         node.set_last_offset(self.offset);
         let acl = node.acl();
         self.note_without_acl(tree, acl);
-        Ok(tree.node_ref(id).stat())
+        Ok(id)
     }
 
     fn set_counters(
@@ -216,14 +234,14 @@ impl Step<'_> {
         path: &ZnodePath,
         version: i32,
         cversion: i32,
-    ) -> Result<Stat, InconsistencyReason> {
+    ) -> Result<NodeId, InconsistencyReason> {
         let id = find(tree, path)?;
         tree.preserve(id);
         let node = tree.slab.get_mut(id);
         node.set_counters(version, cversion, self.offset);
         let acl = node.acl();
         self.note_without_acl(tree, acl);
-        Ok(tree.node_ref(id).stat())
+        Ok(id)
     }
 
     fn delete(&mut self, tree: &mut Tree, path: &ZnodePath) -> Result<(), InconsistencyReason> {
@@ -240,7 +258,7 @@ impl Step<'_> {
         tree.preserve(id);
         tree.preserve(parent);
         tree.detach(id, path);
-        self.fire(EventKind::Deleted, path.clone(), acl);
+        self.fire(EventKind::Deleted, || path.clone(), &acl);
         self.touch_parent(tree, parent, parent_path, false);
         Ok(())
     }
@@ -275,8 +293,10 @@ impl Step<'_> {
         self.secret.without_acl += is_private;
     }
 
-    fn fire(&mut self, kind: EventKind, path: ZnodePath, acl: AclList) {
-        self.events.push(Event { kind, path, zxid: self.zxid, acl });
+    fn fire(&mut self, kind: EventKind, path: impl FnOnce() -> ZnodePath, acl: &AclList) {
+        if REPORTS {
+            self.events.push(Event { kind, path: path(), zxid: self.zxid, acl: acl.clone() });
+        }
     }
 }
 

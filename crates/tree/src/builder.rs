@@ -31,25 +31,32 @@ impl TreeBuilder {
         TreeBuilder::default()
     }
 
+    /// Prepares for `count` more znodes, so that the index does not have to grow.
+    pub fn reserve(&mut self, count: usize) {
+        self.tree.reserve(count);
+    }
+
     /// Adds a znode or a session.
     ///
     /// # Errors
     /// [`RestoreError`] if the path is none, or the znode or session has come before.
-    pub fn add(&mut self, image: Image) -> Result<(), RestoreError> {
+    pub fn add(&mut self, image: &Image) -> Result<(), RestoreError> {
         match image {
-            Image::Node(node) => self.add_node(&node),
-            Image::Session(session) => self.add_session(&session),
+            Image::Node(node) => self.add_node(node),
+            Image::Session(session) => self.add_session(session),
         }
     }
 
     fn add_node(&mut self, image: &NodeImage) -> Result<(), RestoreError> {
         let bad_path = || RestoreError::BadPath(image.path.clone());
-        let (parent, name) = image.path.rsplit_once('/').ok_or_else(bad_path)?;
+        let slash = path::last_slash(&image.path).ok_or_else(bad_path)?;
+        let (parent, name) = (&image.path[..slash], &image.path[slash + 1..]);
         let (parent, standing) = match (parent, name) {
             ("", "") => (NO_NODE, self.tree.root),
-            (_, "") => return Err(bad_path()),
+            (_, "") | (path::ROOT, _) => return Err(bad_path()),
             _ => {
-                let parent = self.place(parent).ok_or_else(bad_path)?;
+                let parent =
+                    self.tree.find_parent(parent).or_else(|| self.place(parent)).ok_or_else(bad_path)?;
                 (parent, self.tree.child(parent, name))
             }
         };

@@ -102,6 +102,10 @@ impl Texts {
 
     /// Moves the texts together into memory of just their size, because no more are to be expected. The memory before is returned.
     pub(crate) fn seal<'a>(&mut self, spans: impl Iterator<Item = &'a mut Span>) -> Vec<u8> {
+        if self.gaps == 0 {
+            let exact = self.bytes.clone();
+            return std::mem::replace(&mut self.bytes, exact);
+        }
         self.pack_into(spans, Vec::with_capacity(self.bytes.len() - self.gaps))
     }
 

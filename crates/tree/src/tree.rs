@@ -282,6 +282,11 @@ impl Tree {
         id
     }
 
+    /// Sizes the index for `count` more nodes.
+    pub(crate) fn reserve(&mut self, count: usize) {
+        self.index.reserve(count, |entry| spread(entry.hash));
+    }
+
     /// Puts a new node under its parent, uncounted.
     pub(crate) fn place(&mut self, node: Node, name: &str, data: Option<&[u8]>) -> NodeId {
         let parent = node.parent;

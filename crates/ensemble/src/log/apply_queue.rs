@@ -8,10 +8,9 @@ use crate::log::control;
 use crate::log::records::{DecodeMemory, Entry, decode_txn};
 use log::Batch;
 use quorum::VoterSet;
-use std::collections::VecDeque;
 
-/// How many bytes of the log are read at once.
-const READ_BYTES: usize = 4 << 20;
+/// How many bytes of the log are read at once; they and their entries should fit in the CPU cache.
+const READ_BYTES: usize = 512 << 10;
 /// How many batches are taken at once from what was fetched: so many are still in the processor's cache when they are applied.
 const TAKEN_MAX: usize = 256;
 
@@ -30,24 +29,34 @@ pub(crate) enum Content {
 }
 
 /// What is decoded and not applied yet.
+#[derive(Default)]
 pub(crate) struct ApplyQueue {
     memory: DecodeMemory,
-    decoded: VecDeque<Logged>,
+    decoded: Vec<Logged>,
+    /// How many of them are applied. They are dropped later, by the thread that decodes.
+    applied: usize,
 }
 
 impl ApplyQueue {
-    pub(crate) fn new() -> ApplyQueue {
-        ApplyQueue { memory: DecodeMemory::default(), decoded: VecDeque::new() }
-    }
-
     /// The batch that begins at `from`, if it is decoded.
     pub(crate) fn at(&self, from: i64) -> Option<&Logged> {
-        self.decoded.front().filter(|logged| logged.start == from)
+        self.decoded.get(self.applied).filter(|logged| logged.start == from)
     }
 
     /// The first batch was applied.
     pub(crate) fn advance(&mut self) {
-        self.decoded.pop_front();
+        self.applied += 1;
+    }
+
+    /// Whether all entries are applied.
+    pub(crate) fn is_applied(&self) -> bool {
+        self.applied == self.decoded.len()
+    }
+
+    /// Drops all entries.
+    pub(crate) fn clear(&mut self) {
+        self.decoded.clear();
+        self.applied = 0;
     }
 
     /// Decodes batches from `from` on, none at or behind `to`, unless the batch at `from` is there already.
@@ -55,17 +64,18 @@ impl ApplyQueue {
         if self.at(from).is_some() {
             return Ok(());
         }
-        self.decoded.clear();
+        self.clear();
         let (fetched, gap_end) = log.take_fetched(from, to, TAKEN_MAX);
         if fetched.is_empty() {
             let until = gap_end.filter(|end| *end > from).map_or(to, |end| end.min(to));
-            return self.read(log, from, until);
+            return self.read(log, from, until).map(drop);
         }
         fetched.iter().try_for_each(|batch| self.decode(batch))
     }
 
-    /// Reads what the log holds between two offsets, as much as one read gives.
-    fn read(&mut self, log: &ZnodeLog, from: i64, to: i64) -> Result<(), String> {
+    /// Reads what the log holds between two offsets, as much as one read gives. Returns the offset after it.
+    pub(crate) fn read(&mut self, log: &ZnodeLog, from: i64, to: i64) -> Result<i64, String> {
+        self.clear();
         let content = log.read_whole(from, to, READ_BYTES).map_err(|error| error.to_string())?;
         let mut end = from;
         for batch in Batch::iter(content) {
@@ -88,7 +98,7 @@ impl ApplyQueue {
             self.decode(&batch)?;
         }
         match end > from {
-            true => Ok(()),
+            true => Ok(end),
             false => Err(format!("__znodes ends at offset {from}, although it is committed up to {to}")),
         }
     }
@@ -99,7 +109,7 @@ impl ApplyQueue {
             None => Content::Control(control::voters(batch)),
         };
         let header = batch.header();
-        self.decoded.push_back(Logged {
+        self.decoded.push(Logged {
             start: header.base_offset,
             end: header.next_offset(),
             epoch: header.partition_leader_epoch,

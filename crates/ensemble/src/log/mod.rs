@@ -6,6 +6,7 @@
 mod acl_horizon;
 mod apply_queue;
 mod archive;
+mod chunks;
 mod committed;
 mod control;
 mod corruption;
@@ -20,14 +21,14 @@ mod znode_log;
 pub(crate) use acl_horizon::AclHorizon;
 pub(crate) use apply_queue::{ApplyQueue, Content, Logged};
 pub(crate) use archive::{Base, Catalog, segment_path};
+pub(crate) use chunks::Chunks;
 pub(crate) use origin::Origin;
 pub(crate) use records::{
-    DecodeMemory, EncodeMemory, Entry, RecordFault, SnapshotRecord, decode_snapshot_record, decode_txn,
-    encode_txn,
+    DecodeMemory, EncodeMemory, Entry, RecordFault, decode_snapshot_record, decode_txn, encode_txn,
 };
 pub(crate) use snapshot::{SnapshotFile, SnapshotReceiver, SnapshotWriter, Summary};
 pub(crate) use view::View;
-pub(crate) use znode_log::{DIR, Restoring, ZnodeLog};
+pub(crate) use znode_log::{DIR, ZnodeLog};
 
 /// The name of the topic.
 pub const ZNODES_TOPIC: &str = "__znodes";

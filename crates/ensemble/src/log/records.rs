@@ -10,8 +10,8 @@ use log::{Batch, BatchBuilder, Codec, EncodedHeaders, RecordView, Scratch};
 use std::borrow::Cow;
 use std::fmt::Write;
 use tree::{
-    Acl, AclList, Change, Changes, NodeImage, NodeView, Owner, PasswordDigest, Perms, RawStat, SessionId,
-    SessionImage, Txn, ZnodePath, Zxid,
+    Acl, AclList, Change, Changes, Image, NodeImage, NodeView, Owner, PasswordDigest, Perms, RawStat,
+    SessionId, SessionImage, Txn, ZnodePath, Zxid,
 };
 
 /// Keys of session records begin with this.
@@ -211,21 +211,18 @@ pub(crate) fn append_session(
     builder.append_encoded(session.last_offset, time_ms, key, value, &headers.encoded)
 }
 
-/// What a record of a snapshot holds.
-pub(crate) enum SnapshotRecord {
-    /// A live znode.
-    Node(NodeImage),
-    /// An open session.
-    Session(SessionImage),
-}
-
-/// Decodes a record of a snapshot.
-pub(crate) fn decode_snapshot_record(record: &RecordView<'_>) -> Result<SnapshotRecord, RecordFault> {
-    let fields = Fields::of(record)?;
+/// Decodes a record of a snapshot. The data refers to `shared`, the buffer that contains the record, or else is copied.
+#[inline]
+pub(crate) fn decode_snapshot_record(
+    record: &RecordView<'_>,
+    shared: Option<&Bytes>,
+) -> Result<Image, RecordFault> {
+    let mut fields = Fields::of(record)?;
+    fields.shared = shared;
     if fields.op == "open" {
         let (timeout_ms, password_sha256) = fields.session_value()?;
         let id = fields.session_id()?;
-        return Ok(SnapshotRecord::Session(SessionImage {
+        return Ok(Image::Session(SessionImage {
             id,
             timeout_ms,
             password_sha256,
@@ -235,7 +232,7 @@ pub(crate) fn decode_snapshot_record(record: &RecordView<'_>) -> Result<Snapshot
     if fields.op != "node" {
         return Err(fields.fault(format!("invalid snapshot operation {:?}", fields.op)));
     }
-    Ok(SnapshotRecord::Node(NodeImage {
+    Ok(Image::Node(NodeImage {
         path: fields.path()?,
         data: fields.data(),
         acl: fields.acl()?,
@@ -460,7 +457,7 @@ pub(super) struct Fields<'a> {
 impl<'a> Fields<'a> {
     #[inline(always)]
     pub(super) fn of(record: &RecordView<'a>) -> Result<Fields<'a>, RecordFault> {
-        let fault = |what: &str| RecordFault { offset: record.offset, what: what.to_owned() };
+        let fault = |what: &str| cold_fault(record.offset, what);
         let text = |bytes: &'a [u8]| text::utf8(bytes).ok_or_else(|| fault("a string is not valid UTF-8"));
         let mut fields = Fields {
             offset: record.offset,
@@ -580,6 +577,9 @@ impl<'a> Fields<'a> {
 
     pub(super) fn stat(&self) -> Result<RawStat, RecordFault> {
         let text = self.stat.ok_or_else(|| self.fault("the stat header is missing".to_owned()))?;
+        if let Some(stat) = text::full_stat(text.as_bytes()) {
+            return Ok(stat);
+        }
         let mut stat = RawStat::default();
         for part in text.split(',') {
             let pair =
@@ -609,6 +609,11 @@ impl<'a> Fields<'a> {
         let value = self.value.and_then(|value| std::str::from_utf8(value).ok()).unwrap_or_default();
         parse_session_value(value).ok_or_else(|| self.fault(format!("invalid session record {value:?}")))
     }
+}
+
+#[cold]
+fn cold_fault(offset: i64, what: &str) -> RecordFault {
+    RecordFault { offset, what: what.to_owned() }
 }
 
 fn parse_session_value(value: &str) -> Option<(i32, PasswordDigest)> {

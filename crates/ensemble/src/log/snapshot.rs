@@ -4,19 +4,20 @@
 //! how many records it holds; its records lie in offset order, so that it can be served as the head of the topic; a
 //! znode or session occurs once, at the offset of its last change.
 use crate::log::AclHorizon;
+use crate::log::chunks::Chunks;
 use crate::log::control;
-use crate::log::records::{HeaderText, SnapshotRecord, append_node, append_session, decode_snapshot_record};
-use base::{Disk, File, OpenMode};
+use crate::log::records::{HeaderText, append_node, append_session, decode_snapshot_record};
+use base::{Disk, File, OpenMode, World};
 use bytes::{Bytes, BytesMut};
 use log::builder::BuildError;
 use log::header::HEADER_SIZE;
-use log::{Batch, BatchBuilder, BatchHeader, RecordHeader, Scratch};
+use log::{Batch, BatchBuilder, BatchHeader, Codec, RecordHeader, Scratch};
 use quorum::{ControlRecord, LogOffset, VoterSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tree::{View, Zxid};
+use tree::{Image, TreeBuilder, View, Zxid};
 
 /// The ending of snapshot files, KRaft's.
 const SUFFIX: &str = ".checkpoint";
@@ -28,10 +29,8 @@ const DAMAGED_SUFFIX: &str = ".damaged";
 const BATCH_BYTES: usize = 64 << 10;
 /// Room for the record that goes beyond that, unless it is a large one.
 const BATCH_ROOM_BYTES: usize = 2 << 10;
-/// How many bytes are read at once when a snapshot is loaded.
-const LOAD_BYTES: usize = 4 << 20;
-/// A batch of a snapshot can't be larger than its last record allows: the largest znode and some headers.
-const BATCH_BYTES_MAX: usize = 256 << 20;
+/// No record is smaller; this bounds the number that a header can make the tree reserve memory for.
+const RECORD_BYTES_MIN: u64 = 80;
 /// Control record type of the first batch (`SnapshotHeader`).
 const SNAPSHOT_HEADER: i16 = 3;
 
@@ -80,108 +79,124 @@ pub(crate) struct SnapshotFile {
     read_ms: AtomicU64,
 }
 
+/// The decoded content of one chunk of the file.
+#[derive(Default)]
+struct Decoded {
+    /// The number of records in the snapshot, if the chunk contains its header.
+    declared: u64,
+    images: Vec<Image>,
+}
+
+/// Verifies the batches of a snapshot in order and records their positions.
+struct Scan {
+    chunks: Chunks,
+    end: LogOffset,
+    decodes_records: bool,
+    position: u64,
+    places: Vec<Place>,
+    summary: Option<Summary>,
+    records: u64,
+}
+
+impl Scan {
+    /// Reads the next chunk, and returns whether more follow.
+    fn read(&mut self, decoded: &mut Decoded) -> io::Result<bool> {
+        decoded.declared = 0;
+        decoded.images.clear();
+        let mut scratch = Scratch::new();
+        for batch in Batch::iter(self.chunks.next()?.unwrap_or_default()) {
+            let batch = batch.map_err(corrupt)?;
+            let (header, position) = (batch.header(), self.position);
+            if !batch.crc_is_valid() {
+                return Err(corrupt(format!("the batch at byte {position} has a wrong CRC")));
+            }
+            self.places.push(Place {
+                last_offset: header.last_offset(),
+                position,
+                size: batch.size() as u32,
+            });
+            self.position += batch.size() as u64;
+            if header.is_control() {
+                let summary = declared_summary(&batch, self.end, &mut scratch);
+                decoded.declared =
+                    self.summary.insert(summary.ok_or_else(|| corrupt("its header is corrupt"))?).records;
+                continue;
+            }
+            self.records += u64::try_from(header.record_count).map_err(corrupt)?;
+            if self.decodes_records {
+                let shared = (header.codec() == Some(Codec::None)).then_some(batch.body());
+                for record in batch.records(&mut scratch).map_err(corrupt)? {
+                    decoded
+                        .images
+                        .push(decode_snapshot_record(&record.map_err(corrupt)?, shared).map_err(corrupt)?);
+                }
+            }
+        }
+        Ok(self.chunks.has_more())
+    }
+}
+
 impl SnapshotFile {
-    /// Opens a snapshot, checks all of it, and hands every record to `visit`.
+    /// Opens a snapshot and verifies its CRCs and record count. Records are decoded only if there is a `tree` to add them to.
     pub(crate) fn load(
-        disk: &dyn Disk,
+        world: &World,
         path: &Path,
-        visit: impl FnMut(SnapshotRecord) -> io::Result<()>,
+        tree: Option<&mut TreeBuilder>,
     ) -> io::Result<SnapshotFile> {
         let end = end_of(path).ok_or_else(|| invalid(path, "invalid snapshot file name"))?;
-        SnapshotFile::load_as(disk, path, end, visit)
+        SnapshotFile::load_as(world, path, end, tree)
     }
 
     /// The same for a file whose name doesn't tell its end.
     fn load_as(
-        disk: &dyn Disk,
+        world: &World,
         path: &Path,
         end: LogOffset,
-        mut visit: impl FnMut(SnapshotRecord) -> io::Result<()>,
+        mut tree: Option<&mut TreeBuilder>,
     ) -> io::Result<SnapshotFile> {
-        let file = disk.open(path, OpenMode::Read)?;
+        let file = world.disk.open(path, OpenMode::Read)?;
         let size = file.length()?;
-        let mut snapshot = SnapshotFile {
+        let mut scan = Scan {
+            chunks: Chunks::new(file.clone())?,
             end,
-            path: path.to_owned(),
-            last_zxid: Zxid::NONE,
-            time_ms: 0,
-            voters: None,
-            secrecy: AclHorizon::unknown(end),
-            size,
-            file,
+            decodes_records: tree.is_some(),
+            position: 0,
             places: Vec::new(),
-            read_ms: AtomicU64::new(0),
+            summary: None,
+            records: 0,
         };
-        let mut scratch = Scratch::new();
-        let mut declared = None;
-        let mut found = 0_u64;
-        snapshot.scan(|batch| {
-            if batch.header().is_control() {
-                declared = Some(
-                    declared_summary(batch, end, &mut scratch)
-                        .ok_or_else(|| invalid(path, "its header is corrupt"))?,
-                );
-                return Ok(());
+        let build = |decoded: &mut Decoded| {
+            if let Some(tree) = &mut tree {
+                tree.reserve(decoded.declared.min(size / RECORD_BYTES_MIN) as usize);
+                decoded.images.iter().try_for_each(|image| tree.add(image)).map_err(corrupt)?;
             }
-            for record in batch.records(&mut scratch).map_err(|fault| invalid(path, &fault.to_string()))? {
-                let record = record.map_err(|fault| invalid(path, &fault.to_string()))?;
-                found += 1;
-                visit(decode_snapshot_record(&record).map_err(|fault| invalid(path, &fault.to_string()))?)?;
-            }
-            Ok(())
+            Ok(true)
+        };
+        world.workers.pipeline(|decoded| scan.read(decoded), build).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => invalid(path, &error.to_string()),
+            _ => error,
         })?;
-        match declared {
-            Some(summary) if summary.records == found => {
-                snapshot.last_zxid = summary.last_zxid;
-                snapshot.time_ms = summary.time_ms;
-                snapshot.voters = summary.voters;
-                snapshot.secrecy = summary.secrecy;
-                Ok(snapshot)
+        match scan.summary {
+            Some(Summary { records, last_zxid, time_ms, voters, secrecy }) if records == scan.records => {
+                let (path, places, read_ms) = (path.to_owned(), scan.places, AtomicU64::new(0));
+                Ok(SnapshotFile {
+                    end,
+                    path,
+                    last_zxid,
+                    time_ms,
+                    voters,
+                    secrecy,
+                    size,
+                    file,
+                    places,
+                    read_ms,
+                })
             }
-            _ => Err(invalid(
+            declared => Err(invalid(
                 path,
-                &format!("it contains {found} records, but its header declares {declared:?}"),
+                &format!("it contains {} records, but its header declares {declared:?}", scan.records),
             )),
         }
-    }
-
-    /// Reads all batches in order, checking lengths and CRCs, and notes where each lies.
-    fn scan(&mut self, mut visit: impl FnMut(&Batch) -> io::Result<()>) -> io::Result<()> {
-        let mut position = 0;
-        let mut buffer = BytesMut::new();
-        let mut filled_to = 0;
-        while position < self.size {
-            let needed = match buffer.first_chunk::<HEADER_SIZE>() {
-                Some(head) => BatchHeader::parse_head(head)
-                    .map_err(|fault| invalid(&self.path, &fault.to_string()))?
-                    .size(),
-                None => HEADER_SIZE,
-            };
-            if needed > BATCH_BYTES_MAX {
-                return Err(invalid(&self.path, "a batch exceeds the maximum size"));
-            }
-            if buffer.len() < needed {
-                let more = LOAD_BYTES.max(needed - buffer.len()).min((self.size - filled_to) as usize);
-                if more == 0 {
-                    return Err(invalid(&self.path, "it ends in the middle of a batch"));
-                }
-                let start = buffer.len();
-                buffer.resize(start + more, 0);
-                self.file.read_exact_at(&mut buffer[start..], filled_to)?;
-                filled_to += more as u64;
-                continue;
-            }
-            let bytes: Bytes = buffer.split_to(needed).freeze();
-            let batch = Batch::parse_one(&bytes).map_err(|fault| invalid(&self.path, &fault.to_string()))?;
-            if !batch.crc_is_valid() {
-                return Err(invalid(&self.path, &format!("the batch at byte {position} has a wrong CRC")));
-            }
-            visit(&batch)?;
-            let place = Place { last_offset: batch.header().last_offset(), position, size: needed as u32 };
-            self.places.push(place);
-            position += needed as u64;
-        }
-        Ok(())
     }
 
     /// The first record, in the order of offsets, at or after a time: (offset, timestamp).
@@ -445,13 +460,9 @@ impl SnapshotReceiver {
         self.file.sync_data()
     }
 
-    /// Checks the whole and hands every record to `visit`.
-    pub(crate) fn load(
-        &self,
-        disk: &dyn Disk,
-        visit: impl FnMut(SnapshotRecord) -> io::Result<()>,
-    ) -> io::Result<SnapshotFile> {
-        SnapshotFile::load_as(disk, &self.part, self.id, visit)
+    /// Verifies the file and adds its records to `tree`.
+    pub(crate) fn load(&self, world: &World, tree: &mut TreeBuilder) -> io::Result<SnapshotFile> {
+        SnapshotFile::load_as(world, &self.part, self.id, Some(tree))
     }
 
     /// Gives the snapshot that was found good its final name, durably.
@@ -524,6 +535,10 @@ fn declared_summary(batch: &Batch, end: LogOffset, scratch: &mut Scratch) -> Opt
     Some(Summary { records, last_zxid, time_ms, voters, secrecy })
 }
 
+fn corrupt(cause: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
+}
+
 fn invalid(path: &Path, what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("snapshot {}: {what}", path.display()))
 }
@@ -548,20 +563,63 @@ mod tests {
             View::Node(NodeView { path, data, acl: &acl, owner: Owner::Persistent, stat, last_offset })
         };
         let mut add = |path, offset| writer.add(view(path, offset)).expect("it can be encoded");
-        assert_eq!([add("/a", 1), add("/b", 2), add("/c", 3)], [true, true, false]);
+        assert_eq!([add("/", 1), add("/b", 2), add("/c", 3)], [true, true, false]);
         writer.write_batch().expect("written");
         assert!(writer.add(view("/c", 3)).expect("it can be encoded"));
         let written = writer.finish().expect("whole");
         assert_eq!(written.places.len(), 3, "the header and two batches");
-        let mut paths = Vec::new();
-        let loaded = SnapshotFile::load(&SystemDisk, &written.path, |record| {
-            if let SnapshotRecord::Node(node) = record {
-                paths.push((node.path.to_string(), node.last_offset));
-            }
-            Ok(())
-        });
+        let mut builder = TreeBuilder::new();
+        let loaded = SnapshotFile::load(&World::system(), &written.path, Some(&mut builder));
         let loaded = loaded.expect("it can be read");
         assert_eq!((loaded.size, loaded.secrecy), (written.size, secrecy));
-        assert_eq!(paths, [("/a".to_owned(), 1), ("/b".to_owned(), 2), ("/c".to_owned(), 3)]);
+        let tree = builder.finish(loaded.last_zxid).unwrap();
+        assert_eq!(["/", "/b", "/c"].map(|path| tree.get(path).unwrap().last_offset()), [1, 2, 3]);
+    }
+
+    #[test]
+    fn corruption_in_any_chunk_is_detected_with_and_without_decoding() {
+        let dir = tempfile::tempdir().unwrap();
+        let (data, acl) = (vec![b'x'; 500_000], AclList::open());
+        let summary = Summary {
+            records: 12,
+            last_zxid: Zxid(12),
+            time_ms: 7,
+            voters: None,
+            secrecy: AclHorizon::default(),
+        };
+        let mut writer =
+            SnapshotWriter::create(&SystemDisk, dir.path(), LogOffset::new(13, 1), &summary).unwrap();
+        for last_offset in 1..=12 {
+            // The root comes last, and every fourth batch is larger than a chunk.
+            let path = if last_offset == 12 { "/".to_owned() } else { format!("/{last_offset}") };
+            let data = Some(if last_offset % 4 == 0 { &data[..] } else { &data[..BATCH_BYTES] });
+            let node = NodeView {
+                path: &path,
+                data,
+                acl: &acl,
+                owner: Owner::Persistent,
+                stat: RawStat::default(),
+                last_offset,
+            };
+            assert!(writer.add(View::Node(node)).unwrap());
+            writer.write_batch().unwrap();
+        }
+        let (written, world, mut builder) = (writer.finish().unwrap(), World::system(), TreeBuilder::new());
+        let loaded = SnapshotFile::load(&world, &written.path, Some(&mut builder)).unwrap();
+        assert_eq!(loaded.read(9, 1, true, 0).unwrap(), written.read(9, 1, true, 0).unwrap());
+        assert_eq!(builder.finish(Zxid(12)).unwrap().node_count(), 12);
+        let intact = std::fs::read(&written.path).unwrap();
+        for start in written.places.iter().map(|place| place.position as usize) {
+            let mut flipped = intact.clone();
+            flipped[start + 80] ^= 1;
+            for content in [&flipped[..], &intact[..start], &intact[..start + 30], &intact[..start + 80]] {
+                std::fs::remove_file(&written.path).unwrap();
+                std::fs::write(&written.path, content).unwrap();
+                for tree in [None, Some(&mut TreeBuilder::new())] {
+                    let error = SnapshotFile::load(&world, &written.path, tree).err().unwrap();
+                    assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
+                }
+            }
+        }
     }
 }

@@ -8,7 +8,6 @@ use crate::log::committed;
 use crate::log::control;
 use crate::log::corruption::{self, IsOnlyVoter, Known, RecoveryAction};
 use crate::log::fetched::Fetched;
-use crate::log::records::SnapshotRecord;
 use crate::log::snapshot::{self, SnapshotFile, SnapshotWriter, Summary};
 use base::{Disk, Mutex, RwLock, World};
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tree::TreeBuilder;
 
 /// How much of the tail is kept in memory for readers: a few thousand transactions. Whoever is further behind reads the page cache.
 const TAIL_CACHE_BYTES: u64 = 1 << 20;
@@ -30,8 +30,6 @@ const ZERO_FILL_BYTES: u64 = 256 << 10;
 const SNAPSHOT_READ_MS: u64 = 10_000;
 /// How many snapshots are kept beyond the configured number because they are being read.
 const SNAPSHOTS_SPARED_MAX: usize = 3;
-/// How much is read at once to find the voter sets at start.
-const SCAN_BYTES: usize = 4 << 20;
 /// The file that says that flushed entries were lost.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
 /// The file that notes up to where the log was flushed.
@@ -43,13 +41,6 @@ const FLUSHED_MARK_BYTES_MAX: u64 = 64;
 const PAGE_CACHE_BYTES: u64 = 16 << 20;
 /// The folder of the topic's only partition.
 pub(crate) const DIR: &str = "__znodes-0";
-
-/// What the tree is restored from.
-pub(crate) enum Restoring {
-    /// A snapshot begins; what came before it was of a damaged one.
-    Anew,
-    Record(SnapshotRecord),
-}
 
 /// The log and its snapshots.
 pub(crate) struct ZnodeLog {
@@ -68,10 +59,12 @@ pub(crate) struct ZnodeLog {
     appended: AtomicU64,
     /// Held while files are archived or listed.
     archiving: Mutex<()>,
+    /// The offsets of the control batches after the newest snapshot, when the log was opened.
+    control_offsets: Vec<i64>,
 }
 
 impl ZnodeLog {
-    /// Opens the log below `dir` and hands the newest whole snapshot to `restore`. A damaged snapshot is set aside: the log tells again what
+    /// Opens the log below `dir` and loads the newest whole snapshot into `tree`. A damaged snapshot is set aside: the log tells again what
     /// followed an older one. Damage before the newest whole snapshot does no harm: the log begins behind it then, and a snapshot stands
     /// for what was before. Files are changed only once it is sure that the node can go on.
     pub(crate) fn open(
@@ -80,14 +73,14 @@ impl ZnodeLog {
         segment_bytes: u32,
         history: u64,
         is_only_voter: IsOnlyVoter<'_>,
-        restore: impl FnMut(Restoring) -> io::Result<()>,
+        tree: Option<&mut TreeBuilder>,
     ) -> io::Result<ZnodeLog> {
         let (parent, dir) = (dir, dir.join(DIR));
         let disk = &*world.disk;
         disk.create_dir_all(&dir)?;
         // Each time, because whoever made it may have been killed before this.
         disk.sync_dir(parent)?;
-        let Found { whole: snapshots, damaged } = find_snapshots(disk, &dir, restore)?;
+        let Found { whole: snapshots, damaged } = find_snapshots(&world, &dir, tree)?;
         let end = snapshots.last().map_or(LogOffset::default(), |snapshot| snapshot.end);
         // What a snapshot covers was flushed before the snapshot was, so that even a damaged one tells how far the log went.
         let covered = damaged.iter().filter_map(|path| snapshot::end_of(path)).map(|end| end.offset);
@@ -127,6 +120,8 @@ impl ZnodeLog {
         )?;
         // From here on the node goes on, and files may change.
         snapshot::remove_unfinished(disk, &dir)?;
+        let control_offsets =
+            examined.control_offsets().iter().copied().filter(|offset| *offset >= end.offset).collect();
         let log = examined.open().map_err(io::Error::other)?;
         if log.log_end_offset() < end.offset {
             log.truncate_fully_and_start_at(end.offset).map_err(io::Error::other)?;
@@ -151,6 +146,7 @@ impl ZnodeLog {
             history,
             appended,
             archiving: Mutex::default(),
+            control_offsets,
         };
         if verdict == RecoveryAction::Fetch {
             tracing::error!(
@@ -240,6 +236,11 @@ impl ZnodeLog {
         (fetched.take(from, to, max), fetched.begins_at())
     }
 
+    /// The offset, at most `to`, up to which the entries from `from` on are not in memory and must be read from the log.
+    pub(crate) fn unbuffered_end(&self, from: i64, to: i64) -> i64 {
+        self.fetched.lock().begins_at().map_or(to, |start| start.max(from).min(to))
+    }
+
     /// A count of bytes that grows with every append, by which a snapshot's worth is judged.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
@@ -263,26 +264,30 @@ impl ZnodeLog {
         self.note_flushed()
     }
 
-    /// Every voter set that the tail holds, with the offset of its record, in order.
+    /// The voter sets after the newest snapshot of a log that was just opened, with their offsets, in order.
     pub(crate) fn voter_sets(&self) -> io::Result<Vec<(i64, VoterSet)>> {
         let mut found = Vec::new();
-        let end = self.end();
-        let mut offset =
-            self.newest_snapshot().map_or(0, |snapshot| snapshot.offset).max(self.log.log_start_offset());
-        while offset < end {
-            let content = self.read_whole(offset, end, SCAN_BYTES).map_err(io::Error::other)?;
-            let from = offset;
-            for batch in Batch::iter(content).map_while(Result::ok) {
-                offset = batch.header().next_offset();
-                if batch.header().is_control() {
-                    found.extend(control::voters(&batch));
-                }
-            }
-            if offset == from {
-                return Err(io::Error::other(format!("cannot read offset {offset} of __znodes")));
-            }
+        for offset in &self.control_offsets {
+            let content = self.read_whole(*offset, self.end(), 1).map_err(io::Error::other)?;
+            let batch = Batch::parse_one(&content).map_err(|fault| {
+                io::Error::other(format!("cannot read offset {offset} of __znodes: {fault}"))
+            })?;
+            found.extend(control::voters(&batch));
         }
         Ok(found)
+    }
+
+    /// Evicts older entries from the page cache, now and after each fsync. Until this call they stay cached for the replay.
+    pub(crate) fn limit_page_cache(&self) {
+        self.log.shorten_page_cache(self.flushed(), PAGE_CACHE_BYTES);
+        self.log.set_config(LogConfig {
+            page_cache_bytes: PAGE_CACHE_BYTES,
+            ..LogConfig::clone(&self.log.config())
+        });
+    }
+
+    pub(crate) fn workers(&self) -> base::Workers {
+        self.world.workers
     }
 
     /// When the last batch was written, in milliseconds since 1970; `None` if there is none behind the snapshots.
@@ -565,29 +570,23 @@ struct Found {
 
 /// Looks at the snapshots of a folder and restores the newest whole one. A snapshot is whole once it has its name; one that can't be read
 /// is no longer what the disk had flushed.
-fn find_snapshots(
-    disk: &dyn Disk,
-    dir: &Path,
-    mut restore: impl FnMut(Restoring) -> io::Result<()>,
-) -> io::Result<Found> {
+fn find_snapshots(world: &World, dir: &Path, mut tree: Option<&mut TreeBuilder>) -> io::Result<Found> {
     let mut found = Found { whole: Vec::new(), damaged: Vec::new() };
-    for path in snapshot::list(disk, dir)? {
-        let loaded = match found.whole.is_empty() {
-            true => restore(Restoring::Anew)
-                .and_then(|()| SnapshotFile::load(disk, &path, |record| restore(Restoring::Record(record)))),
-            false => SnapshotFile::load(disk, &path, |_| Ok(())),
-        };
-        match loaded {
-            Ok(snapshot) => found.whole.push(Arc::new(snapshot)),
+    for path in snapshot::list(&*world.disk, dir)? {
+        match SnapshotFile::load(world, &path, tree.as_deref_mut()) {
+            Ok(snapshot) => {
+                found.whole.push(Arc::new(snapshot));
+                tree = None;
+            }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::error!(%error, "a snapshot of __znodes is corrupt; check the disk");
                 found.damaged.push(path);
+                if let Some(tree) = &mut tree {
+                    **tree = TreeBuilder::new();
+                }
             }
             Err(error) => return Err(error),
         }
-    }
-    if found.whole.is_empty() {
-        restore(Restoring::Anew)?;
     }
     found.whole.reverse();
     Ok(found)
@@ -602,7 +601,6 @@ fn log_config(segment_bytes: u32) -> LogConfig {
         retention_bytes: -1,
         cleanup: CleanupPolicy { delete: false, compact: false },
         max_message_bytes: u64::from(i32::MAX as u32),
-        page_cache_bytes: PAGE_CACHE_BYTES,
         zero_fill_bytes: ZERO_FILL_BYTES,
         // Readers keep their files open, and a delay would hold the space until the next snapshot.
         file_delete_delay_ms: 0,
@@ -666,7 +664,7 @@ mod tests {
     use tree::Zxid;
 
     fn open(folder: &Path) -> ZnodeLog {
-        ZnodeLog::open(World::system(), folder, 1 << 20, 100, &|_| false, |_| Ok(())).unwrap()
+        ZnodeLog::open(World::system(), folder, 1 << 20, 100, &|_| false, None).unwrap()
     }
 
     #[test]
@@ -698,8 +696,7 @@ mod tests {
     #[test]
     fn replaced_snapshots_are_left_for_the_caller_to_remove() {
         let folder = tempfile::tempdir().unwrap();
-        let log =
-            ZnodeLog::open(World::system(), folder.path(), 1 << 20, 100, &|_| true, |_| Ok(())).unwrap();
+        let log = ZnodeLog::open(World::system(), folder.path(), 1 << 20, 100, &|_| true, None).unwrap();
         let secrecy = AclHorizon::default();
         let summary = Summary { records: 0, last_zxid: Zxid(0), time_ms: 1, voters: None, secrecy };
         let snapshot = |end| log.begin_snapshot(end, &summary).unwrap().finish().unwrap();

@@ -9,9 +9,12 @@ use crate::order::Order;
 use crate::order::forwards::Matched;
 use crate::order::sequencer::{Sequencer, Waiting, Work, results_of};
 use crate::state::{Outcome, Recipients, Refusal, State, Writing, complete};
+use std::ops::Range;
 
 /// How many transactions are applied before readers get their turn.
 const APPLIED_AT_ONCE_MAX: usize = 256;
+/// From this many offsets on, a second thread reads and decodes the log while the tree is updated.
+const READ_AHEAD_OFFSETS_MIN: i64 = 10_000;
 
 /// Why the tree can't be moved on at the moment.
 pub(crate) enum Halt {
@@ -47,7 +50,7 @@ impl Order {
                 }
                 Work::Txn(txn, plan) => {
                     room -= 1;
-                    writing.apply(&txn)?;
+                    writing.apply(&txn, true)?;
                     if let Some(done) = done {
                         let results = results_of(&plan, &txn, writing.stats());
                         done(Outcome { zxid: txn.zxid, result: Ok(results) }, &writing.view());
@@ -83,14 +86,60 @@ impl Order {
         if from >= to {
             return Ok(());
         }
+        if to - from >= READ_AHEAD_OFFSETS_MIN && upcoming.at(from).is_none() {
+            let until = log.unbuffered_end(from, to);
+            if until - from >= READ_AHEAD_OFFSETS_MIN {
+                return self.replay(log, state, from..until, recipients);
+            }
+        }
         match upcoming.fill(log, from, to) {
             Ok(()) => {}
             // A snapshot took the place of tree and log meanwhile.
             Err(_) if state.read().applied_end != from => return Ok(()),
             Err(error) => return Err(Halt::Failed(error)),
         }
+        self.follow_decoded(state, to, &mut upcoming, recipients)?;
+        if upcoming.is_applied() {
+            upcoming.clear();
+        }
+        Ok(())
+    }
+
+    /// Applies a long range of the log. It ends early if a snapshot replaces the tree.
+    fn replay(
+        &self,
+        log: &ZnodeLog,
+        state: &State,
+        range: Range<i64>,
+        recipients: &Recipients,
+    ) -> Result<(), Halt> {
+        let mut next = range.start;
+        let read = |queue: &mut ApplyQueue| match queue.read(log, next, range.end) {
+            Ok(end) => {
+                next = end;
+                Ok(next < range.end)
+            }
+            Err(_) if state.read().applied_end > next => Ok(false),
+            Err(error) => Err(Halt::Failed(error)),
+        };
+        log.workers().pipeline(read, |queue| {
+            self.follow_decoded(state, range.end, queue, recipients)?;
+            let applied_end = state.read().applied_end;
+            state.announce(applied_end);
+            Ok(queue.is_applied())
+        })
+    }
+
+    /// Applies the decoded entries below `to`.
+    fn follow_decoded(
+        &self,
+        state: &State,
+        to: i64,
+        upcoming: &mut ApplyQueue,
+        recipients: &Recipients,
+    ) -> Result<(), Halt> {
         loop {
-            let followed = self.follow_some(state, to, &mut upcoming, recipients);
+            let followed = self.follow_some(state, to, upcoming, recipients);
             recipients.tell();
             if !followed? {
                 return Ok(());
@@ -109,6 +158,8 @@ impl Order {
         let mut sequencer = self.sequencer.lock();
         recipients.are_few.set(sequencer.is_calm());
         let mut writing = state.write(recipients);
+        // Completing a request also runs the reads after it, which can add watches.
+        let is_observed = sequencer.outstanding() > 0 || writing.has_watches();
         for _ in 0..APPLIED_AT_ONCE_MAX {
             let next = upcoming.at(writing.applied_end).filter(|next| next.start < to);
             let Some(Logged { end, epoch, content, .. }) = next else {
@@ -116,7 +167,9 @@ impl Order {
                 return Ok(false);
             };
             match content {
-                Content::Entry(entry) => self.apply_entry(&mut sequencer, &mut writing, entry)?,
+                Content::Entry(entry) => {
+                    self.apply_entry(&mut sequencer, &mut writing, entry, is_observed)?
+                }
                 Content::Control(voters) => writing.pass(*end, voters.clone()),
             }
             writing.set_epoch(*epoch);
@@ -133,6 +186,7 @@ impl Order {
         sequencer: &mut Sequencer,
         writing: &mut Writing<'_>,
         entry: &Entry,
+        is_observed: bool,
     ) -> Result<(), Halt> {
         let Entry { txn, origin, acls_told } = entry;
         let own = self.place.own;
@@ -148,7 +202,7 @@ impl Order {
             }
             waiting = Some((done, plan));
         }
-        writing.apply(txn).map_err(Halt::Failed)?;
+        writing.apply(txn, is_observed || waiting.is_some()).map_err(Halt::Failed)?;
         writing.note_acls_told(*acls_told);
         if let Some((done, plan)) = waiting {
             let result = plan.map(|plan| results_of(&plan, txn, writing.stats()));

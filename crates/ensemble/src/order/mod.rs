@@ -88,7 +88,7 @@ impl Order {
             place,
             wakes,
             measures,
-            upcoming: Mutex::new(ApplyQueue::new()),
+            upcoming: Mutex::default(),
             sequencer: Mutex::new(Sequencer::new()),
             elected: Mutex::new(None),
             leading: watch::Sender::new(None),

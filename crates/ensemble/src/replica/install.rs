@@ -1,15 +1,15 @@
 //! A snapshot of another node, which is to take the place of this node's log and tree: it fell behind the others' logs, or is new.
 //!
 //! Invariant: a snapshot is judged as a whole before anything of the old state goes.
-use crate::log::{SnapshotFile, SnapshotReceiver, SnapshotRecord};
+use crate::log::{SnapshotFile, SnapshotReceiver};
 use crate::replica::Consensus;
 use crate::state::Restored;
-use base::Disk;
+use base::{Disk, World};
 use kafka_wire::Records;
 use quorum::SnapshotPiece;
 use std::io;
 use std::path::Path;
-use tree::{Image, Tree, TreeBuilder};
+use tree::{Tree, TreeBuilder};
 
 impl Consensus {
     /// Writes a piece of the snapshot that is being fetched.
@@ -37,12 +37,13 @@ impl Consensus {
 
 /// Checks a received snapshot and gives it its name; `None` if it can't be used and is to be fetched again.
 pub(crate) fn judge(
-    disk: &dyn Disk,
+    world: &World,
     receiver: &SnapshotReceiver,
 ) -> Result<Option<(SnapshotFile, Restored)>, String> {
+    let disk = &*world.disk;
     let kept = |error: io::Error| format!("storing a received snapshot: {error}");
     receiver.sync().map_err(kept)?;
-    let (snapshot, tree) = match load(disk, receiver) {
+    let (snapshot, tree) = match load(world, receiver) {
         Ok(loaded) => loaded,
         Err(error) => {
             tracing::warn!(%error, "a received snapshot is unusable; fetching it again");
@@ -56,15 +57,9 @@ pub(crate) fn judge(
     Ok(Some((snapshot, restored)))
 }
 
-fn load(disk: &dyn Disk, receiver: &SnapshotReceiver) -> io::Result<(SnapshotFile, Tree)> {
+fn load(world: &World, receiver: &SnapshotReceiver) -> io::Result<(SnapshotFile, Tree)> {
     let mut builder = TreeBuilder::new();
-    let snapshot = receiver.load(disk, |record| {
-        let image = match record {
-            SnapshotRecord::Node(node) => Image::Node(node),
-            SnapshotRecord::Session(session) => Image::Session(session),
-        };
-        builder.add(image).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
-    })?;
+    let snapshot = receiver.load(world, &mut builder)?;
     let tree = builder
         .finish(snapshot.last_zxid)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;

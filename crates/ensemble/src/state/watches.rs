@@ -122,6 +122,10 @@ impl Watches {
         *self = Watches { next: self.next, ..Watches::default() };
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
     /// Makes a watcher known; it has no watches yet.
     pub fn register(&mut self, subscriber: Arc<dyn Subscriber>) -> WatcherId {
         self.next += 1;

@@ -39,11 +39,18 @@ impl<'a> Writing<'a> {
         ReadView::new(&self.shared, &self.state.watches, Some(self.recipients))
     }
 
+    /// Whether any watch is set. Only a holder of the tree's lock can add one.
+    pub(crate) fn has_watches(&self) -> bool {
+        !self.state.watches.lock().is_empty()
+    }
+
     /// Applies one transaction. Sessions that it ends are told by [`Writing::conclude`], behind its answer.
-    pub(crate) fn apply(&mut self, txn: &Txn) -> Result<(), String> {
+    /// Unless a request or a watch can observe it, no stats and events are computed.
+    pub(crate) fn apply(&mut self, txn: &Txn, is_observed: bool) -> Result<(), String> {
         let Shared { tree, applied, .. } = &mut *self.shared;
         applied.clear();
-        tree.apply(txn, applied).map_err(|misfit| misfit.to_string())?;
+        let result = if is_observed { tree.apply(txn, applied) } else { tree.replay(txn, applied) };
+        result.map_err(|misfit| misfit.to_string())?;
         self.shared.applied_end = txn.last_offset() + 1;
         if self.shared.applied.secret.all > 0 {
             self.shared.secrecy.secret_below = self.shared.applied_end;

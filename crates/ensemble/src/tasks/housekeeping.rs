@@ -31,6 +31,17 @@ pub(crate) async fn note_flushed(core: Arc<Core>) {
     }
 }
 
+/// Limits the log's use of the page cache once the entries that existed at startup are applied.
+pub(crate) async fn limit_page_cache(core: Arc<Core>) {
+    let end = core.log.end();
+    if core.state.subscribe().wait_for(|applied| *applied >= end).await.is_err() {
+        return;
+    }
+    if let Err(error) = core.world.workers.blocking(move || core.log.limit_page_cache()).await {
+        tracing::warn!(%error, "cannot limit the page cache of __znodes");
+    }
+}
+
 /// Clears away what a busy time left, once it is over: readers at the tail have read the newest batches long since, and the allocator
 /// holds memory that nobody uses. An idle node stays as it is and isn't looked at.
 pub(crate) async fn settle(core: Arc<Core>) {

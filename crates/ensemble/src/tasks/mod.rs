@@ -56,6 +56,7 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         tokio::spawn(reaper::run(core.clone())),
         tokio::spawn(housekeeping::note_flushed(core.clone())),
         tokio::spawn(housekeeping::settle(core.clone())),
+        tokio::spawn(housekeeping::limit_page_cache(core.clone())),
         tokio::spawn(retention::run(core.clone())),
         tokio::spawn(members::run(core.clone())),
     ];

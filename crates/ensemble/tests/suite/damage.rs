@@ -200,3 +200,30 @@ async fn no_lost_bit_destroys_anything() {
     }
     assert!(outcomes.iter().all(|count| *count > 3), "{outcomes:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_that_is_replayed_with_read_ahead_gives_the_same_znodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = config(dir.path(), 100_000);
+    let (node, client) = serving(&config).await;
+    let create = |i| Write::Create {
+        path: format!("/n{i}"),
+        data: Some(format!("{i:200}").into()),
+        mode: CreateMode::Persistent,
+        acl: None,
+    };
+    for first in (0..12_000).step_by(500) {
+        let set = Write::Set { path: format!("/n{}", first / 2), data: None, version: -1 };
+        client.multi((first..first + 500).map(create).chain([set]).collect()).await.unwrap();
+    }
+    let mut expected = Vec::new();
+    for path in (0..12_000).map(|i| format!("/n{i}")).chain(["/".to_owned()]) {
+        expected.push((client.get(&path).await.unwrap().unwrap(), path));
+    }
+    node.abandon().await;
+    let (node, client) = serving(&config).await;
+    for (znode, path) in expected {
+        assert_eq!(client.get(&path).await.unwrap(), Some(znode), "{path}");
+    }
+    node.stop().await.unwrap();
+}

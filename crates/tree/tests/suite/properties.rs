@@ -122,7 +122,7 @@ fn images_of(tree: &mut Tree) -> Vec<Image> {
 fn restored(images: impl IntoIterator<Item = Image>, last: Zxid) -> Tree {
     let mut builder = TreeBuilder::new();
     for image in images {
-        builder.add(image).expect("the image is new");
+        builder.add(&image).expect("the image is new");
     }
     builder.finish(last).expect("the tree is whole")
 }
@@ -327,7 +327,7 @@ mod restore_errors {
     fn restore(images: Vec<Image>) -> Option<RestoreError> {
         let mut builder = TreeBuilder::new();
         for image in images {
-            if let Err(error) = builder.add(image) {
+            if let Err(error) = builder.add(&image) {
                 return Some(error);
             }
         }
