@@ -23,8 +23,6 @@ const IDLE: Duration = Duration::from_secs(5);
 const IDLE_CPU: &str = "idle CPU ms per second";
 pub(crate) const RESTART_MS: &str = "restart ms";
 const ROOT: &str = "/million";
-const ZNODES_ROW: &str = "memory with 1 million znodes";
-const SESSIONS_ROW: &str = "memory with 10,000 sessions";
 
 pub(super) fn workloads(quick: bool) -> Vec<Workload> {
     let (rounds, sizes): (_, &[usize]) = if quick { (1, &[1]) } else { (ROUNDS, &[1, 3]) };
@@ -34,8 +32,8 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
     };
     let mut workloads = Vec::new();
     for nodes in sizes.iter().copied() {
-        workloads.push(workload("sessions-10000", nodes, sessions).goal(SESSIONS_ROW, RSS_MIB, 0.1));
-        workloads.push(workload("znodes-1000000/100B", nodes, znodes).goal(ZNODES_ROW, RSS_MIB, 0.2));
+        workloads.push(workload("sessions-10000", nodes, sessions));
+        workloads.push(workload("znodes-1000000/100B", nodes, znodes));
         if !quick {
             workloads.push(workload("idle", nodes, idle));
         }

@@ -1,5 +1,6 @@
 //! Workloads of ZooKeeper clients, and the load generators behind them.
 mod footprint;
+mod java_client;
 mod link;
 pub(crate) mod load;
 mod minimal_server;
@@ -21,7 +22,8 @@ use super::workload::{State, Workload};
 
 /// All of them, or those of the short run.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
-    let mut workloads = throughput::workloads(quick);
+    let mut workloads = Vec::from(java_client::workloads());
+    workloads.extend(throughput::workloads(quick));
     if !quick {
         workloads.extend(sessions::workloads());
         workloads.extend(rejoin::workloads());

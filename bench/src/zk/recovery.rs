@@ -18,9 +18,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT_US: u64 = 60_000_000;
 /// How long clients write before the leader is killed.
 const LOAD: Duration = Duration::from_millis(500);
-const THIRD: f64 = 1.0 / 3.0;
-const START_ROW: &str = "start to first acknowledged write";
-const RECOVERY_ROW: &str = "recovery after kill -9 of the leader, 3 nodes";
 /// Of the client that waits least.
 const FIRST_MS: &str = "ms, first client";
 
@@ -29,10 +26,9 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
     let starts = sizes.iter().map(|nodes| {
         Workload::new(format!("zk/start/{}", nodes_name(*nodes)), Kind::ZooKeeper, *nodes, start)
             .state(State::Prepared)
-            .goal(START_ROW, TOOK_MS, THIRD)
     });
     let recovery = Workload::new("zk/recovery/3nodes", Kind::ZooKeeper, 3, recovery);
-    starts.chain([recovery.state(State::Fresh).goal(RECOVERY_ROW, TOOK_MS, THIRD)]).collect()
+    starts.chain([recovery.state(State::Fresh)]).collect()
 }
 
 /// From the start of the processes to the first acknowledged write.

@@ -6,7 +6,7 @@ use super::session::{Session, command};
 use crate::figures::{Figure, MINIMAL_P99_US, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::process::own_cpu;
 use crate::server::{Cluster, Kind};
-use crate::workload::{Plan, Workload};
+use crate::workload::{Baseline, Plan, Workload};
 use anyhow::{Context as _, Result};
 use jute::{PathRequest, Request};
 use std::time::Duration;
@@ -24,11 +24,8 @@ const EPHEMERAL: i32 = 1;
 /// What the load generator spends; it shows that the server is the bottleneck.
 const GENERATOR_US: &str = "generator CPU us per operation";
 const WRITES_PER_FSYNC: &str = "writes per fsync";
-const SMALL_WRITES_ROW: &str = "ZooKeeper writes of 100 B with fsync, per server CPU-second";
-const LARGE_WRITES_ROW: &str = "ZooKeeper writes of 1 KiB with fsync, per server CPU-second";
-const WRITES_ROW: &str = "ZooKeeper writes with fsync, per second";
-const READS_ROW: &str = "ZooKeeper reads, per server CPU-second";
-const WRITE_P99_ROW: &str = "ZooKeeper write p99, open loop at half of the peer's maximum";
+const SINGLE_WRITE_ROW: &str = "single synchronous znode write, median";
+const MINIMAL: Baseline = Baseline { name: "a minimal server", figure: "p50 us of the minimal server" };
 
 /// The whole matrix, or a part of it that has something of every goal.
 pub(super) fn workloads(quick: bool) -> Vec<Workload> {
@@ -46,6 +43,7 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
 fn quick_cases(nodes: usize, workloads: &mut Vec<Workload>) {
     let case = |op| Case::new(op, SMALL, MANY, nodes);
     workloads.extend([Op::Create, Op::Set, Op::Multi].map(|op| case(op).closed()));
+    workloads.extend(single_client(Op::Set, SMALL, nodes));
     if nodes == 1 {
         workloads.push(case(Op::Set).open());
         workloads.push(case(Op::Get).closed());
@@ -57,13 +55,21 @@ fn full_cases(nodes: usize, workloads: &mut Vec<Workload>) {
     for bytes in [SMALL, LARGE] {
         workloads.extend(ALL.map(|op| Case::new(op, bytes, MANY, nodes).closed()));
         workloads.extend(ALL.map(|op| Case::new(op, bytes, MANY, nodes).open()));
-        workloads.extend(ALL.map(|op| Case::new(op, bytes, ONE, nodes).closed()));
+        workloads.extend(ALL.into_iter().flat_map(|op| single_client(op, bytes, nodes)));
     }
     if nodes == 1 {
         // These show how group commit grows with the number of requests in flight.
         workloads
             .extend([10, 100, 1_000].map(|window| Case::new(Op::Create, SMALL, (1, window), nodes).closed()));
     }
+}
+
+fn single_client(op: Op, bytes: usize, nodes: usize) -> Vec<Workload> {
+    let case = Case::new(op, bytes, ONE, nodes);
+    if nodes == 1 || !case.is_single_write() {
+        return vec![case.closed()];
+    }
+    [Role::Leader, Role::Follower].map(|role| Case { role: Some(role), ..case }.closed()).into()
 }
 
 /// Runs gets and sets at full speed for one turn.
@@ -120,6 +126,13 @@ impl Op {
     }
 }
 
+/// A follower forwards writes, so both sides must be measured at nodes with the same role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Leader,
+    Follower,
+}
+
 /// One point of the matrix.
 #[derive(Clone, Copy, Debug)]
 struct Case {
@@ -128,34 +141,39 @@ struct Case {
     connections: usize,
     window: usize,
     nodes: usize,
+    /// Whether all clients connect to one follower or to the leader, instead of to the nodes in turn.
+    role: Option<Role>,
 }
 
 impl Case {
     fn new(op: Op, bytes: usize, (connections, window): (usize, usize), nodes: usize) -> Case {
-        Case { op, bytes, connections, window, nodes }
+        Case { op, bytes, connections, window, nodes, role: None }
     }
 
     fn closed_name(self) -> String {
-        let Case { op, bytes, connections, window, nodes } = self;
-        format!("zk/{}/{}/{connections}x{window}/{}", op.name(), size_name(bytes), nodes_name(nodes))
+        let Case { op, bytes, connections, window, nodes, role } = self;
+        let role = match role {
+            None => "",
+            Some(Role::Leader) => "leader/",
+            Some(Role::Follower) => "follower/",
+        };
+        format!("zk/{}/{}/{connections}x{window}/{role}{}", op.name(), size_name(bytes), nodes_name(nodes))
     }
 
     fn closed(self) -> Workload {
         let run =
             move |cluster: &mut Cluster, plan: &Plan| self.measure(cluster, plan, Pace::Window(self.window));
         let workload = Workload::new(self.closed_name(), Kind::ZooKeeper, self.nodes, run);
-        if (self.connections, self.window) != MANY {
+        if !self.is_single_write() {
             return workload;
         }
-        match self.op {
-            Op::Create | Op::Set | Op::Multi => {
-                let (row, ratio) =
-                    if self.bytes == SMALL { (SMALL_WRITES_ROW, 6.0) } else { (LARGE_WRITES_ROW, 4.0) };
-                workload.goal(row, PER_CPU_SECOND, ratio).goal(WRITES_ROW, PER_SECOND, 2.0)
-            }
-            Op::Get => workload.goal(READS_ROW, PER_CPU_SECOND, 5.0),
-            Op::Ephemeral | Op::Mixed => workload,
-        }
+        let workload = workload.goal(SINGLE_WRITE_ROW, P50_US, 0.8);
+        if self.writes_alone() { workload.goal_by(MINIMAL, SINGLE_WRITE_ROW, P50_US, 1.2) } else { workload }
+    }
+
+    /// Whether this case has the latency goal.
+    fn is_single_write(self) -> bool {
+        (self.op, self.bytes, (self.connections, self.window)) == (Op::Set, SMALL, ONE)
     }
 
     /// At half of the rate that the peer reaches in the closed loop.
@@ -165,14 +183,7 @@ impl Case {
             self.measure(cluster, plan, Pace::Rate(rate))
         };
         let name = format!("zk/{}/{}/open/{}", self.op.name(), size_name(self.bytes), nodes_name(self.nodes));
-        let workload = Workload::new(name, Kind::ZooKeeper, self.nodes, run).half_of(self.closed_name());
-        match self.op {
-            // On one node, the paired ratios scatter too much to decide a goal.
-            Op::Create | Op::Set | Op::Multi if self.nodes > 1 => {
-                workload.goal(WRITE_P99_ROW, P99_US, 1.0 / 3.0)
-            }
-            _ => workload,
-        }
+        Workload::new(name, Kind::ZooKeeper, self.nodes, run).half_of(self.closed_name())
     }
 
     /// Whether it is all writes to a single node, whose latency has a floor that one program can show.
@@ -191,7 +202,14 @@ impl Case {
         }
         setup.everywhere(cluster)?;
         let script = self.op.script(&root, self.connections, self.bytes);
-        let mut load = Load::open(cluster.clock(), cluster.zookeeper(), self.connections)?;
+        let addresses = match self.role {
+            None => cluster.zookeeper(),
+            Some(role) => {
+                let node = (super::leader(cluster)? + usize::from(role == Role::Follower)) % self.nodes;
+                &cluster.zookeeper()[node..=node]
+            }
+        };
+        let mut load = Load::open(cluster.clock(), addresses, self.connections)?;
         let count_fsyncs = || self.writes_alone().then(|| fsyncs(cluster)).transpose();
         let fsyncs_before = count_fsyncs()?;
         let before = (cluster.usage()?.cpu, own_cpu()?);
@@ -211,7 +229,7 @@ impl Case {
         figures.extend(
             fsyncs.map(|fsyncs| Figure::higher(WRITES_PER_FSYNC, outcome.operations as f64 / fsyncs)),
         );
-        if let Pace::Rate(_) = pace
+        if (matches!(pace, Pace::Rate(_)) || self.is_single_write())
             && self.writes_alone()
             && cluster.kind() == Kind::Zoolog
         {
@@ -220,6 +238,7 @@ impl Case {
             rustix::fs::sync();
             let folder = cluster.data().next().context("a node's folder")?;
             let floor = minimal_server::run(cluster.clock(), &folder, &script, self.connections, pace, &end)?;
+            figures.push(Figure::lower(MINIMAL.figure, floor.latency_us.value_at_quantile(0.5) as f64));
             figures.push(Figure::lower(MINIMAL_P99_US, floor.latency_us.value_at_quantile(0.99) as f64));
         }
         Ok(figures)

@@ -1,0 +1,82 @@
+//! Apache's Java client with 100 synchronous sessions and 90% reads; the program is bench/clients/SyncSessions.java.
+//!
+//! One JVM serves all runs of both sides, so that both get their load from equally warm client code.
+use super::throughput::nodes_name;
+use crate::figures::{Figure, PER_CPU_SECOND, PER_SECOND};
+use crate::launch::ZOOKEEPER;
+use crate::server::{Cluster, Context, Kind};
+use crate::workload::{Plan, Workload};
+use anyhow::{Context as _, Result};
+use std::cell::Cell;
+use std::io::{BufRead as _, BufReader, Lines, Write as _};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::rc::Rc;
+use tempfile::NamedTempFile;
+
+const PROGRAM: &str = include_str!("../../clients/SyncSessions.java");
+const ROW: &str = "Java ZooKeeper client, 100 synchronous sessions, 90% reads";
+
+pub(super) fn workloads() -> [Workload; 2] {
+    let shared = Rc::new(Cell::new(None));
+    [1, 3].map(|nodes| {
+        let shared = Rc::clone(&shared);
+        let run = move |cluster: &mut Cluster, plan: &Plan| {
+            // A client that fails is not used again.
+            let mut client = shared.take().map_or_else(|| Client::start(cluster.context()), Ok)?;
+            let figures = client.measure(cluster, plan)?;
+            shared.set(Some(client));
+            Ok(figures)
+        };
+        let name = format!("zk/java-mixed90-10/100B/100x1/{}", nodes_name(nodes));
+        Workload::new(name, Kind::ZooKeeper, nodes, run).goal(ROW, PER_CPU_SECOND, 5.0)
+    })
+}
+
+/// The running JVM.
+struct Client {
+    process: Child,
+    output: Lines<BufReader<ChildStdout>>,
+    _source: NamedTempFile,
+}
+
+impl Client {
+    fn start(context: &Context) -> Result<Client> {
+        let mut source = NamedTempFile::with_suffix(".java")?;
+        source.write_all(PROGRAM.as_bytes())?;
+        let mut command = Command::new("java");
+        command.args(["-Xmx256M", "-Dslf4j.internal.verbosity=ERROR", "-cp"]);
+        command.arg(context.jars.join(ZOOKEEPER).join("*")).arg(source.path());
+        let mut process =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("starting java")?;
+        let output = BufReader::new(process.stdout.take().context("the Java client has no output")?).lines();
+        Ok(Client { process, output, _source: source })
+    }
+
+    fn measure(&mut self, cluster: &Cluster, plan: &Plan) -> Result<Vec<Figure>> {
+        let addresses: Vec<String> = cluster.zookeeper().iter().map(ToString::to_string).collect();
+        self.execute(&format!("open {}", addresses.join(",")))?;
+        let (cpu_before, start_us) = (cluster.usage()?.cpu, crate::now_us(cluster.clock()));
+        let requests = self.execute(&format!("run {}", plan.seconds.as_millis()))?;
+        let (cpu, elapsed_us) =
+            (cluster.usage()?.cpu - cpu_before, crate::now_us(cluster.clock()) - start_us);
+        self.execute("close")?;
+        Ok(vec![
+            Figure::higher(PER_SECOND, requests * 1e6 / elapsed_us as f64),
+            Figure::higher(PER_CPU_SECOND, requests / cpu.as_secs_f64().max(1e-2)),
+        ])
+    }
+
+    fn execute(&mut self, command: &str) -> Result<f64> {
+        writeln!(self.process.stdin.as_mut().context("the Java client has no input")?, "{command}")?;
+        let line = self.output.next().with_context(|| format!("the Java client failed in `{command}`"))??;
+        line.parse().with_context(|| format!("the Java client printed {line:?}"))
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        // These fail only if the process has already exited.
+        let _killed = self.process.kill();
+        let _reaped = self.process.wait();
+    }
+}
