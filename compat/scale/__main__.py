@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from harness.paths import ROOT
 from scale import groups, history, partitions, sessions, znodes
-from scale.step import OPEN_FILES, Step
+from scale.step import OPEN_FILES, Meter, Step
 
 RESULTS = ROOT / "bench" / "results" / "scale.md"
 METHOD = """# Scalability benchmarks
@@ -30,6 +30,12 @@ CASES: dict[str, tuple[str, int, Callable[[int], Iterator[Step]]]] = {
     "groups": ("groups with a member and an offset", 10_000, groups.run),
     "partitions": ("partitions with three replicas on three nodes", 100_000, partitions.run),
 }
+# The steps that have a performance goal, by case.
+GOALS = {
+    "znodes": ["restart after kill -9"],
+    "sessions": ["closed, half of them with that watch"],
+    "partitions": ["created", "a node is killed, until others lead"],
+}
 
 
 def times(tenth: float, full: float, least: float) -> str:
@@ -50,12 +56,15 @@ def row(tenth: Step, full: Step) -> str:
     return f"| {' | '.join(cells)} |"
 
 
-def measure(case: Callable[[int], Iterator[Step]], size: int) -> list[Step]:
-    """Prints the steps as they end."""
+def measure(case: Callable[[int], Iterator[Step]], size: int, wanted: list[str] | None) -> list[Step]:
+    """Prints the steps as they end. With `wanted`, returns only those steps and skips the ones after them."""
     steps = []
     for step in case(size):
         print(f"  {size:,} {step.name}: {step.seconds:.2f} s, {step.processor:.2f} s of CPU, {step.mib:,.0f} MiB", flush=True)
-        steps.append(step)
+        if not wanted or step.name in wanted:
+            steps.append(step)
+        if wanted and len(steps) == len(wanted):
+            break
     return steps
 
 
@@ -64,16 +73,21 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="scale", description=__doc__)
     parser.add_argument("--only", action="append", choices=list(CASES), help="just this case; its table replaces the earlier one")
     parser.add_argument("--part", type=int, default=1, help="divides every size, and writes nothing")
+    parser.add_argument("--goals", action="store_true", help="only the steps that have a goal, in tables of their own")
     options = parser.parse_args()
+    if options.goals:
+        Meter.idle_seconds = 0
     resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, OPEN_FILES))
     earlier = RESULTS.read_text().split("\n## ")[1:] if RESULTS.exists() else []
     tables = {table.partition("\n")[0]: table for table in earlier}
-    for name in options.only or CASES:
+    for name in options.only or (GOALS if options.goals else CASES):
         what, size, case = CASES[name]
         size //= options.part
-        print(f"{size:,} {what}", flush=True)
-        rows = map(row, measure(case, size // 10), measure(case, size))
-        tables[f"{size:,} {what}"] = "\n".join([f"{size:,} {what}", "", *COLUMNS, *rows, ""])
+        wanted = GOALS.get(name) if options.goals else None
+        title = f"{'Goals: ' if wanted else ''}{size:,} {what}"
+        print(title, flush=True)
+        rows = map(row, measure(case, size // 10, wanted), measure(case, size, wanted))
+        tables[title] = "\n".join([title, "", *COLUMNS, *rows, ""])
         if options.part == 1:
             machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {OPEN_FILES:,} open files per process.\n"
             RESULTS.write_text("\n## ".join([f"{METHOD}\n{machine}", *tables.values()]))

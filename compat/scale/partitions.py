@@ -1,6 +1,8 @@
 """Many topics of ten partitions with three replicas, on three nodes."""
 
+import subprocess
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata, TopicMetadata
@@ -52,6 +54,14 @@ def wait_for(cluster: Cluster, size: int, holds: Callable[[PartitionMetadata], b
     wait_until(of_all, PATIENCE, "all partitions", every=0.2)
 
 
+def remove_partitions(cluster: Cluster) -> None:
+    """Kills the nodes and deletes their partitions in parallel, because each directory can wait for the disk."""
+    for node in cluster.nodes.values():
+        node.kill()
+    paths = b"\0".join(bytes(path) for node in cluster.nodes.values() for path in node.data.glob("topic-*"))
+    subprocess.run(["xargs", "-0", "-P", "12", "-n", "500", "rm", "-rf"], input=paths, check=True)
+
+
 def run(size: int) -> Iterator[Step]:
     """The node that is lost leads the quorum."""
 
@@ -62,7 +72,8 @@ def run(size: int) -> Iterator[Step]:
         cluster.kill(victim)
         wait_for(cluster, size, lambda partition: partition.leader not in (victim, -1) and victim not in partition.isrs)
 
-    with Cluster(3) as cluster:
+    with Cluster(3) as cluster, ExitStack() as cleanup:
+        cleanup.callback(remove_partitions, cluster)
         meter = Meter(cluster.nodes.values())
         yield meter.step("created", lambda: create(cluster, size), whole)
         yield meter.idle()

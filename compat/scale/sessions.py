@@ -4,6 +4,7 @@ import itertools
 import multiprocessing
 import socket
 import struct
+import time
 from collections.abc import Iterator
 from multiprocessing.connection import Connection
 
@@ -23,6 +24,8 @@ EVENT = struct.pack(">i", -1)
 PATH = "/watched"
 EMPTIED = raw.text(PATH) + struct.pack(">ii", 0, -1)
 LONE_WRITES = 2_000
+# Longer than a node takes to move a silent connection to its idle poller, or to close the socket of a closed session.
+UNTIL_IDLE_SECONDS, UNTIL_CLOSED_SECONDS = 2.5, 0.7
 
 
 class Share:
@@ -123,7 +126,9 @@ def crowd(size: int) -> Iterator[Step]:
             yield meter.step("half of them watch one znode", lambda: everybody("watch"))
             yield meter.step("those watches fire", fire)
             everybody("watch")
-            yield meter.step("closed, half of them with that watch", lambda: everybody("close"))
+            # Without both pauses, only the longer run would include reactivating connections and closing sockets.
+            time.sleep(UNTIL_IDLE_SECONDS)
+            yield meter.step("closed, half of them with that watch", lambda: everybody("close"), lambda: time.sleep(UNTIL_CLOSED_SECONDS))
         finally:
             for process in processes:
                 process.kill()

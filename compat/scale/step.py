@@ -27,6 +27,8 @@ class Step:
 class Meter:
     """Watches nodes that are empty now."""
 
+    idle_seconds = IDLE_SECONDS
+
     def __init__(self, nodes: Iterable[Node]) -> None:
         self.nodes = list(nodes)
         self.empty = {node: node.resident_bytes() for node in self.nodes}
@@ -47,4 +49,4 @@ class Meter:
     def idle(self) -> Step:
         """Nobody asks for anything, once the nodes have had the time to finish what they owe."""
         time.sleep(IDLE_SECONDS / 2)
-        return self.step(f"idle for {IDLE_SECONDS} s", lambda: time.sleep(IDLE_SECONDS))
+        return self.step(f"idle for {self.idle_seconds} s", lambda: time.sleep(self.idle_seconds))
