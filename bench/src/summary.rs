@@ -12,7 +12,7 @@ use std::path::Path;
 type Row = (&'static str, &'static str, &'static str);
 
 /// The rows of both pages.
-const HEADLINE: [Row; 5] = [
+const HEADLINE: [Row; 6] = [
     (
         "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
         "kafka/java-produce/none/12p/3nodes",
@@ -29,10 +29,15 @@ const HEADLINE: [Row; 5] = [
         PER_CPU_SECOND,
     ),
     ("Broker memory with one producer and one consumer, 1 node", "kafka/java-tail/none/100p/1node", RSS_MIB),
-    ("One synchronous znode write, median, 1 node", "zk/create/100B/1x1/1node", P50_US),
+    (
+        "Java ZooKeeper client, 100 sessions, 90% reads, 3 nodes",
+        "zk/java-mixed90-10/100B/100x1/3nodes",
+        PER_CPU_SECOND,
+    ),
+    ("One synchronous znode write, median, 1 node", "zk/set/100B/1x1/1node", P50_US),
 ];
 /// The additional rows of the performance page.
-const DETAILS: [Row; 10] = [
+const DETAILS: [Row; 12] = [
     (
         "`kafka-producer-perf-test`, 12 partitions, 1 node",
         "kafka/java-produce/none/12p/1node",
@@ -60,6 +65,12 @@ const DETAILS: [Row; 10] = [
         "kafka/catch-up-old/1KiB/none/acks=1/100p/1node",
         PER_CPU_SECOND,
     ),
+    (
+        "Java ZooKeeper client, 100 sessions, 90% reads, 1 node",
+        "zk/java-mixed90-10/100B/100x1/1node",
+        PER_CPU_SECOND,
+    ),
+    ("One synchronous znode write at a follower, median, 3 nodes", "zk/set/100B/1x1/follower/3nodes", P50_US),
     ("Pipelined znode creates, 3 nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
     ("Znode get beside saturated producers, p99, 1 node", "isolation/producers/1node", GET_P99_US),
     ("Znode set beside cold consumers, p99, 1 node", "isolation/cold-consumers/1node", SET_P99_US),

@@ -107,6 +107,10 @@ def crowd(size: int) -> Iterator[Step]:
         pipe.one(SET_DATA, EMPTIED)
         everybody("hear")
 
+    def close() -> None:
+        everybody("close")
+        time.sleep(UNTIL_CLOSED_SECONDS)
+
     with Cluster(count, SETTINGS) as cluster:
         follower = min(set(cluster.ids) - {cluster.wait_leader()})
         meter, pipe = Meter(cluster.nodes.values()), Pipe(cluster.address(follower, "zk"))
@@ -128,7 +132,7 @@ def crowd(size: int) -> Iterator[Step]:
             everybody("watch")
             # Without both pauses, only the longer run would include reactivating connections and closing sockets.
             time.sleep(UNTIL_IDLE_SECONDS)
-            yield meter.step("closed, half of them with that watch", lambda: everybody("close"), lambda: time.sleep(UNTIL_CLOSED_SECONDS))
+            yield meter.step("closed, half of them with that watch", close)
         finally:
             for process in processes:
                 process.kill()

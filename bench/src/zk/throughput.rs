@@ -231,6 +231,7 @@ impl Case {
         );
         if (matches!(pace, Pace::Rate(_)) || self.is_single_write())
             && self.writes_alone()
+            && !plan.is_warm_up
             && cluster.kind() == Kind::Zoolog
         {
             drop(load);

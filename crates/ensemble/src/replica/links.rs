@@ -420,7 +420,7 @@ mod tests {
         } else {
             config.cluster.others = named
         }
-        let log = ZnodeLog::open(World::system(), dir, 1 << 20, 100, &|_| true, |_| Ok(())).unwrap();
+        let log = ZnodeLog::open(World::system(), dir, 1 << 20, 100, &|_| true, None).unwrap();
         let own = ReplicaId::new(1, directory);
         let voters = VoterSet::new([Voter { replica: own, endpoints: Vec::new() }]);
         let quorum = Config::new(own, voters);
