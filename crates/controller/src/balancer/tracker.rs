@@ -22,6 +22,8 @@ pub(super) struct Reassignment {
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
     pub(super) bytes_left: Option<u64>,
+    /// Whether it only replaces brokers that are down, as unregistering does. That is a repair, not a chosen placement.
+    is_repair: bool,
     size: u64,
     lowest_bytes_left: u64,
     progressed_ms: u64,
@@ -66,6 +68,7 @@ impl Tracker {
             adding: vec![started.to],
             removing: vec![started.from],
             bytes_left: Some(started.bytes),
+            is_repair: started.reason == MoveReason::LostNode,
             size: started.bytes,
             lowest_bytes_left: started.bytes,
             progressed_ms: now_ms,
@@ -88,11 +91,14 @@ impl Tracker {
                     adding: partition.adding.clone(),
                     removing: partition.removing.clone(),
                     bytes_left,
+                    is_repair: !partition.removing.is_empty()
+                        && partition.removing.iter().all(|id| !view.brokers.contains_key(id)),
                     size: usage.size(&id).unwrap_or(0),
                     lowest_bytes_left: bytes_left.unwrap_or(u64::MAX),
                     progressed_ms: now_ms,
                 };
                 if let Some(before) = previous.remove(&id).filter(|before| before.adding == current.adding) {
+                    current.is_repair |= before.is_repair;
                     copied += before
                         .bytes_left
                         .zip(bytes_left)
@@ -124,6 +130,7 @@ impl Tracker {
         let is_complete = ended.adding.iter().all(|to| partition.replicas.contains(to));
         let cooldown = match ended.reason {
             Some(_) if !is_complete => Some(Cooldown::Cancelled),
+            None if ended.is_repair => None,
             None | Some(MoveReason::Disk) => Some(Cooldown::Moved),
             Some(_) => None,
         };
@@ -195,6 +202,17 @@ mod tests {
         assert_eq!(observe(2_000, [1_100, 500]), (Some(600), 200, false));
         assert_eq!(observe(STALL_MS, [3_000, 2_000]), (Some(1_000), 0, false));
         assert_eq!(observe(STALL_MS + 2_000, [4_000, 2_500]), (Some(1_500), 0, true));
+    }
+
+    #[test]
+    fn replacing_a_broker_that_is_down_starts_no_cooldown() {
+        for (racks, cooldowns) in [("--", 0), ("---", 1)] {
+            let (mut cluster, mut tracker) = (Cluster::new(racks).with(&[[0, 2]]), Tracker::default());
+            cluster.start(2, 1, None);
+            tracker.observe_reassignments(&cluster.view, &Usage::default(), 0);
+            tracker.observe_reassignments(&Cluster::new("---").with(&[[0, 1]]).view, &Usage::default(), 1);
+            assert_eq!(tracker.cooldowns.len(), cooldowns);
+        }
     }
 
     #[test]

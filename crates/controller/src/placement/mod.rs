@@ -52,7 +52,7 @@ pub enum Goal {
 /// Why a partition is temporarily left where it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cooldown {
-    /// It was reassigned manually or to relieve a disk. It moves only off a lost or draining node.
+    /// It was reassigned manually or to relieve a disk. It moves only off a lost, draining or full node.
     Moved,
     /// An operator cancelled its move.
     Cancelled,

@@ -111,7 +111,9 @@ pub(super) struct Partition<'a> {
     pub(super) bytes: u64,
     /// Why it cannot move at all.
     pub(super) obstacle: Option<StuckReason>,
-    /// Whether it may move for racks, disks and counts.
+    /// Whether it may move off a full disk.
+    pub(super) is_movable: bool,
+    /// Whether it may also move for racks and counts.
     pub(super) is_balanceable: bool,
 }
 
@@ -177,7 +179,7 @@ impl<'a> Model<'a> {
                 _ => size.is_none().then_some(StuckReason::UnknownSize),
             };
             let (start, bytes) = (self.slots.len(), size.unwrap_or(0));
-            let mut is_balanceable = obstacle.is_none() && cooldown.is_none();
+            let mut is_movable = obstacle.is_none();
             for replica in &view.replicas {
                 let Ok(slot) = ids.binary_search(replica) else { continue };
                 let node = &mut self.nodes[slot];
@@ -189,13 +191,22 @@ impl<'a> Model<'a> {
                     node.add_bytes(self.input.usage.bytes_left(&id, *replica).unwrap_or(0));
                 }
                 // The rack of a node that is down is unknown. A manually written assignment can repeat a node.
-                is_balanceable &= node.is_reachable && !self.slots[start..].contains(&slot);
+                is_movable &= node.is_reachable && !self.slots[start..].contains(&slot);
                 node.replicas += 1;
                 self.slots.push(slot);
             }
             self.has_running_moves |= view.move_reason.is_some();
             let (topic, slots) = (self.topics.len(), start..self.slots.len());
-            self.partitions.push(Partition { view, topic, slots, bytes, obstacle, is_balanceable });
+            let is_balanceable = is_movable && cooldown.is_none();
+            self.partitions.push(Partition {
+                view,
+                topic,
+                slots,
+                bytes,
+                obstacle,
+                is_movable,
+                is_balanceable,
+            });
         }
         let slots = first_slot..self.slots.len();
         let counts = (slots.len() * SPARSE_RATIO >= ids.len()).then_some(self.counts.len());

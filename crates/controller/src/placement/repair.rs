@@ -68,7 +68,8 @@ impl Model<'_> {
         }
     }
 
-    /// Moves the largest replicas that fit elsewhere off the nodes above the disk threshold.
+    /// Moves the largest replicas that fit elsewhere off the nodes above the disk threshold. Those of recently moved
+    /// partitions go last.
     pub(super) fn relieve_disks(&mut self) {
         let is_full = |node: &usize| self.nodes[*node].is_above_threshold();
         if !self.available.iter().any(is_full) {
@@ -76,13 +77,15 @@ impl Model<'_> {
         }
         let mut candidates = Vec::new();
         for (index, partition) in self.partitions.iter().enumerate() {
-            if partition.is_balanceable && partition.bytes > 0 {
+            if partition.is_movable && partition.bytes > 0 {
                 let sources = self.replicas(index).iter().filter(|node| is_full(node));
-                candidates.extend(sources.map(|node| (Reverse(partition.bytes), index, *node)));
+                candidates.extend(
+                    sources.map(|node| (!partition.is_balanceable, Reverse(partition.bytes), index, *node)),
+                );
             }
         }
         candidates.sort_unstable();
-        for (Reverse(bytes), partition, from) in candidates {
+        for (_, Reverse(bytes), partition, from) in candidates {
             let accepts = |to: usize| {
                 self.nodes[to].has_space_to_balance(bytes) && self.keeps_racks(partition, from, to)
             };

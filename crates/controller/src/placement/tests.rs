@@ -235,6 +235,17 @@ fn a_full_disk_loses_its_largest_replica_that_fits_elsewhere() {
 }
 
 #[test]
+fn a_recently_moved_partition_leaves_a_full_disk_if_no_other_can() {
+    let mut cluster = Cluster::new("--").with(&[[0], [0]]);
+    cluster.capacities = [(0, 2 * GIB)].into();
+    let mut input = cluster.input(Goal::Balance);
+    input.cooldowns.insert(("t".into(), 0), Cooldown::Moved);
+    assert_eq!(steps(&plan(&input)), [(1, 0, 1, MoveReason::Disk)]);
+    input.cooldowns.insert(("t".into(), 1), Cooldown::Cancelled);
+    assert_eq!(steps(&plan(&input)), [(0, 0, 1, MoveReason::Disk)]);
+}
+
+#[test]
 fn new_partitions_prefer_empty_nodes_and_avoid_draining_ones() {
     let mut cluster = Cluster::new("---").with(&[[0, 1], [1, 0]]);
     assert_eq!(cluster.assign("new", 1, 1, 0), Some(vec![vec![2]]));
