@@ -219,7 +219,7 @@ impl PeerBrokers {
     }
 
     /// The epoch of a live broker's registration.
-    pub(crate) fn epoch_of(&self, id: i32) -> Option<i64> {
+    pub fn epoch_of(&self, id: i32) -> Option<i64> {
         self.view.load().brokers.get(&id).map(|broker| broker.epoch)
     }
 

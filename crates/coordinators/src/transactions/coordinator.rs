@@ -97,10 +97,26 @@ impl Transactions {
         if !(1..=self.partitions.view().broker_config.transactions.max_timeout_ms).contains(&timeout_ms) {
             return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
         }
-        self.decide(id, |it, fresh_id, context, effects| {
-            it.init(known, timeout_ms, fresh_id, context, effects)
-        })
-        .await
+        let producer = self
+            .decide(id, |it, fresh_id, context, effects| {
+                it.init(known, timeout_ms, fresh_id, context, effects)
+            })
+            .await?;
+        // If a power loss made the coordinator grant this epoch again, partitions would drop the next producer's batches as
+        // duplicates. Producer IDs are never granted twice.
+        if producer.epoch > 0 {
+            let partition = self.shards.shard(self.shards.partition_of(id))?.partition().clone();
+            let flush =
+                move || partition.log().flush().inspect_err(|error| partition.note_failure(error)).ok();
+            self.world
+                .workers
+                .blocking(flush)
+                .await
+                .ok()
+                .flatten()
+                .ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+        }
+        Ok(producer)
     }
 
     /// AddPartitionsToTxn and AddOffsetsToTxn: a result for each partition, in order. If one does not exist, none joins.

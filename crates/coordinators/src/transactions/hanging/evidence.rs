@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 /// How far a producer's clock may be ahead of the coordinator's, in milliseconds.
 const CLIENT_CLOCK_SKEW_MS: i64 = 60_000;
+/// The time of a previous marker that cannot be read. No decision of version 1 is then attributed to the transaction.
+pub(super) const UNKNOWN_MARKER_MS: i64 = i64::MAX;
 
 /// A transaction as a partition knows it.
 #[derive(Clone, Debug)]
@@ -96,7 +98,8 @@ impl Evidence {
             TransactionState::PrepareCommit | TransactionState::CompleteCommit => true,
             TransactionState::PrepareAbort | TransactionState::CompleteAbort => false,
             TransactionState::Empty => {
-                let written_ms = self.open.last_timestamp.max(self.previous_marker_ms.unwrap_or(i64::MIN));
+                let marker_ms = self.previous_marker_ms.filter(|ms| *ms != UNKNOWN_MARKER_MS);
+                let written_ms = self.open.last_timestamp.max(marker_ms.unwrap_or(i64::MIN));
                 self.is_reinitialized |= status.updated_at > written_ms;
                 return;
             }
@@ -244,6 +247,10 @@ mod tests {
         ];
         let committed = Resolution::Decided { commits: true, raises_epoch: false };
         assert_eq!(resolution(Some(891), &records.concat()), committed);
+        assert!(matches!(
+            resolution(Some(UNKNOWN_MARKER_MS), &records.concat()),
+            Resolution::FenceFirst { .. }
+        ));
         // The partition has the marker of the last recorded commit, so the open transaction is a later one.
         assert_eq!(resolution(Some(891), &ended(true, 3, V1, "t", (880, 890))), fence());
         // The partition's state of the producer has expired since that commit.

@@ -18,7 +18,7 @@ use super::coordinator::Transactions;
 use crate::groups::OFFSETS_TOPIC;
 use base::{Counter, Mutex};
 use broker::{Marker, Partition};
-use evidence::{Evidence, OpenTransaction, Resolution};
+use evidence::{Evidence, OpenTransaction, Resolution, UNKNOWN_MARKER_MS};
 use kafka_wire::ErrorCode;
 use log::{Batch, Log, LogError, ProducerEntry, ReadLimits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -291,7 +291,10 @@ impl Transactions {
         }
         let (log, open) = (suspect.partition.log().clone(), suspect.open.clone());
         let search = move || last_marker_before(&log, open.producer.id, open.first_offset, i64::MAX);
+        let has_remote_records =
+            || suspect.partition.log_start_offset() < suspect.partition.log().log_start_offset();
         match self.world.workers.blocking(search).await {
+            Ok(Ok(None)) if has_remote_records() => Ok(Some(UNKNOWN_MARKER_MS)),
             Ok(Ok(found)) => Ok(found),
             _ => Err(ErrorCode::KAFKA_STORAGE_ERROR),
         }
@@ -332,5 +335,12 @@ pub(super) fn last_marker_before(
         }
         (until, range) = (from, range.saturating_mul(2));
     }
-    Ok(None)
+    if log.config().local_retention.is_none() {
+        return Ok(None);
+    }
+    // The marker may be only in the bucket. The first snapshot has its time if it was the producer's last batch.
+    // Decision times increase, so a later marker there implies the earlier ones.
+    let entry = log.producers_at(log.segment_offsets().first().copied().unwrap_or(0))?.0.remove(&producer_id);
+    let ended = entry.filter(|it| it.coordinator_epoch >= 0 && it.transaction_first_offset.is_none());
+    Ok(ended.map(|it| it.last_timestamp.min(latest_ms)))
 }
