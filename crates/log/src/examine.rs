@@ -89,6 +89,8 @@ pub struct Examined {
     damage: Option<Damage>,
     /// Whether every offset must be there.
     gapless: bool,
+    /// Whether a batch that was read follows a gap, so that the log was once compacted.
+    has_gaps: bool,
     /// The segments whose batches were read, so that their indexes are new.
     checked: BTreeSet<i64>,
     /// Those of them that hold the marker of an abort.
@@ -142,6 +144,7 @@ impl Log {
             end,
             damage: None,
             gapless: trust != Trust::Flushed,
+            has_gaps: false,
             checked: BTreeSet::new(),
             aborting: BTreeSet::new(),
             control_offsets: Vec::new(),
@@ -354,7 +357,9 @@ impl Examined {
                 }
                 continue;
             }
-            if let Some((position, due)) = before.filter(|(_, due)| gapless && *due != segment.base_offset) {
+            if let Some((position, due)) =
+                before.filter(|(_, due)| *due != segment.base_offset && (gapless || self.is_lost_tail(*due)))
+            {
                 let reason = format!("the next segment begins at offset {}", segment.base_offset);
                 let file = segments[index - 1].path().to_owned();
                 let damage = Damage { file, position, offset: due, reason };
@@ -374,6 +379,17 @@ impl Examined {
             }
         }
         Ok(())
+    }
+
+    /// Whether a gap after a segment that ends at `offset` means that a power loss took its last batches, but not the
+    /// next file. Only a tiered log is known not to be compacted, and it may have been earlier.
+    fn is_lost_tail(&self, offset: i64) -> bool {
+        let LogOptions { config, clean_shutdown, recovery_point, world, dir, .. } = &self.options;
+        config.local_retention.is_some()
+            && !clean_shutdown
+            && offset >= *recovery_point
+            && !self.has_gaps
+            && !world.disk.exists(&dir.join(GAPS_FILE))
     }
 
     /// Reads a segment. Returns where it ends, and the offset that is due there.
@@ -396,8 +412,10 @@ impl Examined {
         loop {
             segment.begin_check(position, offset)?;
             let (epochs, aborting) = (&mut self.epochs, &mut self.aborting);
+            let mut due = offset;
             let checked = segment.check(position, offset, demands, |batch| {
                 let header = batch.header();
+                self.has_gaps |= std::mem::replace(&mut due, header.next_offset()) < header.base_offset;
                 if gapless {
                     self.epoch_comparison.note(header, &self.stored_epochs);
                     if header.is_control() {

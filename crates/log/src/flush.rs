@@ -67,17 +67,18 @@ impl Log {
             return Ok(());
         }
         let snapshots: Vec<i64> = self.segments.read().range(from..).map(|(base, _)| *base).collect();
-        for offset in snapshots {
-            let path = FileKind::Producers.path(&self.dir, offset);
-            if self.world.disk.exists(&path) {
-                self.world
-                    .disk
-                    .open(&path, OpenMode::ReadWrite)
-                    .and_then(|file| file.sync_data())
-                    .map_err(|error| LogError::io("flushing", &path, error))?;
-            }
-        }
+        snapshots.into_iter().try_for_each(|offset| self.sync_snapshot(offset))?;
         self.sync_dir()
+    }
+
+    /// Makes the producer snapshot at `offset` durable, if there is one.
+    pub(crate) fn sync_snapshot(&self, offset: i64) -> Result<(), LogError> {
+        let path = FileKind::Producers.path(&self.dir, offset);
+        if !self.world.disk.exists(&path) {
+            return Ok(());
+        }
+        let file = self.world.disk.open(&path, OpenMode::ReadWrite);
+        file.and_then(|file| file.sync_data()).map_err(|error| LogError::io("flushing", &path, error))
     }
 
     /// Makes durable which files there are.

@@ -8,6 +8,7 @@ use crate::producer::{ProducerEntry, Producers};
 use crate::producer_snapshot;
 use crate::read::ReadLimits;
 use crate::replay::{read_snapshot, replay};
+use crate::segment::FileKind;
 use base::reserve::Priority;
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -73,8 +74,25 @@ impl Log {
         let active = self.active();
         if active.size() > 0 && self.world.clock.wall_ms().saturating_sub(active.created_ms()) >= age_ms {
             self.roll_if_space(&mut writer, &self.config())?;
+            drop(writer);
+            self.flush_rolled_if_space()?;
         }
         Ok(())
+    }
+
+    fn flush_rolled_if_space(&self) -> Result<(), LogError> {
+        match self.flush_rolled() {
+            Err(error) if !error.is_out_of_space() || self.offline_reason().is_some() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the record at `offset` is from another leader epoch than `expected`. No checksum covers
+    /// leader epochs, so both the checkpoint and the batch must differ.
+    pub fn has_other_epoch(&self, offset: i64, expected: i32) -> bool {
+        let header = || Some(self.segment_at(offset)?.locate(offset).ok()??.header);
+        self.epoch_at(offset).is_some_and(|epoch| epoch != expected)
+            && header().is_none_or(|it| it.partition_leader_epoch != expected)
     }
 
     /// Reads about `max_bytes` of batches in `offset..until`, with verified CRCs, offsets and leader epochs.
@@ -126,13 +144,58 @@ impl Log {
         let segments = self.segments.read().len();
         // While older segments wait for their upload, a roll would only create small objects.
         let is_active_due = due == segments && uploaded + 1 >= segments;
-        if (is_active_due || self.log_start_offset() == self.log_end_offset()) && self.active().size() > 0 {
+        let rolls =
+            (is_active_due || self.log_start_offset() == self.log_end_offset()) && self.active().size() > 0;
+        if rolls {
             self.roll_if_space(&mut writer, &config)?;
         }
         let count = due.min(uploaded).max(self.below_log_start());
         let count = count.min(self.segments.read().len() - 1);
+        if !rolls && count == 0 {
+            return Ok(0);
+        }
+        let (first_kept, truncations) = (self.segment_offsets()[count], writer.truncations);
+        drop(writer);
+        self.flush_rolled_if_space()?;
+        if count > 0 {
+            self.secure_snapshot(first_kept, truncations)?;
+        }
+        let mut writer = self.writer.lock();
+        self.check_open()?;
+        let count = if writer.truncations == truncations {
+            self.segments.read().range(..first_kept).count()
+        } else {
+            0
+        };
         self.remove_segments(&mut writer, &config, count)?;
         Ok(count)
+    }
+
+    /// The snapshot at `offset` is about to be the only local source of earlier producers. A flush without new records
+    /// skips it, and a power loss may have torn it.
+    fn secure_snapshot(&self, offset: i64, truncations: u64) -> Result<(), LogError> {
+        if read_snapshot(&*self.world.disk, &self.dir, offset).is_err()
+            && let Ok(producers) = self.producers_at(offset)
+        {
+            let (mut writer, path) = (self.writer.lock(), FileKind::Producers.path(&self.dir, offset));
+            self.check_open()?;
+            if writer.truncations == truncations {
+                match self
+                    .world
+                    .disk
+                    .write_file_atomic(&path, &producers.encode())
+                    .map_err(|error| LogError::io("writing", &path, error))
+                {
+                    Ok(()) => drop(writer.snapshots.insert(offset)),
+                    // Only removing the segments frees space.
+                    Err(error) if error.is_out_of_space() => {}
+                    Err(error) => return Err(self.fail(error)),
+                }
+            }
+        }
+        let _flushing = self.flushing.lock();
+        self.check_open()?;
+        self.sync_snapshot(offset).and_then(|()| self.sync_dir()).map_err(|error| self.fail(error))
     }
 
     /// Replaces the log by an empty one that continues a history ending at `offset`. With `sets_aside`, the old

@@ -56,7 +56,7 @@ pub struct SegmentId {
     pub end_offset: i64,
     /// The epoch of the leader that uploaded it.
     pub leader_epoch: i32,
-    /// A random number.
+    /// The partition's generation in the high 32 bits, and a random number in the low ones.
     pub nonce: u64,
 }
 
@@ -67,6 +67,16 @@ impl std::fmt::Display for SegmentId {
 }
 
 impl SegmentId {
+    /// The nonce of a new upload.
+    pub fn nonce_for(generation: u32, random: u64) -> u64 {
+        (u64::from(generation) << 32) | (random >> 32)
+    }
+
+    /// How often tiering had been disabled for the partition when the upload began.
+    pub fn generation(self) -> u32 {
+        (self.nonce >> 32) as u32
+    }
+
     /// Parses what `Display` writes.
     pub fn parse(name: &str) -> Option<SegmentId> {
         let mut fields = name.splitn(4, ['.', '-']);

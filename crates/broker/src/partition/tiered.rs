@@ -60,8 +60,11 @@ impl Partition {
         let tier = self.tier.get_or_init(|| Tier::new(service.clone(), self));
         let (remote, before) = (view.remote.log(self.id()), self.log_start_offset());
         let readable = remote.state.offsets.filter(|offsets| offsets.start < offsets.end);
+        let start_offset = readable.map_or(i64::MAX, |offsets| offsets.start);
+        // Local retention may remove a segment as soon as it sees the upload, so readers must know of it first.
+        tier.start_offset.fetch_min(start_offset, Ordering::AcqRel);
         tier.log.store(remote.clone());
-        tier.start_offset.store(readable.map_or(i64::MAX, |offsets| offsets.start), Ordering::Release);
+        tier.start_offset.store(start_offset, Ordering::Release);
         if let Err(error) = self.follow_remote_start(&remote) {
             tracing::warn!(partition = %self, %error, "cannot apply the log start offset");
             self.note_failure(&error);
@@ -94,7 +97,7 @@ impl Partition {
     /// Whether the last offset that both tiers have is from different leaders.
     fn diverges_from(&self, remote: &RemoteLog) -> bool {
         let last = remote.end_offset().min(self.log.log_end_offset()) - 1;
-        self.log.epoch_at(last).zip(remote.epoch_at(last)).is_some_and(|(local, uploaded)| local != uploaded)
+        remote.epoch_at(last).is_some_and(|uploaded| self.log.has_other_epoch(last, uploaded))
     }
 
     /// The leader epoch of a record in either tier.
@@ -209,6 +212,12 @@ impl Partition {
                 offset,
                 segment,
             });
+        } else {
+            // After a crash the checkpoints can be older than the tree, which would make deleted records readable.
+            self.log.advance_high_watermark(remote.state.offsets.map_or(0, |offsets| offsets.start));
+            if let Err(error) = self.follow_remote_start(&remote) {
+                tracing::warn!(partition = %self, %error, "cannot apply the log start offset");
+            }
         }
     }
 

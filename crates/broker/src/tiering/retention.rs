@@ -76,8 +76,12 @@ impl Tiering {
         let retention = Retention { ms: config.retention_ms, bytes: config.retention_bytes };
         match retained_start(&segments, retention, self.world.clock.wall_ms(), partition.high_watermark()) {
             Some(start) if config.cleanup_policy.delete => {
-                until_applied(partitions, fence, self.controller.raise_remote_start(fence, start).await?)
-                    .await
+                until_applied(
+                    partitions,
+                    fence,
+                    self.controller.raise_remote_start(fence, partition.log_start_offset()..start).await?,
+                )
+                .await
             }
             _ => Ok(()),
         }
@@ -132,8 +136,12 @@ pub(crate) async fn delete_records(
     };
     let fence = controller::tiering::LeaderFence { partition: partition.id(), leader_epoch };
     let raise = async {
-        until_applied(partitions, fence, tier.service.controller.raise_remote_start(fence, offset).await?)
-            .await
+        until_applied(
+            partitions,
+            fence,
+            tier.service.controller.raise_remote_start(fence, partition.log_start_offset()..offset).await?,
+        )
+        .await
     };
     raise.await.map_err(|error| match error {
         TieringError::Outdated => ErrorCode::NOT_LEADER_OR_FOLLOWER,

@@ -6,11 +6,12 @@
 use super::{Tier, Tiering, leader_fence, until_applied};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
+use bytes::Bytes;
 use controller::ClusterLevel;
 use controller::tiering::{LeaderFence, TieringError};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use log::{Log, SegmentInfo};
+use log::{Batch, Log, SegmentInfo};
 use remote::{CHUNK_BYTES, Chunk, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,6 +21,27 @@ use std::time::Duration;
 const UPLOADS_MAX: usize = 4;
 /// How long an upload pauses while `remote.log.manager.copy.max.bytes.per.second` is exceeded.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(50);
+
+/// What the batches of a `.log` object show.
+#[derive(Default)]
+struct Uploaded {
+    chunks: Vec<Chunk>,
+    /// Not taken from the checkpoint: one wrong offset in it would make every other replica seem to diverge.
+    epochs: Vec<(i32, i64)>,
+}
+
+impl Uploaded {
+    fn add(&mut self, chunk: Chunk, batches: &Bytes, mut offset: i64) {
+        self.chunks.push(chunk);
+        for batch in Batch::iter(batches.clone()).map_while(Result::ok) {
+            let epoch = batch.header().partition_leader_epoch;
+            if epoch >= 0 && self.epochs.last().is_none_or(|(last, _)| *last != epoch) {
+                self.epochs.push((epoch, offset));
+            }
+            offset = batch.header().next_offset();
+        }
+    }
+}
 
 impl Tiering {
     /// Each interval queues the partitions. One that has uploaded a segment goes to the back of the queue again.
@@ -89,10 +111,10 @@ impl Tiering {
             base_offset,
             end_offset: next.end_offset,
             leader_epoch: fence.leader_epoch,
-            nonce: self.world.random.u64(),
+            nonce: SegmentId::nonce_for(remote.state.generation, self.world.random.u64()),
         };
-        let chunks = self.upload_batches(partition, id).await?;
-        let metadata = self.with_log(partition, move |log| describe(log, id, next, chunks)).await?;
+        let uploaded = self.upload_batches(partition, id).await?;
+        let metadata = self.with_log(partition, move |log| describe(log, id, next, uploaded)).await?;
         // A log that was truncated meanwhile may have given other records, and a restore trusts any complete upload.
         partition.check_leader(fence.leader_epoch).map_err(|_| TieringError::Outdated)?;
         self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
@@ -102,13 +124,13 @@ impl Tiering {
         Ok(Some(metadata.segment.bytes))
     }
 
-    async fn upload_batches(&self, partition: &Partition, id: SegmentId) -> Result<Vec<Chunk>, TieringError> {
+    async fn upload_batches(&self, partition: &Partition, id: SegmentId) -> Result<Uploaded, TieringError> {
         // After a power loss, a log that ends below the uploaded offsets could not lead without the bucket.
         if partition.log().flushed_offset() < id.end_offset {
             self.with_log(partition, Log::flush_rolled).await?;
         }
         let mut writer = self.owned_store().await?.writer(&partition.id().log_key(id))?;
-        let (mut chunks, mut offset, mut position) = (Vec::new(), id.base_offset, 0);
+        let (mut uploaded, mut offset, mut position) = (Uploaded::default(), id.base_offset, 0);
         while offset < id.end_offset {
             partition.check_leader(id.leader_epoch).map_err(|_| TieringError::Outdated)?;
             while self.copy_throttle.is_exhausted(self.setting(|it| it.copy_bytes_per_second), self.now_ms())
@@ -122,12 +144,12 @@ impl Tiering {
             // A segment that was once compacted can end with a gap.
             let Some((chunk, batches)) = self.with_log(partition, read).await? else { break };
             self.copy_throttle.record(batches.len());
+            uploaded.add(chunk, &batches, offset);
             writer.write(batches).await?;
             (offset, position) = (chunk.end_offset, position + u64::from(chunk.bytes));
-            chunks.push(chunk);
         }
         writer.finish().await?;
-        Ok(chunks)
+        Ok(uploaded)
     }
 
     /// After the tree was restored from an older state, commits again the segments that have since left the disk.
@@ -167,21 +189,20 @@ fn describe(
     log: &Log,
     id: SegmentId,
     info: SegmentInfo,
-    chunks: Vec<Chunk>,
+    Uploaded { chunks, epochs }: Uploaded,
 ) -> Result<SegmentMetadata, log::LogError> {
-    let later = log
-        .leader_epochs()
-        .into_iter()
-        .filter(|it| (id.base_offset + 1..id.end_offset).contains(&it.start_offset));
-    let first = log.epoch_at(id.base_offset).map(|epoch| (epoch, id.base_offset));
     let segment = RemoteSegment {
         id,
         bytes: chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum(),
         max_timestamp: chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1),
         retention_timestamp: info.retention_timestamp,
-        epochs: first.into_iter().chain(later.map(|it| (it.epoch, it.start_offset))).collect(),
+        epochs,
     };
     let producers = log.producers_at(id.end_offset)?;
+    if producers.0.values().any(|producer| producer.transaction_first_offset.is_some()) {
+        // The index states the outcome of these transactions, so a power loss must not take their markers.
+        log.flush()?;
+    }
     // Last, because it fails if the segment's start was deleted meanwhile.
     let aborted = log.aborted_between(id.base_offset, id.end_offset)?;
     let aborted = aborted

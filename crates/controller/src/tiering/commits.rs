@@ -7,6 +7,7 @@ use crate::controller::Controller;
 use crate::layout::{self, PartitionState};
 use ensemble::{Coordinator, CoordinatorError, Write};
 use remote::{PartitionId, RemoteSegment};
+use std::ops::Range;
 
 /// How often a transaction is tried if it conflicts with another, such as an ISR change.
 const ATTEMPTS_MAX: usize = 8;
@@ -45,14 +46,15 @@ impl Controller {
         self.change_remote_log(fence, Some(create), &change).await
     }
 
-    /// Deletes the records below `offset`, which is at most the high watermark, from both tiers.
+    /// Deletes records from both tiers. The range begins at the log start offset and ends at most at the high watermark.
     pub async fn raise_remote_start(
         &self,
         fence: LeaderFence,
-        offset: i64,
+        Range { start: first, end: offset }: Range<i64>,
     ) -> Result<PartitionZnode, TieringError> {
         let change = |now: PartitionZnode| {
-            let old = now.offsets.unwrap_or(RemoteOffsets { first: offset, start: offset, end: offset });
+            let old =
+                now.offsets.unwrap_or(RemoteOffsets { first: first.min(offset), start: offset, end: offset });
             let offsets = RemoteOffsets { start: old.start.max(offset), end: old.end.max(offset), ..old };
             Some(PartitionZnode { offsets: Some(offsets), ..now })
         };

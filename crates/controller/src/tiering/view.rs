@@ -60,13 +60,20 @@ impl RemoteLog {
             .map(|&(epoch, start_offset)| EpochStart { epoch, start_offset })
     }
 
-    /// Whether an upload is provably redundant: each of its offsets was deleted or is in another committed segment.
+    /// Whether an upload is provably redundant: tiering was disabled since, or each of its offsets was deleted or is
+    /// in another committed segment.
     /// It can then never be committed. That it has no znode is not enough, because the tree may have been restored.
     pub fn supersedes(&self, id: SegmentId) -> bool {
-        let Some(RemoteOffsets { first, start, .. }) = self.state.offsets else { return false };
-        if id.base_offset < first || find(&self.segments, id).or(find(&self.expired, id)).is_some() {
+        if find(&self.segments, id).or(find(&self.expired, id)).is_some() {
             return false;
         }
+        if id.generation() < self.state.generation {
+            return true;
+        }
+        let Some(RemoteOffsets { start, .. }) = self.state.offsets.filter(|it| it.first <= id.base_offset)
+        else {
+            return false;
+        };
         let mut covered = id.base_offset.max(start);
         for segment in self.segments_after(covered) {
             if covered >= id.end_offset || segment.id.base_offset > covered {
@@ -223,5 +230,10 @@ mod tests {
         {
             assert!(!log.supersedes(kept), "{kept}");
         }
+        log.state = PartitionZnode { generation: 1, offsets: None };
+        assert_eq!(
+            [0, 1].map(|generation| log.supersedes(id(60, 70, SegmentId::nonce_for(generation, u64::MAX)))),
+            [true, false]
+        );
     }
 }

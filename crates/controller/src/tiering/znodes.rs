@@ -59,7 +59,7 @@ pub struct PartitionZnode {
 /// The offsets of a tiered partition: `first <= start <= end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteOffsets {
-    /// The initial value of `start`. Nothing is known about objects below it.
+    /// The log start offset before the first upload or deletion. Nothing is known about objects below it.
     pub first: i64,
     /// The log start offset of both tiers. Segments that end at or below it are to be deleted.
     pub start: i64,

@@ -70,3 +70,45 @@ fn a_corrupt_batch_is_not_uploaded() {
         assert!(log.read_for_upload(1, 2, 1).is_err(), "{position}");
     }
 }
+
+#[test]
+fn an_unflushed_segment_that_lost_whole_batches_ends_the_log() {
+    for (recovery_point, end) in [(1, 1), (2, 3)] {
+        let bench = tiered();
+        drop(three_closed_segments(&bench));
+        std::fs::write(bench.log_path().join("00000000000000000001.log"), []).unwrap();
+        assert_eq!(bench.open_with(false, recovery_point).log_end_offset(), end);
+    }
+}
+
+#[test]
+fn no_segment_is_removed_before_the_next_producer_snapshot_is_durable() {
+    let bench = tiered();
+    let log = bench.open();
+    append(&log, 0);
+    log.advance_high_watermark(log.flush().unwrap());
+    log.roll().unwrap();
+    bench.faults.fail_syncs.store(true, std::sync::atomic::Ordering::SeqCst);
+    assert!(log.enforce_local_retention(1).is_err());
+    assert_eq!(log.log_start_offset(), 0);
+}
+
+#[test]
+fn a_corrupt_epoch_checkpoint_is_not_a_divergence() {
+    let bench = tiered();
+    three_closed_segments(&bench).close().unwrap();
+    std::fs::write(bench.log_path().join("leader-epoch-checkpoint"), "0\n1\n1 0\n").unwrap();
+    let log = bench.open_with(true, 3);
+    assert_eq!(log.epoch_at(1), Some(1));
+    assert_eq!([0, 1, 2].map(|uploaded| log.has_other_epoch(1, uploaded)), [false, false, true]);
+}
+
+#[test]
+fn a_torn_producer_snapshot_is_rebuilt_before_its_records_are_removed() {
+    let bench = tiered();
+    let log = three_closed_segments(&bench);
+    std::fs::write(bench.log_path().join("00000000000000000003.snapshot"), []).unwrap();
+    assert_eq!(log.enforce_local_retention(3).unwrap(), 3);
+    drop(log);
+    assert!(append(&bench.open(), 2));
+}
