@@ -9,8 +9,8 @@ use anyhow::Result;
 
 use crate::{debug, process, toolbox};
 
-/// How many seeds of whole nodes `cargo xtask test` runs; always the same ones.
-const SLICE_SEEDS: u64 = 9;
+/// The seeds of whole nodes that `cargo xtask test` runs, as first seed and count. The second range uses tiered storage.
+const SLICE_SEEDS: [(&str, &str); 2] = [("0", "9"), ("28", "4")];
 
 /// The arguments of `cargo xtask sim`.
 #[derive(clap::Args, Default)]
@@ -45,6 +45,9 @@ pub(crate) struct Arguments {
     /// Whether the nodes have a broker [default: derived from the seed]
     #[arg(long, requires = "nodes")]
     brokers: Option<bool>,
+    /// Whether the topic is tiered [default: derived from the seed]
+    #[arg(long, requires = "nodes")]
+    tiered: Option<bool>,
     /// The kind of run, such as full-stop or slow-disks; by the seed unless told
     #[arg(long, requires = "nodes", value_name = "NAME")]
     scenario: Option<String>,
@@ -58,8 +61,10 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
 /// What `cargo xtask test` runs of whole nodes, in the build that the unit tests have.
 pub(crate) fn slice(root: &Path) -> Result<()> {
     debug::build(root)?;
-    let mut nodes = Command::new(toolbox::target(root).join("debug").join("nodes"));
-    process::run(nodes.args(["--seed", "0", "--seeds", &SLICE_SEEDS.to_string()]))
+    let nodes = toolbox::target(root).join("debug").join("nodes");
+    SLICE_SEEDS.iter().try_for_each(|(first, count)| {
+        process::run(Command::new(&nodes).args(["--seed", first, "--seeds", count]))
+    })
 }
 
 /// Storms over the core, or the bugs that they find.
@@ -111,6 +116,9 @@ fn nodes(root: &Path, arguments: &Arguments) -> Result<()> {
     pass_on(arguments, &numbers, &mut command);
     if let Some(scenario) = &arguments.scenario {
         command.args(["--scenario", scenario]);
+    }
+    if let Some(tiered) = arguments.tiered {
+        command.args(["--tiered", &tiered.to_string()]);
     }
     if let Some(brokers) = arguments.brokers {
         command.args(["--brokers", &brokers.to_string()]);

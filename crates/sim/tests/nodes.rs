@@ -27,6 +27,13 @@ fn a_cluster_with_observers_gets_through_a_loss_a_rolling_restart_and_a_rebalanc
     assert!(String::from_utf8_lossy(&output.stdout).contains("each partition moves one replica"));
 }
 
+#[test]
+fn a_power_outage_leaves_no_gap_in_a_tiered_log() {
+    let arguments = "--scenario power-outage --tiered true --count 1 --seed 1002 --seeds 2";
+    let output = nodes(&arguments.split(' ').collect::<Vec<_>>());
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
 /// The first line that differs.
 fn difference(first: &[u8], second: &[u8]) -> String {
     let (first, second) = (String::from_utf8_lossy(first), String::from_utf8_lossy(second));

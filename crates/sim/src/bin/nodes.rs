@@ -31,6 +31,9 @@ struct Arguments {
     /// Whether the nodes have a broker; by the seed unless told
     #[arg(long)]
     brokers: Option<bool>,
+    /// Whether the topic is tiered; by the scenario or the seed unless told
+    #[arg(long)]
+    tiered: Option<bool>,
     /// The kind of run; by the seed unless told
     #[arg(long)]
     scenario: Option<Scenario>,
@@ -189,6 +192,9 @@ fn words(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> Vec<String
     if let Some(brokers) = arguments.brokers {
         words.extend(["--brokers".to_owned(), brokers.to_string()]);
     }
+    if let Some(tiered) = arguments.tiered {
+        words.extend(["--tiered".to_owned(), tiered.to_string()]);
+    }
     if let Some(mutant) = mutant {
         words.extend(["--mutant".to_owned(), mutant.name().to_owned()]);
     }
@@ -209,6 +215,7 @@ fn run_here(arguments: &Arguments) -> ExitCode {
         scenario: arguments.scenario,
         nodes: arguments.count,
         brokers: arguments.brokers,
+        tiered: arguments.tiered,
         mutant: arguments.mutant,
         loud: arguments.loud,
     };

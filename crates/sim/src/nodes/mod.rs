@@ -4,6 +4,7 @@
 //! must do so in a process of its own whose random keys are the seed's, or the orders of hash tables differ from run to run; the binary
 //! `nodes` does.
 mod bit_flips;
+mod bucket;
 mod clock;
 mod damage;
 mod disk;
@@ -17,6 +18,7 @@ pub mod panics;
 mod plan;
 mod process;
 mod random;
+mod remote_history;
 mod run;
 mod scenario;
 mod trace;

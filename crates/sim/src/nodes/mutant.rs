@@ -1,15 +1,17 @@
 //! Bugs that are planted into whole nodes, to show that the laws find them. Invariant: the node's own code is the one that runs in
 //! production; a bug is something that another one does beside it in its process ([`Mutant::haunt`], [`Mutant::haunt_broker`]), or a
 //! change of what passes between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
-//! [`Mutant::twist_response`], [`Tamper`]).
+//! [`Mutant::twist_response`], [`Tamper`]) or its bucket.
 use super::kafka::{ACCEPT, RELEASE, twist_verdicts};
 use super::network::Packet;
 use super::scenario::Scenario;
 use super::zk::{Body, ServerMessage};
 use base::Mutex;
+use bytes::Bytes;
 use controller::{ClusterLevel, Controller, IsrChange, Lease};
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use kafka_wire::{ErrorCode, Request, Response};
+use remote::{SegmentMetadata, decode_document, encode_document};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -61,11 +63,25 @@ pub enum Mutant {
     LevelIgnored,
     /// Partition I/O runs on the thread of the quorum and the ZooKeeper port.
     BrokerOnCoordinationThread,
+    /// A segment is committed although its upload failed.
+    FailedUploadCommitted,
+    /// Local retention removes segments that are not uploaded.
+    RetentionBeforeUpload,
+    /// The index of an uploaded segment lacks the transactions that were aborted in a later segment.
+    RemoteAbortsMissing,
+    /// A replica restarts after the uploaded records without their producer state.
+    BootstrapWithoutProducers,
+    /// A failed read from the bucket returns OFFSET_OUT_OF_RANGE.
+    OutOfRangeWhenBucketFails,
+    /// Deleting a failed upload also deletes the successful one with the same base offset.
+    DeletionByBaseOffset,
+    /// The objects of failed uploads are never deleted.
+    NoSweep,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 21] = [
+    pub const ALL: [Mutant; 28] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -87,6 +103,13 @@ impl Mutant {
         Mutant::NoScrub,
         Mutant::LevelIgnored,
         Mutant::BrokerOnCoordinationThread,
+        Mutant::FailedUploadCommitted,
+        Mutant::RetentionBeforeUpload,
+        Mutant::RemoteAbortsMissing,
+        Mutant::BootstrapWithoutProducers,
+        Mutant::OutOfRangeWhenBucketFails,
+        Mutant::DeletionByBaseOffset,
+        Mutant::NoSweep,
     ];
 
     /// Its name on the command line.
@@ -113,6 +136,13 @@ impl Mutant {
             Mutant::NoScrub => "no-scrub",
             Mutant::LevelIgnored => "level-ignored",
             Mutant::BrokerOnCoordinationThread => "broker-on-coordination-thread",
+            Mutant::FailedUploadCommitted => "failed-upload-committed",
+            Mutant::RetentionBeforeUpload => "retention-before-upload",
+            Mutant::RemoteAbortsMissing => "remote-aborts-missing",
+            Mutant::BootstrapWithoutProducers => "bootstrap-without-producers",
+            Mutant::OutOfRangeWhenBucketFails => "out-of-range-when-bucket-fails",
+            Mutant::DeletionByBaseOffset => "deletion-by-base-offset",
+            Mutant::NoSweep => "no-sweep",
         }
     }
 
@@ -142,6 +172,13 @@ impl Mutant {
             Mutant::NoScrub => Scenario::BitFlips,
             Mutant::LevelIgnored => Scenario::Upgrade,
             Mutant::BrokerOnCoordinationThread => Scenario::SlowDisks,
+            Mutant::FailedUploadCommitted
+            | Mutant::RetentionBeforeUpload
+            | Mutant::RemoteAbortsMissing
+            | Mutant::BootstrapWithoutProducers
+            | Mutant::OutOfRangeWhenBucketFails
+            | Mutant::DeletionByBaseOffset
+            | Mutant::NoSweep => Scenario::BucketOutage,
             _ => Scenario::Mixed,
         }
     }
@@ -174,9 +211,32 @@ impl Mutant {
                 }
             }));
         }
+        if self == Mutant::RetentionBeforeUpload {
+            let partitions = broker.partitions().clone();
+            drop(tokio::spawn(async move {
+                loop {
+                    tokio::time::sleep(PACE).await;
+                    partitions.each_partition(|it| drop(it.log().enforce_local_retention(i64::MAX)));
+                }
+            }));
+        }
         if self == Mutant::IsrBeforeCatchUp {
             drop(tokio::spawn(widen_in_sync_replicas(controller.clone())));
         }
+    }
+
+    /// What is uploaded instead of a `.meta` object.
+    pub(super) fn changed_object(self, key: &str, data: &Bytes) -> Option<Bytes> {
+        let (mut metadata, mut producers) = decode_document::<SegmentMetadata>(key, data).ok()?;
+        let end_offset = metadata.segment.id.end_offset;
+        match self {
+            Mutant::RemoteAbortsMissing => {
+                metadata.index.aborted.retain(|[_, _, marker, _]| *marker < end_offset)
+            }
+            Mutant::BootstrapWithoutProducers => producers = log::ProducerSnapshot::default().encode(),
+            _ => return None,
+        }
+        encode_document(key, &metadata, &producers).ok()
     }
 
     /// Changes what a client of Kafka asks.
@@ -215,6 +275,11 @@ impl Mutant {
             match self {
                 Mutant::OutOfRangeWhenDeposed
                     if partition.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER =>
+                {
+                    partition.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
+                }
+                Mutant::OutOfRangeWhenBucketFails
+                    if partition.error_code == ErrorCode::KAFKA_STORAGE_ERROR =>
                 {
                     partition.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
                 }

@@ -1,4 +1,5 @@
 //! The node of the binary in a simulated world: with its settings, and with both doors, which have no sockets.
+use super::bucket::SimBucket;
 use super::mutant::Mutant;
 use super::network::address;
 use super::plan::Settings;
@@ -21,6 +22,8 @@ pub(super) const DATA: &str = "/data";
 pub(super) const SESSION_TIMEOUT_MS: u64 = 1_200;
 /// The size of a disk's reserve.
 pub(super) const RESERVE_BYTES: u64 = 8 << 20;
+/// `remote.log.delete.delay.ms`.
+pub(super) const DELETE_DELAY_MS: u64 = 600;
 
 /// What a node is started with.
 pub(super) struct Parts {
@@ -30,6 +33,7 @@ pub(super) struct Parts {
     pub(super) nodes: usize,
     pub(super) settings: Settings,
     pub(super) peers: Option<Peers>,
+    pub(super) bucket: SimBucket,
     /// Whether the node has a broker.
     pub(super) has_broker: bool,
     pub(super) level: ClusterLevel,
@@ -43,6 +47,7 @@ pub(super) struct Parts {
 pub(super) struct Report {
     pub(super) ensemble: Option<Ensemble>,
     pub(super) controller: Option<Controller>,
+    pub(super) broker: Option<Arc<broker::Broker>>,
     /// The way in for frames of Kafka's protocol.
     pub(super) frontend: Option<InProcess>,
     /// The way in for bytes of ZooKeeper's.
@@ -84,6 +89,7 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
             mutant.haunt_broker(&node);
         }
         report.lock().controller = node.controller().cloned();
+        report.lock().broker = node.broker().cloned();
         report.lock().serving = true;
         Err(node.failed().await)
     };
@@ -106,6 +112,7 @@ fn settings(parts: &Parts) -> node::Settings {
         cluster_size: parts.nodes,
         supported_level: parts.mutant.and_then(Mutant::level).unwrap_or(parts.level),
         broker_runtime: parts.broker_runtime.clone(),
+        bucket: parts.settings.tiering.as_ref().map(|_| Arc::new(parts.bucket.clone()) as _),
         ..node::Settings::new(broker)
     }
 }
@@ -114,6 +121,7 @@ fn settings(parts: &Parts) -> node::Settings {
 fn broker_config(parts: &Parts) -> BrokerConfig {
     let (node, nodes, durable) = (parts.node, parts.nodes, parts.settings.durable);
     let (session_timeout_ms, reserve_bytes) = (SESSION_TIMEOUT_MS.to_string(), RESERVE_BYTES.to_string());
+    let delete_delay_ms = DELETE_DELAY_MS.to_string();
     let at = address(node);
     let listener = format!("PLAINTEXT://{at}");
     let id = node.to_string();
@@ -173,7 +181,30 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ];
         keys.into_iter().chain(rack(node, nodes).map(|rack| ("broker.rack", rack)))
     });
-    let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer));
+    let tiering = parts.settings.tiering.iter().flat_map(|tiering| {
+        [
+            // It is never opened: the node is given the simulated bucket.
+            ("remote.log.storage.url", "file:///simulated"),
+            ("remote.log.manager.task.interval.ms", "100"),
+            ("remote.log.roll.ms", "700"),
+            ("remote.log.delete.delay.ms", delete_delay_ms.as_str()),
+            (
+                "remote.log.sweep.interval.ms",
+                if parts.mutant == Some(Mutant::NoSweep) { "86400000" } else { "500" },
+            ),
+            ("remote.log.reader.cache.bytes", if tiering.has_small_cache { "20000" } else { "1000000" }),
+            ("remote.fetch.max.wait.ms", "100"),
+            ("remote.backup.interval.ms", "2000"),
+            (
+                "follower.fetch.last.tiered.offset.enable",
+                if tiering.follower_starts_at_tiered_end { "true" } else { "false" },
+            ),
+            ("log.initial.task.delay.ms", "100"),
+            ("log.retention.check.interval.ms", "200"),
+            ("log.segment.delete.delay.ms", "100"),
+        ]
+    });
+    let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer).chain(tiering));
     let (config, _warnings) = read.expect("the simulator's settings are right");
     config
 }

@@ -51,6 +51,31 @@ pub(super) struct Settings {
     pub(super) separates_broker: bool,
     /// The balancer's throttle in bytes per second, if continuous balancing is on.
     pub(super) balancer_throttle: Option<u64>,
+    /// Set if the workload's topic is tiered.
+    pub(super) tiering: Option<TieringSettings>,
+}
+
+/// Settings of tiered storage that make records move to the bucket within a second.
+#[derive(Clone, Debug)]
+pub(super) struct TieringSettings {
+    pub(super) segment_bytes: u64,
+    pub(super) local_retention_bytes: u64,
+    pub(super) has_small_cache: bool,
+    /// `follower.fetch.last.tiered.offset.enable`.
+    pub(super) follower_starts_at_tiered_end: bool,
+}
+
+impl TieringSettings {
+    pub(super) fn of(dice: &mut SeededRandom, scenario: Scenario) -> TieringSettings {
+        // The balancer does not move an empty replica off a full disk.
+        let least = u64::from(scenario == Scenario::Balancing);
+        TieringSettings {
+            segment_bytes: dice.between(1_024, 3_000),
+            local_retention_bytes: *dice.pick(&[least, 1, 1_000, 3_000]),
+            has_small_cache: dice.chance(500),
+            follower_starts_at_tiered_end: dice.chance(500),
+        }
+    }
 }
 
 /// What can go wrong.
@@ -150,6 +175,7 @@ impl Plan {
             flushes_topic: false,
             separates_broker: false,
             balancer_throttle: None,
+            tiering: None,
         };
         let (clients, agents, faults) = (2, Some((1, 1)), Vec::new());
         Plan {
@@ -204,6 +230,7 @@ impl Plan {
             flushes_topic: durable,
             separates_broker: false,
             balancer_throttle: None,
+            tiering: None,
             wall_skew_ms: (0..nodes).map(|_| if skews { signed(dice, 100_000) } else { 0 }).collect(),
         };
         Plan {

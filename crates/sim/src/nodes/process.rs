@@ -2,6 +2,7 @@
 //!
 //! Invariants: everything that the node's code spawns runs in that runtime and ends with it, so that dropping it is kill -9; a process
 //! runs only inside [`Process::advance`]; what a dead process still does in its destructors reaches neither disk nor network.
+use super::bucket::SimBucket;
 use super::clock::SimClock;
 use super::disk::{Medium, SimDisk};
 use super::executor::Executor;
@@ -60,6 +61,7 @@ pub(super) struct Start<'a> {
     pub(super) settings: &'a Settings,
     pub(super) network: &'a Arc<Network>,
     pub(super) medium: &'a Arc<Mutex<Medium>>,
+    pub(super) bucket: &'a SimBucket,
     pub(super) has_broker: bool,
     pub(super) level: ClusterLevel,
     pub(super) mutant: Option<Mutant>,
@@ -92,6 +94,7 @@ impl Process {
             nodes: start.nodes,
             settings: start.settings.clone(),
             peers,
+            bucket: start.bucket.clone(),
             has_broker: start.has_broker,
             level: start.level,
             broker_runtime: executors.get(1).map(|executor| executor.handle().clone()),
@@ -188,6 +191,11 @@ impl Process {
     /// The controller's handle, once clients are served.
     pub(super) fn controller(&self) -> Option<controller::Controller> {
         self.report.lock().controller.clone()
+    }
+
+    /// The broker, once clients are served.
+    pub(super) fn broker(&self) -> Option<Arc<broker::Broker>> {
+        self.report.lock().broker.clone()
     }
 
     /// The id of the disk that it found.

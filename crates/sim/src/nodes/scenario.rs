@@ -24,10 +24,16 @@ pub enum Scenario {
     PowerOutage,
     /// A node is added, drained and lost, and a disk fills up, while nodes fail during the moves
     Balancing,
+    /// A follower restarts from the bucket, and a leader fails while the bucket is unavailable
+    BucketOutage,
+    /// A replica that lacks uploaded records is elected
+    UncleanElection,
+    /// Retention, DeleteRecords, disabling of tiered storage and topic deletion
+    RemoteDeletion,
 }
 
 impl Scenario {
-    /// Consecutive seeds take turns. Seeds 0 to 8 cover every scenario.
+    /// Consecutive seeds take turns. Seeds 0 to 8 and 29 to 31 cover every scenario.
     pub(super) fn of_seed(seed: u64) -> Scenario {
         match seed % 16 {
             1 | 9 => Scenario::FullStop,
@@ -38,8 +44,15 @@ impl Scenario {
             6 => Scenario::SlowDisks,
             7 => Scenario::PowerOutage,
             8 => Scenario::Balancing,
+            13 if is_tiered_seed(seed) => Scenario::BucketOutage,
+            14 if is_tiered_seed(seed) => Scenario::UncleanElection,
+            15 if is_tiered_seed(seed) => Scenario::RemoteDeletion,
             _ => Scenario::Mixed,
         }
+    }
+
+    pub(super) fn needs_tiering(self) -> bool {
+        matches!(self, Scenario::BucketOutage | Scenario::UncleanElection | Scenario::RemoteDeletion)
     }
 
     /// The plan of a run. `nodes` overrides the number of nodes; `brokers` applies only to [`Scenario::Mixed`].
@@ -53,7 +66,10 @@ impl Scenario {
             Scenario::Upgrade => (&[Fault::Upgrade, Fault::Upgrade, Fault::Kill, Fault::FullStop], 3_000),
             Scenario::SlowDisks => (&[Fault::DiskStalls], 2_000),
             Scenario::PowerOutage => (&[Fault::PowerOutage], 3_000),
-            Scenario::Balancing => (
+            Scenario::Balancing
+            | Scenario::BucketOutage
+            | Scenario::UncleanElection
+            | Scenario::RemoteDeletion => (
                 &[
                     Fault::Kill,
                     Fault::Power,
@@ -69,8 +85,14 @@ impl Scenario {
         let sizes: &[usize] =
             if self == Scenario::PowerOutage { &[1, 1, 3] } else { &[3, 3, 3, 3, 3, 3, 4, 5] };
         let nodes = nodes.unwrap_or_else(|| *dice.pick(sizes));
-        // The last node of `balancing` starts later.
-        let nodes = if self == Scenario::Balancing { nodes.max(3) + 1 } else { nodes };
+        let nodes = match self {
+            // The last node starts later.
+            Scenario::Balancing => nodes.max(3) + 1,
+            // The quorum must survive the failure of two replicas.
+            Scenario::UncleanElection => nodes.max(5),
+            Scenario::BucketOutage | Scenario::RemoteDeletion => nodes.max(3),
+            _ => nodes,
+        };
         let mut plan = Plan {
             scenario: self,
             clients: 1,
@@ -102,6 +124,11 @@ impl Scenario {
         }
         plan
     }
+}
+
+/// Every second group of 16 seeds uses tiered storage.
+pub(super) fn is_tiered_seed(seed: u64) -> bool {
+    seed % 32 >= 16
 }
 
 /// The levels of a cluster that runs one of the older releases.

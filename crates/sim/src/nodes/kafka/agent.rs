@@ -81,7 +81,7 @@ impl Agent {
             roles.push(Role::Transactor(Transactor::new(
                 roles.len(),
                 is_v2,
-                plan.scenario == Scenario::PowerOutage,
+                matches!(plan.scenario, Scenario::PowerOutage | Scenario::UncleanElection),
             )));
         }
         if plan.has_groups {
@@ -100,13 +100,15 @@ impl Agent {
     }
 
     fn new(id: usize, network: Arc<Network>, dice: SeededRandom, plan: &Plan, role: Role) -> Agent {
+        // A fetch from the bucket returns at most one of the tiny segments.
+        let never_pauses = plan.settings.tiering.is_some() && matches!(role, Role::Consumer(_));
         Agent {
             id: FIRST_CLIENT + id,
             network,
             dice,
             nodes: plan.nodes,
             durable: plan.settings.flushes_topic,
-            think_ms: plan.think_ms,
+            think_ms: if never_pauses { 0 } else { plan.think_ms },
             connection: 0,
             node: 0,
             flight: None,
@@ -119,6 +121,10 @@ impl Agent {
 
     pub(in crate::nodes) fn is_consumer(&self) -> bool {
         matches!(self.role, Role::Consumer(_))
+    }
+
+    pub(in crate::nodes) fn reads_records(&self) -> bool {
+        matches!(self.role, Role::Consumer(_) | Role::Sharer(_))
     }
 
     pub(in crate::nodes) fn is_committer(&self) -> bool {
@@ -372,18 +378,22 @@ pub(super) fn metadata() -> VersionedRequest {
     (Request::Metadata(request), METADATA_VERSION)
 }
 
+/// The configuration with which the topic is created.
+pub(in crate::nodes) fn topic_config(nodes: usize, durable: bool) -> Vec<(&'static str, &'static str)> {
+    let mut config = vec![("min.insync.replicas", if nodes > 1 { "2" } else { "1" })];
+    // Small segments, so that there are index files and producer snapshots.
+    config.push(("internal.segment.bytes", "4096"));
+    config.extend(durable.then_some(("flush.messages", "1")));
+    config
+}
+
 fn create(nodes: usize, durable: bool) -> VersionedRequest {
     let replicas = nodes.min(3);
-    let config = |name: &str, value: &str| CreatableTopicConfig {
+    let config = |(name, value): (&str, &str)| CreatableTopicConfig {
         name: Str::from(name),
         value: Some(Str::from(value)),
     };
-    let mut configs = vec![config("min.insync.replicas", if replicas > 1 { "2" } else { "1" })];
-    // Small segments, so that there are index files and producer snapshots.
-    configs.push(config("internal.segment.bytes", "4096"));
-    if durable {
-        configs.push(config("flush.messages", "1"));
-    }
+    let configs = topic_config(nodes, durable).into_iter().map(config).collect();
     let topic = CreatableTopic {
         name: Str::from(TOPIC),
         num_partitions: PARTITIONS,

@@ -93,6 +93,17 @@ impl Consumer {
         let mut went_well = fetched.error_code == ErrorCode::NONE;
         for partition in fetched.responses.into_iter().flat_map(|topic| topic.partitions) {
             went_well &= partition.error_code == ErrorCode::NONE;
+            let (index, log_start) = (partition.partition_index, tally.log_start(partition.partition_index));
+            if partition.error_code == ErrorCode::OFFSET_OUT_OF_RANGE && self.position(index) < log_start {
+                self.positions.insert(index, log_start);
+                continue;
+            }
+            if partition.log_start_offset > log_start && tally.log_starts.contains_key(&index) {
+                return Err(format!(
+                    "partition {index} starts at {log_start}, but a fetch response says {}",
+                    partition.log_start_offset
+                ));
+            }
             let is_corrupt = partition.error_code == ErrorCode::CORRUPT_MESSAGE && !tally.expects_corruption;
             if is_corrupt || partition.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
                 return Err(format!(
@@ -140,7 +151,10 @@ impl Consumer {
                 }
                 return Err(format!("the batch at {partition}/{position} has a wrong CRC"));
             }
-            if header.base_offset != position {
+            // DeleteRecords can put the log start offset inside a batch.
+            let holds_start = position <= tally.log_start(partition)
+                && (header.base_offset..header.next_offset()).contains(&position);
+            if header.base_offset != position && !holds_start {
                 return Err(format!(
                     "a consumer at {partition}/{position} got a batch at {}",
                     header.base_offset

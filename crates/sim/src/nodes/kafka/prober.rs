@@ -59,7 +59,13 @@ impl Prober {
         }
         let node = expired.unwrap_or_else(|| self.dice.index(self.nodes));
         let partition = self.dice.index(PARTITIONS as usize) as i32;
-        let position = (partition, tally.acknowledged_end(partition));
+        let end = tally.acknowledged_end(partition);
+        let position = match tally.log_starts.get(&partition) {
+            Some(start) if self.dice.chance(500) => {
+                (partition, self.dice.between(*start as u64, end as u64) as i64)
+            }
+            _ => (partition, end),
+        };
         let (request, version) = self.request(position, expired.is_some());
         let header = RequestHeader { api: request.api(), version, correlation_id: 0, client_id: None };
         let chunks = request.to_frame(&header).expect("the simulator builds requests that can be encoded");
@@ -100,6 +106,7 @@ impl Prober {
         &mut self,
         connection: u64,
         frame: Option<Bytes>,
+        tally: &Tally,
         expired: Option<usize>,
     ) -> Result<(), String> {
         let probe = self.probe.take_if(|_| connection == self.connection);
@@ -112,10 +119,12 @@ impl Prober {
             mutant.twist_response(&mut response);
         }
         match error_of(&response) {
-            Some(ErrorCode::OFFSET_OUT_OF_RANGE) => Err(format!(
-                "node {node} says that the acknowledged offset {}/{} is out of range",
-                position.0, position.1
-            )),
+            Some(ErrorCode::OFFSET_OUT_OF_RANGE) if position.1 >= tally.log_start(position.0) => {
+                Err(format!(
+                    "node {node} says that the acknowledged offset {}/{} is out of range",
+                    position.0, position.1
+                ))
+            }
             Some(ErrorCode::NONE) if was_expired && expired == Some(node) => Err(format!(
                 "node {node} is cut off and its session has expired, but it responds with {response:?}"
             )),

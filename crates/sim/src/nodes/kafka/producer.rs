@@ -89,6 +89,11 @@ impl Producer {
             if self.rests || now_ms < self.next_ms {
                 return None;
             }
+            if !tally.log_starts.is_empty() && dice.chance(100) {
+                // In a tiered topic, the state of the old ID will soon exist only in snapshots.
+                (self.identity, self.sequences) = (None, BTreeMap::new());
+                return None;
+            }
             self.next_ms = now_ms + dice.below(60);
             let partition = dice.index(PARTITIONS as usize) as i32;
             let records = (0..dice.between(1, 3)).map(|_| tally.data()).collect();

@@ -5,7 +5,7 @@ use super::member::{Owners, Protocol};
 use super::shares::Shares;
 use super::transactions::Transactions;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The books of the topic.
 #[derive(Default)]
@@ -20,6 +20,8 @@ pub(in crate::nodes) struct Tally {
     pub(super) owners: [Owners; Protocol::ALL.len()],
     /// Whether bits have flipped, so that a fetch may fail with a checksum error.
     pub(in crate::nodes) expects_corruption: bool,
+    /// For each tiered partition, the offset below which records may have been deleted.
+    pub(in crate::nodes) log_starts: BTreeMap<i32, i64>,
     /// The next number of a record.
     unique: u64,
 }
@@ -31,16 +33,42 @@ impl Tally {
     }
 
     /// The offset after the last batch that was acknowledged in a partition.
-    pub(super) fn acknowledged_end(&self, partition: i32) -> i64 {
+    pub(in crate::nodes) fn acknowledged_end(&self, partition: i32) -> i64 {
         let mut batches = self.acknowledged.iter().rev().filter(|(other, ..)| *other == partition);
         batches.find_map(|(_, base, records)| Some((*base)? + records.len() as i64)).unwrap_or(0)
     }
 
+    pub(in crate::nodes) fn log_start(&self, partition: i32) -> i64 {
+        self.log_starts.get(&partition).copied().unwrap_or(0)
+    }
+
+    /// Exempts the records below the log start offsets from the final checks, because a consumer may have missed them.
+    pub(in crate::nodes) fn forget_deleted(&mut self) {
+        let mut deleted = BTreeSet::new();
+        for (&partition, &start) in &self.log_starts {
+            deleted.extend(
+                self.shown.extract_if((partition, 0)..(partition, start), |_, _| true).map(|(_, data)| data),
+            );
+            for (_, base, records) in self.acknowledged.iter_mut().filter(|(other, ..)| *other == partition) {
+                let count = base.map_or(0, |base| (start - base).clamp(0, records.len() as i64));
+                deleted.extend(records.drain(..count as usize));
+                *base = base.map(|base| base + count);
+            }
+        }
+        self.transactions.forget_deleted(deleted);
+    }
+
     /// All replicas have lost their unflushed records, so earlier guarantees that rest on such records no longer apply.
-    pub(in crate::nodes) fn forget_unflushed(&mut self, is_topic_flushed: bool) {
+    /// Uploaded records must survive.
+    pub(in crate::nodes) fn forget_unflushed(
+        &mut self,
+        is_topic_flushed: bool,
+        uploaded_end: impl Fn(i32) -> i64,
+    ) {
         if !is_topic_flushed {
-            self.acknowledged.clear();
-            self.shown.clear();
+            self.acknowledged
+                .retain(|(partition, base, _)| base.is_some_and(|base| base < uploaded_end(*partition)));
+            self.shown.retain(|(partition, offset), _| *offset < uploaded_end(*partition));
         }
         self.transactions.forget_unflushed(is_topic_flushed);
         self.shares.forget_confirmations();

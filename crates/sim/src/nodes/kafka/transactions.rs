@@ -33,6 +33,8 @@ pub(super) struct Transactions {
     last_offsets: BTreeMap<usize, i64>,
     /// Transactions below this number began before all replicas lost records, so committed ones may be incomplete.
     first_intact: usize,
+    /// The records below the log start offsets.
+    deleted: BTreeSet<Bytes>,
 }
 
 impl Transactions {
@@ -61,6 +63,10 @@ impl Transactions {
         if !is_topic_flushed {
             self.shown.clear();
         }
+    }
+
+    pub(super) fn forget_deleted(&mut self, records: BTreeSet<Bytes>) {
+        self.deleted = records;
     }
 
     pub(super) fn was_shown(&self, record: &Bytes) -> bool {
@@ -115,7 +121,8 @@ impl Transactions {
             if one.fate != KnownOutcome::Committed && shown == 0 && !self.told.contains(&number) {
                 continue;
             }
-            if shown < one.records.len() {
+            if one.records.iter().any(|record| !self.shown.contains(record) && !self.deleted.contains(record))
+            {
                 return Err(format!(
                     "transaction {number} is {:?}, and {shown} of {:?} are shown",
                     one.fate, one.records

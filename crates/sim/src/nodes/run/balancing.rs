@@ -190,7 +190,7 @@ impl Simulation {
     }
 
     /// Sends an operator's request to the controller until it has taken effect.
-    fn request<F: Future<Output: Send> + Send + 'static>(
+    pub(super) fn request<F: Future<Output: Send> + Send + 'static>(
         &mut self,
         goal: &str,
         is_reached: impl Fn(&ClusterView) -> bool,
@@ -218,13 +218,13 @@ impl Simulation {
         )
     }
 
-    fn active_controller(&self) -> Option<Controller> {
+    pub(super) fn active_controller(&self) -> Option<Controller> {
         let controllers =
             self.machines.iter().filter_map(|machine| machine.process.as_ref().and_then(Process::controller));
         controllers.filter(Controller::is_active).max_by_key(|controller| controller.view().controller_epoch)
     }
 
-    fn controller_view(&self) -> Option<Arc<ClusterView>> {
+    pub(super) fn controller_view(&self) -> Option<Arc<ClusterView>> {
         self.active_controller().map(|controller| controller.view())
     }
 

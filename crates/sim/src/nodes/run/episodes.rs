@@ -14,7 +14,7 @@ use controller::ClusterLevel;
 /// How long a clean shutdown may take before the process is killed.
 const SHUTDOWN_TIMEOUT_MS: u64 = 8_000;
 /// How soon the partitions of an unresponsive leader must accept writes again.
-const FAILOVER_MS: u64 = SESSION_TIMEOUT_MS + 2_000;
+pub(super) const FAILOVER_MS: u64 = SESSION_TIMEOUT_MS + 2_000;
 /// How long a call on a hanging file takes: the watchdog needs up to two more of its rounds.
 const HANG_MS: u64 = FAILOVER_MS + 1_000;
 
@@ -41,7 +41,7 @@ impl Simulation {
     }
 
     /// Steps for a random time up to one of these limits.
-    fn pass_time(&mut self, limits_ms: &[u64]) -> Result<(), String> {
+    pub(super) fn pass_time(&mut self, limits_ms: &[u64]) -> Result<(), String> {
         let limit_ms = *self.dice.pick(limits_ms);
         let ms = self.dice.between(limit_ms / 2, limit_ms);
         self.wait(ms, |_| false).map(drop)
@@ -102,12 +102,20 @@ impl Simulation {
             self.machines[node].stays_down = true;
             self.machines[node].medium.lock().lose_power(&mut self.dice);
         }
+        self.forget_lost_records()?;
+        self.start_in_any_order()
+    }
+
+    /// Tells the clients and their checks that acknowledged records may be lost.
+    pub(super) fn forget_lost_records(&mut self) -> Result<(), String> {
         // Responses that are on their way still arrive.
         self.pass_time(&[100])?;
-        self.tally.forget_unflushed(self.plan.settings.flushes_topic);
+        self.tally.forget_unflushed(self.plan.settings.flushes_topic, |partition| {
+            self.tiering.history.end(partition)
+        });
         self.agents.iter_mut().for_each(Agent::forget_unflushed);
         self.prober.disconnect();
-        self.start_in_any_order()
+        Ok(())
     }
 
     /// Whether the episode is the only fault, and others can take over from a node. If so, waits until all replicas are in sync.
@@ -119,14 +127,14 @@ impl Simulation {
         Ok(is_required)
     }
 
-    fn any_partition_leader(&mut self) -> Option<usize> {
+    pub(super) fn any_partition_leader(&mut self) -> Option<usize> {
         let of_topic = self.ledger.partitions().filter(|it| it.topic == TOPIC);
         let leaders: Vec<usize> = of_topic.filter_map(|it| it.state.leader.try_into().ok()).collect();
         leaders.get(self.dice.index(leaders.len())).copied()
     }
 
     /// Requires that within this time all partitions accept writes without the node.
-    fn require_failover(&mut self, node: usize, within_ms: u64) -> Result<(), String> {
+    pub(super) fn require_failover(&mut self, node: usize, within_ms: u64) -> Result<(), String> {
         let has_failed_over = self.wait(within_ms, |simulation| {
             simulation.ledger.partitions().map(|it| &it.state).all(|state| {
                 let is_writable = state.leader >= 0 && state.isr.len() >= 2 && state.evidence.elr.is_empty();

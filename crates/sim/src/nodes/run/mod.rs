@@ -8,7 +8,10 @@ mod episodes;
 mod faults;
 mod repair;
 mod scaling;
+mod tiered_scenarios;
+mod tiering;
 
+use super::bucket::SimBucket;
 use super::damage;
 use super::disk::Medium;
 use super::kafka::{self, Agent, FIRST_CLIENT, PROBER, Prober, TOPIC, Tally};
@@ -16,22 +19,21 @@ use super::mutant::Mutant;
 use super::network::{Network, Packet};
 use super::node::DATA;
 use super::operator::{OPERATOR, Operator};
-use super::plan::{Fault, Plan};
+use super::plan::{Fault, Plan, TieringSettings};
 use super::process::{Process, Start};
 use super::random::SeededRandom;
-use super::scenario::Scenario;
+use super::scenario::{Scenario, is_tiered_seed};
 use super::trace::Trace;
 use super::zk::{Client, Ledger, Life, ServerMessage, judge};
 use base::Mutex;
-use bytes::Bytes;
 use controller::ClusterLevel;
-use log::Batch;
 use repair::DiskFault;
 use scaling::Traffic;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tiering::Tiering;
 use tree::Digest;
 use uuid::Uuid;
 
@@ -55,6 +57,8 @@ pub struct Options {
     pub nodes: Option<usize>,
     /// Whether nodes have a broker; by the seed unless told.
     pub brokers: Option<bool>,
+    /// Whether the topic is tiered; by the scenario or the seed unless told.
+    pub tiered: Option<bool>,
     /// The bug that is planted.
     pub mutant: Option<Mutant>,
     /// Whether every event is printed.
@@ -151,6 +155,7 @@ struct Simulation {
     /// The node that has been cut off for longer than its session lasts.
     expired: Option<usize>,
     prober: Prober,
+    tiering: Tiering,
     next_fault_ms: u64,
     trouble: bool,
 }
@@ -161,15 +166,26 @@ struct Simulation {
 /// What law was broken, and how.
 pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let mut dice = SeededRandom::new(seed);
-    let brokers = options.mutant.map(Mutant::needs_brokers).or(options.brokers);
+    let brokers = options
+        .mutant
+        .map(Mutant::needs_brokers)
+        .or(options.brokers)
+        .or(options.tiered.filter(|tiered| *tiered));
     let without_brokers = (brokers == Some(false)).then_some(Scenario::Mixed);
     let scenario = options.scenario.or(options.mutant.map(Mutant::scenario)).or(without_brokers);
-    let plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut dice.fork(), options.nodes, brokers);
+    let mut plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut dice.fork(), options.nodes, brokers);
+    let is_tiered = options.tiered.unwrap_or(is_tiered_seed(seed) && options.mutant.is_none());
+    if plan.agents.is_some() && (is_tiered || plan.scenario.needs_tiering()) {
+        plan.settings.tiering = Some(TieringSettings::of(&mut dice, plan.scenario));
+    }
     let network = Network::new(dice.fork(), plan.foul.clone(), options.mutant, Trace::new(options.loud));
     network.note(format_args!("{plan:?}"));
     let mut simulation = Simulation::new(plan, options.mutant, dice, network.clone());
     match simulation.plan.scenario {
         Scenario::Balancing => simulation.run_balancing()?,
+        Scenario::BucketOutage => simulation.run_bucket_outage()?,
+        Scenario::UncleanElection => simulation.run_unclean_election()?,
+        Scenario::RemoteDeletion => simulation.run_remote_deletion()?,
         _ => simulation.trouble()?,
     }
     simulation.peace()?;
@@ -189,6 +205,7 @@ impl Simulation {
         let operator = Operator::new(network.clone(), dice.fork(), plan.nodes);
         Simulation {
             operator,
+            tiering: Tiering::new(&plan, SimBucket::new(dice.clone().fork().fork(), network.clone())),
             prober: Prober::new(network.clone(), dice.fork(), plan.nodes),
             episode: None,
             expired: None,
@@ -325,21 +342,29 @@ impl Simulation {
         self.until(begun, "the members of each group share its partitions", |simulation| {
             simulation.agents.is_empty() || !simulation.plan.has_groups || simulation.tally.is_settled()
         })?;
-        self.until(begun, "all nodes have the same tree", Simulation::is_level)
+        if self.plan.settings.tiering.is_some() {
+            self.finish_tiering()?;
+        }
+        self.until(self.now_ms, "all nodes have the same tree", Simulation::is_level)
     }
 
-    /// Where the partitions end, if all replicas of each have the same bytes.
+    /// Where the partitions end, if all replicas of each have the same bytes. Tiered replicas may start at different offsets.
     fn ends_of_partitions(&self) -> Option<BTreeMap<i32, i64>> {
         let mut ends = BTreeMap::new();
         for partition in 0..kafka::PARTITIONS {
             let mut logs = self.machines.iter().map(|machine| log_of(&machine.medium.lock(), partition));
             let mut logs: Vec<Vec<u8>> = logs.by_ref().flatten().collect();
-            let first = logs.pop()?;
-            if logs.len() + 1 != self.machines.len().min(3) || logs.iter().any(|log| *log != first) {
+            logs.sort_by_key(Vec::len);
+            let longest = logs.pop()?;
+            let agrees = |log: &Vec<u8>| {
+                *log == longest || (self.plan.settings.tiering.is_some() && longest.ends_with(log))
+            };
+            if logs.len() + 1 != self.machines.len().min(3) || !logs.iter().all(agrees) {
                 return None;
             }
-            let last = Batch::iter(Bytes::from(first)).map_while(Result::ok).last();
-            ends.insert(partition, last.map_or(0, |batch| batch.header().next_offset()));
+            let mut offsets = self.machines.iter().filter_map(|machine| machine.local_offsets(partition));
+            let end = offsets.next()?.end;
+            ends.insert(partition, offsets.all(|other| other.end == end).then_some(end)?);
         }
         Some(ends)
     }
@@ -448,6 +473,9 @@ impl Simulation {
         for node in 0..self.machines.len() {
             self.run_node(node)?;
         }
+        if self.plan.settings.tiering.is_some() {
+            self.step_tiering()?;
+        }
         for client in &mut self.clients {
             client.tick(self.now_ms, self.floor);
         }
@@ -484,7 +512,7 @@ impl Simulation {
             return self.operator.hear(connection, frame, self.now_ms);
         }
         if let Packet::KafkaResponse { client: PROBER, connection, frame, .. } = parcel {
-            return self.prober.hear(connection, frame, self.expired);
+            return self.prober.hear(connection, frame, &self.tally, self.expired);
         }
         if let Packet::KafkaResponse { client, connection, run, frame } = parcel {
             let agent = &mut self.agents[client - FIRST_CLIENT];
@@ -662,6 +690,7 @@ impl Simulation {
             settings: &self.plan.settings,
             network: &self.network,
             medium: &machine.medium,
+            bucket: &self.tiering.bucket,
             has_broker: self.plan.agents.is_some(),
             level: machine.level,
             mutant: self.mutant,
@@ -701,6 +730,7 @@ impl Simulation {
         let lives: Vec<&Life> = self.clients.iter().flat_map(|client| &client.lives).collect();
         judge(&lives, &self.ledger, &self.reigns)?;
         self.operator.judge(self.ledger.voter_sets())?;
+        self.tally.forget_deleted();
         kafka::judge(&self.tally, self.plan.has_groups)
     }
 }

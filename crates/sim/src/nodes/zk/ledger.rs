@@ -268,6 +268,9 @@ impl Ledger {
             self.change(zxid, &record, &mut transaction, now_ms)?;
         }
         for (path, _) in &transaction.changes {
+            if self.at(path, zxid).is_none() {
+                self.partitions.remove(path);
+            }
             self.partitions.extend(self.partition_at(path, zxid).map(|entry| (path.clone(), entry)));
         }
         self.transactions.insert(zxid, transaction);
@@ -343,6 +346,11 @@ impl Ledger {
         let history = self.paths.get(path)?;
         let next = history.partition_point(|(at, _)| *at <= zxid);
         history.get(next.checked_sub(1)?)?.1.as_ref()
+    }
+
+    /// A znode's data as of a zxid.
+    pub(in crate::nodes) fn data_at(&self, path: &str, zxid: i64) -> Option<&Bytes> {
+        self.at(path, zxid).map(|node| &node.data)
     }
 
     /// The zxids of a znode's changes in a range: after `after`, up to `to`.

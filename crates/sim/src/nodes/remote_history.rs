@@ -1,0 +1,181 @@
+//! Follows the znodes of tiered storage, and checks each change against the bucket.
+//!
+//! Invariants that it checks: committed segments are contiguous and never change, their objects exist for as long as
+//! they are readable, and a partition's offsets never decrease.
+use super::bucket::SimBucket;
+use super::kafka::TOPIC;
+use super::zk::Ledger;
+use bytes::Bytes;
+use controller::layout;
+use controller::tiering::znodes::{self, PartitionZnode, TopicZnode};
+use log::Batch;
+use log::id::parse_id;
+use remote::{PartitionId, SegmentId, topic_prefix};
+use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
+
+/// The remote part of a partition.
+#[derive(Default)]
+pub(super) struct RemotePartition {
+    pub(super) state: PartitionZnode,
+    /// The highest log start offset and uploaded end so far.
+    pub(super) start: i64,
+    pub(super) end: i64,
+    /// The uploaded end when tiering was last disabled. Any replica may lack the records below it.
+    pub(super) discarded_end: i64,
+    /// The end of offsets below `discarded_end` that a new leader could not upload.
+    pub(super) gap_end: i64,
+    /// Every batch that was ever committed to the bucket, by base offset.
+    pub(super) batches: BTreeMap<i64, Bytes>,
+}
+
+#[derive(Default)]
+pub(super) struct RemoteHistory {
+    followed: i64,
+    workload_topic: Uuid,
+    partitions: BTreeMap<PartitionId, RemotePartition>,
+    /// The objects of the readable segments.
+    readable: BTreeMap<String, (PartitionId, SegmentId)>,
+    /// When topics were marked as deleted.
+    deleted_ms: BTreeMap<Uuid, u64>,
+    pub(super) uploads: u64,
+}
+
+impl RemoteHistory {
+    /// A partition of the workload's topic, once it has a znode.
+    pub(super) fn partition(&self, index: i32) -> Option<&RemotePartition> {
+        self.partitions.get(&PartitionId { topic_id: self.workload_topic, index })
+    }
+
+    /// The offset below which all records of such a partition were uploaded or deleted.
+    pub(super) fn end(&self, index: i32) -> i64 {
+        self.partition(index).map_or(0, |partition| partition.end)
+    }
+
+    /// The objects that should be deleted. A deleted topic is listed only once, after `delete_delay_ms`.
+    pub(super) fn garbage(&self, bucket: &SimBucket, delete_delay_ms: u64) -> Vec<String> {
+        let is_too_late = |key: &str, written_ms: u64| {
+            self.deleted_ms.iter().any(|(id, at_ms)| {
+                written_ms > at_ms + delete_delay_ms && key.starts_with(&topic_prefix(*id))
+            })
+        };
+        let objects = bucket.segment_keys().into_iter();
+        objects
+            .filter(|(key, at_ms)| !self.readable.contains_key(key) && !is_too_late(key, *at_ms))
+            .map(|(key, _)| key)
+            .collect()
+    }
+
+    /// Checks what has happened in the tree and the bucket since the last call.
+    pub(super) fn follow(&mut self, ledger: &Ledger, bucket: &SimBucket, now_ms: u64) -> Result<(), String> {
+        let changes = ledger.kafka_changes(std::mem::replace(&mut self.followed, ledger.end()));
+        for (zxid, path) in changes.map(|(zxid, path, _)| (zxid, path)).collect::<BTreeSet<_>>() {
+            self.apply(ledger, bucket, (zxid, path), now_ms)
+                .map_err(|error| format!("{path} at zxid {zxid}: {error}"))?;
+        }
+        match bucket.advance(now_ms).iter().find(|key| self.readable.contains_key(*key)) {
+            Some(key) => Err(format!("the object {key} of a readable segment was deleted or replaced")),
+            None => Ok(()),
+        }
+    }
+
+    fn apply(
+        &mut self,
+        ledger: &Ledger,
+        bucket: &SimBucket,
+        (zxid, path): (i64, &str),
+        now_ms: u64,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let mut names = path.strip_prefix(znodes::ROOT).unwrap_or_default().split('/').skip(1);
+        let Some(topic_id) = names.next().and_then(parse_id) else { return Ok(()) };
+        let (before, after) = (ledger.data_at(path, zxid - 1), ledger.data_at(path, zxid));
+        if before == after || (after.is_none() && self.deleted_ms.contains_key(&topic_id)) {
+            return Ok(());
+        }
+        let Some(index) = names.next() else {
+            let topic: TopicZnode = layout::decode("topic", path, after.ok_or("the topic still exists")?)?;
+            if topic.name == TOPIC {
+                self.workload_topic = topic_id;
+            } else if topic.deleted {
+                self.deleted_ms.insert(topic_id, now_ms);
+                self.readable.retain(|_, (partition, _)| partition.topic_id != topic_id);
+            }
+            return Ok(());
+        };
+        let id = PartitionId { topic_id, index: index.parse()? };
+        let Some(segment) = names.next().and_then(SegmentId::parse) else {
+            return Ok(self.set_state(
+                id,
+                layout::decode("partition", path, after.ok_or("the topic still exists")?)?,
+            )?);
+        };
+        match (before, after) {
+            (None, _) => {
+                let previous = ledger.data_at(&znodes::partition_path(id), zxid - 1);
+                let previous = previous.map(|data| layout::decode("partition", path, data)).transpose()?;
+                Ok(self.commit(bucket, id, segment, previous.unwrap_or_default())?)
+            }
+            (_, None) if !self.readable.contains_key(&id.log_key(segment)) => Ok(()),
+            _ => Err("the znode of a readable segment has changed".into()),
+        }
+    }
+
+    fn set_state(&mut self, id: PartitionId, state: PartitionZnode) -> Result<(), String> {
+        let partition = self.partitions.entry(id).or_default();
+        let before = std::mem::replace(&mut partition.state, state);
+        let [old, new] = [before, state].map(|it| it.offsets.map_or((0, 0), |it| (it.start, it.end)));
+        if state.generation > before.generation {
+            partition.discarded_end = partition.end;
+        } else if new.0 < old.0 || new.1 < old.1 || state.generation < before.generation {
+            return Err(format!("{before:?} has become {state:?}"));
+        }
+        (partition.start, partition.end) = (partition.start.max(new.0), partition.end.max(new.1));
+        self.readable.retain(|_, (other, segment)| {
+            *other != id || (state.generation == before.generation && segment.end_offset > new.0)
+        });
+        Ok(())
+    }
+
+    fn commit(
+        &mut self,
+        bucket: &SimBucket,
+        id: PartitionId,
+        segment: SegmentId,
+        previous: PartitionZnode,
+    ) -> Result<(), String> {
+        let partition = self.partitions.entry(id).or_default();
+        if let Some(end) =
+            previous.offsets.filter(|it| it.start < it.end && it.end != segment.base_offset).map(|it| it.end)
+        {
+            if !(end..=partition.discarded_end).contains(&segment.base_offset) {
+                return Err(format!("the previous segment ends at {end}"));
+            }
+            partition.gap_end = segment.base_offset;
+        }
+        let keys = [id.metadata_key(segment), id.log_key(segment)];
+        let content = bucket
+            .object(&keys[0])
+            .and(bucket.object(&keys[1]))
+            .ok_or("an object of the segment is missing")?;
+        let mut offset = segment.base_offset;
+        for batch in Batch::iter(content) {
+            let batch = batch.map_err(|fault| fault.to_string())?;
+            let (header, bytes) = (batch.header(), batch.to_bytes());
+            let is_next = header.base_offset == offset
+                || (offset == segment.base_offset && header.base_offset < offset);
+            if !is_next
+                || !batch.crc_is_valid()
+                || *partition.batches.entry(header.base_offset).or_insert(bytes.clone()) != bytes
+            {
+                return Err(format!("the object has a wrong batch at offset {offset}"));
+            }
+            offset = header.next_offset();
+        }
+        if offset != segment.end_offset {
+            return Err(format!("the object ends at offset {offset}"));
+        }
+        self.readable.extend(keys.map(|key| (key, (id, segment))));
+        self.uploads += 1;
+        Ok(())
+    }
+}

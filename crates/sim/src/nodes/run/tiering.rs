@@ -1,0 +1,255 @@
+//! What every run with a tiered topic does: it enables tiering, injects faults into the bucket, and checks both tiers.
+//!
+//! At the end all records must leave the disks, and consumers read them again from the bucket alone.
+use super::super::bucket::{Health, SimBucket};
+use super::super::kafka::{Agent, PARTITIONS, TOPIC, topic_config};
+use super::super::node::{DATA, DELETE_DELAY_MS};
+use super::super::plan::Plan;
+use super::super::remote_history::RemoteHistory;
+use super::{Machine, Simulation, TIMEOUT_MS, log_of, segments};
+use broker::Broker;
+use bytes::Bytes;
+use controller::admin::{ConfigChanges, ConfigResource};
+use controller::{ClusterLevel, ClusterView};
+use log::Batch;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::task::JoinHandle;
+
+/// How often the disks and the topic's configuration are checked.
+pub(super) const CHECK_MS: u64 = 40;
+
+/// The simulator's state of tiered storage.
+pub(super) struct Tiering {
+    pub(super) bucket: SimBucket,
+    pub(super) history: RemoteHistory,
+    /// The configuration that the topic should have.
+    pub(super) config: BTreeMap<&'static str, String>,
+    /// The last request to set it. One runs at a time, so that an old one cannot undo a new one.
+    alteration: Option<JoinHandle<()>>,
+    pub(super) next_fault_ms: u64,
+    /// The highest offset of each partition that DeleteRecords was sent for, or that retention has rightly reached.
+    pub(super) deletable: BTreeMap<i32, i64>,
+    /// The smallest `retention.bytes` so far.
+    pub(super) retention_bytes: Option<usize>,
+    /// Whether a bit of a producer snapshot has flipped. Replicas may then forget producers without local records.
+    pub(super) has_corrupt_snapshot: bool,
+}
+
+impl Tiering {
+    pub(super) fn new(plan: &Plan, bucket: SimBucket) -> Tiering {
+        let mut config: BTreeMap<_, _> = topic_config(plan.nodes, plan.settings.flushes_topic)
+            .into_iter()
+            .map(|(key, value)| (key, value.to_owned()))
+            .collect();
+        config.extend(plan.settings.tiering.iter().flat_map(|settings| {
+            [
+                ("remote.storage.enable", "true".to_owned()),
+                ("internal.segment.bytes", settings.segment_bytes.to_string()),
+                ("local.retention.bytes", settings.local_retention_bytes.to_string()),
+            ]
+        }));
+        Tiering {
+            bucket,
+            history: RemoteHistory::default(),
+            config,
+            alteration: None,
+            next_fault_ms: 0,
+            deletable: BTreeMap::new(),
+            retention_bytes: None,
+            has_corrupt_snapshot: false,
+        }
+    }
+
+    pub(super) fn is_configured(&self, view: &ClusterView) -> bool {
+        view.topic(TOPIC).is_some_and(|topic| {
+            self.config.iter().all(|(key, value)| topic.overrides.get(*key) == Some(value))
+        })
+    }
+}
+
+impl Machine {
+    /// The offsets of the workload's partition on this disk.
+    pub(super) fn local_offsets(&self, partition: i32) -> Option<Range<i64>> {
+        let medium = self.medium.lock();
+        let segments = segments(&medium.list(&Path::new(DATA).join(format!("{TOPIC}-{partition}"))), ".log");
+        let (base, content) = segments.last_key_value()?;
+        let last = Batch::iter(Bytes::copy_from_slice(content)).map_while(Result::ok).last();
+        Some(*segments.keys().next()?..last.map_or(*base, |batch| batch.header().next_offset()))
+    }
+
+    /// Calls the broker inside its process, if that is running.
+    pub(super) fn with_broker<T>(&self, call: impl FnOnce(Arc<Broker>) -> Option<T>) -> Option<T> {
+        let process =
+            self.process.as_ref().filter(|it| !it.is_blocked() && self.paused_until_ms.is_none())?;
+        process.look(|| call(process.broker()?))
+    }
+
+    fn local_batches(&self, partition: i32) -> impl Iterator<Item = Batch> {
+        Batch::iter(log_of(&self.medium.lock(), partition).unwrap_or_default().into()).map_while(Result::ok)
+    }
+}
+
+impl Simulation {
+    pub(super) fn step_tiering(&mut self) -> Result<(), String> {
+        self.tiering.history.follow(&self.ledger, &self.tiering.bucket, self.now_ms)?;
+        (0..PARTITIONS).try_for_each(|partition| self.follow_log_start(partition))?;
+        if !self.now_ms.is_multiple_of(CHECK_MS) {
+            return Ok(());
+        }
+        if !self.trouble {
+            self.tiering.bucket.set_health(Health::Healthy);
+        } else if self.now_ms >= self.tiering.next_fault_ms {
+            let faults =
+                [Health::Unreliable, Health::Unreliable, Health::Slow, Health::Down, Health::Hanging];
+            self.tiering.bucket.set_health(if self.dice.chance(400) {
+                Health::Healthy
+            } else {
+                *self.dice.pick(&faults)
+            });
+            self.tiering.next_fault_ms = self.now_ms + self.dice.between(50, 1_000);
+            let agents = self.agents.iter_mut().filter(|_| self.dice.chance(200));
+            agents.for_each(Agent::rewind);
+        }
+        self.configure_topic();
+        self.produce_to_temporary_topic();
+        for (node, machine) in self.machines.iter().enumerate() {
+            for partition in 0..PARTITIONS {
+                let end = self.tiering.history.end(partition);
+                if let Some(local) = machine.local_offsets(partition).filter(|local| local.start > end) {
+                    return Err(format!(
+                        "node {node} has only {local:?} of partition {partition}, but the uploads end at {end}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the log start offset rises only on request, and tells the clients' checks of it.
+    fn follow_log_start(&mut self, index: i32) -> Result<(), String> {
+        let Some(remote) = self.tiering.history.partition(index) else { return Ok(()) };
+        if remote.state.generation > 0 && !self.tiering.config.contains_key("remote.log.delete.on.disable") {
+            return Err(format!("the remote segments of partition {index} were discarded"));
+        }
+        let deletable = self.tiering.deletable.entry(index).or_default();
+        if remote.start > remote.discarded_end.max(*deletable) {
+            let local = self.machines.iter().flat_map(|machine| machine.local_batches(index));
+            let mut sizes: BTreeMap<i64, usize> =
+                local.map(|it| (it.header().base_offset, it.size())).collect();
+            sizes.extend(remote.batches.iter().map(|(offset, batch)| (*offset, batch.len())));
+            let left: usize = sizes.range(remote.start..).map(|(_, size)| size).sum();
+            if self.tiering.retention_bytes.is_none_or(|limit| left < limit) {
+                return Err(format!(
+                    "the log start offset of partition {index} rose to {}, which leaves {left} bytes",
+                    remote.start
+                ));
+            }
+            *deletable = remote.start;
+        }
+        self.tally.log_starts.insert(index, remote.start.max(remote.discarded_end));
+        Ok(())
+    }
+
+    fn configure_topic(&mut self) {
+        let is_idle = self.tiering.alteration.as_ref().is_none_or(JoinHandle::is_finished);
+        let Some(controller) = self.active_controller().filter(|_| is_idle) else { return };
+        let (view, config) = (controller.view(), self.tiering.config.clone());
+        if view.level < ClusterLevel::TIERED_STORAGE || self.tiering.is_configured(&view) {
+            return;
+        }
+        let machine = &self.machines[controller.node_id() as usize];
+        let alter = async move {
+            let pairs: Vec<_> = config.iter().map(|(key, value)| (*key, Some(value.as_str()))).collect();
+            let (topic, changes) =
+                (ConfigResource::Topic(TOPIC.to_owned()), ConfigChanges::Replacement(&pairs));
+            // A later check repeats a failed request.
+            let _altered = controller.alter_configs(&topic, changes, false, 500).await;
+        };
+        self.tiering.alteration = machine.with_broker(|_| Some(tokio::spawn(alter)));
+    }
+
+    /// As [`Simulation::until`], for a condition that is too expensive for every step.
+    pub(super) fn eventually(
+        &mut self,
+        goal: &str,
+        is_reached: impl Fn(&Simulation) -> bool,
+    ) -> Result<(), String> {
+        self.until(self.now_ms, goal, |it| it.now_ms.is_multiple_of(CHECK_MS) && is_reached(it))
+    }
+
+    /// Runs after the faults have ended and the producers have stopped.
+    pub(super) fn finish_tiering(&mut self) -> Result<(), String> {
+        let is_everywhere = |it: &Simulation, offset: fn(Range<i64>) -> i64| {
+            (0..PARTITIONS).all(|index| {
+                it.machines
+                    .iter()
+                    .filter_map(|it| it.local_offsets(index))
+                    .all(|local| offset(local) == it.tiering.history.end(index))
+            })
+        };
+        self.eventually("all records are uploaded", |it| is_everywhere(it, |local| local.end))?;
+        (0..PARTITIONS).try_for_each(|index| self.compare_replicas_with_bucket(index))?;
+        self.tiering.config.insert("local.retention.bytes", "0".to_owned());
+        self.eventually("all records have left the disks", |it| is_everywhere(it, |local| local.start))?;
+        self.agents.iter_mut().for_each(Agent::rewind);
+        self.eventually("consumers have read all records from the bucket", |it| {
+            let ends = (0..PARTITIONS).map(|index| (index, it.tiering.history.end(index))).collect();
+            it.agents.iter().filter(|agent| agent.is_consumer()).all(|agent| agent.is_done(&ends))
+        })?;
+        if self.tiering.history.uploads == 0 || self.tiering.bucket.record_reads() == 0 {
+            return Err("the run has not uploaded and downloaded records".to_owned());
+        }
+        self.require_no_garbage()
+    }
+
+    pub(super) fn require_no_garbage(&mut self) -> Result<(), String> {
+        let garbage = |it: &Simulation| it.tiering.history.garbage(&it.tiering.bucket, DELETE_DELAY_MS);
+        let is_clean = |it: &Simulation| {
+            it.now_ms.is_multiple_of(CHECK_MS)
+                && !it.tiering.bucket.has_late_writes()
+                && garbage(it).is_empty()
+        };
+        match self.wait(TIMEOUT_MS / 2, is_clean)? {
+            true => Ok(()),
+            false => Err(format!("unused objects stay in the bucket: {:?}", garbage(self))),
+        }
+    }
+
+    /// Every replica has the uploaded batches, and knows the last batch of each producer, even if it never had that batch.
+    fn compare_replicas_with_bucket(&self, index: i32) -> Result<(), String> {
+        let Some(remote) = self.tiering.history.partition(index) else { return Ok(()) };
+        let start = self.tally.log_start(index);
+        let uploaded = remote.batches.range(start..).filter_map(|(_, bytes)| Batch::parse_one(bytes).ok());
+        let last_batches: BTreeMap<i64, Batch> = uploaded.map(|it| (it.header().producer_id, it)).collect();
+        for (node, machine) in self.machines.iter().enumerate() {
+            for batch in machine.local_batches(index) {
+                let offset = batch.header().base_offset;
+                if offset >= start && remote.batches.get(&offset) != Some(&batch.to_bytes()) {
+                    return Err(format!(
+                        "node {node} and the bucket have different batches at {index}/{offset}"
+                    ));
+                }
+            }
+            let replica = machine.with_broker(|broker| broker.partitions().get(TOPIC, index));
+            let Some(replica) = replica.filter(|_| !self.tiering.has_corrupt_snapshot) else {
+                continue;
+            };
+            for (id, header) in last_batches.iter().map(|(id, batch)| (*id, batch.header())) {
+                let known = replica.log().producer(id);
+                if !known.as_ref().is_some_and(|it| {
+                    it.epoch == header.producer_epoch
+                        && (header.is_control() || it.last_sequence() == header.last_sequence())
+                }) {
+                    return Err(format!(
+                        "producer {id} last wrote at {index}/{}, but node {node} knows {known:?}",
+                        header.base_offset
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
