@@ -149,6 +149,16 @@ pub const DEFAULTS_OF_OUR_OWN: &[OwnDefault] = &[
         kafka: Some("50"),
         reason: "a backlog of 50 overflows when thousands of clients reconnect, and each dropped attempt adds a one-second delay",
     },
+    OwnDefault {
+        name: "socket.receive.buffer.bytes",
+        kafka: Some("102400"),
+        reason: "a buffer that is smaller than a produce request needs several wake-ups per request",
+    },
+    OwnDefault {
+        name: "socket.send.buffer.bytes",
+        kafka: Some("102400"),
+        reason: "a larger buffer needs fewer wake-ups per fetch response",
+    },
 ];
 
 /// Keys that people look for together.

@@ -61,10 +61,10 @@ server_rows! { NETWORK, Kafka, Always, Acts;
         Nothing(CALLS);
     "socket.listen.backlog.size", Int, Some("1024"), AtLeast(1), ReadOnly,
         "How many connections may wait to be accepted. The kernel's own limit applies as well.";
-    "socket.receive.buffer.bytes", Int, Some("102400"), Any, ReadOnly,
+    "socket.receive.buffer.bytes", Int, Some("-1"), Any, ReadOnly,
         "The receive buffer of client connections, in bytes; -1 leaves it to the operating system.";
     "socket.request.max.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "The largest request frame that is read, in bytes; a longer one closes its connection.";
-    "socket.send.buffer.bytes", Int, Some("102400"), Any, ReadOnly,
+    "socket.send.buffer.bytes", Int, Some("262144"), Any, ReadOnly,
         "The send buffer of client connections, in bytes; -1 leaves it to the operating system.";
 }
