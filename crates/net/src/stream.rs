@@ -49,6 +49,17 @@ pub fn move_socket(socket: TcpStream, runtime: &Handle) -> io::Result<TcpStream>
     TcpStream::from_std(socket)
 }
 
+/// Reads once. A short read has emptied the socket, so its readiness is cleared without a second system call that would only return EAGAIN.
+fn read_plain(socket: &TcpStream, room: &mut impl BufMut) -> io::Result<usize> {
+    let (capacity, mut count) = (room.chunk_mut().len(), 0);
+    // `try_io` clears only the readiness that preceded the read, and never that of a closed connection.
+    let outcome = socket.try_io(Interest::READABLE, || {
+        count = socket.try_read_buf(room)?;
+        if (1..capacity).contains(&count) { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(count) }
+    });
+    if count > 0 { Ok(count) } else { outcome }
+}
+
 impl Stream {
     /// The same connection, driven by another runtime from now on.
     ///
@@ -129,7 +140,7 @@ impl Stream {
     /// `WouldBlock` if nothing has; else the connection has failed.
     pub fn try_read_buf(&self, room: &mut impl BufMut) -> io::Result<usize> {
         match self {
-            Stream::Plain(socket) => socket.try_read_buf(room),
+            Stream::Plain(socket) => read_plain(socket, room),
             Stream::Tls(stream) => stream.try_read_buf(room),
             Stream::Memory(stream) => stream.try_read_buf(room),
         }
