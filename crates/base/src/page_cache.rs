@@ -61,7 +61,12 @@ pub fn check(file: BorrowedFd<'_>, offset: u64, length: usize) -> io::Result<()>
         // Not the ends of the range: the search for it has probably just loaded them.
         let middle = start + (length - start).min(SAMPLE_BYTES) / 2;
         read(file, &mut [0], offset.saturating_add(middle as u64)).map(drop)
-    })
+    })?;
+    if length > SAMPLE_BYTES / 4 {
+        // The kernel's read-ahead may still be loading the end.
+        read(file, &mut [0], offset.saturating_add(length as u64 - 1))?;
+    }
+    Ok(())
 }
 
 /// Inside [`only`], reads what is cached. None means that the caller has to do an ordinary read.

@@ -2,6 +2,7 @@
 //!
 //! A fetch reads from the page cache only. After a miss it starts a [`Prefetch`], which loads the range and wakes the fetch. The fetch
 //! then reads again, so the role, the leader epoch and the offsets are checked for what it returns, and large ranges still use `sendfile`.
+//! If enough threads are free, the prefetch then reads ahead, so that the disk works while the responses are sent.
 //!
 //! Invariants: the threads and their memory are bounded, and the prefetches of one partition take only a few of them; a reader makes
 //! progress even if the page cache keeps nothing.
@@ -16,6 +17,9 @@ use tokio::sync::{Semaphore, oneshot};
 const PREFETCHES_MAX: usize = 32;
 /// Concurrent prefetches of one partition.
 pub(crate) const PARTITION_PREFETCHES_MAX: usize = 4;
+/// How far a prefetch reads ahead, in multiples of the fetch size and in bytes.
+const READ_AHEAD_FETCHES: usize = 16;
+const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 /// Concurrent searches by timestamp.
 const SEARCHES_MAX: usize = 8;
 /// After this many prefetches for one offset, the reader waits for the disk itself. That also reports a read error.
@@ -51,17 +55,35 @@ impl ColdReads {
         self.workers.blocking(work).await
     }
 
-    async fn prefetch(&self, source: Source, offset: i64, max_bytes: usize, mut done: oneshot::Sender<()>) {
+    async fn prefetch(
+        &self,
+        source: Source,
+        offset: i64,
+        max_bytes: usize,
+        mut done: oneshot::Sender<()>,
+        wake: impl FnOnce(),
+    ) {
         let permits = async { (source.prefetches().acquire().await, self.prefetches.acquire().await) };
         // With free permits it runs even if the fetch has ended: the client's next fetch needs the same range.
         let _permits = tokio::select! {
             biased;
             permits = permits => permits,
-            () = done.closed() => return,
+            () = done.closed() => return wake(),
         };
-        let source = source.clone();
+        let load = |offset, bytes| {
+            let source = source.clone();
+            self.workers.blocking(move || source.prefetch(offset, bytes))
+        };
         // The reader finds out about any failure when it reads again.
-        let _loaded = self.workers.blocking(move || source.prefetch(offset, max_bytes)).await;
+        let loaded = load(offset, max_bytes).await;
+        drop(done);
+        wake();
+        let is_idle = source.prefetches().available_permits() > 1
+            && self.prefetches.available_permits() > PREFETCHES_MAX / 2;
+        if is_idle && let Ok(Some(next)) = loaded {
+            let _loaded =
+                load(next, max_bytes.saturating_mul(READ_AHEAD_FETCHES).min(READ_AHEAD_BYTES_MAX)).await;
+        }
     }
 }
 
@@ -112,8 +134,7 @@ impl Prefetch {
         let (reads, (sender, done)) = (reads.clone(), oneshot::channel());
         self.0 = Some(Box::new(Attempt { offset, count: earlier.saturating_add(1), done }));
         tokio::spawn(async move {
-            reads.prefetch(source, offset, max_bytes, sender).await;
-            wake();
+            reads.prefetch(source, offset, max_bytes, sender, wake).await;
         });
     }
 

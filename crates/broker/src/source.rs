@@ -5,7 +5,7 @@ use crate::partition::{Partition, PartitionRead, ReadOptions, Reader};
 use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset};
 use crate::waiters::Waiters;
 use crate::znodes::Znodes;
-use log::{Codec, ReadLimits};
+use log::Codec;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -67,13 +67,14 @@ impl Source {
     }
 
     /// Brings what a read of `max_bytes` at `offset` needs into the page cache. It blocks, and stops at the first error.
-    pub(crate) fn prefetch(&self, mut offset: i64, max_bytes: usize) {
+    /// Returns the offset after the loaded range, unless it stopped early.
+    pub(crate) fn prefetch(&self, mut offset: i64, max_bytes: usize) -> Option<i64> {
         let mut left = max_bytes.max(1);
-        while left > 0
-            && let Some((next, size)) = self.load(offset, left.min(PREFETCH_STEP_BYTES))
-        {
+        while left > 0 {
+            let (next, size) = self.load(offset, left.min(PREFETCH_STEP_BYTES))?;
             (offset, left) = (next, if left > PREFETCH_STEP_BYTES { left.saturating_sub(size) } else { 0 });
         }
+        Some(offset)
     }
 
     /// One step of a prefetch; the next offset and the bytes covered.
@@ -82,9 +83,9 @@ impl Source {
             Source::Partition(partition) => partition.log(),
             Source::Znodes(znodes) => return Some((znodes.load(offset, max_bytes)?, max_bytes)),
         };
-        let data = log.read(offset, ReadLimits { max_bytes, at_least_one: true, until: i64::MAX }).ok()?;
-        log.aborted_between(offset, data.next_offset?).ok()?;
-        Some((data.next_offset?, data.size))
+        let (next_offset, size) = log.preload(offset, max_bytes).ok()??;
+        log.aborted_between(offset, next_offset).ok()?;
+        Some((next_offset, size))
     }
 
     /// Whether nothing is appended any more to the segment that holds an offset.

@@ -4,18 +4,22 @@
 //! the headers between two of their entries. Batches are then verified, unless this process has only just written them; a read ends
 //! before a corrupt batch, and fails if it starts with one.
 use crate::error::LogError;
+use crate::header::HEADER_SIZE;
 use crate::partition_log::Log;
 use crate::segment::Segment;
 use crate::tail::Run;
 use crate::verify::VerifiedScan;
 use bytes::Bytes;
 use std::fs;
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// From this size on, in bytes, batches are lent: below it copying them costs less than one more system call for their own.
 const ZERO_COPY_BYTES_MIN: usize = 16 << 10;
+/// The size of the reads of [`Log::preload`], whose buffer should stay in the CPU cache.
+const PRELOAD_STEP_BYTES: usize = 64 << 10;
 
 /// What a read may return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +159,21 @@ impl Log {
         }
     }
 
+    /// Loads what a read at `offset` needs into the page cache, without verifying it. Returns the next offset and the size of that read.
+    pub fn preload(&self, offset: i64, max_bytes: usize) -> Result<Option<(i64, usize)>, LogError> {
+        self.check_open()?;
+        let Some(segment) = self.segment_at(offset) else { return Ok(None) };
+        // The search for the last batch comes afterwards, because a jump would interrupt the kernel's read-ahead.
+        let start = segment.headers_from(offset)?.position();
+        let loaded = start.saturating_add(max_bytes as u64);
+        load(&segment, start..loaded)?;
+        let limits = ReadLimits { max_bytes, at_least_one: true, until: i64::MAX };
+        let Some((run, _)) = self.find(offset, limits, 0, false)? else { return Ok(None) };
+        let rest = if Arc::ptr_eq(&run.segment, &segment) { loaded.max(run.position) } else { run.position };
+        load(&run.segment, rest..run.position + (run.size + HEADER_SIZE) as u64)?;
+        Ok((run.size > 0).then_some((run.next_offset, run.size)))
+    }
+
     /// Finds what a read takes, with its file if that can be lent. Up to `copies_max` bytes come from memory if they are there.
     fn find(
         &self,
@@ -242,6 +261,8 @@ impl Log {
             self.integrity.note_read(batch.header());
             run.size = (scan.position() - run.position) as usize;
             run.next_offset = batch.header().next_offset();
+            // This lets the scan reuse its buffer.
+            drop(batch);
             // The read that starts at a corrupt batch reports it.
             next = scan.step().unwrap_or(None);
         }
@@ -286,6 +307,14 @@ impl Log {
         let floor = segments.range(..=offset).next_back().map_or(offset, |(base, _)| *base);
         segments.range(floor..).map(|(_, segment)| segment.clone()).collect()
     }
+}
+
+/// Reads a range of a segment and discards the bytes.
+fn load(segment: &Segment, range: Range<u64>) -> Result<(), LogError> {
+    let end = range.end.min(segment.size());
+    (range.start..end).step_by(PRELOAD_STEP_BYTES).try_for_each(|position| {
+        segment.read(position, PRELOAD_STEP_BYTES.min((end - position) as usize)).map(drop)
+    })
 }
 
 /// `None` if the segment has no batch at or behind `offset`; an empty run if none of its batches may be returned.

@@ -115,12 +115,14 @@ pub(crate) struct BatchScan<'a> {
     position: u64,
     end: u64,
     buffer: Bytes,
+    /// The last read, of which `buffer` is the rest.
+    window: Bytes,
 }
 
 impl<'a> BatchScan<'a> {
     /// Scans from `position` up to `end`.
     pub(crate) fn new(file: &'a dyn File, position: u64, end: u64) -> BatchScan<'a> {
-        BatchScan { file, position, end, buffer: Bytes::new() }
+        BatchScan { file, position, end, buffer: Bytes::new(), window: Bytes::new() }
     }
 
     /// Where the next step begins.
@@ -144,12 +146,16 @@ impl<'a> BatchScan<'a> {
             return Ok(true);
         }
         let left = self.end - self.position;
-        let mut fresh = vec![0; left.min(count.max(BATCH_WINDOW) as u64) as usize];
+        // Unless a batch still refers to the previous window, its memory is reused without zeroing.
+        self.buffer = Bytes::new();
+        let mut fresh = std::mem::take(&mut self.window).try_into_mut().unwrap_or_default();
+        fresh.resize(left.min(count.max(BATCH_WINDOW) as u64) as usize, 0);
         match self.file.read_exact_at(&mut fresh, self.position) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
             result => result?,
         }
-        self.buffer = Bytes::from(fresh);
+        self.window = fresh.freeze();
+        self.buffer = self.window.clone();
         Ok(true)
     }
 
