@@ -8,6 +8,7 @@ mod adapters;
 mod broker;
 mod cold_reads;
 mod fetch;
+mod fsync_threads;
 mod lease;
 mod listener;
 mod partition;

@@ -3,6 +3,7 @@
 //! Invariants: the batches of a partition are appended in request order. A request gets the same response
 //! whether it is handled alone or together with others, and never waits for a later request.
 use crate::ErrorCode;
+use crate::fsync_threads;
 use crate::lease::BrokerLease;
 use crate::partition::{Appended, Guard, Partition};
 use crate::partitions::Partitions;
@@ -10,7 +11,7 @@ use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition}
 use crate::source::Source;
 use crate::waiters::Waiter;
 use crate::znodes::Znodes;
-use base::Clock;
+use base::{Clock, Mutex};
 use controller::view::is_coordinator_topic;
 use log::Batch;
 use std::sync::Arc;
@@ -38,7 +39,14 @@ struct Route {
     production: usize,
     place: usize,
     acks: Acks,
+    guard: Option<Guard>,
     partition: Arc<Partition>,
+}
+
+impl Route {
+    fn key(&self) -> (uuid::Uuid, i32) {
+        (self.partition.topic_id(), self.partition.index())
+    }
 }
 
 impl<'a> PendingProduce<'a> {
@@ -50,14 +58,27 @@ impl<'a> PendingProduce<'a> {
         admitted: &[Result<Option<Guard>, ErrorCode>],
     ) -> PendingProduce<'a> {
         let mut production = PendingProduce::new(partitions, clock, request);
-        for place in 0..production.request.partitions.len() {
+        let (count, mut deferred, mut bytes) = (production.request.partitions.len(), Vec::new(), 0);
+        for place in 0..count {
             let admission = admitted.get(place).copied().unwrap_or(Ok(None));
             if let Some((partition, batch)) = production.check_next(partitions, admission.err()) {
                 let (acks, guard) = (production.request.acks, admission.unwrap_or_default());
-                partition.append_produced(&mut [batch], acks, guard, |outcome| {
-                    production.note(place, &partition, outcome)
-                });
+                if count == 1 || (deferred.is_empty() && !partition.log().flushes_next_append()) {
+                    partition.append_produced(&mut [batch], acks, guard, |outcome| {
+                        production.note(place, &partition, outcome)
+                    });
+                    continue;
+                }
+                bytes += batch.size();
+                deferred.push((Route { production: 0, place, acks, guard, partition }, batch));
+                if bytes >= CHECKED_BYTES_MAX {
+                    append_checked(std::slice::from_mut(&mut production), std::mem::take(&mut deferred));
+                    bytes = 0;
+                }
             }
+        }
+        if !deferred.is_empty() {
+            append_checked(std::slice::from_mut(&mut production), deferred);
         }
         production
     }
@@ -76,7 +97,7 @@ impl<'a> PendingProduce<'a> {
                 let Some((partition, batch)) = all[production].check_next(partitions, None) else { continue };
                 bytes += batch.size();
                 checked.push((
-                    Route { production, place, acks: all[production].request.acks, partition },
+                    Route { production, place, acks: all[production].request.acks, guard: None, partition },
                     batch,
                 ));
                 if bytes >= CHECKED_BYTES_MAX {
@@ -192,17 +213,46 @@ impl<'a> PendingProduce<'a> {
 
 /// Appends batches partition by partition, and tells their requests.
 fn append_checked(all: &mut [PendingProduce<'_>], mut checked: Vec<(Route, Batch)>) {
-    checked.sort_by_key(|(route, _)| (route.partition.topic_id(), route.partition.index()));
+    checked.sort_by_key(|(route, _)| route.key());
     let (routes, mut batches): (Vec<Route>, Vec<Batch>) = checked.into_iter().unzip();
     let mut rest = &mut batches[..];
-    let joins =
-        |one: &Route, next: &Route| Arc::ptr_eq(&one.partition, &next.partition) && one.acks == next.acks;
-    for group in routes.chunk_by(joins) {
+    let mut flushing = Vec::new();
+    for group in routes.chunk_by(|one, next| one.key() == next.key()) {
         let (Some(first), Some(batches)) = (group.first(), rest.split_off_mut(..group.len())) else { break };
-        let mut routes = group.iter();
-        first.partition.append_produced(batches, first.acks, None, |outcome| {
+        if first.partition.log().flushes_next_append() {
+            flushing.push((group, batches));
+        } else {
+            append_group(group, batches, |route, outcome| {
+                all[route.production].note(route.place, &route.partition, outcome)
+            });
+        }
+    }
+    if !flushing.is_empty() {
+        let outcomes = Mutex::new(Vec::new());
+        fsync_threads::for_each(flushing, |(group, batches)| {
+            append_group(group, batches, |route, outcome| outcomes.lock().push((route, outcome)));
+        });
+        for (route, outcome) in outcomes.lock().drain(..) {
+            all[route.production].note(route.place, &route.partition, outcome);
+        }
+    }
+}
+
+/// Appends the batches of one partition in their order.
+fn append_group<'a>(
+    routes: &'a [Route],
+    mut rest: &mut [Batch],
+    mut report: impl FnMut(&'a Route, Result<Appended, ProducedPartition>),
+) {
+    let joins = |one: &Route, next: &Route| {
+        Arc::ptr_eq(&one.partition, &next.partition) && (one.acks, one.guard) == (next.acks, next.guard)
+    };
+    for run in routes.chunk_by(joins) {
+        let (Some(first), Some(batches)) = (run.first(), rest.split_off_mut(..run.len())) else { break };
+        let mut routes = run.iter();
+        first.partition.append_produced(batches, first.acks, first.guard, |outcome| {
             if let Some(route) = routes.next() {
-                all[route.production].note(route.place, &route.partition, outcome);
+                report(route, outcome);
             }
         });
     }

@@ -86,6 +86,12 @@ impl Log {
         self.world.disk.sync_dir(&self.dir).map_err(|error| LogError::io("flushing", &self.dir, error))
     }
 
+    /// Whether `flush.messages` makes the next append fsync, however small it is.
+    #[inline]
+    pub fn flushes_next_append(&self) -> bool {
+        self.log_end_offset() - self.flushed_offset() + 1 >= self.config.read().flush_messages
+    }
+
     /// `flush.messages`.
     pub(crate) fn flush_after_append(&self, config: &LogConfig) -> Result<(), LogError> {
         if self.log_end_offset() - self.flushed_offset() >= config.flush_messages {

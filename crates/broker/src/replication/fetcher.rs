@@ -11,6 +11,7 @@ use super::fetch_timeout::FetchTimeout;
 use super::peer_brokers::PeerBrokers;
 use super::session::{FollowerSession, Key, Replaced, SessionPartition};
 use crate::ErrorCode;
+use crate::fsync_threads;
 use crate::partition::{FetchedData, Partition};
 use base::Mutex;
 use controller::view::ClusterView;
@@ -32,13 +33,15 @@ use tokio::task::JoinHandle;
 const FETCH_VERSION: i16 = 17;
 /// The first pause after a failure.
 const PAUSE_MIN_MS: u64 = 20;
+/// The same if the leader has not applied its new epoch yet. That takes about a millisecond for a few partitions, and producers wait meanwhile.
+const NEW_LEADER_PAUSE_MS: u64 = 1;
 /// How often in a row a node may lead nothing that it is asked for until it is taken for another one than the leader. A leader that has yet to
 /// hear of its election says the same for a moment.
 const REFUSALS_MAX: u32 = 5;
 /// For how many partitions a leader is asked that didn't answer: to name tens of thousands again and again would keep this node from following
 /// their new leaders.
 const PROBED_MAX: usize = 100;
-/// How long a throttled partition pauses before the limit is looked at again.
+/// The longest pause of a throttled partition, so that a change of the limit takes effect soon.
 const THROTTLED_PAUSE_MS: u64 = 100;
 /// Into how many fetches one second of the balancer's throttle is divided, and their smallest size.
 const MOVE_FETCHES_PER_SECOND: i64 = 256;
@@ -80,9 +83,35 @@ struct Followed {
     resume_ms: Option<u64>,
     /// The high watermark in the last throttled response.
     leader_high_watermark: i64,
+    /// Whether its pause has paid for all bytes copied before it. It then fetches once regardless of the limit, so that partitions alternate.
+    has_waited: bool,
 }
 
 impl State {
+    /// Schedules a partition's next fetch. After a failure it pauses, for `first_pause_ms` the first time.
+    fn note(
+        &mut self,
+        key: Key,
+        asked: SessionPartition,
+        first_pause_ms: Option<u64>,
+        peer_brokers: &PeerBrokers,
+    ) {
+        self.touched.insert(key);
+        let Some(followed) = self.followed.get_mut(&key).filter(|it| it.leader_epoch == asked.leader_epoch)
+        else {
+            return;
+        };
+        let Some(first_ms) = first_pause_ms else {
+            followed.failures = 0;
+            return;
+        };
+        let backoff = peer_brokers.view().broker_config.replication.fetch_backoff_ms;
+        let at = peer_brokers.now_ms() + pause_ms(first_ms, followed.failures, backoff);
+        followed.failures = followed.failures.saturating_add(1);
+        followed.resume_ms = Some(at);
+        self.pausing.insert((at, key));
+    }
+
     /// Pauses a throttled partition while the limit is used up. Returns the limit that applies to it.
     fn hold_back(&mut self, key: Key, now: u64, peer_brokers: &PeerBrokers) -> Option<ThrottleKind> {
         let followed = self.followed.get_mut(&key).filter(|followed| followed.resume_ms.is_none())?;
@@ -93,8 +122,10 @@ impl State {
         {
             return None;
         }
-        if peer_brokers.may_not_copy(kind) {
-            let at = now + THROTTLED_PAUSE_MS;
+        let wait_ms = peer_brokers.copy_wait_ms(kind);
+        if wait_ms > 0 && !followed.has_waited {
+            followed.has_waited = wait_ms <= THROTTLED_PAUSE_MS;
+            let at = now + wait_ms.min(THROTTLED_PAUSE_MS);
             followed.resume_ms = Some(at);
             self.pausing.insert((at, key));
         }
@@ -154,6 +185,7 @@ impl Fetcher {
                 failures: 0,
                 resume_ms: None,
                 leader_high_watermark: i64::MAX,
+                has_waited: false,
             },
         );
         state.touched.insert(key);
@@ -428,6 +460,24 @@ impl FetchLoop {
     }
 
     fn take_partitions(&self, response: &FetchResponse) {
+        let is_small =
+            response.responses.iter().map(|topic| topic.partitions.len()).sum::<usize>() <= PROBED_MAX;
+        let (shared, peer_brokers, leader) = (&*self.shared, &*self.peer_brokers, self.leader);
+        let take =
+            |(key, partition, asked, data): (Key, Arc<Partition>, SessionPartition, &PartitionData)| {
+                let outcome = take_data(&partition, asked, data).inspect_err(|reason| {
+                    tracing::debug!(%partition, leader, reason, "replication of a partition is backing off");
+                });
+                let is_early = is_small && data.error_code == ErrorCode::UNKNOWN_LEADER_EPOCH;
+                let first_pause_ms = if is_early { NEW_LEADER_PAUSE_MS } else { PAUSE_MIN_MS };
+                shared.state.lock().note(
+                    key,
+                    asked,
+                    outcome.is_err().then_some(first_pause_ms),
+                    peer_brokers,
+                );
+            };
+        let mut flushing = Vec::new();
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
@@ -443,39 +493,25 @@ impl FetchLoop {
                     followed.map(|followed| followed.partition.clone())
                 };
                 let Some(partition) = followed else { continue };
+                let bytes = data.records.as_ref().map_or(0, Records::len);
                 if let Some(kind) = partition.copy_throttle() {
                     if let Some(followed) = self.shared.state.lock().followed.get_mut(&key)
                         && data.high_watermark >= 0
                     {
                         followed.leader_high_watermark = data.high_watermark;
+                        followed.has_waited &= bytes == 0;
                     }
-                    self.peer_brokers.note_copied(kind, data.records.as_ref().map_or(0, Records::len));
+                    self.peer_brokers.note_copied(kind, bytes);
                 }
-                let outcome = take_data(&partition, asked, data);
-                self.note(key, asked, outcome);
+                if bytes > 0 && partition.log().flushes_next_append() {
+                    flushing.push((key, partition, asked, data));
+                } else {
+                    take((key, partition, asked, data));
+                }
             }
         }
-    }
-
-    /// Notes how it went with a partition, so that it is asked for next as it stands, or after a pause.
-    fn note(&self, key: Key, asked: SessionPartition, outcome: Result<(), String>) {
-        let backoff = self.peer_brokers.view().broker_config.replication.fetch_backoff_ms;
-        let resume = |failures| self.peer_brokers.now_ms() + pause_ms(failures, backoff);
-        let mut state = self.shared.state.lock();
-        state.touched.insert(key);
-        let Some(followed) = state.followed.get_mut(&key) else { return };
-        if followed.leader_epoch != asked.leader_epoch {
-            return;
-        }
-        match outcome {
-            Ok(()) => followed.failures = 0,
-            Err(reason) => {
-                let at = resume(followed.failures);
-                followed.failures = followed.failures.saturating_add(1);
-                followed.resume_ms = Some(at);
-                tracing::debug!(partition = %followed.partition, leader = self.leader, reason, "replication of a partition is backing off");
-                state.pausing.insert((at, key));
-            }
+        if !flushing.is_empty() {
+            fsync_threads::for_each(flushing, take);
         }
     }
 
@@ -503,7 +539,7 @@ impl FetchLoop {
             self.place += 1;
         }
         let backoff = self.peer_brokers.view().broker_config.replication.fetch_backoff_ms;
-        let pause = pause_ms(self.failures, backoff);
+        let pause = pause_ms(PAUSE_MIN_MS, self.failures, backoff);
         match self.failures {
             0 => tracing::info!(leader = self.leader, %reason, "replication is interrupted"),
             _ => tracing::debug!(leader = self.leader, %reason, "replication is still interrupted"),
@@ -525,9 +561,9 @@ fn socket_timeout_ms(view: &ClusterView) -> u64 {
 }
 
 /// The pause after a number of failures in a row.
-fn pause_ms(failures: u32, backoff_ms: i32) -> u64 {
+fn pause_ms(first_ms: u64, failures: u32, backoff_ms: i32) -> u64 {
     let most = u64::from(backoff_ms.max(1).unsigned_abs());
-    (PAUSE_MIN_MS << failures.min(16)).min(most)
+    (first_ms << failures.min(16)).min(most)
 }
 
 /// Takes what came for one partition; why not, if it has to be asked for again after a pause.

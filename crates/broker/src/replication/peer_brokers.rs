@@ -2,7 +2,7 @@
 //! replica lag.
 //!
 //! Invariant: the view is the newest one that the broker has started to apply. Partitions never wait for it.
-use super::throttle::{Throttle, ThrottleKind};
+use super::throttle::{BURST_MS, MOVE_BURST_MS, Throttle, ThrottleKind};
 use crate::ErrorCode;
 use crate::partition::FollowerState;
 use crate::partitions::Queue;
@@ -199,14 +199,15 @@ impl PeerBrokers {
         self.sending[kind as usize].record(bytes);
     }
 
-    /// Whether this node has reached a limit as follower.
-    pub(crate) fn may_not_copy(&self, kind: ThrottleKind) -> bool {
+    /// How long this node has to wait for a limit as follower.
+    pub(crate) fn copy_wait_ms(&self, kind: ThrottleKind) -> u64 {
         let config = &self.view.load().broker_config;
         let rate = match kind {
             ThrottleKind::Listed => config.replication.follower_throttled_bytes_per_second,
             ThrottleKind::Balancer => config.balancer.throttle_bytes_per_second,
         };
-        self.copying[kind as usize].is_exhausted(rate, self.now_ms())
+        let burst_ms = if kind == ThrottleKind::Balancer { MOVE_BURST_MS } else { BURST_MS };
+        self.copying[kind as usize].wait_ms(rate, burst_ms, self.now_ms())
     }
 
     /// Throttled bytes were copied.

@@ -5,7 +5,9 @@
 use base::Mutex;
 
 /// How many milliseconds' worth of bytes may be saved up.
-const BURST_MS: u64 = 1_000;
+pub(super) const BURST_MS: u64 = 1_000;
+/// The same for the receiver of the balancer's moves. It only covers late timers, because a burst delays the in-sync replicas.
+pub(super) const MOVE_BURST_MS: u64 = 4;
 
 /// Which limit applies to a replica outside the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,13 +41,18 @@ struct Inner {
 impl Throttle {
     /// Whether nothing more may go at the moment.
     pub(crate) fn is_exhausted(&self, rate: i64, now_ms: u64) -> bool {
+        self.wait_ms(rate, BURST_MS, now_ms) > 0
+    }
+
+    /// The time until more may be transferred, if at most `burst_ms` of the rate can be saved up.
+    pub(crate) fn wait_ms(&self, rate: i64, burst_ms: u64, now_ms: u64) -> u64 {
         if rate == i64::MAX {
             // Bytes that were sent without a limit do not count against a later one.
             self.inner.lock().filled_ms = None;
-            return false;
+            return 0;
         }
         let rate = i128::from(rate.max(1));
-        let most = rate * i128::from(BURST_MS);
+        let most = rate * i128::from(burst_ms);
         let mut inner = self.inner.lock();
         let elapsed = now_ms.saturating_sub(inner.filled_ms.unwrap_or(0));
         inner.left = match inner.filled_ms {
@@ -53,7 +60,7 @@ impl Throttle {
             None => most,
         };
         inner.filled_ms = Some(now_ms);
-        inner.left <= 0
+        if inner.left > 0 { 0 } else { u64::try_from(1 - inner.left / rate).unwrap_or(u64::MAX) }
     }
 
     /// Bytes went.

@@ -622,3 +622,38 @@ async fn a_replica_that_can_still_be_elected_is_kept_though_it_is_not_assigned()
     cluster.elect(2, &[2]).await;
     assert_eq!(cluster.log_end(2), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn moves_of_the_balancer_are_copied_evenly_and_share_the_throttle() {
+    // One batch per 20 ms.
+    let cluster = TestCluster::start(2, &[("balancer.throttle.bytes.per.second", "1048576")]).await;
+    cluster.shared.create("t", 2, &[1], &[]);
+    cluster.settle().await;
+    let batch = || log::Batch::parse_one(&record(&"x".repeat(20_900))).unwrap();
+    for index in 0..2 {
+        let partition = cluster.broker(1).partition_for_test("t", index);
+        partition.append_produced(&mut vec![batch(); 40], Acks::All, None, |it| assert!(it.is_ok()));
+        cluster.shared.change_partition("t", index as usize, |partition| {
+            (partition.replicas, partition.adding) = (vec![1, 2], vec![2]);
+            partition.move_reason = Some(controller::placement::MoveReason::Drain);
+        });
+    }
+    cluster.settle().await;
+    for step in 1..=25 {
+        tokio::time::sleep(Duration::from_millis(40)).await;
+        let copied =
+            [0, 1].map(|index| cluster.broker(2).partition_for_test("t", index).log().log_end_offset());
+        assert!(copied.iter().all(|batches| (step..=step + 2).contains(batches)), "step {step}: {copied:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_learns_of_an_election_first_retries_without_the_usual_backoff() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    cluster.shared.blind(2, true);
+    cluster.elect(2, &[1, 2]).await;
+    tokio::time::sleep(Duration::from_millis(15)).await;
+    let fetches = cluster.shared.fetches.lock()[&1];
+    assert!((3..=6).contains(&fetches), "{fetches} fetches");
+}

@@ -259,3 +259,63 @@ fn real_files_report_a_miss_whenever_the_kernel_can() {
     assert_eq!(after_eviction(&|| header().is_none()), is_supported);
     assert!(!after_eviction(&|| file.read_at(&mut [0; 61], 0).is_err()), "other reads wait");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partitions_that_fsync_are_appended_concurrently_and_are_durable_when_acknowledged() {
+    const TOPICS: [&str; 3] = ["t", "u", "v"];
+    let disks = <[Stalls; 3]>::default();
+    let settings = [("log.flush.interval.messages", "1"), ("broker.session.timeout.ms", "600000")];
+    let cluster = cluster_on(&disks, &settings).await;
+    let mut request = produce_request("t", 0, -1, large());
+    request.topic_data.clear();
+    for topic in TOPICS {
+        cluster.create(topic, &[1, 2, 3]).await;
+        request.topic_data.extend(produce_request(topic, 0, -1, large()).topic_data);
+    }
+    let flushed = |node, topic: &str| match cluster
+        .node(node)
+        .broker
+        .partitions()
+        .source(&broker::TopicKey::Name(topic.into()), 0)
+    {
+        Ok(broker::Source::Partition(partition)) => partition.log().flushed_offset(),
+        _ => -1,
+    };
+    disks[0].stall(Stall::Writes, "t-0");
+    let produce = async {
+        for offset in 0..5 {
+            let response = ask!(cluster.client(1).await, Produce 9, request.clone());
+            let results = response.responses.iter().map(|topic| &topic.partition_responses[0]);
+            assert!(
+                results.map(|it| (it.error_code, it.base_offset)).eq([(ErrorCode::NONE, offset); 3]),
+                "{response:?}"
+            );
+            (1..=3).for_each(|node| assert_eq!(TOPICS.map(|topic| flushed(node, topic)), [offset + 1; 3]));
+        }
+    };
+    let meanwhile = async {
+        wait_until(|| TOPICS.map(|topic| flushed(1, topic)) == [0, 1, 1]).await;
+        disks[0].release();
+    };
+    tokio::join!(produce, meanwhile);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_preload_covers_the_range_of_a_read() {
+    let (node, _) = node_on(&Stalls::default(), &[]).await;
+    for _ in 0..40 {
+        assert_eq!(node.client().await.produce("t", 0, large()).await.error_code, ErrorCode::NONE);
+    }
+    let Ok(broker::Source::Partition(partition)) =
+        node.broker.partitions().source(&broker::TopicKey::Name("t".into()), 0)
+    else {
+        panic!("the node has the partition");
+    };
+    for (offset, max_bytes, batches) in [(0, 1, 1), (3, 20 * large().len() + 1, 20), (30, usize::MAX, 11)] {
+        let loaded = partition.log().preload(offset, max_bytes).unwrap();
+        assert_eq!(loaded, Some((offset + batches as i64, batches * large().len())));
+    }
+    assert_eq!(partition.log().preload(41, 1).unwrap(), None);
+    node.stop().await;
+}
