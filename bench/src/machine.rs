@@ -10,11 +10,14 @@ pub(crate) fn describe(folder: &Path) -> String {
         .and_then(|text| text.split(' ').next()?.parse::<u64>().ok())
         .unwrap_or_default();
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let congestion_control =
+        fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control").unwrap_or_default();
     format!(
-        "{cpu}, {cores} cores, {} GiB of memory, Linux {}, data on {}",
+        "{cpu}, {cores} cores, {} GiB of memory, Linux {}, data on {}, TCP congestion control {}",
         memory_kib >> 20,
         kernel.trim(),
-        file_system(folder)
+        file_system(folder),
+        congestion_control.trim()
     )
 }
 

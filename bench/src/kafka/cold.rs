@@ -15,13 +15,11 @@ use crate::server::{Cluster, Kind};
 use crate::workload::{Baseline, Workload};
 use anyhow::{Result, ensure};
 use log::Codec;
-use std::io::Read as _;
 
 const ROW: &str = "catch-up from a cold disk, MB/s";
 const RATE: &str = "MB/s";
 const PLAIN: Baseline = Baseline { name: "a plain read", figure: "MB/s of a plain read" };
 const TOPIC_BYTES: u64 = 768 << 20;
-const READ_BYTES: usize = 1 << 20;
 
 pub(super) fn workloads() -> [Workload; 2] {
     [ONE, FEW].map(|partitions| {
@@ -60,9 +58,7 @@ fn run(cluster: &mut Cluster, partitions: usize) -> Result<Vec<Figure>> {
     );
 
     segments::evict(&files)?;
-    let (mut buffer, meter) = (vec![0; READ_BYTES], Meter::now(cluster)?);
-    for mut file in files {
-        while file.read(&mut buffer)? > 0 {}
-    }
+    let meter = Meter::now(cluster)?;
+    segments::read(&files)?;
     Ok(vec![consumed, Figure::higher(PLAIN.figure, rate(meter))])
 }

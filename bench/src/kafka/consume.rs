@@ -61,6 +61,9 @@ impl Consume {
             consumers.push(consumer.again_after(records.context("a node has lost its partitions")?));
         }
         let mut traffic = Traffic::new(Vec::new(), consumers);
+        if cluster.kind() != Kind::Nisshi {
+            segments::read(&segments::of_leaders(cluster, &topic)?)?;
+        }
         let meter = Meter::start(cluster)?;
         traffic.consume()?;
         while meter.elapsed(cluster) < plan.seconds {

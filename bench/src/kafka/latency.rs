@@ -18,8 +18,6 @@ use hdrhistogram::Histogram;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The linger as a figure.
-pub(super) const LINGER_US: &str = "linger us";
 /// Between two batches without linger.
 const CADENCE_US: u64 = 1_000;
 /// The beginning of a turn, which is not recorded: connections and fetch sessions are new.
@@ -67,7 +65,6 @@ impl Latency {
         let latencies = arrivals.latencies;
         let mut figures = meter::percentiles(&latencies)?;
         figures.extend(meter.throughput(cluster, traffic.consumed())?);
-        figures.extend((self.linger_us > 0).then(|| Figure::lower(LINGER_US, self.linger_us as f64)));
         drop(traffic);
         topic.delete(cluster)?;
         Ok(figures)

@@ -12,6 +12,7 @@ use crate::server::{Cluster, Kind};
 use crate::workload::{Baseline, Plan, Workload};
 use anyhow::{Result, ensure};
 use std::rc::Rc;
+use std::time::Duration;
 
 const PRODUCE_ROW: &str = "produce with real clients, per CPU-second";
 const CONSUME_ROW: &str = "consume with Apache's tool, per CPU-second";
@@ -21,6 +22,8 @@ const MINIMAL: Baseline =
 const RECORDS: [u64; 2] = [200_000, 80_000];
 /// A catch-up job has this many times more records, because consuming is faster.
 const CATCH_UP_FACTOR: u64 = 4;
+/// A run of up to this length consists of one job. Longer ones, which are warm-ups, repeat it.
+const JOB_TIME: Duration = Duration::from_secs(2);
 
 /// The client processes that all workloads share.
 pub(super) struct RealClients {
@@ -96,12 +99,12 @@ impl Load {
         Meter::start(cluster)?;
         if writes {
             segments::recycle_page_cache(cluster, &topic)?;
+        } else {
+            segments::read(&segments::of_leaders(cluster, &topic)?)?;
         }
         let meter = Meter::now(cluster)?;
         let mut rates = vec![self.tool.run(context, job)?];
-        while plan.is_warm_up
-            && meter.elapsed(cluster) * (rates.len() as u32 + 1) < plan.seconds * rates.len() as u32
-        {
+        while meter.elapsed(cluster) + JOB_TIME < plan.seconds {
             rates.push(self.tool.run(context, job)?);
         }
         let (cpu, records) = (meter.cpu(cluster)?, job.records * rates.len() as u64);

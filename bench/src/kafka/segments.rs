@@ -5,6 +5,7 @@ use crate::server::Cluster;
 use anyhow::Result;
 use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
+use std::io::Read as _;
 
 /// The segments of all partition leaders.
 pub(super) fn of_leaders(cluster: &Cluster, topic: &Topic) -> Result<Vec<File>> {
@@ -26,6 +27,15 @@ fn open(cluster: &Cluster, topic: &Topic, with_followers: bool) -> Result<Vec<Fi
         }
     }
     Ok(files)
+}
+
+/// Reads the files sequentially, which also brings back pages that the kernel has evicted.
+pub(super) fn read(files: &[File]) -> Result<()> {
+    let mut buffer = vec![0; 1 << 20];
+    for mut file in files {
+        while file.read(&mut buffer)? > 0 {}
+    }
+    Ok(())
 }
 
 /// Dirty pages cannot be evicted.
