@@ -59,7 +59,7 @@ enum Command {
     Package(package::Arguments),
     /// Check the project's rules for source files and documentation
     Tidy,
-    /// Measure the server beside Apache ZooKeeper, Apache Kafka, etcd and Nisshi, and write bench/results/peers.md and its plots
+    /// Compare the server with Apache ZooKeeper and Apache Kafka, and write bench/results/peers.md and its plots
     Bench {
         /// Write them again from the figures of earlier runs, without measuring
         #[arg(long)]
