@@ -14,8 +14,8 @@ type Row = (&'static str, &'static str, &'static str);
 /// The rows of both pages.
 const HEADLINE: [Row; 6] = [
     (
-        "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
-        "kafka/java-produce/none/12p/3nodes",
+        "`kafka-producer-perf-test`, 12 partitions, 1 node",
+        "kafka/java-produce/none/12p/1node",
         PER_CPU_SECOND,
     ),
     (
@@ -39,8 +39,8 @@ const HEADLINE: [Row; 6] = [
 /// The additional rows of the performance page.
 const DETAILS: [Row; 12] = [
     (
-        "`kafka-producer-perf-test`, 12 partitions, 1 node",
-        "kafka/java-produce/none/12p/1node",
+        "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
+        "kafka/java-produce/none/12p/3nodes",
         PER_CPU_SECOND,
     ),
     ("`kafka-producer-perf-test`, 12 partitions, 3 nodes", "kafka/java-produce/none/12p/3nodes", PER_SECOND),
