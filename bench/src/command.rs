@@ -85,6 +85,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     // Servers run in folders of their own.
     let context = Context {
+        root: std::path::absolute(&arguments.out.root)?,
         binary: std::path::absolute(&arguments.binary)?,
         jars: std::path::absolute(&arguments.jars)?,
         etcd: arguments.etcd.as_ref().map(std::path::absolute).transpose()?,

@@ -68,7 +68,7 @@ impl Launch {
         self.folder.join(format!("data{}", node + 1))
     }
 
-    fn file(&self, node: usize) -> PathBuf {
+    pub(crate) fn file(&self, node: usize) -> PathBuf {
         self.folder.join(format!("node{}.properties", node + 1))
     }
 

@@ -74,6 +74,8 @@ pub(crate) struct Variant {
 /// Where everything is.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
+    /// The checkout.
+    pub(crate) root: PathBuf,
     /// Our server.
     pub(crate) binary: PathBuf,
     /// The folder with a folder of jars for each of Apache's servers.
@@ -152,6 +154,14 @@ impl Cluster {
         Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, spawned_us: 0, _folder: folder })
     }
 
+    /// Appends lines to the configuration files of a prepared cluster.
+    pub(crate) fn add_settings(&self, lines: &str) -> Result<()> {
+        for file in (0..self.nodes.len()).map(|node| self.launch.file(node)) {
+            std::fs::write(&file, std::fs::read_to_string(&file)? + lines)?;
+        }
+        Ok(())
+    }
+
     /// Starts the processes of a prepared cluster, without waiting for anything.
     pub(crate) fn spawn(&mut self) -> Result<()> {
         self.spawned_us = crate::now_us(self.clock());
@@ -228,7 +238,7 @@ impl Cluster {
     pub(crate) fn until<T>(
         &mut self,
         begun_us: u64,
-        attempt: impl Fn(&Cluster) -> Result<T>,
+        mut attempt: impl FnMut(&Cluster) -> Result<T>,
     ) -> Result<(T, f64)> {
         loop {
             let result = attempt(self);

@@ -7,8 +7,8 @@ import json
 import shutil
 import subprocess
 import time
-from collections.abc import Mapping
-from contextlib import closing
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
@@ -70,6 +70,14 @@ class S3Server:
             self.process = None
 
     def request(self, method: str, key: str, body: bytes = b"", query: Mapping[str, str] | None = None) -> bytes:
+        """The body of a response."""
+        with self.open(method, key, body, query) as response:
+            return response.read()
+
+    @contextmanager
+    def open(
+        self, method: str, key: str, body: bytes = b"", query: Mapping[str, str] | None = None
+    ) -> Iterator[http.client.HTTPResponse]:
         """Sends a request with Signature Version 4. An error status raises OSError."""
         path, parameters = quote(f"/{BUCKET}/{key}".rstrip("/")), urlencode(sorted((query or {}).items()), quote_via=quote)
         now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
@@ -85,4 +93,4 @@ class S3Server:
             response = connection.getresponse()
             if response.status >= 300:
                 raise OSError(f"{method} {path} returned {response.status}: {response.read()!r}")
-            return response.read()
+            yield response

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::{compat, process, toolbox};
+use crate::{compat, process, programs, toolbox};
 
 /// The profiles of bench/pom.xml: Apache's servers.
 const JAR_SETS: [&str; 2] = ["zookeeper-3.9.5", "kafka-4.3.1"];
@@ -19,6 +19,9 @@ pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
         build_with_symbols(root)?;
     } else {
         compat::build_server(root)?;
+    }
+    if let Err(error) = programs::seaweedfs(root) {
+        eprintln!("the workload kafka/tiered will fail: {error:#}");
     }
     let mut command = bench(root, "run");
     command.arg("--binary").arg(compat::server(root)).arg("--jars").arg(jars);

@@ -110,13 +110,13 @@ fn helm(root: &Path) -> Result<()> {
 }
 
 /// The S3 server, which the tests start themselves.
-fn seaweedfs(root: &Path) -> Result<()> {
+pub(crate) fn seaweedfs(root: &Path) -> Result<()> {
     let prefix = toolbox::folder(root).join("seaweedfs");
     if prefix.join("bin/weed").exists() || process::succeeds(Command::new("weed").arg("version")) {
         return Ok(());
     }
     conda_forge("seaweedfs=4.18", &prefix)
-        .context("ZOOLOG_BUCKET=s3 needs SeaweedFS; put `weed` or `micromamba` on the PATH")
+        .context("cannot install SeaweedFS; put `weed` or `micromamba` on the PATH")
 }
 
 fn conda_forge(package: &str, prefix: &Path) -> Result<()> {

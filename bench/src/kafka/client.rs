@@ -3,6 +3,9 @@
 //! It is for everything but the load itself: topics, groups, producer ids, and who leads what.
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_wire::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use kafka_wire::{ApiKey, Bytes, Decoder, ErrorCode, Message, RequestHeader, Versions, encode_request};
 use std::collections::HashMap;
 use std::io::{BufReader, Read, Write};
@@ -104,6 +107,21 @@ impl Client {
         let response = A::decode(&mut decoder, version)?;
         decoder.finish()?;
         Ok(response)
+    }
+
+    /// Sets one key of a broker or topic.
+    pub(super) fn set_config(&mut self, resource_type: i8, name: &str, key: &str, value: &str) -> Result<()> {
+        let config = AlterableConfig { name: key.into(), value: Some(value.into()), ..Default::default() };
+        let resource =
+            AlterConfigsResource { resource_type, resource_name: name.into(), configs: vec![config] };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let response: IncrementalAlterConfigsResponse =
+            self.ask(ApiKey::IncrementalAlterConfigs, &request)?;
+        ensure!(
+            response.responses.iter().all(|it| !it.error_code.is_error()),
+            "the setting was rejected: {response:?}"
+        );
+        Ok(())
     }
 }
 

@@ -13,9 +13,6 @@ use crate::workload::{Baseline, Plan, State, Workload};
 use anyhow::{Context as _, Result, bail, ensure};
 use kafka_wire::ApiKey;
 use kafka_wire::messages::alter_partition_reassignments::balancer_action;
-use kafka_wire::messages::incremental_alter_configs::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-};
 use kafka_wire::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -45,7 +42,8 @@ pub(super) fn workload() -> Workload {
 fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
     let cluster = &*cluster;
     let mut client = Client::open(first(cluster)?)?;
-    disable_disk_limits(&mut client)?;
+    // The nodes share the host's disk, which may be too full for the default limits.
+    client.set_config(BROKER_RESOURCE, "", "balancer.disk.threshold.percent", "100")?;
     let topics: Vec<String> = (0..TOPICS).map(|index| format!("drain{index}")).collect();
     for topic in &topics {
         request_creation(&mut client, REPLICATION_FACTOR, topic, 1)?;
@@ -66,24 +64,6 @@ fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
         Figure::lower(USUAL.figure, usual),
         Figure::lower(TOOK_MS, took_ms),
     ])
-}
-
-/// The nodes share the host's disk, which may be too full for the default limits.
-fn disable_disk_limits(client: &mut Client) -> Result<()> {
-    let config = AlterableConfig {
-        name: "balancer.disk.threshold.percent".into(),
-        value: Some("100".into()),
-        ..Default::default()
-    };
-    let resource =
-        AlterConfigsResource { resource_type: BROKER_RESOURCE, configs: vec![config], ..Default::default() };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let response: IncrementalAlterConfigsResponse = client.ask(ApiKey::IncrementalAlterConfigs, &request)?;
-    ensure!(
-        response.responses.iter().all(|it| !it.error_code.is_error()),
-        "the setting was rejected: {response:?}"
-    );
-    Ok(())
 }
 
 /// Drains the leader of the first topic and waits until it holds no replica.

@@ -28,6 +28,7 @@ mod recovery;
 mod schemas;
 mod segments;
 mod small_producers;
+mod tiering;
 mod tools;
 mod topic;
 mod traffic;
@@ -99,6 +100,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     workloads.extend(isolation::workloads(quick));
     workloads.extend(alone(quick));
     workloads.extend((!quick).then(drain::workload));
+    workloads.extend((!quick).then(tiering::workload));
     workloads.extend((!quick).then(outage::workloads).into_iter().flatten());
     workloads
 }

@@ -128,11 +128,16 @@ impl Topic {
 
     /// How many records the partitions that a node leads have had; none if it doesn't answer for all of them yet.
     pub(super) fn records(&self, client: &mut Client, node: usize) -> Result<Option<u64>> {
+        self.offsets(client, node, LATEST)
+    }
+
+    /// The sum of their offsets for a timestamp of ListOffsets; none if a partition has none.
+    pub(super) fn offsets(&self, client: &mut Client, node: usize, timestamp: i64) -> Result<Option<u64>> {
         let partitions: Vec<ListOffsetsPartition> = self
             .led_by(node)
             .map(|index| ListOffsetsPartition {
                 partition_index: index,
-                timestamp: LATEST,
+                timestamp,
                 ..ListOffsetsPartition::default()
             })
             .collect();
@@ -145,7 +150,7 @@ impl Topic {
         let answered = response.topics.iter().flat_map(|topic| &topic.partitions);
         let ends =
             answered.map(|partition| (partition.error_code == ErrorCode::NONE).then_some(partition.offset));
-        ends.map(|end| end.map(u64::try_from).transpose()).sum::<Result<Option<u64>, _>>().map_err(Into::into)
+        Ok(ends.map(|end| u64::try_from(end?).ok()).sum())
     }
 
     /// The partitions that a node leads.

@@ -1,0 +1,40 @@
+"""Runs the tests' S3 server in the directory given as argument, until standard input ends.
+
+The first line of output has the node settings. For each line of input, all segments are downloaded one after another,
+and the rate is printed in MB/s.
+"""
+
+import os
+import sys
+import time
+from pathlib import Path
+
+from harness.bucket import S3Bucket
+from harness.s3 import S3Server
+
+
+def download_rate(bucket: S3Bucket) -> float:
+    keys = [key for key in bucket.objects(".log") if key.startswith("topics/")]
+    buffer, size, started = bytearray(1 << 20), 0, time.monotonic()
+    for key in keys:
+        with bucket.server.open("GET", f"{bucket.prefix}/{key}") as response:
+            while count := response.readinto(buffer):
+                size += count
+    return size / 1e6 / (time.monotonic() - started)
+
+
+def main() -> None:
+    # A real bucket takes no CPU from the broker. This one gets the priority of the broker's own upload threads.
+    os.nice(10)
+    server = S3Server(Path(sys.argv[1]))
+    try:
+        bucket = S3Bucket(server)
+        print(*(f"{key}={value}" for key, value in bucket.settings.items()), flush=True)
+        for _ in sys.stdin:
+            print(download_rate(bucket), flush=True)
+    finally:
+        server.stop()
+
+
+if __name__ == "__main__":
+    main()
