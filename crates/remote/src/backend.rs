@@ -3,12 +3,14 @@
 //! Requests run on their own low-priority threads, so hashing, TLS and a hanging mount never occupy the broker's.
 //!
 //! Invariant: a request holds its permit until it has really ended, even if its caller has timed out.
-use crate::bucket::{Bucket, BucketFuture, ObjectInfo, Part, RemoteError};
+use crate::bucket::{Bucket, BucketFuture, ObjectInfo, Part, RemoteError, range_of};
 use crate::store::cancelled;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{
+    Error, GetOptions, GetResultPayload, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode,
+};
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::runtime::{Handle, Runtime};
@@ -126,6 +128,20 @@ impl Bucket for Backend {
         Box::pin(async move { request.await?.ok_or(RemoteError::NotFound(key)) })
     }
 
+    fn get_pieces(
+        &self,
+        key: String,
+        start: u64,
+        sizes: Vec<u32>,
+        pieces: mpsc::Sender<Bytes>,
+    ) -> BucketFuture<()> {
+        let (store, path) = (self.store.clone(), Path::from(key.as_str()));
+        let request = self.run(&self.requests, async move {
+            unless_missing(stream_pieces(&*store, &path, start, sizes, pieces).await)
+        });
+        Box::pin(async move { request.await?.ok_or(RemoteError::NotFound(key)) })
+    }
+
     fn list(&self, directory: String) -> BucketFuture<Vec<ObjectInfo>> {
         let store = self.store.clone();
         self.run(&self.requests, async move {
@@ -156,6 +172,45 @@ fn unless_missing<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(error @ Error::NotFound { .. }) if !error.to_string().contains("NoSuchBucket") => Ok(None),
         result => result.map(Some),
     }
+}
+
+/// Sends each piece as soon as it has arrived, in its own allocation, so that it can be freed without the others.
+async fn stream_pieces(
+    store: &dyn ObjectStore,
+    path: &Path,
+    mut start: u64,
+    sizes: Vec<u32>,
+    pieces: mpsc::Sender<Bytes>,
+) -> Result<(), Error> {
+    let options = GetOptions { range: Some(range_of(start, &sizes).into()), ..GetOptions::default() };
+    let response = store.get_opts(path, options).await?;
+    let (mut payload, mut received) = (response.payload, Bytes::new());
+    for size in sizes {
+        let range = range_of(start, &[size]);
+        if range.end > response.range.end {
+            break;
+        }
+        start = range.end;
+        let piece = match &mut payload {
+            // The library would stream a file in steps of 8 KiB.
+            GetResultPayload::File(..) => store.get_range(path, range).await?,
+            GetResultPayload::Stream(body) => {
+                let mut piece = Vec::with_capacity(size as usize);
+                while let missing @ 1.. = size as usize - piece.len() {
+                    if received.is_empty() {
+                        let Some(next) = body.try_next().await? else { return Ok(()) };
+                        received = next;
+                    }
+                    piece.extend_from_slice(&received.split_to(missing.min(received.len())));
+                }
+                piece.into()
+            }
+        };
+        if pieces.send(piece).await.is_err() {
+            break;
+        }
+    }
+    Ok(())
 }
 
 async fn next_part(parts: &mut mpsc::Receiver<Part>) -> Result<Part, Error> {

@@ -61,8 +61,32 @@ pub trait Bucket: std::fmt::Debug + Send + Sync + 'static {
     fn put_if_absent(&self, key: String, data: Bytes) -> BucketFuture<()>;
     /// Reads a range, which may extend beyond the end of the object.
     fn get(&self, key: String, range: Range<u64>) -> BucketFuture<Bytes>;
+    /// Reads consecutive pieces of these sizes from `start` on with one request, and sends each that is complete.
+    fn get_pieces(
+        &self,
+        key: String,
+        start: u64,
+        sizes: Vec<u32>,
+        pieces: mpsc::Sender<Bytes>,
+    ) -> BucketFuture<()> {
+        let request = self.get(key, range_of(start, &sizes));
+        Box::pin(async move {
+            let mut rest = request.await?;
+            for size in sizes {
+                if rest.len() < size as usize || pieces.send(rest.split_to(size as usize)).await.is_err() {
+                    break;
+                }
+            }
+            Ok(())
+        })
+    }
     /// Lists the objects whose keys start with `directory` and a slash, in any order.
     fn list(&self, directory: String) -> BucketFuture<Vec<ObjectInfo>>;
     /// Deletes objects. A missing one is not an error.
     fn delete(&self, keys: Vec<String>) -> BucketFuture<()>;
+}
+
+/// The range that consecutive pieces cover.
+pub(crate) fn range_of(start: u64, sizes: &[u32]) -> Range<u64> {
+    start..sizes.iter().fold(start, |end, size| end.saturating_add((*size).into()))
 }

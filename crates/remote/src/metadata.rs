@@ -2,7 +2,7 @@
 //!
 //! A segment is read in chunks of whole batches. Each chunk has its own CRC, because the CRC of a batch covers neither
 //! its offset nor its leader epoch.
-use crate::bucket::RemoteError;
+use crate::bucket::{RemoteError, range_of};
 use crate::document::{decode_document, encode_document};
 use crate::segment::{PartitionId, RemoteSegment, SegmentId};
 use crate::store::Store;
@@ -15,7 +15,7 @@ pub const CHUNK_BYTES: usize = 2 << 20;
 /// The largest `.meta` object: several million producers and aborted transactions.
 const METADATA_BYTES_MAX: u64 = 512 << 20;
 
-/// A range of a `.log` object that is read with one request.
+/// A range of a `.log` object that is verified and cached as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chunk {
     /// Its first byte in the object.
@@ -31,6 +31,16 @@ pub struct Chunk {
 }
 
 impl Chunk {
+    fn verify(&self, key: &str, bytes: Bytes) -> Result<Bytes, RemoteError> {
+        if bytes.len() != self.bytes as usize || crc_fast::crc32_iscsi(&bytes) != self.crc {
+            return Err(RemoteError::corrupt(
+                key,
+                format!("CRC mismatch in bytes {:?}", range_of(self.position, &[self.bytes])),
+            ));
+        }
+        Ok(bytes)
+    }
+
     /// Describes whole batches that begin at `position`; none if there are none.
     pub fn of(position: u64, batches: &Bytes) -> Option<Chunk> {
         let (mut end_offset, mut max_timestamp) = (None, -1);
@@ -136,11 +146,35 @@ impl Store {
         chunk: Chunk,
     ) -> Result<Bytes, RemoteError> {
         let key = partition.log_key(segment);
-        let range = chunk.position..chunk.position.saturating_add(chunk.bytes.into());
-        let bytes = self.get(&key, range.clone()).await?;
-        if bytes.len() != chunk.bytes as usize || crc_fast::crc32_iscsi(&bytes) != chunk.crc {
-            return Err(RemoteError::corrupt(&key, format!("CRC mismatch in bytes {range:?}")));
+        chunk.verify(&key, self.get(&key, range_of(chunk.position, &[chunk.bytes])).await?)
+    }
+
+    /// Reads consecutive chunks with one request. `deliver` is called once for each, as soon as it is verified or has failed.
+    pub async fn chunks(
+        &self,
+        partition: PartitionId,
+        segment: SegmentId,
+        chunks: &[Chunk],
+        mut deliver: impl FnMut(Chunk, Result<Bytes, RemoteError>),
+    ) {
+        let Some(first) = chunks.first() else { return };
+        let (key, (sender, mut pieces)) =
+            (partition.log_key(segment), tokio::sync::mpsc::channel(chunks.len()));
+        let sizes = chunks.iter().map(|chunk| chunk.bytes).collect();
+        let (mut request, mut pending) =
+            (std::pin::pin!(self.get_pieces(&key, first.position, sizes, sender)), chunks.iter());
+        let mut take = |piece| pending.next().map(|chunk| deliver(*chunk, chunk.verify(&key, piece)));
+        let result = loop {
+            tokio::select! {
+                biased;
+                result = &mut request => break result,
+                Some(piece) = pieces.recv() => take(piece),
+            };
+        };
+        while let Ok(piece) = pieces.try_recv() {
+            take(piece);
         }
-        Ok(bytes)
+        let error = result.err().unwrap_or_else(|| RemoteError::corrupt(&key, "it is truncated"));
+        pending.for_each(|chunk| deliver(*chunk, Err(error.clone())));
     }
 }

@@ -59,6 +59,16 @@ impl Store {
         in_time(self.bucket()?.get(key.to_owned(), range)).await?
     }
 
+    pub(crate) async fn get_pieces(
+        &self,
+        key: &str,
+        start: u64,
+        sizes: Vec<u32>,
+        pieces: mpsc::Sender<Bytes>,
+    ) -> Result<(), RemoteError> {
+        in_time(self.bucket()?.get_pieces(key.to_owned(), start, sizes, pieces)).await?
+    }
+
     /// The objects below `directory`, ordered by key.
     pub async fn list(&self, directory: &str) -> Result<Vec<ObjectInfo>, RemoteError> {
         let mut objects = in_time(self.bucket()?.list(directory.to_owned())).await??;

@@ -3,15 +3,12 @@
 //! A follower does this after OFFSET_MOVED_TO_TIERED_STORAGE. A leader does it if it lacks uploaded records, as after an
 //! unclean election: what is uploaded is never taken back.
 use super::Tier;
+use super::loading::RETRY_BACKOFF;
 use crate::partition::{Partition, Restart};
 use controller::tiering::TieringError;
 use log::ProducerSnapshot;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
-
-/// The pause after a failed attempt.
-const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl Tier {
     /// Makes one attempt in the background, unless one is running. The fetcher's next error causes the next.

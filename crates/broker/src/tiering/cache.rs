@@ -13,7 +13,7 @@ const PROTECTED_MS: u64 = 2_000;
 const ABANDONED_MS: u64 = 15_000;
 /// How long an unused entry is kept.
 const IDLE_MS: u64 = 60_000;
-/// Requests that are running or queued.
+/// Entries that are being loaded.
 const LOADS_MAX: usize = 128;
 /// The least that an entry counts.
 const ENTRY_BYTES_MIN: usize = 1 << 10;
@@ -95,6 +95,13 @@ impl<T> Cache<T> {
 
     pub(super) fn bytes(&self) -> usize {
         self.inner.lock().bytes
+    }
+
+    /// Marks an entry as used; false if it is neither cached nor being loaded.
+    pub(super) fn touch(&self, key: Key, now_ms: u64) -> bool {
+        let mut inner = self.inner.lock();
+        inner.rerank(key, |rank| rank.max(Rank::Used(now_ms)));
+        inner.entries.contains_key(&key)
     }
 
     /// The result of a finished request.

@@ -1,6 +1,6 @@
 //! Tiered storage (KIP-405): older segments of a partition are in a bucket, and znodes list them.
 //!
-//! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache`, and `bootstrap` restarts one
+//! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache` and `loading`, and `bootstrap` restarts one
 //! that lacks uploaded records. The controller's node runs `deletion`. `partition/tiered.rs` joins the two tiers.
 //! `backup` copies the tree, groups and schemas to the same bucket.
 //!
@@ -10,6 +10,7 @@ pub(crate) mod backup;
 mod bootstrap;
 mod cache;
 mod deletion;
+mod loading;
 mod metrics;
 mod reading;
 mod retention;

@@ -1,8 +1,8 @@
 //! Reads records that are only in the bucket.
 //!
-//! A fetch reads only the cache. After a miss the request runs as its own task, which outlives the fetch and wakes the
-//! partition's waiters. So a slow bucket still delivers, and it delays no other partition of the same fetch.
-use super::cache::{Cache, Key, Need};
+//! A fetch reads only the cache, so a slow bucket delays no other partition of the same fetch.
+use super::cache::Need;
+use super::loading::RETRY_BACKOFF;
 use super::{Tier, Tiering};
 use crate::ErrorCode;
 use crate::partition::Partition;
@@ -10,15 +10,10 @@ use bytes::Bytes;
 use controller::tiering::TieringError;
 use log::timestamps::first_in_batch;
 use log::{Batch, ReadLimits, TimestampOffset};
-use remote::{Chunk, PartitionId, RemoteError, RemoteSegment, SegmentId, SegmentIndex};
+use remote::{Chunk, PartitionId, RemoteError, SegmentId, SegmentIndex};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// How many chunks are requested ahead of a reader that has finished one.
-const READ_AHEAD_CHUNKS: usize = 8;
-/// The pause after a failed request.
-const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The distance between the entries of a chunk's offset index.
 const INDEX_INTERVAL_BYTES: usize = 16 << 10;
 /// A response with less than this fraction of a chunk gets a copy, so that it does not keep the chunk in memory.
@@ -32,7 +27,7 @@ pub(super) struct LoadedChunk {
 }
 
 impl LoadedChunk {
-    fn new(bytes: Bytes) -> LoadedChunk {
+    pub(super) fn new(bytes: Bytes) -> LoadedChunk {
         let (mut index, mut position) = (Vec::new(), 0);
         for batch in Batch::iter(bytes.clone()).map_while(Result::ok) {
             if index.last().is_none_or(|(_, last)| position >= last + INDEX_INTERVAL_BYTES) {
@@ -104,7 +99,7 @@ impl Tier {
                 *offset = segment.end_offset;
                 continue;
             };
-            let loaded = self.chunk(id, segment, chunk, Need::Now)?;
+            let loaded = self.chunk(id, segment, chunk)?;
             let read = loaded.and_then(|loaded| loaded.read(*offset, limits));
             let is_consumed = read.as_ref().is_some_and(|(_, next_offset)| *next_offset >= chunk.end_offset);
             if is_consumed {
@@ -112,120 +107,11 @@ impl Tier {
                 if chunk.end_offset >= segment.end_offset {
                     self.service.indexes.consume((id, segment, 0), self.service.now_ms());
                 }
+                self.read_ahead(id, log.segments_after(chunk.end_offset), chunk.end_offset..local_start);
             }
-            let count = if is_consumed { READ_AHEAD_CHUNKS } else { 1 };
-            self.read_ahead(id, log.segments_after(chunk.end_offset), chunk.end_offset..local_start, count);
             return Ok(read.map(|(batches, next_offset)| RemoteRead { batches, next_offset, index }));
         }
         Ok(None)
-    }
-
-    fn read_ahead(
-        self: &Arc<Tier>,
-        id: PartitionId,
-        segments: &[Arc<RemoteSegment>],
-        offsets: Range<i64>,
-        mut count: usize,
-    ) {
-        for segment in segments.iter().take_while(|it| it.id.base_offset.max(offsets.start) < offsets.end) {
-            // The index of one more segment is requested, so that it is there when its chunks are due.
-            let index = self.index(id, segment.id, Need::Soon);
-            if count == 0 {
-                return;
-            }
-            let Ok(Some(index)) = index else {
-                count -= 1;
-                continue;
-            };
-            for chunk in chunks_after(&index, offsets.start).iter().take(count) {
-                // The read that needs the chunk returns its error.
-                let _loaded = self.chunk(id, segment.id, *chunk, Need::Soon);
-                count -= 1;
-            }
-        }
-    }
-
-    fn index(
-        self: &Arc<Tier>,
-        id: PartitionId,
-        segment: SegmentId,
-        need: Need,
-    ) -> Result<Option<Arc<SegmentIndex>>, ErrorCode> {
-        self.cached(
-            |service| &service.indexes,
-            (id, segment, 0),
-            0,
-            need,
-            move |tier| async move {
-                let index = tier.service.store.metadata(id, segment).await?.index;
-                let bytes = size_of_val(&index.chunks[..]) + size_of_val(&index.aborted[..]);
-                Ok((index, bytes))
-            },
-        )
-    }
-
-    fn chunk(
-        self: &Arc<Tier>,
-        id: PartitionId,
-        segment: SegmentId,
-        chunk: Chunk,
-        need: Need,
-    ) -> Result<Option<Arc<LoadedChunk>>, ErrorCode> {
-        let bytes = chunk.bytes as usize;
-        self.cached(
-            |service| &service.chunks,
-            (id, segment, chunk.position),
-            bytes,
-            need,
-            move |tier| async move {
-                let batches = tier.service.store.chunk(id, segment, chunk).await?;
-                tier.fetches.bytes.add(chunk.bytes.into());
-                Ok((LoadedChunk::new(batches), bytes))
-            },
-        )
-    }
-
-    /// Returns a cached entry, or starts to load it if the cache and the quota allow.
-    fn cached<T, F>(
-        self: &Arc<Tier>,
-        cache: fn(&Tiering) -> &Cache<T>,
-        key: Key,
-        bytes: usize,
-        need: Need,
-        load: impl FnOnce(Arc<Tier>) -> F,
-    ) -> Result<Option<Arc<T>>, ErrorCode>
-    where
-        T: Send + Sync + 'static,
-        F: Future<Output = Result<(T, usize), RemoteError>> + Send + 'static,
-    {
-        let (service, now) = (&*self.service, self.service.now_ms());
-        match cache(service).get(key, now) {
-            Some(Ok(value)) => return Ok(Some(value)),
-            Some(Err(RemoteError::Unavailable(_))) => return Ok(None),
-            Some(Err(_)) => return Err(ErrorCode::KAFKA_STORAGE_ERROR),
-            None => {}
-        }
-        let rate = service.setting(|it| it.fetch_bytes_per_second);
-        if !service.fetch_throttle.is_exhausted(rate, now) && cache(service).reserve(key, bytes, need, now) {
-            service.fetch_throttle.record(bytes);
-            let (tier, request) = (self.clone(), load(self.clone()));
-            tokio::spawn(async move { tier.finish_load(cache(&tier.service), key, request.await).await });
-        }
-        Ok(None)
-    }
-
-    async fn finish_load<T>(&self, cache: &Cache<T>, key: Key, result: Result<(T, usize), RemoteError>) {
-        let Some(partition) = self.partition.upgrade() else { return cache.remove(key) };
-        let result = result.inspect_err(|error| cache.fail(key, error.clone())).map_err(TieringError::from);
-        match self.service.record(&self.fetches, "read", &partition, result) {
-            Some((value, bytes)) => cache.fill(key, value, bytes, self.service.now_ms()),
-            None => {
-                partition.waiters().changed();
-                tokio::time::sleep(RETRY_BACKOFF).await;
-                cache.remove(key);
-            }
-        }
-        partition.waiters().changed();
     }
 
     /// The first record from `offsets.start` on with at least this timestamp, in the segments that overlap `offsets`.

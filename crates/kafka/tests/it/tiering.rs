@@ -221,6 +221,20 @@ async fn a_multipart_segment_passes_the_quotas_and_a_cache_of_one_chunk() {
     assert_reads(&node, 0..20).await;
     assert!(metrics(&node).fetches.bytes < log.bytes() * 5 / 4, "chunks are downloaded once");
     assert!(node.broker.partitions().tiering.as_ref().unwrap().cache_bytes() < 2 << 20);
+
+    let node = node.restart(&bucket.settings()).await;
+    eventually(async || list_offset(&node, EARLIEST).await.is_ok()).await;
+    let object =
+        fs::File::options().write(true).open(bucket.path(&log.partition.log_key(log.segments[0].id)));
+    object.unwrap().set_len(log.bytes() - 1).unwrap();
+    assert_reads(&node, 0..2).await;
+    // Read-ahead loads all chunks but the truncated one.
+    wait_until(|| metrics(&node).fetches.bytes == log.bytes() / 10 * 9).await;
+    assert_reads(&node, 0..18).await;
+    eventually(async || {
+        fetch_once(&mut node.client().await, 18).await.error_code == ErrorCode::KAFKA_STORAGE_ERROR
+    })
+    .await;
     node.stop().await;
 }
 
