@@ -1,7 +1,7 @@
 """Runs the tests' S3 server in the directory given as argument, until standard input ends.
 
-The first line of output has the node settings. For each line of input, all segments are downloaded one after another,
-and the rate is printed in MB/s.
+The input line `prefix` selects a new prefix and prints its node settings. `download` downloads its segments one after
+another and prints the rate in MB/s.
 """
 
 import os
@@ -24,14 +24,17 @@ def download_rate(bucket: S3Bucket) -> float:
 
 
 def main() -> None:
-    # A real bucket takes no CPU from the broker. This one gets the priority of the broker's own upload threads.
-    os.nice(10)
+    # A real bucket takes no CPU from the broker. This one gets only idle time, which limits the upload rate.
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     server = S3Server(Path(sys.argv[1]))
     try:
         bucket = S3Bucket(server)
-        print(*(f"{key}={value}" for key, value in bucket.settings.items()), flush=True)
-        for _ in sys.stdin:
-            print(download_rate(bucket), flush=True)
+        for line in sys.stdin:
+            if line.strip() == "prefix":
+                bucket = S3Bucket(server)
+                print(*(f"{key}={value}" for key, value in bucket.settings.items()), flush=True)
+            else:
+                print(download_rate(bucket), flush=True)
     finally:
         server.stop()
 

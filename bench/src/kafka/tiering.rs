@@ -23,25 +23,29 @@ const UNTIERED: Baseline = Baseline { name: "without uploads", figure: "produced
 const CONSUME: &str = "consumed MB/s";
 const DOWNLOAD: Baseline = Baseline { name: "a plain download", figure: "MB/s of a plain download" };
 /// What is ready for upload when the producers start, and what they write.
-const BACKLOG_BYTES: u64 = 256 << 20;
+const BACKLOG_BYTES: u64 = 128 << 20;
 const PRODUCED_BYTES: u64 = 768 << 20;
 const SETTINGS: &str = "log.segment.bytes=67108864 remote.log.manager.task.interval.ms=50 \
                         log.retention.check.interval.ms=200 log.initial.task.delay.ms=0";
 const TOPIC_RESOURCE: i8 = 2;
-/// Special timestamps of ListOffsets.
+/// A special timestamp of ListOffsets.
 const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
 
 pub(super) fn workload() -> Workload {
-    Workload::new("kafka/tiered/1p/1node", Kind::Zoolog, SINGLE, run)
+    // The server takes long to start, so the turns share it. This is the last workload of a run.
+    let shared = std::cell::RefCell::new(None);
+    let turn = move |cluster: &mut Cluster, _: &Plan| {
+        let mut server = shared.take().map_or_else(|| S3Server::start(cluster.context()), Ok)?;
+        run(cluster, &mut server).inspect(|_| drop(shared.replace(Some(server))))
+    };
+    Workload::new("kafka/tiered/1p/1node", Kind::Zoolog, SINGLE, turn)
         .state(State::Prepared)
         .goal_by(UNTIERED, "produce during uploads, MB/s", PRODUCE, 0.9)
         .goal_by(DOWNLOAD, "catch-up from the bucket, MB/s", CONSUME, 0.8)
 }
 
-fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
-    let mut server = S3Server::start(cluster.context())?;
-    cluster.add_settings(&format!("{} {SETTINGS}", server.line()?).replace(' ', "\n"))?;
+fn run(cluster: &mut Cluster, server: &mut S3Server) -> Result<Vec<Figure>> {
+    cluster.add_settings(&format!("{} {SETTINGS}", server.request("prefix")?).replace(' ', "\n"))?;
     cluster.spawn()?;
     cluster.wait()?;
     let load = Consume { produce: base(LARGE, Codec::None, ALL), readers: 1 };
@@ -49,6 +53,11 @@ fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
     let megabytes =
         |records: u64| records as f64 * template.batch.size() as f64 / template.records as f64 / 1e6;
     let mut client = Client::open(first(cluster)?)?;
+    // SeaweedFS delays the first conditional write for many seconds.
+    let probe = Topic::create(cluster, "probe", ONE)?;
+    load.fill(cluster, &probe, &template, 1)?;
+    client.set_config(TOPIC_RESOURCE, &probe.name, "remote.storage.enable", "true")?;
+    offload(cluster, &mut client, &probe)?;
     let mut produce = |name: &str, is_tiered: &str| -> Result<(Topic, f64)> {
         let topic = Topic::create(cluster, name, ONE)?;
         load.fill(cluster, &topic, &template, BACKLOG_BYTES)?;
@@ -62,26 +71,35 @@ fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
     produce("warm-up", "false")?.0.delete(cluster)?;
     let (untiered, untiered_seconds) = produce("untiered", "false")?;
     untiered.delete(cluster)?;
+    let stored = server.stored_bytes()?;
     let (topic, seconds) = produce("tiered", "true")?;
-    let uploaded = topic.offsets(&mut client, 0, LATEST_TIERED)?.unwrap_or(0);
+    let uploaded = server.stored_bytes()?.saturating_sub(stored);
 
-    let records = topic.total_records(cluster)?;
-    client.set_config(TOPIC_RESOURCE, &topic.name, "local.retention.bytes", "0")?;
-    cluster.until(crate::now_us(cluster.clock()), |_| {
-        ensure!(topic.offsets(&mut client, 0, EARLIEST_LOCAL)? == Some(records), "records are still local");
-        Ok(())
-    })?;
+    let records = offload(cluster, &mut client, &topic)?;
     rustix::fs::sync();
     // The first download warms the server up.
-    server.download_rate()?;
-    let plain = server.download_rate()?;
+    server.request("download")?;
+    let plain = server.request("download")?.parse()?;
     Ok(vec![
         Figure::higher(PRODUCE, PRODUCED_BYTES as f64 / 1e6 / seconds),
         Figure::higher(UNTIERED.figure, PRODUCED_BYTES as f64 / 1e6 / untiered_seconds),
-        Figure::higher("uploaded MB/s while producing", megabytes(uploaded) / seconds),
+        Figure::higher("uploaded MB/s while producing", uploaded as f64 / 1e6 / seconds),
         Figure::higher(CONSUME, megabytes(records) / consume_seconds(cluster, &topic, &template, records)?),
         Figure::higher(DOWNLOAD.figure, plain),
     ])
+}
+
+/// Waits until all records are only in the bucket. Returns their number.
+fn offload(cluster: &mut Cluster, client: &mut Client, topic: &Topic) -> Result<u64> {
+    let records = topic.total_records(cluster)?;
+    client.set_config(TOPIC_RESOURCE, &topic.name, "local.retention.bytes", "0")?;
+    let offloaded = cluster.until(crate::now_us(cluster.clock()), |_| {
+        topic
+            .offsets(client, 0, EARLIEST_LOCAL)?
+            .filter(|start| *start == records)
+            .context("records are still local")
+    });
+    Ok(offloaded?.0)
 }
 
 fn consume_seconds(cluster: &Cluster, topic: &Topic, template: &Template, records: u64) -> Result<f64> {
@@ -98,7 +116,7 @@ fn consume_seconds(cluster: &Cluster, topic: &Topic, template: &Template, record
 /// bench/clients/s3_server.py.
 struct S3Server {
     child: Child,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl S3Server {
@@ -107,17 +125,18 @@ impl S3Server {
         let mut command = Command::new(&context.python);
         command.arg(context.root.join("bench/clients/s3_server.py")).arg(directory.path());
         command.env("PYTHONPATH", context.root.join("compat")).stdin(Stdio::piped()).stdout(Stdio::piped());
-        Ok(S3Server { child: command.spawn().context("starting the S3 server")?, _directory: directory })
+        Ok(S3Server { child: command.spawn().context("starting the S3 server")?, directory })
     }
 
-    fn line(&mut self) -> Result<String> {
+    /// The size of the volume files, which includes incomplete uploads.
+    fn stored_bytes(&self) -> Result<u64> {
+        std::fs::read_dir(self.directory.path())?.map(|entry| Ok(entry?.metadata()?.len())).sum()
+    }
+
+    fn request(&mut self, command: &str) -> Result<String> {
+        writeln!(self.child.stdin.as_mut().context("the S3 server has no input")?, "{command}")?;
         let line = self.child.stdout.as_mut().and_then(|output| BufReader::new(output).lines().next());
         Ok(line.context("the S3 server failed; it needs SeaweedFS")??)
-    }
-
-    fn download_rate(&mut self) -> Result<f64> {
-        writeln!(self.child.stdin.as_mut().context("the S3 server has no input")?)?;
-        Ok(self.line()?.parse()?)
     }
 }
 
