@@ -382,10 +382,10 @@ impl Examined {
     }
 
     /// Whether a gap after a segment that ends at `offset` means that a power loss took its last batches, but not the
-    /// next file. Only a tiered log is known not to be compacted, and it may have been earlier.
+    /// next file. Compaction leaves the same gaps, so any sign of it, present or past, rules this out.
     fn is_lost_tail(&self, offset: i64) -> bool {
         let LogOptions { config, clean_shutdown, recovery_point, world, dir, .. } = &self.options;
-        config.local_retention.is_some()
+        !config.cleanup.compact
             && !clean_shutdown
             && offset >= *recovery_point
             && !self.has_gaps

@@ -395,3 +395,21 @@ fn the_start_after_a_crash_changes_no_file_of_an_empty_log() {
     bench.faults.dies_after.set(0.into()).expect("it is set once");
     assert_eq!(bench.try_open(false, 0).expect("nothing is cut, renamed or removed").log_end_offset(), 0);
 }
+
+#[test]
+fn a_log_ends_where_an_unflushed_closed_segment_lost_its_last_batch() {
+    // Compaction may have removed the batch from a compacted log, or from a flushed segment.
+    for (compact, recovery_point, end) in [(false, 0, 1), (true, 0, 3), (false, 2, 3)] {
+        let mut bench = Bench::new();
+        bench.config.cleanup.compact = compact;
+        let log = bench.open();
+        let append = || log.append(batch(&["a"]), 0, AppendOrigin::Client).unwrap().bytes;
+        let (size, _) = (append(), append());
+        log.roll().unwrap();
+        append();
+        drop(log);
+        let path = bench.log_path().join("00000000000000000000.log");
+        std::fs::File::options().write(true).open(path).unwrap().set_len(size).unwrap();
+        assert_eq!(bench.open_with(false, recovery_point).log_end_offset(), end);
+    }
+}
