@@ -14,6 +14,7 @@ from harness.s3 import S3Server
 
 
 def download_rate(bucket: S3Bucket) -> float:
+    """Downloads all segments into one reused buffer. Returns MB/s."""
     keys = [key for key in bucket.objects(".log") if key.startswith("topics/")]
     buffer, size, started = bytearray(1 << 20), 0, time.monotonic()
     for key in keys:
@@ -24,6 +25,7 @@ def download_rate(bucket: S3Bucket) -> float:
 
 
 def main() -> None:
+    """Serves the commands of the benchmark."""
     # A real bucket takes no CPU from the broker. This one gets only idle time, which limits the upload rate.
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     server = S3Server(Path(sys.argv[1]))
