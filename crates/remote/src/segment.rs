@@ -111,9 +111,10 @@ impl Store {
     pub async fn segments_after(
         &self,
         partition: PartitionId,
+        generation: u32,
         offset: i64,
     ) -> Result<Vec<SegmentId>, RemoteError> {
-        Ok(newest_run(partition, &self.list(&partition.prefix()).await?, offset))
+        Ok(newest_run(partition, &self.list(&partition.prefix()).await?, generation, offset))
     }
 }
 
@@ -121,11 +122,17 @@ impl Store {
 ///
 /// Each upload begins at the committed end. So of two uploads of the same offsets, only that of the later leader can
 /// have been committed.
-pub fn newest_run(partition: PartitionId, objects: &[ObjectInfo], offset: i64) -> Vec<SegmentId> {
+pub fn newest_run(
+    partition: PartitionId,
+    objects: &[ObjectInfo],
+    generation: u32,
+    offset: i64,
+) -> Vec<SegmentId> {
     let (mut seen, mut by_end) = (BTreeSet::new(), BTreeMap::new());
     for id in objects.iter().filter_map(|object| partition.segment_of(&object.key)) {
         let has_both_objects = !seen.insert(id);
-        if has_both_objects {
+        // Disabling tiering deleted the records of earlier generations.
+        if has_both_objects && id.generation() >= generation {
             by_end.insert((id.end_offset, id.leader_epoch), id);
         }
     }
@@ -158,8 +165,23 @@ mod tests {
         let keys =
             keys.chain([partition.log_key(id(25, 30, 2)), format!("{}/notes.log", partition.prefix())]);
         let objects: Vec<_> = keys.map(|key| ObjectInfo { key, bytes: 1, modified_ms: 0 }).collect();
-        assert_eq!(newest_run(partition, &objects, 0), committed);
-        assert_eq!(newest_run(partition, &objects, 10), committed[1..]);
-        assert_eq!(newest_run(partition, &objects, 25), []);
+        assert_eq!(newest_run(partition, &objects, 0, 0), committed);
+        assert_eq!(newest_run(partition, &objects, 0, 10), committed[1..]);
+        assert_eq!(newest_run(partition, &objects, 0, 25), []);
+    }
+
+    #[test]
+    fn uploads_from_before_tiering_was_disabled_are_not_adopted() {
+        let partition = PartitionId { topic_id: Uuid::from_u128(7), index: 1 };
+        let ids = [(0, 10, 0), (10, 20, 1)].map(|(base_offset, end_offset, generation)| SegmentId {
+            base_offset,
+            end_offset,
+            leader_epoch: 0,
+            nonce: SegmentId::nonce_for(generation, 9),
+        });
+        let keys = ids.into_iter().flat_map(|id| [partition.log_key(id), partition.metadata_key(id)]);
+        let objects: Vec<_> = keys.map(|key| ObjectInfo { key, bytes: 1, modified_ms: 0 }).collect();
+        assert_eq!(newest_run(partition, &objects, 0, 0), ids);
+        assert_eq!(newest_run(partition, &objects, 1, 0), ids[1..]);
     }
 }

@@ -164,7 +164,7 @@ impl Tiering {
         let mut state = tier.log.load().state;
         let Some(offsets) = state.offsets.filter(|offsets| offsets.end < local_start) else { return Ok(()) };
         let store = self.owned_store().await?;
-        let mut run = store.segments_after(fence.partition, offsets.end).await?;
+        let mut run = store.segments_after(fence.partition, state.generation, offsets.end).await?;
         run.retain(|id| id.base_offset < local_start && id.end_offset <= partition.log().log_end_offset());
         for id in run {
             let segment = store.metadata(fence.partition, id).await?.segment;

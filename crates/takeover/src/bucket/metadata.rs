@@ -38,7 +38,7 @@ pub(super) struct StoredPartition {
     pub(super) replication_factor: usize,
     pub(super) leader_epoch: i32,
     pub(super) is_tiered: bool,
-    remote: PartitionZnode,
+    pub(super) remote: PartitionZnode,
     /// The readable segments, oldest first.
     pub(super) segments: Vec<RemoteSegment>,
     /// The segments that await their deletion.

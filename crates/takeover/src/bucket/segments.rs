@@ -112,7 +112,7 @@ fn newer_uploads(stored: &StoredPartition, objects: &[ObjectInfo]) -> Vec<Segmen
                 })
         };
         objects.retain(|object| stored.id.segment_of(&object.key).is_some_and(is_candidate));
-        let run = newest_run(stored.id, &objects, end);
+        let run = newest_run(stored.id, &objects, stored.remote.generation, end);
         if run.is_empty() {
             return found;
         }
