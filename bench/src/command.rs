@@ -95,13 +95,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         } else {
             arguments.python.clone()
         },
-        folder: std::path::absolute(&arguments.folder)?,
+        directory: std::path::absolute(&arguments.folder)?,
         clock: Arc::new(SystemClock::new()),
     };
     let root = &arguments.out.root;
     let setup = setup(arguments, context.clock.wall_ms())?;
     let publishes = arguments.resume || arguments.only.is_empty() && !arguments.quick;
-    let directory = root.join(if publishes { plots::FOLDER } else { UNPUBLISHED });
+    let directory = root.join(if publishes { plots::DIRECTORY } else { UNPUBLISHED });
     let mut store = if arguments.resume { report::read(&directory)? } else { Store::default() };
     store.records.retain(|record| record.setup.version == setup.version);
     if publishes || arguments.only.is_empty() {
@@ -125,7 +125,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
     eprintln!("limits of the machine");
-    store.limits = limits::measure(&context.folder, &context.clock, !publishes)?;
+    store.limits = limits::measure(&context.directory, &context.clock, !publishes)?;
     let mut runner = Runner::new(&context, arguments.quick.then_some(chosen.len()));
     let mut failed = Vec::new();
     for (number, workload) in chosen.iter().enumerate() {
@@ -158,7 +158,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
 /// Writes the pages and the plots from the figures that are there; without any, the earlier ones stay.
 pub(crate) fn report_again(arguments: &ReportArguments) -> Result<()> {
-    let directory = arguments.root.join(plots::FOLDER);
+    let directory = arguments.root.join(plots::DIRECTORY);
     let (mut store, workloads) = (report::read(&directory)?, published());
     store.records.retain(|record| workloads.iter().any(|workload| workload.name == record.name));
     ensure!(!store.records.is_empty(), "{} has no results; run the benchmark first", report::PAGE);
@@ -242,8 +242,8 @@ mod tests {
     fn a_page_is_not_replaced_by_one_without_figures() {
         let folder = tempfile::tempdir().expect("a folder");
         let root = folder.path().to_owned();
-        let page = root.join(plots::FOLDER).join(report::PAGE);
-        std::fs::create_dir_all(root.join(plots::FOLDER)).expect("a folder");
+        let page = root.join(plots::DIRECTORY).join(report::PAGE);
+        std::fs::create_dir_all(root.join(plots::DIRECTORY)).expect("a folder");
         std::fs::write(&page, "measured").expect("a page");
         let arguments = ReportArguments { root };
         assert!(report_again(&arguments).is_err());
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn the_pages_in_the_repository_are_those_of_their_figures() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the checkout");
-        let directory = root.join(plots::FOLDER);
+        let directory = root.join(plots::DIRECTORY);
         let store = report::read(&directory).expect("the results");
         let read = |path: PathBuf| std::fs::read_to_string(path).expect("the page");
         assert!(

@@ -17,7 +17,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// Where the drawings go, below the root of the checkout.
-const FOLDER: &str = "target/bench/flames";
+const DIRECTORY: &str = "target/bench/flames";
 const SAMPLES_PER_SECOND: &str = "199";
 /// The release build keeps no frame pointers, so that a part of each stack is copied and unwound afterwards.
 const STACKS: &str = "dwarf,16384";
@@ -45,7 +45,7 @@ const KERNEL: RGBColor = RGBColor(217, 119, 6);
 
 /// Samples one turn of each workload and draws it.
 pub(crate) fn run(context: &Context, workloads: &[&Workload], store: &Store, root: &Path) -> Result<()> {
-    let folder = root.join(FOLDER);
+    let folder = root.join(DIRECTORY);
     std::fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
     for workload in workloads {
         ensure!(workload.state != State::Prepared, "{} starts its servers itself", workload.name);
@@ -64,7 +64,7 @@ fn sample(context: &Context, workload: &Workload, store: &Store) -> Result<Frame
         (workload.run)(&mut cluster, &plan).context("warming up")?;
         plan = Plan { seconds: FULL.turn, turn: 2, ..plan };
     }
-    let folder = tempfile::tempdir_in(&context.folder)?;
+    let folder = tempfile::tempdir_in(&context.directory)?;
     let data = folder.path().join("perf.data");
     let sampling = start_sampling(&cluster, &data)?;
     (workload.run)(&mut cluster, &plan)?;

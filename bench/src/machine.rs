@@ -3,7 +3,7 @@ use std::fs;
 use std::path::Path;
 
 /// Processor, memory, kernel, file system.
-pub(crate) fn describe(folder: &Path) -> String {
+pub(crate) fn describe(directory: &Path) -> String {
     let cpu = value("/proc/cpuinfo", "model name").unwrap_or_else(|| std::env::consts::ARCH.to_owned());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let memory_kib = value("/proc/meminfo", "MemTotal")
@@ -16,7 +16,7 @@ pub(crate) fn describe(folder: &Path) -> String {
         "{cpu}, {cores} cores, {} GiB of memory, Linux {}, data on {}, TCP congestion control {}",
         memory_kib >> 20,
         kernel.trim(),
-        file_system(folder),
+        file_system(directory),
         congestion_control.trim()
     )
 }
@@ -28,12 +28,12 @@ fn value(path: &str, key: &str) -> Option<String> {
     Some(line.split_once(':')?.1.trim().to_owned())
 }
 
-/// The type of the file system that a folder is on: of the longest mount point above it.
-fn file_system(folder: &Path) -> String {
-    let folder = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
+/// The type of the file system that a directory is on: of the longest mount point above it.
+fn file_system(directory: &Path) -> String {
+    let directory = fs::canonicalize(directory).unwrap_or_else(|_| directory.to_owned());
     let mounts = fs::read_to_string("/proc/mounts").unwrap_or_default();
     let fields = mounts.lines().map(|line| line.split(' ').collect::<Vec<_>>());
-    let above = fields.filter(|fields| fields.len() > 2 && folder.starts_with(fields[1]));
+    let above = fields.filter(|fields| fields.len() > 2 && directory.starts_with(fields[1]));
     above
         .max_by_key(|fields| fields[1].len())
         .map_or("an unknown file system".to_owned(), |fields| fields[2].to_owned())

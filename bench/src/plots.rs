@@ -12,8 +12,8 @@ use plotters::element::{PathElement, Rectangle, Text};
 use plotters::style::{Color, IntoFont, RGBColor, ShapeStyle, TextStyle, WHITE};
 use std::path::Path;
 
-/// The folder of the plots and tables, below the root of the checkout.
-pub(crate) const FOLDER: &str = "bench/results";
+/// The directory of the plots and tables, below the root of the checkout.
+pub(crate) const DIRECTORY: &str = "bench/results";
 /// The plot of the goals.
 pub(crate) const HEADLINE: &str = "headline.svg";
 /// The others, with their titles.
@@ -59,14 +59,14 @@ enum Form {
 }
 
 /// Draws all plots.
-pub(crate) fn draw(store: &Store, workloads: &[Workload], folder: &Path) -> Result<()> {
+pub(crate) fn draw(store: &Store, workloads: &[Workload], directory: &Path) -> Result<()> {
     let title =
         "How many times better than the peer, by the weakest workload of each goal; the mark is the goal";
-    bars(&folder.join(HEADLINE), title, &headline(store, workloads), Form::Advantages)?;
+    bars(&directory.join(HEADLINE), title, &headline(store, workloads), Form::Advantages)?;
     let [cpu, latency] = OTHERS;
     let plots =
         [(cpu, rows(store, &[PER_CPU_SECOND])), (latency, rows(store, &[P50_US, GET_P99_US, SET_P99_US]))];
-    plots.iter().try_for_each(|((name, title), rows)| bars(&folder.join(name), title, rows, Form::Pairs))
+    plots.iter().try_for_each(|((name, title), rows)| bars(&directory.join(name), title, rows, Form::Pairs))
 }
 
 /// The weakest workload of every row of the goals table that is measured against a peer.

@@ -86,8 +86,8 @@ pub(crate) struct Context {
     pub(crate) nisshi: Option<PathBuf>,
     /// A Python with the client libraries of compat/requirements.txt.
     pub(crate) python: PathBuf,
-    /// The folder in which clusters make theirs; it decides which disk is measured.
-    pub(crate) folder: PathBuf,
+    /// The directory in which clusters create their own; it decides which disk is measured.
+    pub(crate) directory: PathBuf,
     pub(crate) clock: Arc<SystemClock>,
 }
 
@@ -121,9 +121,9 @@ impl Cluster {
 
     /// Makes everything that a cluster needs to start.
     pub(crate) fn prepare(context: &Context, kind: Kind, nodes: usize, variant: Variant) -> Result<Cluster> {
-        let folder = tempfile::Builder::new().prefix("zoolog-bench-").tempdir_in(&context.folder);
+        let folder = tempfile::Builder::new().prefix("zoolog-bench-").tempdir_in(&context.directory);
         let folder =
-            folder.with_context(|| format!("creating a directory in {}", context.folder.display()))?;
+            folder.with_context(|| format!("creating a directory in {}", context.directory.display()))?;
         let mut layout = Layout::default();
         for ports in [
             &mut layout.zookeeper,

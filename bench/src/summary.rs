@@ -137,7 +137,7 @@ fn details(store: &Store) -> String {
         table(store, &[&HEADLINE[..], &DETAILS].concat()),
         distinct(setups).concat(),
         peers_ahead(store),
-        plots::FOLDER,
+        plots::DIRECTORY,
         plots::HEADLINE
     )
 }

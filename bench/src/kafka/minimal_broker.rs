@@ -50,7 +50,7 @@ pub(super) fn cpu_seconds(
     client: impl FnOnce(SocketAddr) -> Result<()>,
 ) -> Result<f64> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let partition = |_| Ok(Mutex::new((tempfile::tempfile_in(&context.folder)?, 0)));
+    let partition = |_| Ok(Mutex::new((tempfile::tempfile_in(&context.directory)?, 0)));
     let broker = &Broker {
         address: listener.local_addr()?,
         topic,

@@ -121,7 +121,7 @@ struct S3Server {
 
 impl S3Server {
     fn start(context: &Context) -> Result<S3Server> {
-        let directory = tempfile::tempdir_in(&context.folder)?;
+        let directory = tempfile::tempdir_in(&context.directory)?;
         let mut command = Command::new(&context.python);
         command.arg(context.root.join("bench/clients/s3_server.py")).arg(directory.path());
         command.env("PYTHONPATH", context.root.join("compat")).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -86,7 +86,7 @@ struct Running {
 
 impl Running {
     fn start(context: &Context, library: Library) -> Result<Running> {
-        let directory = tempfile::tempdir_in(&context.folder)?;
+        let directory = tempfile::tempdir_in(&context.directory)?;
         let path = directory.path();
         fs::write(path.join("payload"), payload::lines(PAYLOAD_RECORDS, LARGE))?;
         let (mut command, name, source) = match library {
