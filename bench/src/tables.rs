@@ -175,8 +175,8 @@ mod tests {
 
     #[test]
     fn a_damaged_page_is_an_error() {
-        for part in ["| higher ", "| Quotient ", "| Java "] {
-            assert!(parse(&PAGE.replacen(part, "", 1)).is_err(), "{part}");
+        for part in ["| higher |", "| Quotient |", "| Java |"] {
+            assert!(parse(&PAGE.replacen(part, "|", 1)).is_err(), "{part}");
         }
     }
 }
