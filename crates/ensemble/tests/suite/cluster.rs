@@ -557,7 +557,8 @@ async fn a_node_that_is_cut_off_lets_its_clients_go_in_time() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_starts_alone_shows_what_was_committed_and_nothing_else() {
-    let mut cluster = Cluster::start(3).await;
+    // With shortcuts, a leader that is cut off between two fetches may never append the write.
+    let mut cluster = Cluster::start_with(3, |config| config.shortcuts = false).await;
     let leader = cluster.leader();
     let (client, _) = connect(cluster.node(leader)).await;
     write(&client.session, create("/kept", "by a majority", CreateMode::Persistent)).await.unwrap();
