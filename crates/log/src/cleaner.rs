@@ -159,7 +159,10 @@ impl Log {
         if end <= dirty.first_dirty {
             return Ok(cleaned);
         }
-        for group in self.group_segments(end, &config) {
+        let groups = self.group_segments(end, &config);
+        // A record is removed only once its successor is durable. This also removes the recorded ends of the segments.
+        self.flush_rolled()?;
+        for group in groups {
             cleaned.bytes_before += group.iter().map(|segment| segment.size()).sum::<u64>();
             let Some(size) = self.clean_group(&group, &mut judge, &config, truncations)? else {
                 return Ok(cleaned);

@@ -15,6 +15,7 @@ use crate::scan::{HeaderScan, Step};
 use crate::segment::{
     BatchRequirements, CLEANED_SUFFIX, DELETED_SUFFIX, FileKind, SWAP_SUFFIX, Segment, with_suffix,
 };
+use crate::segment_ends::SegmentEnd;
 use crate::set_aside::{self, PART_SUFFIX};
 use base::OpenMode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,6 +84,7 @@ pub struct Examined {
     wrong_epoch_at: Option<i64>,
     /// Offsets of the producers' snapshots.
     pub(crate) snapshots: BTreeSet<i64>,
+    pub(crate) segment_ends: BTreeSet<SegmentEnd>,
     /// The first offset behind damage that nobody needs.
     begins: i64,
     end: i64,
@@ -140,6 +142,7 @@ impl Log {
             epoch_comparison: EpochComparison::default(),
             wrong_epoch_at,
             snapshots: BTreeSet::new(),
+            segment_ends: BTreeSet::new(),
             begins: 0,
             end,
             damage: None,
@@ -327,7 +330,7 @@ impl Examined {
                 Some((FileKind::Producers, base)) => {
                     self.snapshots.insert(base);
                 }
-                _ => {}
+                _ => self.segment_ends.extend(SegmentEnd::parse(name)),
             }
         }
         let is_left = |name: &str| match FileKind::parse(name) {
@@ -357,9 +360,9 @@ impl Examined {
                 }
                 continue;
             }
-            if let Some((position, due)) =
-                before.filter(|(_, due)| *due != segment.base_offset && (gapless || self.is_lost_tail(*due)))
-            {
+            if let Some((position, due)) = before.filter(|(_, due)| {
+                *due != segment.base_offset && (gapless || self.is_lost_tail(&segments[index - 1], *due))
+            }) {
                 let reason = format!("the next segment begins at offset {}", segment.base_offset);
                 let file = segments[index - 1].path().to_owned();
                 let damage = Damage { file, position, offset: due, reason };
@@ -382,14 +385,15 @@ impl Examined {
     }
 
     /// Whether a gap after a segment that ends at `offset` means that a power loss took its last batches, but not the
-    /// next file. Compaction leaves the same gaps, so any sign of it, present or past, rules this out.
-    fn is_lost_tail(&self, offset: i64) -> bool {
+    /// next file. Compaction leaves the same gaps, so after any sign of it, present or past, only a recorded end counts.
+    fn is_lost_tail(&self, segment: &Segment, offset: i64) -> bool {
         let LogOptions { config, clean_shutdown, recovery_point, world, dir, .. } = &self.options;
-        !config.cleanup.compact
-            && !clean_shutdown
+        let may_have_gaps =
+            config.cleanup.compact || self.has_gaps || world.disk.exists(&dir.join(GAPS_FILE));
+        let was_longer = |end: &SegmentEnd| end.base_offset == segment.base_offset && end.end_offset > offset;
+        !clean_shutdown
             && offset >= *recovery_point
-            && !self.has_gaps
-            && !world.disk.exists(&dir.join(GAPS_FILE))
+            && (!may_have_gaps || self.segment_ends.iter().any(was_longer))
     }
 
     /// Reads a segment. Returns where it ends, and the offset that is due there.

@@ -12,7 +12,9 @@ use std::sync::atomic::Ordering;
 impl Log {
     /// Makes everything durable that is appended now. Returns the flushed offset.
     pub fn flush(&self) -> Result<i64, LogError> {
-        self.flush_until(i64::MAX)
+        let flushed = self.flush_until(i64::MAX)?;
+        self.flushed_at_ms.store(self.world.clock.monotonic_ms(), Ordering::Release);
+        Ok(flushed)
     }
 
     /// Makes all segments but the active one durable: due when an append has begun a new one.
@@ -30,7 +32,7 @@ impl Log {
             self.sync_range(from, target)?;
             self.flushed.fetch_max(target, Ordering::AcqRel);
         }
-        self.flushed_at_ms.store(self.world.clock.monotonic_ms(), Ordering::Release);
+        self.remove_segment_ends(|end| end <= target).map_err(|error| self.fail(error))?;
         Ok(self.flushed_offset())
     }
 

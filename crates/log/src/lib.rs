@@ -45,6 +45,7 @@ mod replay;
 mod retention;
 mod scan;
 mod segment;
+mod segment_ends;
 mod set_aside;
 mod space;
 pub mod tail;

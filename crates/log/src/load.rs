@@ -36,6 +36,7 @@ impl Log {
             let fresh = self.create_segment(&config, self.log_end_offset())?;
             self.segments.write().insert(fresh.base_offset, fresh);
         }
+        self.remove_segment_ends(|end| end <= self.flushed_offset() || end > self.log_end_offset())?;
         self.active().aborted.trust_from(self.log_end_offset());
         // Appending compares with the largest timestamp so far.
         self.active().max_timestamp()?;
@@ -155,8 +156,16 @@ impl Examined {
         self.mend()?;
         let (log_start, mut log_end) = (self.start_offset(), self.end_offset());
         let has_lost_records = self.damage().is_some_and(|damage| self.is_loss(damage));
-        let Examined { options, has_set_aside, mut segments, mut epochs, stored_epochs, snapshots, .. } =
-            self;
+        let Examined {
+            options,
+            has_set_aside,
+            mut segments,
+            mut epochs,
+            stored_epochs,
+            snapshots,
+            segment_ends,
+            ..
+        } = self;
         let LogOptions { world, dir, .. } = &options;
         if log_start > log_end {
             // What was deleted up to the start offset is all that there was.
@@ -185,6 +194,7 @@ impl Examined {
             flushing: Mutex::new(()),
             cleaning: Mutex::new(()),
             segments: RwLock::new(segments),
+            segment_ends: Mutex::new(segment_ends),
             epochs: RwLock::new(epochs),
             epochs_unsaved: AtomicBool::new(false),
             tail: Mutex::new(TailCache::new(options.tail.clone(), log_end)),

@@ -19,6 +19,7 @@ use crate::partition_dir::PartitionMetadata;
 use crate::piece::Piece;
 use crate::producer::{AppendOrigin, Claim, ProducerEntry, Producers};
 use crate::segment::{FileKind, SEGMENT_SIZE_MIN, Segment};
+use crate::segment_ends::SegmentEnd;
 use crate::tail::{TailBudget, TailCache};
 use base::reserve::{Priority, Reserve};
 use base::{Mutex, OpenMode, RwLock, World};
@@ -110,6 +111,7 @@ pub struct Log {
     /// Held by the one compaction of this log; who deletes the log waits for it.
     pub(crate) cleaning: Mutex<()>,
     pub(crate) segments: RwLock<BTreeMap<i64, Arc<Segment>>>,
+    pub(crate) segment_ends: Mutex<BTreeSet<SegmentEnd>>,
     pub(crate) epochs: RwLock<LeaderEpochs>,
     /// Whether epochs were begun that their file does not name yet. A flush writes them before it moves the recovery point, and what
     /// lies behind that is read again after a crash, so that no election has to wait for the medium.
@@ -646,6 +648,7 @@ impl Log {
         let mut prepare = || {
             if old.size() > 0 {
                 old.seal()?;
+                self.record_segment_end(&old, config)?;
                 self.write_producer_snapshot(writer, self.log_end_offset())?;
             }
             self.create_segment(config, base_offset)

@@ -76,6 +76,7 @@ impl Log {
         if !removed.is_empty() {
             self.sync_dir()?;
         }
+        self.remove_segment_ends(|end| end > offset)?;
         let mut active = self.active();
         if active.base_offset == offset && active.size() > 0 {
             // The segment is replaced without being read, because it may be corrupt. The producer snapshot at the log end stays.
@@ -152,6 +153,7 @@ impl Log {
         }
         let fresh = self.create_segment(&config, offset)?;
         self.sync_dir()?;
+        self.remove_segment_ends(|_| true)?;
         *self.segments.write() = [(offset, fresh)].into();
         self.log_start.store(offset, Ordering::Release);
         self.integrity.note_truncation(0);

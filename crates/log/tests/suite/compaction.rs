@@ -475,3 +475,18 @@ fn what_came_after_a_truncation_is_not_taken_for_compacted() {
         "a deleted key is back"
     );
 }
+
+#[test]
+fn a_segment_end_that_compaction_removed_is_not_taken_for_a_power_loss() {
+    let bench = bench(200);
+    let log = bench.open();
+    for key in [1, 2, 2, 3, 4] {
+        put(&log, key, Some(0));
+    }
+    assert_eq!((log.segment_offsets(), log.flushed_offset()), (vec![0, 2, 4], 0));
+    assert_eq!(clean(&log).records_removed, 1);
+    assert_eq!(log.flushed_offset(), 4, "the record that replaces it is durable");
+    let before = records(&log);
+    drop(log);
+    assert_eq!(records(&bench.open_with(false, 0)), before);
+}

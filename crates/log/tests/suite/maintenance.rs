@@ -315,3 +315,15 @@ fn a_full_disk_does_not_keep_old_segments_from_going() {
     assert_eq!(log.delete_records_before(start + 2).expect("delete"), start + 2);
     assert_eq!(log.offline_reason(), None);
 }
+
+#[test]
+fn flushing_closed_segments_does_not_postpone_flush_ms() {
+    let mut bench = Bench::new();
+    bench.config.flush_ms = 1_000;
+    let log = bench.open();
+    log.append(batch(&["a"]), 0, AppendOrigin::Client).unwrap();
+    bench.advance(1_000);
+    log.flush_rolled().unwrap();
+    log.flush_if_due().unwrap();
+    assert_eq!(log.flushed_offset(), 1);
+}

@@ -398,8 +398,8 @@ fn the_start_after_a_crash_changes_no_file_of_an_empty_log() {
 
 #[test]
 fn a_log_ends_where_an_unflushed_closed_segment_lost_its_last_batch() {
-    // Compaction may have removed the batch from a compacted log, or from a flushed segment.
-    for (compact, recovery_point, end) in [(false, 0, 1), (true, 0, 3), (false, 2, 3)] {
+    // Compaction may have removed the batch from a flushed segment.
+    for (compact, recovery_point, end) in [(false, 0, 1), (true, 0, 1), (false, 2, 3), (true, 2, 3)] {
         let mut bench = Bench::new();
         bench.config.cleanup.compact = compact;
         let log = bench.open();
@@ -411,5 +411,53 @@ fn a_log_ends_where_an_unflushed_closed_segment_lost_its_last_batch() {
         let path = bench.log_path().join("00000000000000000000.log");
         std::fs::File::options().write(true).open(path).unwrap().set_len(size).unwrap();
         assert_eq!(bench.open_with(false, recovery_point).log_end_offset(), end);
+    }
+}
+
+fn copy_at(log: &log::Log, offset: i64) -> u64 {
+    let mut batch = batch(&["a"]);
+    batch.set_base_offset(offset);
+    log.append_with_offsets(&[batch]).unwrap().bytes
+}
+
+#[test]
+fn a_follower_tells_a_copied_gap_between_segments_from_a_lost_batch() {
+    let mut bench = Bench::new();
+    let size = batch(&["a"]).size() as u64;
+    bench.config.segment_bytes = 2 * size;
+    let log = bench.open();
+    assert_eq!([0, 3, 9].map(|offset| copy_at(&log, offset)), [size; 3]);
+    assert_eq!(log.segment_offsets(), [0, 9]);
+    drop(log);
+    assert_eq!(bench.open_with(false, 0).log_end_offset(), 10);
+
+    let path = bench.log_path().join("00000000000000000000.log");
+    std::fs::File::options().write(true).open(path).unwrap().set_len(size).unwrap();
+    let log = bench.open_with(false, 0);
+    assert_eq!(log.log_end_offset(), 1);
+    // The segment now ends earlier than it did before.
+    assert_eq!([1, 9].map(|offset| copy_at(&log, offset)), [size; 2]);
+    drop(log);
+    assert_eq!(bench.open_with(false, 0).log_end_offset(), 10);
+}
+
+#[test]
+fn a_truncated_segment_may_be_closed_at_a_lower_offset() {
+    for offset in [0, 1] {
+        let mut bench = Bench::new();
+        bench.config.segment_bytes = 2 * batch(&["a"]).size() as u64;
+        let log = bench.open();
+        for base in [0, 5, 9] {
+            copy_at(&log, base);
+        }
+        log.truncate_to(offset).unwrap();
+        for base in (offset..2).chain([9]) {
+            copy_at(&log, base);
+        }
+        drop(log);
+        let log = bench.open_with(false, 0);
+        assert_eq!(log.log_end_offset(), 10);
+        log.flush_rolled().unwrap();
+        assert!(!bench.files().iter().any(|name| name.contains("segment_end")), "{:?}", bench.files());
     }
 }
