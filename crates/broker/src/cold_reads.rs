@@ -2,12 +2,14 @@
 //!
 //! A fetch reads from the page cache only. After a miss it starts a [`Prefetch`], which loads the range and wakes the fetch. The fetch
 //! then reads again, so the role, the leader epoch and the offsets are checked for what it returns, and large ranges still use `sendfile`.
-//! If enough threads are free, the prefetch then reads ahead, so that the disk works while the responses are sent.
+//! If enough threads are free, the prefetch then reads ahead, so that the disk works while the responses are sent. It does not
+//! while znodes are being written, because a saturated disk delays their fsyncs.
 //!
 //! Invariants: the threads and their memory are bounded, and the prefetches of one partition take only a few of them; a reader makes
 //! progress even if the page cache keeps nothing.
 use crate::source::Source;
-use base::Workers;
+use crate::znodes::Znodes;
+use base::{Mutex, World};
 use std::io;
 use std::sync::Arc;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -20,23 +22,48 @@ pub(crate) const PARTITION_PREFETCHES_MAX: usize = 4;
 /// How far a prefetch reads ahead, in multiples of the fetch size and in bytes.
 const READ_AHEAD_FETCHES: usize = 16;
 const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
+/// How long read-ahead is suspended after a znode write.
+const ZNODE_WRITE_PAUSE_MS: u64 = 50;
 /// Concurrent searches by timestamp.
 const SEARCHES_MAX: usize = 8;
 /// After this many prefetches for one offset, the reader waits for the disk itself. That also reports a read error.
 const ATTEMPTS_MAX: u8 = 2;
 
 /// The blocking threads that a broker may use for reading.
-#[derive(Debug)]
 pub struct ColdReads {
-    workers: Workers,
+    world: World,
+    znodes: Option<Arc<Znodes>>,
+    /// The high watermark of `__znodes` at the last prefetch, and the time until which read-ahead is suspended.
+    znode_writes: Mutex<(i64, u64)>,
     prefetches: Semaphore,
     searches: Arc<Semaphore>,
 }
 
+impl std::fmt::Debug for ColdReads {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ColdReads").finish_non_exhaustive()
+    }
+}
+
 impl ColdReads {
-    pub(crate) fn new(workers: Workers) -> Arc<ColdReads> {
-        let searches = Arc::new(Semaphore::new(SEARCHES_MAX));
-        Arc::new(ColdReads { workers, prefetches: Semaphore::new(PREFETCHES_MAX), searches })
+    pub(crate) fn new(world: World, znodes: Option<Arc<Znodes>>) -> Arc<ColdReads> {
+        Arc::new(ColdReads {
+            world,
+            znodes,
+            znode_writes: Mutex::default(),
+            prefetches: Semaphore::new(PREFETCHES_MAX),
+            searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
+        })
+    }
+
+    pub(crate) fn has_recent_znode_writes(&self) -> bool {
+        let Some(znodes) = &self.znodes else { return false };
+        let (offset, now_ms) = (znodes.high_watermark(), self.world.clock.monotonic_ms());
+        let (seen_offset, suspended_until_ms) = &mut *self.znode_writes.lock();
+        if std::mem::replace(seen_offset, offset) != offset {
+            *suspended_until_ms = now_ms + ZNODE_WRITE_PAUSE_MS;
+        }
+        now_ms < *suspended_until_ms
     }
 
     /// Runs a search by timestamp on a blocking thread.
@@ -52,7 +79,7 @@ impl ColdReads {
             let _permit = permit;
             search()
         };
-        self.workers.blocking(work).await
+        self.world.workers.blocking(work).await
     }
 
     async fn prefetch(
@@ -72,7 +99,7 @@ impl ColdReads {
         };
         let load = |offset, bytes| {
             let source = source.clone();
-            self.workers.blocking(move || source.prefetch(offset, bytes))
+            self.world.workers.blocking(move || source.prefetch(offset, bytes))
         };
         // The reader finds out about any failure when it reads again.
         let loaded = load(offset, max_bytes).await;
@@ -80,7 +107,10 @@ impl ColdReads {
         wake();
         let is_idle = source.prefetches().available_permits() > 1
             && self.prefetches.available_permits() > PREFETCHES_MAX / 2;
-        if is_idle && let Ok(Some(next)) = loaded {
+        if is_idle
+            && !self.has_recent_znode_writes()
+            && let Ok(Some(next)) = loaded
+        {
             let _loaded =
                 load(next, max_bytes.saturating_mul(READ_AHEAD_FETCHES).min(READ_AHEAD_BYTES_MAX)).await;
         }

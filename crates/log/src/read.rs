@@ -1,25 +1,22 @@
 //! Reading: what batches an answer takes, where they lie, and then their bytes, or the place in the file for others to send from.
 //!
 //! What is found are whole batches of one segment. Finding them reads no bodies: at the tail nothing at all, elsewhere the indexes and
-//! the headers between two of their entries. Batches are then verified, unless this process has only just written them; a read ends
+//! the headers between two of their entries. Batches are then verified, unless they are [trusted](crate::trusted); a read ends
 //! before a corrupt batch, and fails if it starts with one.
 use crate::error::LogError;
-use crate::header::HEADER_SIZE;
 use crate::partition_log::Log;
+use crate::scan::Located;
 use crate::segment::Segment;
 use crate::tail::Run;
 use crate::verify::VerifiedScan;
 use bytes::Bytes;
 use std::fs;
-use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// From this size on, in bytes, batches are lent: below it copying them costs less than one more system call for their own.
 const ZERO_COPY_BYTES_MIN: usize = 16 << 10;
-/// The size of the reads of [`Log::preload`], whose buffer should stay in the CPU cache.
-const PRELOAD_STEP_BYTES: usize = 64 << 10;
 
 /// What a read may return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,23 +156,8 @@ impl Log {
         }
     }
 
-    /// Loads what a read at `offset` needs into the page cache, without verifying it. Returns the next offset and the size of that read.
-    pub fn preload(&self, offset: i64, max_bytes: usize) -> Result<Option<(i64, usize)>, LogError> {
-        self.check_open()?;
-        let Some(segment) = self.segment_at(offset) else { return Ok(None) };
-        // The search for the last batch comes afterwards, because a jump would interrupt the kernel's read-ahead.
-        let start = segment.headers_from(offset)?.position();
-        let loaded = start.saturating_add(max_bytes as u64);
-        load(&segment, start..loaded)?;
-        let limits = ReadLimits { max_bytes, at_least_one: true, until: i64::MAX };
-        let Some((run, _)) = self.find(offset, limits, 0, false)? else { return Ok(None) };
-        let rest = if Arc::ptr_eq(&run.segment, &segment) { loaded.max(run.position) } else { run.position };
-        load(&run.segment, rest..run.position + (run.size + HEADER_SIZE) as u64)?;
-        Ok((run.size > 0).then_some((run.next_offset, run.size)))
-    }
-
     /// Finds what a read takes, with its file if that can be lent. Up to `copies_max` bytes come from memory if they are there.
-    fn find(
+    pub(crate) fn find(
         &self,
         offset: i64,
         limits: ReadLimits,
@@ -218,19 +200,21 @@ impl Log {
         while let Some(segment) = next {
             *reached = offset.max(segment.base_offset);
             let file = segment.lend();
-            let Some(mut run) = find_in(&segment, offset, until, (limits.max_bytes, limits.at_least_one))?
-            else {
+            let Some(first) = segment.locate(offset)? else {
                 self.verify_through(&segment, offset, u64::MAX)?;
                 next = self.segment_behind(&segment, offset);
                 continue;
             };
+            let mut run = run_from(&segment, &first, offset, until, (limits.max_bytes, limits.at_least_one))?;
+            // A corrupt header before the trusted batches may have misled the search.
+            let follows_gap = first.header.base_offset > offset;
             let is_lent = file.is_some() && run.size > copies_max;
             if run.size == 0 {
                 if limits.at_least_one {
                     // A corrupt header can claim an offset beyond `until`, for which a reader would wait forever.
                     self.verify_through(&segment, offset, run.position)?;
                 }
-            } else if verify && (!is_lent || !segment.is_recent(self.world.clock.wall_ms())) {
+            } else if verify && (!is_lent || follows_gap || !self.is_trusted(&run)) {
                 self.verify_run(&mut run, offset, is_lent)?;
             }
             // Retention may have taken the segment between the first look and this one.
@@ -240,6 +224,12 @@ impl Log {
             };
         }
         Ok(None)
+    }
+
+    fn is_trusted(&self, run: &Run) -> bool {
+        let (positions, now_ms) =
+            (run.position..run.position + run.size as u64, self.world.clock.monotonic_ms());
+        run.segment.trusted.lock().contains(positions, run.segment.size(), now_ms)
     }
 
     /// Shortens a run to its intact batches. Unless it is lent, it keeps the bytes that were verified.
@@ -309,22 +299,14 @@ impl Log {
     }
 }
 
-/// Reads a range of a segment and discards the bytes.
-fn load(segment: &Segment, range: Range<u64>) -> Result<(), LogError> {
-    let end = range.end.min(segment.size());
-    (range.start..end).step_by(PRELOAD_STEP_BYTES).try_for_each(|position| {
-        segment.read(position, PRELOAD_STEP_BYTES.min((end - position) as usize)).map(drop)
-    })
-}
-
-/// `None` if the segment has no batch at or behind `offset`; an empty run if none of its batches may be returned.
-fn find_in(
+/// The batches from `first` on; an empty run if none of them may be returned.
+fn run_from(
     segment: &Arc<Segment>,
+    first: &Located,
     offset: i64,
     until: i64,
     (max_bytes, at_least_one): (usize, bool),
-) -> Result<Option<Run>, LogError> {
-    let Some(first) = segment.locate(offset)? else { return Ok(None) };
+) -> Result<Run, LogError> {
     let run = |(end, next_offset): (u64, i64)| Run {
         segment: segment.clone(),
         position: first.position,
@@ -334,11 +316,11 @@ fn find_in(
     };
     let size = first.header.size();
     if first.header.last_offset() >= until || (size > max_bytes && !at_least_one) {
-        return Ok(Some(run((first.position, offset))));
+        return Ok(run((first.position, offset)));
     }
     if size >= max_bytes {
-        return Ok(Some(run((first.end(), first.header.next_offset()))));
+        return Ok(run((first.end(), first.header.next_offset())));
     }
     let limit = first.position.saturating_add(max_bytes as u64);
-    segment.end_below(&first, limit, until).map(|end| Some(run(end)))
+    segment.end_below(first, limit, until).map(run)
 }

@@ -10,6 +10,7 @@ use crate::index::{Index, OffsetEntry, TimeEntry};
 use crate::piece::Piece;
 use crate::read::ZeroCopyFile;
 use crate::scan::{HeaderScan, Located, Step};
+use crate::trusted::Trusted;
 use crate::verify::VerifiedScan;
 use base::{Disk, File, Mutex, OpenMode, World};
 use std::io;
@@ -109,16 +110,13 @@ pub(crate) struct Segment {
     bytes_since_index: AtomicU64,
     times: Mutex<Times>,
     created_ms: i64,
-    /// Whether the file was empty when it was opened.
-    was_empty: bool,
+    pub(crate) trusted: Mutex<Trusted>,
     /// Whether everything, indexes included, is on the medium.
     synced: AtomicBool,
     /// The system was told that the file's content below this position is not needed in memory.
     forgotten: AtomicU64,
 }
 
-/// See [`Segment::is_recent`].
-const RECENT_MS: i64 = 5 * 60_000;
 /// The same number on all supported systems.
 const EIO: i32 = 5;
 
@@ -155,7 +153,7 @@ impl Segment {
             bytes_since_index: AtomicU64::new(0),
             times: Mutex::new(Times { max: None, first: None }),
             created_ms: world.clock.wall_ms(),
-            was_empty: size == 0,
+            trusted: Mutex::new(Trusted::new(size, world.clock.monotonic_ms())),
             synced: AtomicBool::new(false),
             forgotten: AtomicU64::new(0),
         })
@@ -222,11 +220,6 @@ impl Segment {
             Some(EIO) => LogError::corrupt(&self.path, position, error),
             _ => self.io("reading", error),
         }
-    }
-
-    /// Whether this process wrote all of it so recently that it is still in the page cache, or has only just reached the disk.
-    pub(crate) fn is_recent(&self, now_ms: i64) -> bool {
-        self.was_empty && (0..RECENT_MS).contains(&now_ms.saturating_sub(self.created_ms))
     }
 
     fn index_io(error: std::io::Error, path: &Path) -> LogError {

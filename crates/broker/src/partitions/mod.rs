@@ -124,7 +124,7 @@ impl Partitions {
         let folders = LogDirectories::open(world.clone(), dirs, tail)?;
         let (applied, _) = watch::channel(Arc::new(ClusterView::default()));
         Ok(Partitions {
-            cold_reads: ColdReads::new(world.workers),
+            cold_reads: ColdReads::new(world.clone(), znodes.clone()),
             validates_schemas: AtomicBool::new(false),
             lease: BrokerLease::new(world.clock.clone()),
             world,

@@ -296,3 +296,16 @@ async fn a_refusal_names_the_quorums_epoch() {
     let reply = node.produce_to(ZNODES_TOPIC, 0, Acks::All, keyed(&[(b"/away", None)])).await;
     assert_eq!((reply.error, reply.current_leader), (ErrorCode::NOT_LEADER_OR_FOLLOWER, Some((0, 1))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn read_ahead_is_suspended_only_while_znodes_are_written() {
+    let (node, feed) = node().await;
+    let reads = &node.broker.partitions().cold_reads;
+    assert!(!reads.has_recent_znode_writes());
+    feed.write(&[("/a".into(), None)]);
+    assert!(reads.has_recent_znode_writes());
+    tokio::time::sleep(Duration::from_millis(10)).await;
+    assert!(reads.has_recent_znode_writes());
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert!(!reads.has_recent_znode_writes());
+}

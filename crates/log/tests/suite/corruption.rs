@@ -239,3 +239,72 @@ fn a_crash_while_segments_are_set_aside_leaves_a_prefix_and_loses_nothing() {
         }
     }
 }
+
+/// A log on real files whose reads all go to the files.
+fn lending() -> Bench {
+    let mut bench = Bench::without_tail();
+    bench.world.disk = World::system().disk;
+    bench
+}
+
+fn append_large(log: &Log, count: usize) {
+    for _ in 0..count {
+        log.append(batch(&[&"x".repeat(20_000)]), 0, AppendOrigin::Client).unwrap();
+    }
+}
+
+/// The offset after what a fetch at `offset` sends; none if it finds corruption.
+fn sent_until(log: &Log, offset: i64) -> Option<i64> {
+    match log.lend(offset, ALL) {
+        Ok(ZeroCopyRead::Lent(data)) => Some(data.next_offset),
+        Err(LogError::Corrupt { .. }) => None,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_preload_does_not_hide_a_corrupt_batch() {
+    let size = batch(&[&"x".repeat(20_000)]).size();
+    // The base offset, the length, the CRC and a record of the second batch.
+    for (position, preloaded) in
+        [7, 10, 18, 9_000].into_iter().flat_map(|it| [0, 1, 2].map(|from| (it, from)))
+    {
+        let bench = lending();
+        let log = bench.open();
+        append_large(&log, 4);
+        log.close().unwrap();
+        flip(&bench.log_path().join(log_file(0)), (size + position) as _);
+        let log = reopen(&bench);
+        let _any = log.preload(preloaded, usize::MAX);
+        let sent = [0, 1].map(|offset| sent_until(&log, offset));
+        assert_eq!(sent, [Some(1), None], "byte {position}, preloaded from {preloaded}");
+    }
+}
+
+#[test]
+fn preloaded_batches_are_verified_again_after_two_seconds() {
+    let bench = lending();
+    let log = bench.open();
+    append_large(&log, 3);
+    bench.advance(300_000);
+    log.preload(0, usize::MAX).unwrap();
+    flip(&bench.log_path().join(log_file(0)), 30_000);
+    assert_eq!(sent_until(&log, 0), Some(3), "the fetch does not read them a second time");
+    bench.advance(2_000);
+    assert_eq!(sent_until(&log, 0), Some(1));
+}
+
+#[test]
+fn new_batches_of_an_old_segment_are_trusted_for_five_minutes() {
+    let bench = lending();
+    let log = bench.open();
+    append_large(&log, 1);
+    bench.advance(3_600_000);
+    assert_eq!(sent_until(&log, 0), Some(1));
+    append_large(&log, 2);
+    flip(&bench.log_path().join(log_file(0)), 50_000);
+    bench.advance(299_999);
+    assert_eq!([0, 1].map(|offset| sent_until(&log, offset)), [Some(2), Some(3)]);
+    bench.advance(1);
+    assert_eq!(sent_until(&log, 1), Some(2));
+}
