@@ -11,7 +11,7 @@ use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition}
 use crate::source::Source;
 use crate::waiters::Waiter;
 use crate::znodes::Znodes;
-use base::{Clock, Mutex};
+use base::Clock;
 use controller::view::is_coordinator_topic;
 use log::Batch;
 use std::sync::Arc;
@@ -35,6 +35,7 @@ pub struct PendingProduce<'a> {
 }
 
 /// Where a batch that is checked has come from, and where it goes.
+#[derive(Clone)]
 struct Route {
     production: usize,
     place: usize,
@@ -220,7 +221,7 @@ fn append_checked(all: &mut [PendingProduce<'_>], mut checked: Vec<(Route, Batch
     for group in routes.chunk_by(|one, next| one.key() == next.key()) {
         let (Some(first), Some(batches)) = (group.first(), rest.split_off_mut(..group.len())) else { break };
         if first.partition.log().flushes_next_append() {
-            flushing.push((group, batches));
+            flushing.push((group.to_vec(), batches.to_vec()));
         } else {
             append_group(group, batches, |route, outcome| {
                 all[route.production].note(route.place, &route.partition, outcome)
@@ -228,21 +229,22 @@ fn append_checked(all: &mut [PendingProduce<'_>], mut checked: Vec<(Route, Batch
         }
     }
     if !flushing.is_empty() {
-        let outcomes = Mutex::new(Vec::new());
-        fsync_threads::for_each(flushing, |(group, batches)| {
-            append_group(group, batches, |route, outcome| outcomes.lock().push((route, outcome)));
+        let outcomes = fsync_threads::map(flushing, |(group, mut batches)| {
+            let mut outcomes = Vec::new();
+            append_group(&group, &mut batches, |route, outcome| outcomes.push((route.clone(), outcome)));
+            outcomes
         });
-        for (route, outcome) in outcomes.lock().drain(..) {
+        for (route, outcome) in outcomes.into_iter().flatten() {
             all[route.production].note(route.place, &route.partition, outcome);
         }
     }
 }
 
 /// Appends the batches of one partition in their order.
-fn append_group<'a>(
-    routes: &'a [Route],
+fn append_group(
+    routes: &[Route],
     mut rest: &mut [Batch],
-    mut report: impl FnMut(&'a Route, Result<Appended, ProducedPartition>),
+    mut report: impl FnMut(&Route, Result<Appended, ProducedPartition>),
 ) {
     let joins = |one: &Route, next: &Route| {
         Arc::ptr_eq(&one.partition, &next.partition) && (one.acks, one.guard) == (next.acks, next.guard)

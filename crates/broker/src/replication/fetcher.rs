@@ -6,22 +6,25 @@
 //! refuses, are asked again after a pause that doubles up to `replica.fetch.backoff.ms`; a new role of the partition ends the pause. A leader
 //! that isn't at the first place where it may be is looked for at the next one.
 //! Throttled partitions pause, too. Until a leader that failed has answered again, it is asked for a few partitions only.
+//!
+//! Throttled replicas have a second fetch loop with its own session and connections, so that their large responses do not delay
+//! the in-sync replicas. Invariant: a partition is in one loop. Within a leader epoch it changes loops only between two requests,
+//! so the leader receives its fetch offsets in order.
 use super::ThrottleKind;
 use super::fetch_timeout::FetchTimeout;
 use super::peer_brokers::PeerBrokers;
+use super::response::take_data;
 use super::session::{FollowerSession, Key, Replaced, SessionPartition};
+use super::write_behind::WriteBehind;
 use crate::ErrorCode;
 use crate::fsync_threads;
-use crate::partition::{FetchedData, Partition};
+use crate::partition::{Partition, blocking};
 use base::Mutex;
 use controller::view::ClusterView;
 use kafka_wire::messages::FetchRequest;
 use kafka_wire::messages::FetchResponse;
 use kafka_wire::messages::fetch::{PartitionData, ReplicaState};
 use kafka_wire::{Records, Request, Response, Str};
-use log::Batch;
-use log::batch::ParseFault;
-use log::header::HeaderFault;
 use net::{Address, CallError, Lane, Peers, PendingCall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -46,16 +49,42 @@ const THROTTLED_PAUSE_MS: u64 = 100;
 /// Into how many fetches one second of the balancer's throttle is divided, and their smallest size.
 const MOVE_FETCHES_PER_SECOND: i64 = 256;
 const MOVE_FETCH_BYTES_MIN: i32 = 16 << 10;
+/// From this size on, a throttled response is appended outside the threads that serve requests.
+const BLOCKING_BYTES_MIN: usize = 64 << 10;
 /// How much a partition fetches while the disk is full: enough for transaction markers and the log start offset.
 const FULL_DISK_BYTES: i32 = 4096;
 
 /// A running fetcher; dropping it ends the conversation.
 pub(crate) struct Fetcher {
-    shared: Arc<Shared>,
-    task: JoinHandle<()>,
+    loops: Arc<Loops>,
+    tasks: [JoinHandle<()>; 2],
 }
 
-/// What the fetcher's task and those who give it partitions share.
+/// The partitions of the two fetch loops.
+#[derive(Default)]
+struct Loops {
+    unthrottled: Shared,
+    throttled: Shared,
+    /// Held while a partition enters or leaves a loop; taken before their locks.
+    membership: Mutex<()>,
+}
+
+impl Loops {
+    fn get(&self, is_throttled: bool) -> &Shared {
+        if is_throttled { &self.throttled } else { &self.unthrottled }
+    }
+
+    /// Moves a partition from the other loop into this one, unless it was removed meanwhile.
+    fn transfer(&self, key: Key, is_throttled: bool) {
+        let _membership = self.membership.lock();
+        if let Some(followed) = self.get(!is_throttled).remove(key) {
+            self.get(is_throttled).put(key, followed.partition, followed.leader_epoch);
+        }
+    }
+}
+
+/// The partitions of one fetch loop.
+#[derive(Default)]
 struct Shared {
     state: Mutex<State>,
     /// Something should be said to the leader without waiting for its answer.
@@ -85,6 +114,8 @@ struct Followed {
     leader_high_watermark: i64,
     /// Whether its pause has paid for all bytes copied before it. It then fetches once regardless of the limit, so that partitions alternate.
     has_waited: bool,
+    /// Throttled bytes that were copied since the last flush began.
+    unflushed_bytes: usize,
 }
 
 impl State {
@@ -133,7 +164,7 @@ impl State {
     }
 }
 
-/// The fetch size of a replica that the balancer adds. It shares responses with in-sync replicas, which large reads would delay.
+/// The fetch size of a replica that the balancer adds. Small fetches spread its load evenly.
 fn move_fetch_bytes(view: &ClusterView) -> i32 {
     let bytes = view.broker_config.balancer.throttle_bytes_per_second / MOVE_FETCHES_PER_SECOND;
     i32::try_from(bytes).unwrap_or(i32::MAX).max(MOVE_FETCH_BYTES_MIN)
@@ -142,27 +173,53 @@ fn move_fetch_bytes(view: &ClusterView) -> i32 {
 impl Fetcher {
     /// Starts a conversation with a leader; there is nothing to say yet.
     pub(crate) fn start(leader: i32, number: u16, peer_brokers: Arc<PeerBrokers>, peers: Peers) -> Fetcher {
-        let shared = Arc::new(Shared { state: Mutex::new(State::default()), urgent: Notify::new() });
-        let conversation = FetchLoop {
-            leader,
-            number,
-            peer_brokers,
-            peers,
-            shared: shared.clone(),
-            session: FollowerSession::default(),
-            under_way: VecDeque::new(),
-            in_second_lane: false,
-            failures: 0,
-            place: 0,
-            refusals: 0,
-            time_limit: FetchTimeout::default(),
-        };
-        Fetcher { shared, task: tokio::spawn(conversation.run()) }
+        let loops = Arc::new(Loops::default());
+        let tasks = [false, true].map(|is_throttled| {
+            let fetch_loop = FetchLoop {
+                leader,
+                first_lane: 4 * number + 2 * u16::from(is_throttled),
+                peer_brokers: peer_brokers.clone(),
+                peers: peers.clone(),
+                loops: loops.clone(),
+                is_throttled,
+                session: FollowerSession::default(),
+                under_way: VecDeque::new(),
+                in_second_lane: false,
+                failures: 0,
+                place: 0,
+                refusals: 0,
+                time_limit: FetchTimeout::default(),
+                write_behind: WriteBehind::new(),
+            };
+            tokio::spawn(fetch_loop.run())
+        });
+        Fetcher { loops, tasks }
     }
 
     /// Follows a partition from now on, in an epoch of the leader.
     pub(crate) fn put(&self, key: Key, partition: Arc<Partition>, leader_epoch: i32) {
-        let mut state = self.shared.state.lock();
+        let is_throttled = partition.copy_throttle().is_some();
+        let (target, other) = (self.loops.get(is_throttled), self.loops.get(!is_throttled));
+        let _membership = self.loops.membership.lock();
+        let other_epoch = other.state.lock().followed.get(&key).map(|followed| followed.leader_epoch);
+        if other_epoch == Some(leader_epoch) {
+            return other.put(key, partition, leader_epoch);
+        }
+        other.remove(key);
+        target.put(key, partition, leader_epoch);
+    }
+
+    /// Stops following a partition.
+    pub(crate) fn remove(&self, key: Key) {
+        let _membership = self.loops.membership.lock();
+        self.loops.unthrottled.remove(key);
+        self.loops.throttled.remove(key);
+    }
+}
+
+impl Shared {
+    fn put(&self, key: Key, partition: Arc<Partition>, leader_epoch: i32) {
+        let mut state = self.state.lock();
         let before = state.followed.get(&key);
         // A replica that has moved to another folder is another one, in the same epoch.
         let is_same = |before: &Followed| {
@@ -186,27 +243,29 @@ impl Fetcher {
                 resume_ms: None,
                 leader_high_watermark: i64::MAX,
                 has_waited: false,
+                unflushed_bytes: 0,
             },
         );
         state.touched.insert(key);
         state.is_urgent = true;
         drop(state);
-        self.shared.urgent.notify_one();
+        self.urgent.notify_one();
     }
 
-    /// Follows a partition no more.
-    pub(crate) fn remove(&self, key: Key) {
-        let mut state = self.shared.state.lock();
-        if let Some(Followed { resume_ms: Some(at), .. }) = state.followed.remove(&key) {
+    fn remove(&self, key: Key) -> Option<Followed> {
+        let mut state = self.state.lock();
+        let followed = state.followed.remove(&key)?;
+        if let Some(at) = followed.resume_ms {
             state.pausing.remove(&(at, key));
         }
         state.touched.insert(key);
+        Some(followed)
     }
 }
 
 impl Drop for Fetcher {
     fn drop(&mut self) {
-        self.task.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -222,10 +281,11 @@ struct UnderWay {
 /// What the fetcher's task owns.
 struct FetchLoop {
     leader: i32,
-    number: u16,
+    first_lane: u16,
     peer_brokers: Arc<PeerBrokers>,
     peers: Peers,
-    shared: Arc<Shared>,
+    loops: Arc<Loops>,
+    is_throttled: bool,
     session: FollowerSession,
     under_way: VecDeque<UnderWay>,
     /// Whether the last request went through the second lane.
@@ -237,6 +297,7 @@ struct FetchLoop {
     /// Answers in a row of a node that leads nothing that it was asked for.
     refusals: u32,
     time_limit: FetchTimeout,
+    write_behind: WriteBehind,
 }
 
 /// Why a conversation begins anew.
@@ -277,8 +338,12 @@ impl FetchLoop {
         }
     }
 
+    fn shared(&self) -> &Shared {
+        self.loops.get(self.is_throttled)
+    }
+
     fn is_urgent(&self) -> bool {
-        let state = self.shared.state.lock();
+        let state = self.shared().state.lock();
         let now = self.peer_brokers.now_ms();
         state.is_urgent || state.pausing.first().is_some_and(|(at, _)| *at <= now)
     }
@@ -287,7 +352,7 @@ impl FetchLoop {
     async fn next_answer(&mut self) -> Option<Result<Response, CallError>> {
         let listens =
             self.under_way.is_empty() || (self.under_way.len() == 1 && self.session.is_established());
-        let resume = self.shared.state.lock().pausing.first().map(|(at, _)| *at);
+        let resume = self.shared().state.lock().pausing.first().map(|(at, _)| *at);
         let resume =
             resume.map(|at| Duration::from_millis(at.saturating_sub(self.peer_brokers.now_ms()).max(1)));
         let answer = async {
@@ -305,7 +370,7 @@ impl FetchLoop {
         tokio::select! {
             biased;
             answer = answer => Some(answer),
-            () = self.shared.urgent.notified(), if listens => None,
+            () = self.loops.get(self.is_throttled).urgent.notified(), if listens => None,
             () = paused, if listens => None,
         }
     }
@@ -340,7 +405,7 @@ impl FetchLoop {
         let calling = match places.get(self.place % places.len().max(1)) {
             Some(address) => {
                 self.in_second_lane = !self.under_way.is_empty() && !self.in_second_lane;
-                let lane = Lane::ReplicaFetch(2 * self.number + u16::from(self.in_second_lane));
+                let lane = Lane::ReplicaFetch(self.first_lane + u16::from(self.in_second_lane));
                 self.peers.call(address, lane, FETCH_VERSION, Request::Fetch(request), timeout)
             }
             None => {
@@ -371,7 +436,7 @@ impl FetchLoop {
     fn wanted(&self, view: &ClusterView) -> BTreeMap<Key, Option<SessionPartition>> {
         let max_bytes = view.broker_config.replication.fetch_max_bytes;
         let now = self.peer_brokers.now_ms();
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared().state.lock();
         state.is_urgent = false;
         while let Some((at, key)) = state.pausing.first().copied().filter(|(at, _)| *at <= now) {
             state.pausing.remove(&(at, key));
@@ -425,7 +490,11 @@ impl FetchLoop {
             self.failures = 0;
             self.peer_brokers.note_back(self.leader);
         }
-        self.take_partitions(&response);
+        if self.is_throttled && record_bytes(&response) >= BLOCKING_BYTES_MIN {
+            blocking(|| self.take_partitions(&response));
+        } else {
+            self.take_partitions(&response);
+        }
         if self.is_of_another_node(&response) {
             self.place += 1;
             self.begin_anew();
@@ -462,29 +531,27 @@ impl FetchLoop {
     fn take_partitions(&self, response: &FetchResponse) {
         let is_small =
             response.responses.iter().map(|topic| topic.partitions.len()).sum::<usize>() <= PROBED_MAX;
-        let (shared, peer_brokers, leader) = (&*self.shared, &*self.peer_brokers, self.leader);
-        let take =
-            |(key, partition, asked, data): (Key, Arc<Partition>, SessionPartition, &PartitionData)| {
-                let outcome = take_data(&partition, asked, data).inspect_err(|reason| {
-                    tracing::debug!(%partition, leader, reason, "replication of a partition is backing off");
-                });
-                let is_early = is_small && data.error_code == ErrorCode::UNKNOWN_LEADER_EPOCH;
-                let first_pause_ms = if is_early { NEW_LEADER_PAUSE_MS } else { PAUSE_MIN_MS };
-                shared.state.lock().note(
-                    key,
-                    asked,
-                    outcome.is_err().then_some(first_pause_ms),
-                    peer_brokers,
-                );
-            };
-        let mut flushing = Vec::new();
+        let note = |key, partition: &Partition, asked, error_code, outcome: Result<(), String>| {
+            if let Err(reason) = &outcome {
+                tracing::debug!(%partition, leader = self.leader, reason, "replication of a partition is backing off");
+            }
+            let is_early = is_small && error_code == ErrorCode::UNKNOWN_LEADER_EPOCH;
+            let first_pause_ms = if is_early { NEW_LEADER_PAUSE_MS } else { PAUSE_MIN_MS };
+            self.shared().state.lock().note(
+                key,
+                asked,
+                outcome.is_err().then_some(first_pause_ms),
+                &self.peer_brokers,
+            );
+        };
+        let (mut flushing, mut transfers) = (Vec::new(), Vec::new());
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let later = self.under_way.front().map(|later| &later.replaced);
                 let Some(asked) = self.session.asked(&key, later) else { continue };
                 let followed = {
-                    let state = self.shared.state.lock();
+                    let state = self.shared().state.lock();
                     let followed = state.followed.get(&key);
                     // What was asked for in another epoch, or before a pause, counts no more.
                     let followed = followed.filter(|followed| {
@@ -494,29 +561,44 @@ impl FetchLoop {
                 };
                 let Some(partition) = followed else { continue };
                 let bytes = data.records.as_ref().map_or(0, Records::len);
-                if let Some(kind) = partition.copy_throttle() {
-                    if let Some(followed) = self.shared.state.lock().followed.get_mut(&key)
+                let throttle = partition.copy_throttle();
+                if throttle.is_some() != self.is_throttled
+                    && data.error_code == ErrorCode::NONE
+                    && later.is_none()
+                {
+                    transfers.push(key);
+                }
+                if let Some(kind) = throttle {
+                    if let Some(followed) = self.shared().state.lock().followed.get_mut(&key)
                         && data.high_watermark >= 0
                     {
                         followed.leader_high_watermark = data.high_watermark;
                         followed.has_waited &= bytes == 0;
+                        self.write_behind.flush_if_due(&partition, &mut followed.unflushed_bytes);
+                        followed.unflushed_bytes += bytes;
                     }
                     self.peer_brokers.note_copied(kind, bytes);
                 }
                 if bytes > 0 && partition.log().flushes_next_append() {
-                    flushing.push((key, partition, asked, data));
+                    flushing.push((key, partition, asked, data.clone()));
                 } else {
-                    take((key, partition, asked, data));
+                    note(key, &partition, asked, data.error_code, take_data(&partition, asked, data));
                 }
             }
         }
         if !flushing.is_empty() {
-            fsync_threads::for_each(flushing, take);
+            let outcomes = fsync_threads::map(flushing, |(key, partition, asked, data)| {
+                (take_data(&partition, asked, &data), key, partition, asked, data.error_code)
+            });
+            for (outcome, key, partition, asked, error_code) in outcomes {
+                note(key, &partition, asked, error_code, outcome);
+            }
         }
+        transfers.into_iter().for_each(|key| self.loops.transfer(key, !self.is_throttled));
     }
 
     fn touch_all(&self) {
-        let mut state = self.shared.state.lock();
+        let mut state = self.shared().state.lock();
         let all: Vec<Key> = state.followed.keys().copied().collect();
         state.touched.extend(all);
     }
@@ -527,7 +609,7 @@ impl FetchLoop {
         match self.failures {
             0 => self.touch_all(),
             // The others were touched with the first failure, and still are.
-            _ => self.shared.state.lock().touched.extend(self.session.keys()),
+            _ => self.shared().state.lock().touched.extend(self.session.keys()),
         }
         self.session.restart();
     }
@@ -551,8 +633,13 @@ impl FetchLoop {
         tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS)).await;
         // A partition that is given to this fetcher meanwhile may mean that the leader is back.
         let rest = Duration::from_millis(pause.saturating_sub(PAUSE_MIN_MS));
-        let _early = tokio::time::timeout(rest, self.shared.urgent.notified()).await;
+        let _early = tokio::time::timeout(rest, self.shared().urgent.notified()).await;
     }
+}
+
+fn record_bytes(response: &FetchResponse) -> usize {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.filter_map(|data| data.records.as_ref()).map(Records::len).sum()
 }
 
 /// `replica.socket.timeout.ms`.
@@ -564,87 +651,4 @@ fn socket_timeout_ms(view: &ClusterView) -> u64 {
 fn pause_ms(first_ms: u64, failures: u32, backoff_ms: i32) -> u64 {
     let most = u64::from(backoff_ms.max(1).unsigned_abs());
     (first_ms << failures.min(16)).min(most)
-}
-
-/// Takes what came for one partition; why not, if it has to be asked for again after a pause.
-fn take_data(partition: &Partition, asked: SessionPartition, data: &PartitionData) -> Result<(), String> {
-    let epoch = asked.leader_epoch;
-    let (diverging_epoch, diverging_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
-    let done = match data.error_code {
-        ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE if partition.is_corrupt() => {
-            match partition.repair(epoch, asked.offset, data.log_start_offset) {
-                Ok(false) => return Err("the corrupt replica has not left the ISR yet".to_owned()),
-                repaired => repaired.map(|_| ()),
-            }
-        }
-        ErrorCode::NONE if diverging_end >= 0 => {
-            let diverged = partition.diverge(epoch, asked.offset, diverging_epoch, diverging_end);
-            diverged.transpose().map(|_| ())
-        }
-        ErrorCode::NONE => {
-            let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
-            let copied = FetchedData {
-                leader_epoch: epoch,
-                offset: asked.offset,
-                batches: whole_batches(bytes, epoch).inspect_err(|reason| {
-                    tracing::warn!(%partition, offset = asked.offset, reason, "the leader sent an invalid batch");
-                })?,
-                high_watermark: data.high_watermark,
-                log_start: data.log_start_offset,
-            };
-            partition.copy(copied).map(|_| ())
-        }
-        ErrorCode::OFFSET_OUT_OF_RANGE if data.log_start_offset >= 0 && diverging_end >= 0 => {
-            let restarted =
-                partition.restart_within(epoch, asked.offset, data.log_start_offset, diverging_end);
-            match restarted.transpose() {
-                // Nothing moved, so the same question would bring the same answer.
-                Ok(Some(end)) if end == asked.offset => {
-                    return Err(format!("offset {end} is out of the leader's range"));
-                }
-                Ok(_) => Ok(()),
-                Err(error) => Err(error),
-            }
-        }
-        ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {
-            partition.skip_uploaded(epoch, asked.offset, data.log_start_offset);
-            return Err(data.error_code.to_string());
-        }
-        error => return Err(error.to_string()),
-    };
-    done.map_err(|error| {
-        // A full disk is logged once for the whole directory.
-        if !error.is_out_of_space() {
-            tracing::warn!(%partition, offset = asked.offset, %error, "cannot append the records fetched from the leader");
-        }
-        error.to_string()
-    })
-}
-
-/// The whole batches of an answer, whose last one may be cut off.
-fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, String> {
-    let mut batches = Vec::new();
-    for batch in Batch::iter(bytes) {
-        match batch {
-            Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => {
-                // No CRC covers the epoch. The batches before it are appended, so that the next fetch shows the leader where it is.
-                if batches.is_empty() {
-                    return Err(format!(
-                        "a batch has leader epoch {}, but the partition is in epoch {leader_epoch}; if the znodes were restored \
-                         from an older state, raise leader_epoch in the partition's state znode above that of the batch",
-                        batch.header().partition_leader_epoch
-                    ));
-                }
-                break;
-            }
-            Ok(batch) => batches.push(batch),
-            Err(ParseFault::Header(HeaderFault::Truncated(_)) | ParseFault::Incomplete { .. })
-                if !batches.is_empty() =>
-            {
-                break;
-            }
-            Err(fault) => return Err(fault.to_string()),
-        }
-    }
-    Ok(batches)
 }

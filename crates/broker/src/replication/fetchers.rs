@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// A leader and the number of one of its fetchers.
 type Place = (i32, u16);
 
-/// The most fetchers per leader; each has two lanes to it.
+/// The most fetchers per leader; each has four lanes to it.
 const FETCHERS_MAX: u16 = 1_000;
 
 /// All fetchers of this node.

@@ -8,8 +8,10 @@ mod fetcher;
 mod fetchers;
 mod isr;
 mod peer_brokers;
+mod response;
 mod session;
 mod throttle;
+mod write_behind;
 
 pub(crate) use fetchers::Fetchers;
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};

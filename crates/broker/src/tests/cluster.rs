@@ -60,6 +60,8 @@ pub struct Shared {
     pub reported: Mutex<BTreeMap<i32, controller::ReplicaLog>>,
     /// The part of the path by which each node's disk fails.
     pub broken: Mutex<BTreeMap<i32, Arc<Mutex<Option<String>>>>>,
+    /// How many bytes of records each connection transfers per millisecond, if that is limited.
+    pub bytes_per_ms: Mutex<Option<usize>>,
     order: Mutex<Lanes>,
 }
 
@@ -118,6 +120,7 @@ impl TestCluster {
             altered: Mutex::default(),
             reported: Mutex::default(),
             broken: Mutex::default(),
+            bytes_per_ms: Mutex::default(),
             order: Mutex::default(),
         });
         let folder = |id| (id, tempfile::tempdir().expect("a temporary folder"));
@@ -543,6 +546,12 @@ impl Transport for TestTransport {
                 return Err(lost("cut"));
             }
             let response = serve(&broker, request).await;
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let bytes: usize = partitions.filter_map(|it| it.records.as_ref()).map(|it| it.len()).sum();
+            let transfer_ms = shared.bytes_per_ms.lock().map_or(0, |rate| bytes / rate);
+            if transfer_ms > 0 {
+                tokio::time::sleep(Duration::from_millis(transfer_ms as u64)).await;
+            }
             if is_cut() {
                 tokio::time::sleep(timeout).await;
                 return Err(lost("cut"));

@@ -657,3 +657,48 @@ async fn a_follower_that_learns_of_an_election_first_retries_without_the_usual_b
     let fetches = cluster.shared.fetches.lock()[&1];
     assert!((3..=6).contains(&fetches), "{fetches} fetches");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_responses_of_a_move_do_not_delay_replicas_that_are_in_sync() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.shared.create("t", 2, &[1], &[]);
+    cluster.settle().await;
+    let large = log::Batch::parse_one(&record(&"x".repeat(200_000))).unwrap();
+    let source = cluster.broker(1).partition_for_test("t", 1);
+    source.append_produced(&mut vec![large; 50], Acks::All, None, |it| assert!(it.is_ok()));
+    *cluster.shared.bytes_per_ms.lock() = Some(10_000);
+    for index in 0..2 {
+        cluster.shared.change_partition("t", index, |partition| {
+            (partition.replicas, partition.adding) = (vec![1, 2], vec![2]);
+            partition.move_reason = Some(controller::placement::MoveReason::Drain);
+        });
+    }
+    cluster.until("the empty replica joins", || cluster.isr() == [1, 2]).await;
+    cluster.settle().await;
+    // With this response it leaves the throttled fetch loop.
+    cluster.produce(1, Acks::All, record("a")).await;
+    let copied = || cluster.broker(2).partition_for_test("t", 1).log().log_end_offset();
+    let before = copied();
+    for _ in 0..10 {
+        assert_eq!(cluster.produce(1, Acks::All, record("b")).await.error, ErrorCode::NONE);
+    }
+    assert!(before < 40 && copied() <= before + 1, "each write waited for a batch: {before} to {}", copied());
+    cluster.until("the move ends", || copied() == 50).await;
+    assert!(cluster.shared.altered.lock().len() <= 2, "no replica has left the ISR");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moving_replica_is_flushed_while_it_is_copied() {
+    let cluster = TestCluster::start(3, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    for _ in 0..24 {
+        cluster.produce(1, Acks::All, record(&"x".repeat(512 << 10))).await;
+    }
+    cluster.shared.change_partition("t", 0, |partition| {
+        (partition.replicas, partition.adding) = (vec![1, 2, 3], vec![3]);
+        partition.move_reason = Some(controller::placement::MoveReason::Drain);
+    });
+    cluster.until("3 joins", || cluster.isr() == [1, 2, 3]).await;
+    let flushed = [2, 3].map(|id| cluster.broker(id).partition_for_test("t", 0).log().flushed_offset());
+    assert!(flushed[0] == 0 && flushed[1] >= 16, "{flushed:?}");
+}

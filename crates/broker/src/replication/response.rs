@@ -1,0 +1,95 @@
+//! Applies one partition of a leader's fetch response to the local replica: appends, truncations and restarts.
+use super::session::SessionPartition;
+use crate::ErrorCode;
+use crate::partition::{FetchedData, Partition};
+use kafka_wire::messages::fetch::PartitionData;
+use log::Batch;
+use log::batch::ParseFault;
+use log::header::HeaderFault;
+
+/// Takes what came for one partition; why not, if it has to be asked for again after a pause.
+pub(super) fn take_data(
+    partition: &Partition,
+    asked: SessionPartition,
+    data: &PartitionData,
+) -> Result<(), String> {
+    let epoch = asked.leader_epoch;
+    let (diverging_epoch, diverging_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+    let done = match data.error_code {
+        ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE if partition.is_corrupt() => {
+            match partition.repair(epoch, asked.offset, data.log_start_offset) {
+                Ok(false) => return Err("the corrupt replica has not left the ISR yet".to_owned()),
+                repaired => repaired.map(|_| ()),
+            }
+        }
+        ErrorCode::NONE if diverging_end >= 0 => {
+            let diverged = partition.diverge(epoch, asked.offset, diverging_epoch, diverging_end);
+            diverged.transpose().map(|_| ())
+        }
+        ErrorCode::NONE => {
+            let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
+            let copied = FetchedData {
+                leader_epoch: epoch,
+                offset: asked.offset,
+                batches: whole_batches(bytes, epoch).inspect_err(|reason| {
+                    tracing::warn!(%partition, offset = asked.offset, reason, "the leader sent an invalid batch");
+                })?,
+                high_watermark: data.high_watermark,
+                log_start: data.log_start_offset,
+            };
+            partition.copy(copied).map(|_| ())
+        }
+        ErrorCode::OFFSET_OUT_OF_RANGE if data.log_start_offset >= 0 && diverging_end >= 0 => {
+            let restarted =
+                partition.restart_within(epoch, asked.offset, data.log_start_offset, diverging_end);
+            match restarted.transpose() {
+                // Nothing moved, so the same question would bring the same answer.
+                Ok(Some(end)) if end == asked.offset => {
+                    return Err(format!("offset {end} is out of the leader's range"));
+                }
+                Ok(_) => Ok(()),
+                Err(error) => Err(error),
+            }
+        }
+        ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {
+            partition.skip_uploaded(epoch, asked.offset, data.log_start_offset);
+            return Err(data.error_code.to_string());
+        }
+        error => return Err(error.to_string()),
+    };
+    done.map_err(|error| {
+        // A full disk is logged once for the whole directory.
+        if !error.is_out_of_space() {
+            tracing::warn!(%partition, offset = asked.offset, %error, "cannot append the records fetched from the leader");
+        }
+        error.to_string()
+    })
+}
+
+/// The whole batches of an answer, whose last one may be cut off.
+fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, String> {
+    let mut batches = Vec::new();
+    for batch in Batch::iter(bytes) {
+        match batch {
+            Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => {
+                // No CRC covers the epoch. The batches before it are appended, so that the next fetch shows the leader where it is.
+                if batches.is_empty() {
+                    return Err(format!(
+                        "a batch has leader epoch {}, but the partition is in epoch {leader_epoch}; if the znodes were restored \
+                         from an older state, raise leader_epoch in the partition's state znode above that of the batch",
+                        batch.header().partition_leader_epoch
+                    ));
+                }
+                break;
+            }
+            Ok(batch) => batches.push(batch),
+            Err(ParseFault::Header(HeaderFault::Truncated(_)) | ParseFault::Incomplete { .. })
+                if !batches.is_empty() =>
+            {
+                break;
+            }
+            Err(fault) => return Err(fault.to_string()),
+        }
+    }
+    Ok(batches)
+}
