@@ -18,6 +18,8 @@ const REPLICATION_FACTOR: usize = 3;
 const WIDE: &str = "wide";
 /// The free space of a disk that is about 85 % full.
 const FULL_DISK_USABLE: u64 = 150 << 30;
+/// At least a third of the throttle reduces the backlog; the rest copies what the workload writes meanwhile.
+const THROTTLE_SHARE: u64 = 3;
 /// How often goals are checked, and how often an operator's request is repeated.
 const CHECK_MS: u64 = 10;
 const RETRY_MS: u64 = 500;
@@ -168,9 +170,11 @@ impl Simulation {
         goal: &str,
         is_reached: impl Fn(&Simulation, &ClusterView) -> bool,
     ) -> Result<(), String> {
-        let deadline_ms = self.now_ms + TIMEOUT_MS;
+        let (deadline_ms, mut copy_ms) = (self.now_ms + TIMEOUT_MS, None);
         while !self.controller_view().is_some_and(|view| is_reached(self, &view)) {
-            if self.now_ms > deadline_ms {
+            if self.now_ms > deadline_ms
+                && self.now_ms > deadline_ms + *copy_ms.get_or_insert_with(|| self.copy_ms())
+            {
                 let progress =
                     self.active_controller().map(|it| (it.balance_progress(), it.view().placement.clone()));
                 return Err(format!("timed out waiting until {goal}: {progress:?}; {}", self.state()));
@@ -179,6 +183,13 @@ impl Simulation {
         }
         self.network.note(format_args!("{goal}"));
         Ok(())
+    }
+
+    /// The time that the throttle allows for the remaining bytes. It extends a timeout once, because the workload can write more
+    /// than the lowest throttle moves in that time. A move that has stopped still times out.
+    fn copy_ms(&self) -> u64 {
+        let bytes = self.active_controller().map_or(0, |it| it.balance_progress().bytes_left);
+        self.plan.settings.balancer_throttle.map_or(0, |rate| bytes * 1_000 * THROTTLE_SHARE / rate)
     }
 
     fn checked_step(&mut self) -> Result<(), String> {
