@@ -2,18 +2,22 @@
 //!
 //! Every partition has its own open-loop producer, and latency counts from the scheduled time. So leader changes,
 //! retries and the partitions that move are all part of the result.
-use super::TWICE;
 use super::client::Client;
+use super::consume::Consume;
 use super::meter::histogram;
-use super::topic::{describe, first, request_creation};
+use super::payload::{LARGE, Template};
+use super::produce::Produce;
+use super::topic::{Topic, describe, first, request_creation};
 use super::write::{Leader, Write};
+use super::{ALL, TWICE, base};
 use crate::figures::{Figure, P99_US, TOOK_MS};
 use crate::server::{Cluster, Kind};
-use crate::workload::{Baseline, Plan, State, Workload};
+use crate::workload::{Baseline, State, Workload};
 use anyhow::{Context as _, Result, bail, ensure};
 use kafka_wire::ApiKey;
 use kafka_wire::messages::alter_partition_reassignments::balancer_action;
 use kafka_wire::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
+use log::Codec;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -24,8 +28,9 @@ const NODES: usize = 4;
 const REPLICATION_FACTOR: usize = 3;
 /// Each topic has one partition, filled with 128 MiB.
 const TOPICS: usize = 8;
-const FILL_BATCHES: usize = 256;
-const FILL_BATCH_RECORDS: usize = 512;
+const FILL_BYTES: u64 = 128 << 20;
+/// The batches that are moved, in KiB: the Java producer's default size, and a large one. A fetch cannot split a batch.
+const BATCH_KIB: [usize; 2] = [16, 512];
 /// The interval between two writes of one producer.
 const CADENCE_US: u64 = 8_000;
 const BASELINE_TIME: Duration = Duration::from_secs(8);
@@ -33,13 +38,16 @@ const RETRY: Duration = Duration::from_millis(1);
 const POLL: Duration = Duration::from_millis(100);
 const TIMEOUT_US: u64 = 120_000_000;
 
-pub(super) fn workload() -> Workload {
-    Workload::new("kafka/drain/4nodes", Kind::Zoolog, NODES, run)
-        .state(State::Fresh)
-        .goal_by(USUAL, ROW, P99_US, TWICE)
+pub(super) fn workloads() -> [Workload; 2] {
+    BATCH_KIB.map(|kib| {
+        let name = format!("kafka/drain/{kib}KiB-batches/4nodes");
+        Workload::new(name, Kind::Zoolog, NODES, move |cluster, _| run(cluster, kib << 10))
+            .state(State::Fresh)
+            .goal_by(USUAL, ROW, P99_US, TWICE)
+    })
 }
 
-fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
+fn run(cluster: &mut Cluster, batch_bytes: usize) -> Result<Vec<Figure>> {
     let cluster = &*cluster;
     let mut client = Client::open(first(cluster)?)?;
     // The nodes share the host's disk, which may be too full for the default limits.
@@ -47,8 +55,7 @@ fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
     let topics: Vec<String> = (0..TOPICS).map(|index| format!("drain{index}")).collect();
     for topic in &topics {
         request_creation(&mut client, REPLICATION_FACTOR, topic, 1)?;
-        let (write, mut leader) = (Write::with_records(cluster, topic, FILL_BATCH_RECORDS)?, None);
-        (0..FILL_BATCHES).try_for_each(|_| send(cluster, &write, &mut leader))?;
+        fill(cluster, topic, batch_bytes)?;
     }
     // Writeback of the 3 GiB above would stall whichever phase it falls into.
     ensure!(std::process::Command::new("sync").status()?.success(), "sync failed");
@@ -64,6 +71,13 @@ fn run(cluster: &mut Cluster, _: &Plan) -> Result<Vec<Figure>> {
         Figure::lower(USUAL.figure, usual),
         Figure::lower(TOOK_MS, took_ms),
     ])
+}
+
+fn fill(cluster: &Cluster, name: &str, batch_bytes: usize) -> Result<()> {
+    let topic = Topic::wait(cluster, name, 1)?;
+    let produce = Produce { batch_bytes, producers: 1, ..base(LARGE, Codec::None, ALL) };
+    let template = Template::with_bytes(cluster.clock(), produce.payload, batch_bytes)?;
+    Consume { produce, readers: 1 }.fill(cluster, &topic, &template, FILL_BYTES)
 }
 
 /// Drains the leader of the first topic and waits until it holds no replica.

@@ -99,7 +99,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     workloads.extend((!quick).then(cold::workloads).into_iter().flatten());
     workloads.extend(isolation::workloads(quick));
     workloads.extend(alone(quick));
-    workloads.extend((!quick).then(drain::workload));
+    workloads.extend((!quick).then(drain::workloads).into_iter().flatten());
     workloads.extend((!quick).then(tiering::workload));
     workloads.extend((!quick).then(outage::workloads).into_iter().flatten());
     workloads

@@ -85,7 +85,7 @@ impl Topic {
     }
 
     /// Waits until every partition has all its replicas in sync and its leader answers for it.
-    fn wait(cluster: &Cluster, name: &str, partitions: usize) -> Result<Topic> {
+    pub(super) fn wait(cluster: &Cluster, name: &str, partitions: usize) -> Result<Topic> {
         let mut client = Client::open(first(cluster)?)?;
         let begun = crate::now_us(cluster.clock());
         let topic = loop {
@@ -116,7 +116,9 @@ impl Topic {
         }
         let mut leaders = vec![None; partitions];
         for partition in &metadata.partitions {
-            if partition.error_code != ErrorCode::NONE || partition.isr_nodes.len() != cluster.kafka().len() {
+            if partition.error_code != ErrorCode::NONE
+                || partition.isr_nodes.len() != partition.replica_nodes.len()
+            {
                 return None;
             }
             let index = usize::try_from(partition.partition_index).ok()?;

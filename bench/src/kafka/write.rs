@@ -31,13 +31,8 @@ pub(super) struct Leader {
 
 impl Write {
     pub(super) fn new(cluster: &Cluster, topic: &str) -> Result<Write> {
-        Write::with_records(cluster, topic, 1)
-    }
-
-    /// A batch of several records.
-    pub(super) fn with_records(cluster: &Cluster, topic: &str, records: usize) -> Result<Write> {
         let payload = Payload { record_bytes: LARGE, codec: Codec::None };
-        let template = Template::with_records(cluster.clock(), payload, records)?;
+        let template = Template::with_records(cluster.clock(), payload, 1)?;
         Ok(Write { name: topic.into(), records: template.batch.to_bytes() })
     }
 
