@@ -97,7 +97,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         arguments.sql.clone().map(|given| given.map_or_else(|| build_static_sql(root), Ok)).transpose()?;
     let shop = Workshop { root: root.to_owned(), binary: scratch.join("zoolog"), sql, into, scratch };
     if kinds != [Kind::Chart] {
-        shop.strip(&arguments.binary.clone().map_or_else(|| build_static(root, &shop.scratch), Ok)?)?;
+        shop.strip(&arguments.binary.clone().map_or_else(|| build_static(root), Ok)?)?;
     }
     for kind in kinds {
         let made = match kind {
@@ -112,26 +112,15 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     fs::remove_dir_all(&shop.scratch).with_context(|| format!("cannot remove {}", shop.scratch.display()))
 }
 
-/// The release build, linked so that it needs no library of the system, and with its symbols. Only the last crate is compiled anew for that.
-fn build_static(root: &Path, scratch: &Path) -> Result<PathBuf> {
-    let (built, mut cargo) = (scratch.join("static"), Command::new("cargo"));
-    cargo.current_dir(root).args([
-        "rustc",
-        "--release",
-        "--locked",
-        "--package",
-        "zoolog",
-        "--bin",
-        "zoolog",
-        "--",
-    ]);
-    process::run(cargo.args(["-Ctarget-feature=+crt-static", "-Cstrip=none"]))?;
-    // The next ordinary build takes its place.
-    fs::copy(crate::compat::server(root), &built).context("cannot copy the static binary")?;
-    Ok(built)
+/// Builds a static binary with link-time optimization and with its symbols.
+fn build_static(root: &Path) -> Result<PathBuf> {
+    let mut cargo = Command::new("cargo");
+    cargo.current_dir(root).args(["rustc", "--profile=dist", "--locked", "--package=zoolog", "--bin=zoolog"]);
+    process::run(cargo.args(["--", "-Ctarget-feature=+crt-static", "-Cstrip=none"]))?;
+    Ok(toolbox::target(root).join("dist").join("zoolog"))
 }
 
-/// The same for `zoolog-sql`, which its profile strips.
+/// Builds a static `zoolog-sql`, which its profile strips.
 fn build_static_sql(root: &Path) -> Result<PathBuf> {
     let mut cargo = Command::new("cargo");
     cargo.current_dir(root.join("sql")).env_remove("CARGO_TARGET_DIR");
