@@ -35,7 +35,8 @@ async fn nodes_log_in_and_nobody_else_is_one() {
     let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
     assert_eq!(ask!(ann, CreateTopics 7, create).topics[0].error_code, ErrorCode::NONE);
     // All replicas have what is acknowledged, so nodes fetch from each other.
-    let leader = |node: &testkit::kafka::Node| node.controller.view().partition("t", 0).map(|it| it.leader);
+    let leader =
+        |node: &testkit::kafka::Node| node.broker.applied().borrow().partition("t", 0).map(|it| it.leader);
     testkit::wait_until(|| cluster.nodes.iter().all(|node| leader(node).is_some_and(|it| it > 0))).await;
     let leader = leader(&cluster.nodes[0]);
     let node = cluster.nodes.iter().find(|node| Some(node.id) == leader).expect("it leads");
