@@ -1,7 +1,7 @@
 //! Reading: what batches an answer takes, where they lie, and then their bytes, or the place in the file for others to send from.
 //!
 //! What is found are whole batches of one segment. Finding them reads no bodies: at the tail nothing at all, elsewhere the indexes and
-//! the headers between two of their entries. Batches are then verified, unless they are [trusted](crate::trusted); a read ends
+//! the headers between two of their entries. Batches are then verified, unless they were just written or prefetched; a read ends
 //! before a corrupt batch, and fails if it starts with one.
 use crate::error::LogError;
 use crate::partition_log::Log;
