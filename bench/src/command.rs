@@ -38,8 +38,8 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "python3")]
     python: PathBuf,
     /// Where the servers' data directories are created; it decides which disk is measured
-    #[arg(long, default_value_os_t = std::env::temp_dir())]
-    folder: PathBuf,
+    #[arg(long = "folder", default_value_os_t = std::env::temp_dir())]
+    directory: PathBuf,
     /// Fewer workloads and shorter turns: less than ten minutes
     #[arg(long)]
     quick: bool,
@@ -83,7 +83,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         workloads.iter().for_each(|workload| println!("{}", workload.name));
         return Ok(());
     }
-    // Servers run in folders of their own.
+    // Servers run in directories of their own.
     let context = Context {
         root: std::path::absolute(&arguments.out.root)?,
         binary: std::path::absolute(&arguments.binary)?,
@@ -95,7 +95,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         } else {
             arguments.python.clone()
         },
-        directory: std::path::absolute(&arguments.folder)?,
+        directory: std::path::absolute(&arguments.directory)?,
         clock: Arc::new(SystemClock::new()),
     };
     let root = &arguments.out.root;
@@ -189,7 +189,7 @@ fn setup(arguments: &Arguments, now_ms: i64) -> Result<Setup> {
     Ok(Setup {
         version: commit.map_or(zoolog.clone(), |commit| format!("{zoolog}, commit {commit}")),
         java,
-        machine: crate::machine::describe(&arguments.folder),
+        machine: crate::machine::describe(&arguments.directory),
         date: OffsetDateTime::from_unix_timestamp(now_ms / 1_000)?.date().to_string(),
         quick: arguments.quick,
     })
@@ -240,10 +240,10 @@ mod tests {
 
     #[test]
     fn a_page_is_not_replaced_by_one_without_figures() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let root = folder.path().to_owned();
+        let directory = tempfile::tempdir().expect("a directory");
+        let root = directory.path().to_owned();
         let page = root.join(plots::DIRECTORY).join(report::PAGE);
-        std::fs::create_dir_all(root.join(plots::DIRECTORY)).expect("a folder");
+        std::fs::create_dir_all(root.join(plots::DIRECTORY)).expect("a directory");
         std::fs::write(&page, "measured").expect("a page");
         let arguments = ReportArguments { root };
         assert!(report_again(&arguments).is_err());

@@ -45,12 +45,12 @@ const KERNEL: RGBColor = RGBColor(217, 119, 6);
 
 /// Samples one turn of each workload and draws it.
 pub(crate) fn run(context: &Context, workloads: &[&Workload], store: &Store, root: &Path) -> Result<()> {
-    let folder = root.join(DIRECTORY);
-    std::fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
+    let directory = root.join(DIRECTORY);
+    std::fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
     for workload in workloads {
         ensure!(workload.state != State::Prepared, "{} starts its servers itself", workload.name);
         let stacks = sample(context, workload, store).with_context(|| workload.name.clone())?;
-        let path = folder.join(format!("{}.svg", workload.name.replace('/', "-")));
+        let path = directory.join(format!("{}.svg", workload.name.replace('/', "-")));
         stacks.draw(&path, &workload.name)?;
         eprintln!("{}", path.display());
     }
@@ -64,8 +64,8 @@ fn sample(context: &Context, workload: &Workload, store: &Store) -> Result<Frame
         (workload.run)(&mut cluster, &plan).context("warming up")?;
         plan = Plan { seconds: FULL.turn, turn: 2, ..plan };
     }
-    let folder = tempfile::tempdir_in(&context.directory)?;
-    let data = folder.path().join("perf.data");
+    let directory = tempfile::tempdir_in(&context.directory)?;
+    let data = directory.path().join("perf.data");
     let sampling = start_sampling(&cluster, &data)?;
     (workload.run)(&mut cluster, &plan)?;
     sampling.stop(rustix::process::Signal::INT)?;
@@ -186,8 +186,8 @@ mod tests {
 
     #[test]
     fn a_graph_names_what_is_wide_enough() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("graph.svg");
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("graph.svg");
         Frame::of(SCRIPT).draw(&path, "kafka/catch-up").expect("drawn");
         let svg = std::fs::read_to_string(&path).expect("the graph");
         for text in ["kafka/catch-up: 2 samples", "worker", "kafka::send", "do_sendfile"] {

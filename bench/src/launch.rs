@@ -1,4 +1,4 @@
-//! How each server is configured and started: files in its folder and a command line, as its own start script makes it.
+//! How each server is configured and started: files in its directory and a command line, as its own start script makes it.
 //!
 //! Invariant: both sides of a comparison get the same settings where they have the same meaning; everything else stays at its default.
 use super::server::{Context, Kind, Variant};
@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The folders of `Context::jars`, which are profiles of bench/pom.xml.
+/// The directories of `Context::jars`, which are profiles of bench/pom.xml.
 pub(crate) const ZOOKEEPER: &str = "zookeeper-3.9.5";
 pub(crate) const KAFKA: &str = "kafka-4.3.1";
 /// What bench/etcd/go.mod asks for.
@@ -55,7 +55,7 @@ pub(crate) struct Launch {
     pub(crate) variant: Variant,
     pub(crate) layout: Layout,
     pub(crate) certificate: Option<Certificate>,
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 impl Launch {
@@ -65,19 +65,19 @@ impl Launch {
 
     /// Where a node keeps its data.
     pub(crate) fn data(&self, node: usize) -> PathBuf {
-        self.folder.join(format!("data{}", node + 1))
+        self.directory.join(format!("data{}", node + 1))
     }
 
     pub(crate) fn file(&self, node: usize) -> PathBuf {
-        self.folder.join(format!("node{}.properties", node + 1))
+        self.directory.join(format!("node{}.properties", node + 1))
     }
 
     /// Where a node's output goes.
     pub(crate) fn output(&self, node: usize) -> PathBuf {
-        self.folder.join(format!("node{}.out", node + 1))
+        self.directory.join(format!("node{}.out", node + 1))
     }
 
-    /// Writes a node's files and formats its data folder, if its kind wants that.
+    /// Writes a node's files and formats its data directory, if its kind wants that.
     pub(crate) fn prepare(&self, node: usize) -> Result<()> {
         let data = self.data(node);
         fs::create_dir_all(&data).with_context(|| format!("creating {}", data.display()))?;
@@ -119,7 +119,7 @@ impl Launch {
             Kind::Etcd => return self.etcd(node),
             Kind::Nisshi => return self.nisshi(node),
         };
-        command.arg(self.file(node)).current_dir(&self.folder);
+        command.arg(self.file(node)).current_dir(&self.directory);
         Ok(command)
     }
 
@@ -145,7 +145,9 @@ impl Launch {
         let program = program.context("Nisshi is not built; `cargo xtask bench --only nisshi/` builds it")?;
         let url = format!("tcp://{}", self.layout.kafka[node]);
         let mut command = Command::new(program);
-        command.args(["--listener-url", &url, "--advertised-listener-url", &url]).current_dir(&self.folder);
+        command
+            .args(["--listener-url", &url, "--advertised-listener-url", &url])
+            .current_dir(&self.directory);
         Ok(command)
     }
 
@@ -159,7 +161,7 @@ impl Launch {
     /// kafka-storage.sh.
     fn format(&self, node: usize) -> Result<()> {
         let mut command = self.java(KAFKA, "-Xmx256M", "kafka.tools.StorageTool");
-        command.args(["format", "-t", CLUSTER_ID, "-c"]).arg(self.file(node)).current_dir(&self.folder);
+        command.args(["format", "-t", CLUSTER_ID, "-c"]).arg(self.file(node)).current_dir(&self.directory);
         let done = command.stdin(Stdio::null()).output().context("starting java")?;
         ensure!(
             done.status.success(),

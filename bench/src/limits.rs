@@ -27,18 +27,18 @@ const FILE_BYTES: u64 = 256 << 20;
 const PAUSE_US_MIN: u64 = 20;
 const MIB: f64 = (1 << 20) as f64;
 
-/// Measures every limit on the disk that `folder` is on, in about fifteen seconds, or five if it is to be `quick`.
-pub(crate) fn measure(folder: &Path, clock: &SystemClock, quick: bool) -> Result<Vec<(String, Spread)>> {
+/// Measures every limit on the disk that `directory` is on, in about fifteen seconds, or five if it is to be `quick`.
+pub(crate) fn measure(directory: &Path, clock: &SystemClock, quick: bool) -> Result<Vec<(String, Spread)>> {
     let count = if quick { ROUNDS_QUICK } else { ROUNDS };
-    let rounds = (0..count).map(|_| round(folder, clock)).collect::<Result<Vec<_>>>()?;
+    let rounds = (0..count).map(|_| round(directory, clock)).collect::<Result<Vec<_>>>()?;
     let limits = rounds[0].iter().enumerate().filter_map(|(index, (what, _))| {
         Some(((*what).to_owned(), Spread::of(rounds.iter().map(|round| round[index].1).collect())?))
     });
     Ok(limits.collect())
 }
 
-fn round(folder: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64)>> {
-    let file = tempfile::tempfile_in(folder).context("a file to measure the disk with")?;
+fn round(directory: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64)>> {
+    let file = tempfile::tempfile_in(directory).context("a file to measure the disk with")?;
     let written = written_per_cpu_second(&file)?;
     file.sync_all()?;
     let alone = flush(&file, clock)?;
@@ -150,8 +150,8 @@ mod tests {
 
     #[test]
     fn every_limit_is_measured_in_every_round() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let limits = measure(folder.path(), &SystemClock::new(), true).expect("measured");
+        let directory = tempfile::tempdir().expect("a directory");
+        let limits = measure(directory.path(), &SystemClock::new(), true).expect("measured");
         assert_eq!(limits.len(), 7);
         for limit in limits {
             assert!(limit.1.min >= 0.0, "{limit:?}");

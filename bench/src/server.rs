@@ -1,6 +1,6 @@
-//! A cluster under measurement: one or three processes of one kind on free ports, with data in a folder of its own.
+//! A cluster under measurement: one or three processes of one kind on free ports, with data in a directory of its own.
 //!
-//! Invariants: the processes end and the folder goes when the cluster is dropped; what a killed node had used counts on.
+//! Invariants: the processes end and the directory goes when the cluster is dropped; what a killed node had used counts on.
 use super::launch::{Launch, Layout};
 use super::process::{Process, Usage};
 use super::ready;
@@ -78,7 +78,7 @@ pub(crate) struct Context {
     pub(crate) root: PathBuf,
     /// Our server.
     pub(crate) binary: PathBuf,
-    /// The folder with a folder of jars for each of Apache's servers.
+    /// The directory with a directory of jars for each of Apache's servers.
     pub(crate) jars: PathBuf,
     /// The program of bench/etcd, where Go could build it.
     pub(crate) etcd: Option<PathBuf>,
@@ -107,7 +107,7 @@ pub(crate) struct Cluster {
     /// What the nodes that were killed had used.
     ended: Duration,
     spawned_us: u64,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Cluster {
@@ -121,9 +121,9 @@ impl Cluster {
 
     /// Makes everything that a cluster needs to start.
     pub(crate) fn prepare(context: &Context, kind: Kind, nodes: usize, variant: Variant) -> Result<Cluster> {
-        let folder = tempfile::Builder::new().prefix("zoolog-bench-").tempdir_in(&context.directory);
-        let folder =
-            folder.with_context(|| format!("creating a directory in {}", context.directory.display()))?;
+        let directory = tempfile::Builder::new().prefix("zoolog-bench-").tempdir_in(&context.directory);
+        let directory =
+            directory.with_context(|| format!("creating a directory in {}", context.directory.display()))?;
         let mut layout = Layout::default();
         for ports in [
             &mut layout.zookeeper,
@@ -135,14 +135,14 @@ impl Cluster {
         ] {
             *ports = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
         }
-        let certificate = variant.tls.then(|| Certificate::make(folder.path())).transpose()?;
+        let certificate = variant.tls.then(|| Certificate::make(directory.path())).transpose()?;
         let launch = Launch {
             context: context.clone(),
             kind,
             variant,
             layout,
             certificate,
-            folder: folder.path().to_owned(),
+            directory: directory.path().to_owned(),
         };
         for node in 0..nodes {
             launch.prepare(node)?;
@@ -151,7 +151,7 @@ impl Cluster {
             .then(|| Cluster::start(context, Kind::ZooKeeper, nodes, variant).map(Box::new))
             .transpose()?;
         let nodes = (0..nodes).map(|_| None).collect();
-        Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, spawned_us: 0, _folder: folder })
+        Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, spawned_us: 0, _directory: directory })
     }
 
     /// Appends lines to the configuration files of a prepared cluster.

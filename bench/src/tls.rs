@@ -23,9 +23,9 @@ pub(crate) struct Certificate {
 
 impl Certificate {
     /// Makes one for this machine.
-    pub(crate) fn make(folder: &Path) -> Result<Certificate> {
+    pub(crate) fn make(directory: &Path) -> Result<Certificate> {
         let made = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
-        let file = folder.join("node.pem");
+        let file = directory.join("node.pem");
         std::fs::write(&file, made.signing_key.serialize_pem() + &made.cert.pem())
             .with_context(|| format!("writing {}", file.display()))?;
         let mut roots = RootCertStore::empty();
