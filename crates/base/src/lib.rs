@@ -13,6 +13,7 @@ pub mod lock;
 mod meters;
 pub mod page_cache;
 mod pipeline;
+mod problems;
 pub mod properties;
 pub mod random;
 mod removal;
@@ -30,6 +31,7 @@ pub use fd_cache::FdCacheDisk;
 pub use histogram::Histogram;
 pub use lock::{Mutex, RwLock};
 pub use meters::{Counter, Sizes, Tally};
+pub use problems::{Problem, Problems};
 pub use random::{Random, SystemRandom};
 pub use worker::Workers;
 
@@ -44,6 +46,8 @@ pub struct World {
     pub random: Arc<dyn Random>,
     /// Dedicated threads, for work that blocks on the disk.
     pub workers: Workers,
+    /// The conditions that the node reports to its operator.
+    pub problems: Problems,
 }
 
 impl World {
@@ -54,6 +58,7 @@ impl World {
             disk: Arc::new(SystemDisk),
             random: Arc::new(SystemRandom),
             workers: Workers::Threads,
+            problems: Problems::default(),
         }
     }
 }

@@ -24,8 +24,10 @@ impl ClusterLevel {
     pub const KEEPER_EXTENSIONS: ClusterLevel = ClusterLevel(3);
     /// Version 0.2.0: tiered storage and backups to its bucket.
     pub const TIERED_STORAGE: ClusterLevel = ClusterLevel(3);
+    /// Version 0.3.0: timelines, which keep restored and copied data apart from the history that it left.
+    pub const TIMELINES: ClusterLevel = ClusterLevel(4);
     /// The highest level that this program supports.
-    pub const LATEST: ClusterLevel = ClusterLevel::ELIGIBLE_LEADERS;
+    pub const LATEST: ClusterLevel = ClusterLevel::TIMELINES;
 
     /// Checks that a cluster at this level may use a feature. `features` is a plural, such as "Transactions".
     ///

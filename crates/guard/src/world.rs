@@ -59,6 +59,7 @@ pub(crate) fn world() -> (World, Arc<StoppableClock>) {
         disk: Arc::new(SystemDisk),
         random: Arc::<Sequence>::default(),
         workers: Workers::Tasks,
+        problems: base::Problems::default(),
     };
     (world, clock)
 }

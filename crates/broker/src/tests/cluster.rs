@@ -152,6 +152,7 @@ impl TestCluster {
             disk: Arc::new(disk),
             random: Arc::new(SystemRandom),
             workers: Workers::Tasks,
+            problems: base::Problems::default(),
         };
         let path = self.folders[&id].path().to_owned();
         let mut steps = 0;

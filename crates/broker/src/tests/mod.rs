@@ -332,6 +332,7 @@ impl Setup {
             disk: Arc::new(disk),
             random: Arc::new(SystemRandom),
             workers: Workers::Threads,
+            problems: base::Problems::default(),
         };
         let mut log_dirs = Vec::new();
         for index in 0..self.folders {

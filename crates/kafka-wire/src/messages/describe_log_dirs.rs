@@ -1,6 +1,7 @@
 //! DescribeLogDirs, key 35: the tables of its request and its response. Kafka lacks `data_directories`, which also covers the
 //! directory of the znode log and says where writes have stopped for lack of space. It is sent only to a client that asks for it.
-//! So is `remote_logs`: the tiered partitions that the broker leads, if they are requested or their uploads are stalled.
+//! So is `remote_logs`: the tiered partitions that the broker leads, if they are requested or their uploads are stalled. So is
+//! `problems`: the conditions on the node that need an operator's attention.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};
@@ -10,6 +11,7 @@ messages! {
         topics: Option<Vec<DescribableLogDirTopic>> [0+] null[0+];
         include_data_directories: bool [4+] tag 10000 [4+], ignorable;
         include_remote_logs: bool [4+] tag 10001 [4+], ignorable;
+        include_problems: bool [4+] tag 10002 [4+], ignorable;
     }
 
     DescribableLogDirTopic {
@@ -23,6 +25,13 @@ messages! {
         results: Vec<DescribeLogDirsResult> [0+];
         data_directories: Vec<DataDirectory> [4+] tag 10000 [4+], ignorable;
         remote_logs: Vec<RemoteLog> [4+] tag 10001 [4+], ignorable;
+        problems: Vec<NodeProblem> [4+] tag 10002 [4+], ignorable;
+    }
+
+    NodeProblem {
+        kind: Str [4+];
+        subject: Str [4+];
+        message: Str [4+];
     }
 
     RemoteLog {

@@ -1,12 +1,13 @@
 //! DescribeLogDirs: the folders of this broker and the replicas in them (KIP-113).
 use super::{Call, topics};
 use crate::errors::Failure;
+use base::Problem;
 use base::reserve::{Priority, Reserve};
 use broker::{LogDirDescription, RemoteLogStatus, ReplicaSize};
 use kafka_wire::Str;
 use kafka_wire::messages::describe_log_dirs::{
     DataDirectory, DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsResult,
-    DescribeLogDirsTopic, RemoteLog,
+    DescribeLogDirsTopic, NodeProblem, RemoteLog,
 };
 use kafka_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use std::collections::{HashMap, HashSet};
@@ -26,11 +27,22 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> 
     let mut remote_logs =
         if request.include_remote_logs { call.frontend.node.broker.remote_logs() } else { Vec::new() };
     remote_logs.retain(|it| it.metrics.is_stalled || is_wanted(&it.topic, it.log.partition.index));
+    let problems =
+        if request.include_problems { call.frontend.node.world.problems.list() } else { Vec::new() };
     DescribeLogDirsResponse {
+        problems: problems.iter().map(node_problem).collect(),
         remote_logs: remote_logs.iter().map(remote_log).collect(),
         results: folders.into_iter().map(to_wire).collect(),
         data_directories: reserves.filter_map(|reserve| data_directory(reserve)).collect(),
         ..Default::default()
+    }
+}
+
+fn node_problem(problem: &Problem) -> NodeProblem {
+    NodeProblem {
+        kind: Str::from(problem.kind),
+        subject: Str::from(&*problem.subject),
+        message: Str::from(&*problem.message),
     }
 }
 

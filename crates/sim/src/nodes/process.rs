@@ -85,6 +85,7 @@ impl Process {
             disk: Arc::new(disk.clone()),
             random: Arc::new(SimRandom::new(start.dice.clone())),
             workers: Workers::Tasks,
+            problems: base::Problems::default(),
         };
         let transport = SimPeers { network: start.network.clone(), run, nodes: start.nodes };
         let peers: Option<Peers> = (start.nodes > 1).then(|| Arc::new(transport) as Peers);
