@@ -5,6 +5,15 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 pub trait Clock: Send + Sync {
     /// Milliseconds since the Unix epoch, as users read them; may jump when the machine's clock is set.
     fn wall_ms(&self) -> i64;
+    /// The time by which data expires. Code that deletes anything because of its age uses this instead of [`Clock::wall_ms`].
+    /// It is earlier while a node cannot tell whether its clock is right.
+    fn expiry_ms(&self) -> i64 {
+        self.wall_ms()
+    }
+    /// How far [`Clock::wall_ms`] is ahead of the machine's clock, which sets the modification times of files.
+    fn correction_ms(&self) -> i64 {
+        0
+    }
     /// Milliseconds since some fixed point of this process; never goes back. Timeouts are measured with it.
     fn monotonic_ms(&self) -> u64;
     /// Microseconds on the same scale, for latency metrics.

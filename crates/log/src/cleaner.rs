@@ -79,7 +79,10 @@ pub struct Cleaned {
 /// What decides over a record while segments are rewritten.
 struct Judge {
     map: OffsetMap,
+    /// The time from which new delete horizons count.
     now_ms: i64,
+    /// Delete horizons up to this time have passed.
+    expiry_ms: i64,
     delete_retention_ms: i64,
     producers: HashMap<i64, LastOfProducer>,
     transactions: Transactions,
@@ -101,7 +104,7 @@ impl Log {
         self.check_open()?;
         let config = self.config();
         let stable = self.last_stable_offset();
-        let now = self.world.clock.wall_ms();
+        let now = self.world.clock.expiry_ms();
         let segments: Vec<Arc<Segment>> = self.segments.read().values().cloned().collect();
         let active = segments.last().map_or(0, |segment| segment.base_offset);
         let start = self.log_start_offset();
@@ -149,6 +152,7 @@ impl Log {
             map: self.build_map(dirty, &transactions, dedupe_bytes, truncations)?,
             transactions,
             now_ms: self.world.clock.wall_ms(),
+            expiry_ms: self.world.clock.expiry_ms(),
             delete_retention_ms: config.delete_retention_ms,
             producers: self.active_producers(),
             removed: 0,
@@ -340,6 +344,8 @@ impl Log {
             self.remove_result(base)?;
             return Ok(None);
         }
+        let end = group.last().map_or(base, |last| self.end_offset_of(last));
+        self.allow_gaps_below(&mut writer, end)?;
         self.swap(&mut writer, group, &result, config).map_err(|error| self.fail(error))?;
         Ok(Some(result.size()))
     }
@@ -492,7 +498,7 @@ impl Judge {
             return Ok(Some(batch));
         }
         match header.delete_horizon_ms() {
-            Some(horizon) if self.now_ms < horizon => Ok(Some(batch)),
+            Some(horizon) if self.expiry_ms < horizon => Ok(Some(batch)),
             Some(_) => {
                 self.removed += 1;
                 Ok(self.emptied(&header))
@@ -514,8 +520,8 @@ impl Judge {
         // A record without a key has no place in a compacted log; it may be from before the policy was set.
         let Some(key) = record.key else { return false };
         let latest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
-        let lasting =
-            record.value.is_some() || header.delete_horizon_ms().is_none_or(|horizon| self.now_ms < horizon);
+        let lasting = record.value.is_some()
+            || header.delete_horizon_ms().is_none_or(|horizon| self.expiry_ms < horizon);
         latest && lasting
     }
 

@@ -7,9 +7,11 @@ use crate::batch::Batch;
 use crate::epoch_check::EpochComparison;
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
+use crate::extent::Extent;
 use crate::integrity::GAPS_FILE;
 use crate::load::{EPOCHS_FILE, remove_file, remove_segment_files};
 use crate::marker::MarkerOutcome;
+use crate::notice::Notice;
 use crate::partition_log::{Log, LogOptions};
 use crate::scan::{HeaderScan, Step};
 use crate::segment::{
@@ -17,6 +19,7 @@ use crate::segment::{
 };
 use crate::segment_ends::SegmentEnd;
 use crate::set_aside::{self, PART_SUFFIX};
+use crate::writers::{self, WriterSpans};
 use base::OpenMode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -102,6 +105,12 @@ pub struct Examined {
     /// Files of work that was not finished, and indexes without their segment.
     leftovers: Vec<PathBuf>,
     pub(crate) has_set_aside: bool,
+    /// Whether the leader epoch checkpoint cannot be parsed, so that the epochs come from reading all segments.
+    pub(crate) has_corrupt_epochs: bool,
+    pub(crate) writers: WriterSpans,
+    pub(crate) extent_markers: Vec<Extent>,
+    /// The base offsets of the indexes without a segment.
+    pub(crate) orphaned_indexes: BTreeSet<i64>,
 }
 
 impl Log {
@@ -126,12 +135,12 @@ impl Log {
         trust: Trust,
         wrong_epoch_at: Option<i64>,
     ) -> Result<Examined, LogError> {
-        let stored_epochs = match load_epochs(&options) {
-            Err(error @ LogError::BadFile { .. }) if trust != Trust::Flushed => {
+        let (stored_epochs, has_corrupt_epochs) = match load_epochs(&options) {
+            Err(error @ LogError::BadFile { .. }) => {
                 tracing::error!(%error, "rebuilding the leader epoch checkpoint from the log");
-                LeaderEpochs::default()
+                (LeaderEpochs::default(), true)
             }
-            result => result?,
+            result => (result?, false),
         };
         let end = options.log_start_offset.max(0);
         let mut examined = Examined {
@@ -153,6 +162,10 @@ impl Log {
             control_offsets: Vec::new(),
             leftovers: Vec::new(),
             has_set_aside: false,
+            has_corrupt_epochs,
+            writers: WriterSpans::default(),
+            extent_markers: Vec::new(),
+            orphaned_indexes: BTreeSet::new(),
         };
         let mut names = examined.names()?;
         if names.iter().any(|(_, name)| name.ends_with(SWAP_SUFFIX)) {
@@ -330,9 +343,18 @@ impl Examined {
                 Some((FileKind::Producers, base)) => {
                     self.snapshots.insert(base);
                 }
-                _ => self.segment_ends.extend(SegmentEnd::parse(name)),
+                Some((_, base)) => {
+                    self.orphaned_indexes.insert(base);
+                }
+                None if name == writers::FILE => self.writers = WriterSpans::load(&*world.disk, dir),
+                None => {
+                    self.segment_ends.extend(SegmentEnd::parse(name));
+                    self.extent_markers.extend(Extent::parse(name));
+                    Notice::restore(world, dir, name);
+                }
             }
         }
+        self.orphaned_indexes.retain(|base| !self.segments.contains_key(base));
         let is_left = |name: &str| match FileKind::parse(name) {
             Some((kind, base)) => kind != FileKind::Producers && !self.segments.contains_key(&base),
             None => [DELETED_SUFFIX, CLEANED_SUFFIX, PART_SUFFIX].iter().any(|end| name.ends_with(end)),
@@ -353,7 +375,7 @@ impl Examined {
         let mut before: Option<(u64, i64)> = None;
         for (index, segment) in segments.iter().enumerate() {
             let next_base = segments.get(index + 1).map(|next| next.base_offset);
-            if trust == Trust::Flushed && self.is_trusted(segment, next_base)? {
+            if trust == Trust::Flushed && !self.has_corrupt_epochs && self.is_trusted(segment, next_base)? {
                 before = None;
                 if next_base.is_none() {
                     self.end = segment.next_offset()?;
@@ -387,13 +409,19 @@ impl Examined {
     /// Whether a gap after a segment that ends at `offset` means that a power loss took its last batches, but not the
     /// next file. Compaction leaves the same gaps, so after any sign of it, present or past, only a recorded end counts.
     fn is_lost_tail(&self, segment: &Segment, offset: i64) -> bool {
-        let LogOptions { config, clean_shutdown, recovery_point, world, dir, .. } = &self.options;
-        let may_have_gaps =
-            config.cleanup.compact || self.has_gaps || world.disk.exists(&dir.join(GAPS_FILE));
+        let LogOptions { clean_shutdown, recovery_point, .. } = &self.options;
         let was_longer = |end: &SegmentEnd| end.base_offset == segment.base_offset && end.end_offset > offset;
         !clean_shutdown
             && offset >= *recovery_point
-            && (!may_have_gaps || self.segment_ends.iter().any(was_longer))
+            // The segment is complete if the next one began at its end and was deleted.
+            && !self.orphaned_indexes.contains(&offset)
+            && (!self.may_have_gaps() || self.segment_ends.iter().any(was_longer))
+    }
+
+    /// Whether there is any sign of compaction.
+    pub(crate) fn may_have_gaps(&self) -> bool {
+        let LogOptions { config, world, dir, .. } = &self.options;
+        config.cleanup.compact || self.has_gaps || world.disk.exists(&dir.join(GAPS_FILE))
     }
 
     /// Reads a segment. Returns where it ends, and the offset that is due there.
@@ -520,9 +548,10 @@ impl Examined {
         Ok(())
     }
 
-    fn remove_leftovers(&self) -> Result<(), LogError> {
-        self.leftovers.iter().try_for_each(|path| remove_file(&self.options.world, path))?;
-        if self.leftovers.is_empty() { Ok(()) } else { self.sync_dir() }
+    pub(crate) fn remove_leftovers(&mut self) -> Result<(), LogError> {
+        let leftovers = std::mem::take(&mut self.leftovers);
+        leftovers.iter().try_for_each(|path| remove_file(&self.options.world, path))?;
+        if leftovers.is_empty() { Ok(()) } else { self.sync_dir() }
     }
 
     /// Nothing behind damage can be kept: offsets would have a hole that was never compacted. The segments go before the damage does,

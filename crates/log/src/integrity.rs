@@ -11,6 +11,8 @@ use base::{Counter, Mutex, OpenMode};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 const NO_CORRUPTION: i64 = i64::MIN;
+/// The kind of the problem that a corrupt replica raises.
+const PROBLEM: &str = "replica_corrupt";
 /// An empty file that says that the log has been given batches with gaps between them, as a follower of a compacted log is.
 pub(crate) const GAPS_FILE: &str = ".zoolog_offset_gaps";
 
@@ -18,6 +20,10 @@ pub(crate) const GAPS_FILE: &str = ".zoolog_offset_gaps";
 pub(crate) struct Integrity {
     /// The lowest offset that could not be read. It counts only from the log start offset on.
     corrupt_offset: AtomicI64,
+    /// Whether the problem is raised.
+    is_reported: AtomicBool,
+    /// Whether the log has a leader epoch that its partition has not reached, so that a repair may remove another history.
+    pub(crate) has_future_epoch: AtomicBool,
     /// Records below this offset were written by an earlier process.
     pub(crate) inherited_end: AtomicI64,
     /// Whether a transactional batch has been read from the files.
@@ -35,6 +41,8 @@ impl Integrity {
     pub(crate) fn new(log_end: i64, has_set_aside: bool) -> Integrity {
         Integrity {
             corrupt_offset: NO_CORRUPTION.into(),
+            is_reported: false.into(),
+            has_future_epoch: false.into(),
             inherited_end: log_end.into(),
             has_transactions: false.into(),
             has_set_aside: has_set_aside.into(),
@@ -42,14 +50,6 @@ impl Integrity {
             corruptions: Counter::default(),
             committed_truncations: Counter::default(),
             scrubbed_bytes: Counter::default(),
-        }
-    }
-
-    /// Everything from `offset` on has been removed. The append lock is held.
-    pub(crate) fn note_truncation(&self, offset: i64) {
-        self.inherited_end.fetch_min(offset, Ordering::AcqRel);
-        if self.corrupt_offset.load(Ordering::Acquire) >= offset {
-            self.corrupt_offset.store(NO_CORRUPTION, Ordering::Release);
         }
     }
 
@@ -129,6 +129,38 @@ impl Log {
                 partition = %self.partition, offset, %error,
                 "a replica is corrupt; it is fetched again if another in-sync replica exists. Check the disk"
             );
+            self.report_corruption();
+        }
+    }
+
+    /// Everything from `offset` on has been removed. The append lock is held.
+    pub(crate) fn note_truncation(&self, offset: i64) {
+        self.integrity.inherited_end.fetch_min(offset, Ordering::AcqRel);
+        if self.integrity.corrupt_offset.load(Ordering::Acquire) >= offset {
+            self.integrity.corrupt_offset.store(NO_CORRUPTION, Ordering::Release);
+            self.clear_corruption_report();
+        }
+    }
+
+    /// Raises or clears the problem of a corrupt replica. The append lock is held.
+    pub(crate) fn report_corruption(&self) {
+        let is_replica = self.contiguous_from.load(Ordering::Acquire) != i64::MAX;
+        let Some(offset) = self.corrupt_offset().filter(|_| is_replica) else {
+            return self.clear_corruption_report();
+        };
+        let message = format!(
+            "the replica of {} in {} has missing or corrupt records at offset {offset}; it is fetched again if another \
+             in-sync replica exists, otherwise restore the segment",
+            self.partition,
+            self.dir.display()
+        );
+        self.world.problems.raise(PROBLEM, &self.dir.to_string_lossy(), message);
+        self.integrity.is_reported.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn clear_corruption_report(&self) {
+        if self.integrity.is_reported.swap(false, Ordering::AcqRel) {
+            self.world.problems.clear(PROBLEM, &self.dir.to_string_lossy());
         }
     }
 
@@ -138,6 +170,7 @@ impl Log {
         if let Some(entry) = self.leader_epochs().iter().find(|entry| entry.epoch > current_epoch) {
             let reason =
                 format!("it has leader epoch {}, but the partition is in epoch {current_epoch}", entry.epoch);
+            self.integrity.has_future_epoch.store(true, Ordering::Release);
             self.record_corruption(entry.start_offset, &LogError::corrupt(&self.dir, 0, reason));
         }
     }
@@ -201,10 +234,16 @@ impl Log {
     }
 
     /// Whether a batch may be from an epoch that the checkpoint dropped when a lower one began, as after a forced quorum or a restore of
-    /// older znodes. Such batches come last in the range of `expected`, and are intact.
-    fn is_superseded_epoch(&self, epoch: i32, expected: i32, following: Option<BatchHeader>) -> bool {
+    /// older znodes. Such batches come last in the range of `expected`, are intact, and were not written in that epoch.
+    fn is_superseded_epoch(
+        &self,
+        header: &BatchHeader,
+        expected: i32,
+        following: Option<BatchHeader>,
+    ) -> bool {
         let next = self.epochs.read().entries().iter().map(|entry| entry.epoch).find(|next| *next > expected);
-        next.is_some_and(|next| epoch >= next)
+        next.is_some_and(|next| header.partition_leader_epoch >= next)
+            && self.writers.read().at(header.base_offset, expected).is_none()
             && following.is_none_or(|header| header.partition_leader_epoch != expected)
     }
 
@@ -218,7 +257,7 @@ impl Log {
             if let Some(expected) = self.epoch_at(header.base_offset)
                 && epoch != expected
                 && epoch != NO_LEADER_EPOCH
-                && !self.is_superseded_epoch(epoch, expected, scan.following_header()?)
+                && !self.is_superseded_epoch(header, expected, scan.following_header()?)
             {
                 let reason =
                     format!("a batch has leader epoch {epoch}, but leader-epoch-checkpoint says {expected}");
@@ -232,6 +271,9 @@ impl Log {
                     return Ok(bytes);
                 }
             }
+        }
+        if *offset < end_offset && self.is_current(&segment) {
+            self.check_gap(*offset..end_offset)?;
         }
         *offset = end_offset.max(*offset);
         Ok(bytes)

@@ -19,14 +19,21 @@ use std::sync::{Arc, OnceLock};
 /// The file with the leader epochs.
 pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
 
+impl LogOptions {
+    pub(crate) fn create_dir(&self) -> Result<(), LogError> {
+        let LogOptions { world, dir, .. } = self;
+        // Even for an existing directory, creating takes a lock on the log directory, which all startup threads share.
+        if world.disk.exists(dir) {
+            return Ok(());
+        }
+        world.disk.create_dir_all(dir).map_err(|error| LogError::io("creating", dir, error))
+    }
+}
+
 impl Log {
     /// Opens or creates a partition's folder. That a new folder is there is the caller's to make durable, once for many of them.
     pub fn open(options: LogOptions) -> Result<Log, LogError> {
-        let LogOptions { world, dir, .. } = &options;
-        // Even in vain, creating takes a lock of the data folder, which all threads of a start share.
-        if !world.disk.exists(dir) {
-            world.disk.create_dir_all(dir).map_err(|error| LogError::io("creating", dir, error))?;
-        }
+        options.create_dir()?;
         Log::examine(options, Trust::Flushed)?.open()
     }
 
@@ -36,6 +43,7 @@ impl Log {
             let fresh = self.create_segment(&config, self.log_end_offset())?;
             self.segments.write().insert(fresh.base_offset, fresh);
         }
+        self.forget_writers_from(self.log_end_offset())?;
         self.remove_segment_ends(|end| end <= self.flushed_offset() || end > self.log_end_offset())?;
         self.active().aborted.trust_from(self.log_end_offset());
         // Appending compares with the largest timestamp so far.
@@ -70,7 +78,7 @@ impl Log {
         }
         self.find_last_aborted()?;
         self.remove_stray_snapshots(writer)?;
-        writer.producers.expire(self.world.clock.wall_ms(), expiration);
+        writer.producers.expire(self.world.clock.expiry_ms(), expiration);
         self.update_first_unstable(writer);
         Ok(())
     }
@@ -146,6 +154,7 @@ impl Log {
         let _cleaning = self.cleaning.lock();
         let _writer = self.writer.lock();
         let _flushing = self.flushing.lock();
+        self.clear_corruption_report();
         self.tail.lock().reset(self.log_end_offset());
     }
 }
@@ -164,6 +173,8 @@ impl Examined {
             stored_epochs,
             snapshots,
             segment_ends,
+            writers,
+            has_corrupt_epochs,
             ..
         } = self;
         let LogOptions { world, dir, .. } = &options;
@@ -175,7 +186,7 @@ impl Examined {
             log_end = log_start;
         }
         // What only falls off at the ends falls off again at every start until something else is saved, so it is not worth a flush.
-        let epochs_changed = epochs != stored_epochs;
+        let epochs_changed = epochs != stored_epochs || has_corrupt_epochs;
         epochs.truncate_from_end(log_end);
         epochs.truncate_from_start(log_start);
         let flushed = if options.clean_shutdown { log_end } else { options.recovery_point.min(log_end) };
@@ -190,6 +201,9 @@ impl Examined {
                 truncations: 0,
                 cut_to: i64::MAX,
                 unmarked: None,
+                has_unsaved_files: false,
+                extent: None,
+                last_header: None,
             }),
             flushing: Mutex::new(()),
             cleaning: Mutex::new(()),
@@ -197,6 +211,8 @@ impl Examined {
             segment_ends: Mutex::new(segment_ends),
             epochs: RwLock::new(epochs),
             epochs_unsaved: AtomicBool::new(false),
+            writers: RwLock::new(writers),
+            contiguous_from: AtomicI64::new(i64::MAX),
             tail: Mutex::new(TailCache::new(options.tail.clone(), log_end)),
             log_start: AtomicI64::new(log_start),
             log_end: AtomicI64::new(log_end),

@@ -4,15 +4,16 @@
 //! there, what the owner has declared committed, what is appended, and what survives a crash.
 //!
 //! Locks, in the order they may be taken: cleaning, writer (appends, truncation, deletion), flush, segments, then the short ones
-//! (tail, epochs, config). Readers take none of the first two.
+//! (tail, epochs, writers, config). Readers take none of the first two.
 use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::checkpoint::TopicPartition;
 use crate::config::{LogConfig, TimestampType};
 use crate::epochs::{EpochStart, LeaderEpochs};
 use crate::error::LogError;
+use crate::extent::TrackedExtent;
 use crate::guard::{Candidate, Guard};
-use crate::header::NO_TIMESTAMP;
+use crate::header::{BatchHeader, NO_TIMESTAMP};
 use crate::integrity::Integrity;
 use crate::marker::Marker;
 use crate::partition_dir::PartitionMetadata;
@@ -21,6 +22,7 @@ use crate::producer::{AppendOrigin, Claim, ProducerEntry, Producers};
 use crate::segment::{FileKind, SEGMENT_SIZE_MIN, Segment};
 use crate::segment_ends::SegmentEnd;
 use crate::tail::{TailBudget, TailCache};
+use crate::writers::WriterSpans;
 use base::reserve::{Priority, Reserve};
 use base::{Mutex, OpenMode, RwLock, World};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -91,6 +93,12 @@ pub(crate) struct Writer {
     pub(crate) cut_to: i64,
     /// The topic that the folder is still to be marked with.
     pub(crate) unmarked: Option<Uuid>,
+    /// Whether the files of `writers` and `extent` must be written before the next batch.
+    pub(crate) has_unsaved_files: bool,
+    /// `None` unless the log was opened as a replica.
+    pub(crate) extent: Option<TrackedExtent>,
+    /// The header of the last batch, if this process appended it.
+    pub(crate) last_header: Option<BatchHeader>,
 }
 
 impl Writer {
@@ -116,6 +124,9 @@ pub struct Log {
     /// Whether epochs were begun that their file does not name yet. A flush writes them before it moves the recovery point, and what
     /// lies behind that is read again after a crash, so that no election has to wait for the medium.
     pub(crate) epochs_unsaved: AtomicBool,
+    pub(crate) writers: RwLock<WriterSpans>,
+    /// A gap between segments is corruption from this offset on.
+    pub(crate) contiguous_from: AtomicI64,
     pub(crate) tail: Mutex<TailCache>,
     pub(crate) log_start: AtomicI64,
     pub(crate) log_end: AtomicI64,
@@ -540,6 +551,9 @@ impl Log {
     /// Writes batches with final offsets; true if a segment was begun.
     fn write(&self, writer: &mut Writer, config: &LogConfig, batches: &[Batch]) -> Result<bool, LogError> {
         self.mark(writer)?;
+        if writer.has_unsaved_files {
+            self.save_unsaved_files(writer)?;
+        }
         let mut rest = batches;
         let mut rolled = false;
         while let Some(first) = rest.first() {
@@ -596,6 +610,7 @@ impl Log {
         if let Some(last) = group.last() {
             // Published before the end, so that no reader of committed data gets ahead.
             self.update_first_unstable(writer);
+            writer.last_header = Some(*last.header());
             self.log_end.store(last.header().next_offset(), Ordering::Release);
         }
         Ok(())
@@ -645,6 +660,12 @@ impl Log {
         base_offset: i64,
     ) -> Result<Arc<Segment>, LogError> {
         let old = self.active();
+        if base_offset > self.log_end_offset() {
+            match old.size() == 0 && self.segments.read().len() == 1 {
+                true => self.allow_start_at(writer, base_offset)?,
+                false => self.allow_gaps_below(writer, base_offset)?,
+            }
+        }
         let mut prepare = || {
             if old.size() > 0 {
                 old.seal()?;

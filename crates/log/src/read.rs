@@ -198,6 +198,10 @@ impl Log {
         let until = limits.until.min(end);
         let mut next = self.segment_at(offset).filter(|_| offset < until);
         while let Some(segment) = next {
+            if segment.base_offset > offset {
+                *reached = offset;
+                self.check_gap(offset..segment.base_offset)?;
+            }
             *reached = offset.max(segment.base_offset);
             let file = segment.lend();
             let Some(first) = segment.locate(offset)? else {

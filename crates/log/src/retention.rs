@@ -69,6 +69,7 @@ impl Log {
     fn raise_log_start(&self, offset: i64) {
         if offset > self.log_start.fetch_max(offset, Ordering::AcqRel) {
             self.epochs.write().truncate_from_start(offset);
+            self.report_corruption();
         }
     }
 
@@ -122,7 +123,12 @@ impl Log {
     /// The time from which a segment's age counts: its largest timestamp, or without one its last write.
     pub(crate) fn retention_timestamp(&self, segment: &Segment) -> Result<i64, LogError> {
         match segment.max_timestamp()?.timestamp {
-            ..0 => self.world.disk.modified_ms(segment.path()).map_err(|error| segment.io("reading", error)),
+            ..0 => {
+                let modified = self.world.disk.modified_ms(segment.path());
+                let modified_ms = modified.map_err(|error| segment.io("reading", error))?;
+                // A machine clock that is behind must not make the segment older.
+                Ok(modified_ms.saturating_add(self.world.clock.correction_ms().max(0)))
+            }
             newest => Ok(newest),
         }
     }
@@ -131,7 +137,7 @@ impl Log {
         if retention_ms < 0 {
             return Ok(0);
         }
-        let now = self.world.clock.wall_ms();
+        let now = self.world.clock.expiry_ms();
         let mut count = 0;
         for (segment, _) in self.removable() {
             if now.saturating_sub(self.retention_timestamp(&segment)?) <= retention_ms {
@@ -172,6 +178,7 @@ impl Log {
             segments.keys().nth(count.min(segments.len() - 1)).copied()
         };
         let Some(first_kept) = first_kept else { return Ok(()) };
+        self.allow_start_at(writer, first_kept)?;
         self.raise_log_start(first_kept);
         let removed = {
             let mut segments = self.segments.write();
@@ -189,7 +196,7 @@ impl Log {
     pub fn expire_producers(&self) {
         let expiration = self.config().producer_id_expiration_ms;
         let mut writer = self.writer.lock();
-        writer.producers.expire(self.world.clock.wall_ms(), expiration);
+        writer.producers.expire(self.world.clock.expiry_ms(), expiration);
         writer.producers.expire_guards(self.world.clock.monotonic_ms());
     }
 

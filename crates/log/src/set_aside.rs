@@ -3,6 +3,7 @@
 //! Invariant: the records are durably set aside before they leave the log. Whole segments are renamed, so that needs neither space nor a
 //! readable file.
 use crate::error::LogError;
+use crate::notice::Notice;
 use crate::partition_log::Log;
 use crate::segment::{FileKind, Segment, with_suffix};
 use base::reserve::Priority;
@@ -35,19 +36,56 @@ impl Log {
     pub fn truncate_and_set_aside(&self, offset: i64) -> Result<i64, LogError> {
         let (end, high_watermark) = (self.log_end_offset(), self.high_watermark());
         let first_removed = offset.max(self.log_start_offset());
-        // After a crash the checkpointed high watermark is lower than the one that the last process knew.
-        let keeps = first_removed < high_watermark.max(self.integrity.inherited_end.load(Ordering::Acquire));
-        let to = self.truncate(offset, keeps.then(|| self.world.clock.wall_ms()))?;
         if first_removed < high_watermark {
-            self.integrity.committed_truncations.add(1);
-            tracing::error!(
-                partition = %self.partition, end, to, high_watermark, directory = %self.dir.display(),
-                "truncated below the high watermark: the leader lacks committed records. They are kept in .set-aside files"
+            return self.set_aside_diverging(
+                offset,
+                "truncated below the high watermark: the leader lacks committed records",
             );
-        } else if to < end {
+        }
+        // After a crash the checkpointed high watermark is lower than the one that the last process knew.
+        let keeps = first_removed < self.integrity.inherited_end.load(Ordering::Acquire);
+        let to = self.truncate(offset, keeps.then(|| self.world.clock.wall_ms()))?;
+        if to < end {
             tracing::info!(partition = %self.partition, end, to, set_aside = keeps, "truncated records that the leader does not have");
         }
         Ok(to)
+    }
+
+    /// Truncates records that were acknowledged or belong to another history. They are set aside, logged, counted and reported
+    /// with [`Notice::RecordsSetAside`]. Returns the new log end offset.
+    ///
+    /// # Errors
+    /// If there is no space for a copy, the log stays as it is.
+    pub fn set_aside_diverging(&self, offset: i64, reason: &str) -> Result<i64, LogError> {
+        let (end, high_watermark) = (self.log_end_offset(), self.high_watermark());
+        self.report_set_aside(offset, reason);
+        let to = self.truncate(offset, Some(self.world.clock.wall_ms()))?;
+        self.integrity.committed_truncations.add(1);
+        tracing::error!(
+            partition = %self.partition, end, to, high_watermark, directory = %self.dir.display(),
+            "{reason}. They are kept in .set-aside files"
+        );
+        Ok(to)
+    }
+
+    /// Writes the notice for the records from `offset` on. It precedes their removal, so that a crash cannot hide that.
+    pub fn report_set_aside(&self, offset: i64, reason: &str) {
+        let (first, end) = (offset.max(self.log_start_offset()), self.log_end_offset());
+        if first < end {
+            let text =
+                format!("offsets {first} to {} of {} were set aside ({reason})", end - 1, self.partition);
+            Notice::RecordsSetAside.report(&self.world, &self.dir, &text);
+        }
+    }
+
+    /// Reports that the log continues as leader without the acknowledged records that it had up to `former_end`.
+    pub fn report_lost_records(&self, former_end: i64) {
+        let (first, last) = (self.log_end_offset(), former_end - 1);
+        let text =
+            format!("offsets {first} to {last} of {} are lost, and new records reuse them", self.partition);
+        self.integrity.committed_truncations.add(1);
+        tracing::error!(directory = %self.dir.display(), "{text}: no in-sync replica has these acknowledged records");
+        Notice::RecordsLost.report(&self.world, &self.dir, &text);
     }
 
     /// From where a corrupt log must be fetched again: the start of the corrupt segment. For a compacted log it is the log start, because the
@@ -62,6 +100,9 @@ impl Log {
     /// Sets aside everything from `offset` on, which is a [`Log::refetch_offset`].
     pub fn set_corrupt_segments_aside(&self, offset: i64) -> Result<(), LogError> {
         let end = self.log_end_offset();
+        if self.integrity.has_future_epoch.swap(false, Ordering::AcqRel) {
+            self.report_set_aside(offset, "they include a leader epoch that the partition has not reached");
+        }
         let to = self.truncate(offset, Some(self.world.clock.wall_ms()))?;
         self.integrity.committed_truncations.add(1);
         tracing::error!(

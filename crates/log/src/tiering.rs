@@ -80,7 +80,7 @@ impl Log {
         Ok(())
     }
 
-    fn flush_rolled_if_space(&self) -> Result<(), LogError> {
+    pub(crate) fn flush_rolled_if_space(&self) -> Result<(), LogError> {
         match self.flush_rolled() {
             Err(error) if !error.is_out_of_space() || self.offline_reason().is_some() => Err(error),
             _ => Ok(()),

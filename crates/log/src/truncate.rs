@@ -3,6 +3,7 @@
 //! Invariant: what was taken back is durably gone before anything else is appended. If it came back behind newer batches when the
 //! power goes, the log would pass for one of the newer epoch while it holds what an older leader wrote.
 use crate::error::LogError;
+use crate::extent::Extent;
 use crate::partition_log::{Log, Writer};
 use crate::segment::FileKind;
 use crate::tiering::ProducerSnapshot;
@@ -52,6 +53,7 @@ impl Log {
 
     fn cut(&self, writer: &mut Writer, offset: i64, aside_ms: Option<i64>) -> Result<(), LogError> {
         writer.truncations += 1;
+        writer.last_header = None;
         if self.last_aborted.load(Ordering::Acquire) >= offset {
             // An aborted transaction is about to be open again. Until it is known which, nothing is stable.
             self.first_unstable.store(i64::MIN, Ordering::Release);
@@ -94,14 +96,16 @@ impl Log {
         active.max_timestamp()?;
         // The log may start within the batch that went.
         self.set_end(active.next_offset()?.max(self.log_start_offset()))?;
-        writer.cut_to = writer.cut_to.min(self.log_end_offset());
+        let end = self.log_end_offset();
+        writer.cut_to = writer.cut_to.min(end);
+        self.change_extent(writer, |extent| Extent { contiguous: extent.contiguous.min(end), ..extent })?;
         self.load_producers(writer)
     }
 
     /// Lowers the log end, and whatever can't lie behind it.
     fn set_end(&self, end: i64) -> Result<(), LogError> {
         self.log_end.store(end, Ordering::Release);
-        self.integrity.note_truncation(end);
+        self.note_truncation(end);
         self.flushed.fetch_min(end, Ordering::AcqRel);
         self.high_watermark.fetch_min(end, Ordering::AcqRel);
         self.tail.lock().reset(end);
@@ -109,6 +113,7 @@ impl Log {
     }
 
     fn forget_epochs_from(&self, end: i64) -> Result<(), LogError> {
+        self.forget_writers_from(end)?;
         let mut epochs = self.epochs.write();
         if epochs.truncate_from_end(end) { self.save_epochs(&epochs) } else { Ok(()) }
     }
@@ -130,6 +135,8 @@ impl Log {
         producers: Option<&ProducerSnapshot>,
     ) -> Result<(), LogError> {
         writer.truncations += 1;
+        writer.last_header = None;
+        self.allow_start_at(writer, self.log_end_offset().max(offset))?;
         let config = self.config();
         self.tail.lock().reset(offset);
         let mut old: Vec<Arc<_>> = self.segments.read().values().cloned().collect();
@@ -154,14 +161,16 @@ impl Log {
         let fresh = self.create_segment(&config, offset)?;
         self.sync_dir()?;
         self.remove_segment_ends(|_| true)?;
+        self.forget_writers_from(i64::MIN)?;
         *self.segments.write() = [(offset, fresh)].into();
         self.log_start.store(offset, Ordering::Release);
-        self.integrity.note_truncation(0);
+        self.note_truncation(0);
         self.high_watermark.store(offset, Ordering::Release);
         self.flushed.store(offset, Ordering::Release);
         self.log_end.store(offset, Ordering::Release);
         self.tail.lock().reset(offset);
         writer.cut_to = writer.cut_to.min(offset);
+        self.change_extent(writer, |_| Extent::starting_at(offset))?;
         writer.producers.clear();
         self.last_aborted.store(-1, Ordering::Release);
         self.update_first_unstable(writer);

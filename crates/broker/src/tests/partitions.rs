@@ -371,7 +371,7 @@ async fn a_topic_created_again_gets_nothing_of_a_log_that_could_not_be_opened() 
     let epochs = node.folder.path().join("data0").join("t-0").join("leader-epoch-checkpoint");
     drop(node);
     let whole = std::fs::read(&epochs).expect("a stop writes it");
-    std::fs::write(&epochs, "nonsense").expect("the disk works");
+    make_unreadable(&epochs);
     let node = setup.start().await;
     assert_eq!(node.broker.partition_counts(), (0, 1));
     // What was in the way goes, as when a full disk has room again.
@@ -444,9 +444,15 @@ async fn unopened(start: i64) -> (Setup, Node, std::path::PathBuf) {
     node.broker.shutdown().await;
     let epochs = node.folder.path().join("data0").join("t-0").join("leader-epoch-checkpoint");
     drop(node);
-    std::fs::write(&epochs, "nonsense").expect("the disk works");
+    make_unreadable(&epochs);
     let node = setup.start().await;
     (setup, node, epochs)
+}
+
+/// Makes a checkpoint too large to be read, so that its log cannot be opened.
+fn make_unreadable(checkpoint: &std::path::Path) {
+    let file = std::fs::File::create(checkpoint).expect("the disk works");
+    file.set_len(1 << 30).expect("the disk works");
 }
 
 #[tokio::test]

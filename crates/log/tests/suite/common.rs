@@ -264,7 +264,19 @@ impl Bench {
     }
 
     pub(crate) fn try_open(&self, clean_shutdown: bool, recovery_point: i64) -> Result<Log, log::LogError> {
-        Log::open(LogOptions {
+        Log::open(self.options(clean_shutdown, recovery_point))
+    }
+
+    /// Opens the log as a broker does.
+    pub(crate) fn open_replica(&self, clean_shutdown: bool, recovery_point: i64) -> Log {
+        let log =
+            Log::open_replica(self.options(clean_shutdown, recovery_point), true).expect("the log opens");
+        log.advance_high_watermark(log.log_end_offset());
+        log
+    }
+
+    pub(crate) fn options(&self, clean_shutdown: bool, recovery_point: i64) -> LogOptions {
+        LogOptions {
             world: self.world.clone(),
             dir: self.log_path(),
             partition: TopicPartition::new("events", 0),
@@ -274,7 +286,7 @@ impl Bench {
             log_start_offset: 0,
             high_watermark: 0,
             tail: self.tail.clone(),
-        })
+        }
     }
 
     pub(crate) fn open(&self) -> Log {

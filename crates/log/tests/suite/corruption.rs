@@ -54,12 +54,8 @@ fn no_byte_of_a_segment_gives_a_wrong_read_or_escapes_the_scrub() {
     for (position, (victim, at)) in bytes.enumerate().filter(|(_, (_, at))| *at < 28 || at % 7 == 0) {
         flip(&path, position);
         let log = reopen(&bench);
-        // A higher epoch in the last batch of an epoch or a segment can be legitimate: see the next test.
-        let is_last = victim + 2 == bases[2] || log.epoch_at(victim + 2) != log.epoch_at(victim);
-        if !(is_last && EPOCH.contains(&at)) {
-            assert!(scrub(&log).is_err(), "byte {at} at offset {victim}");
-            assert_eq!(log.refetch_offset(), Some(bases[1]));
-        }
+        assert!(scrub(&log).is_err(), "byte {at} at offset {victim}");
+        assert_eq!(log.refetch_offset(), Some(bases[1]));
         let log = reopen(&bench);
         for offset in (bases[1]..bases[2]).filter(|_| !EPOCH.contains(&at)) {
             for max_bytes in [1, 1 << 20] {
@@ -89,6 +85,7 @@ fn leader_epochs_that_went_back_with_the_metadata_are_not_corruption() {
     let bench = Bench::new();
     let log = bench.open();
     for epoch in [0, 5, 5, 6, 2] {
+        log.add_writers([log::WriterSpan { start_offset: 0, epoch, writer_id: 1 }]);
         log.append(batch(&["a"]), epoch, AppendOrigin::Client).unwrap();
     }
     scrub(&log).unwrap();

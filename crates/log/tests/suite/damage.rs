@@ -16,7 +16,9 @@ pub(crate) fn filled(count: i64, segment_bytes: u64) -> (Bench, Vec<(i64, String
     let log = bench.open();
     for value in 0..count {
         let batch = batch_at(NOW + value, &[&format!("value {value}"), "x"]);
-        log.append(batch, (value / 7) as i32, AppendOrigin::Client).expect("append");
+        let epoch = (value / 7) as i32;
+        log.add_writers([log::WriterSpan { start_offset: 0, epoch, writer_id: 1 }]);
+        log.append(batch, epoch, AppendOrigin::Client).expect("append");
     }
     log.flush().expect("flush");
     let before = contents(&log, 0);

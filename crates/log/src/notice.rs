@@ -1,0 +1,89 @@
+//! Notices: losses that an operator must acknowledge.
+//!
+//! A notice is a text file in a partition directory, with one line for each event. Invariant: the node reports a problem
+//! for as long as the file exists, also after a restart. The operator acknowledges the loss by deleting the file.
+use base::{OpenMode, World};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// A file of this size is replaced instead of extended.
+const BYTES_MAX: u64 = 64 << 10;
+
+/// The kind of a notice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notice {
+    /// Acknowledged or diverging records were removed from the log and kept in `.set-aside` files.
+    RecordsSetAside,
+    /// The log continues without acknowledged records that it once had.
+    RecordsLost,
+}
+
+impl Notice {
+    const ALL: [Notice; 2] = [Notice::RecordsSetAside, Notice::RecordsLost];
+
+    /// The kind of the problem.
+    pub fn kind(self) -> &'static str {
+        match self {
+            Notice::RecordsSetAside => "records_set_aside",
+            Notice::RecordsLost => "records_lost",
+        }
+    }
+
+    /// The notice's file in a partition directory.
+    pub fn path(self, dir: &Path) -> PathBuf {
+        dir.join(format!("{}.txt", self.kind()))
+    }
+
+    /// Adds a line to the notice in `dir`, durably, and raises the problem. `text` names the partition and the offsets.
+    /// The caller logs the event and counts it.
+    pub fn report(self, world: &World, dir: &Path, text: &str) {
+        if let Err(error) = self.append(world, dir, text) {
+            tracing::error!(file = %self.path(dir).display(), %error, "cannot record a loss for `zoolog status`");
+        }
+        self.raise(world, dir, text);
+    }
+
+    /// Raises the problem of a notice that an earlier process wrote, if `file_name` is one.
+    pub(crate) fn restore(world: &World, dir: &Path, file_name: &str) {
+        let kind = file_name.strip_suffix(".txt");
+        let Some(notice) = Notice::ALL.into_iter().find(|notice| kind == Some(notice.kind())) else { return };
+        let content = notice.read(world, dir);
+        notice.raise(world, dir, content.lines().last().unwrap_or("a log lacks acknowledged records"));
+    }
+
+    /// Clears the problems whose files have been deleted. It blocks on the disk if there are such problems.
+    pub fn clear_acknowledged(world: &World) {
+        for problem in world.problems.list() {
+            let notice = Notice::ALL.into_iter().find(|notice| notice.kind() == problem.kind);
+            if notice.is_some_and(|notice| !world.disk.exists(&notice.path(Path::new(&problem.subject)))) {
+                tracing::info!(kind = problem.kind, directory = problem.subject, "a loss was acknowledged");
+                world.problems.clear(problem.kind, &problem.subject);
+            }
+        }
+    }
+
+    fn read(self, world: &World, dir: &Path) -> String {
+        let content = world.disk.read_file(&self.path(dir), BYTES_MAX).unwrap_or_default();
+        String::from_utf8_lossy(&content).into_owned()
+    }
+
+    fn append(self, world: &World, dir: &Path, text: &str) -> io::Result<()> {
+        let (earlier, line) = (self.read(world, dir), format!("{text}\n"));
+        if earlier.ends_with(&line) {
+            return Ok(());
+        }
+        // The name is made durable first: an empty file still raises the problem if the disk has no space for the text.
+        let mode = if earlier.is_empty() { OpenMode::Truncate } else { OpenMode::ReadWrite };
+        let file = world.disk.open(&self.path(dir), mode)?;
+        world.disk.sync_dir(dir)?;
+        file.write_all_at(line.as_bytes(), file.length()?)?;
+        file.sync_data()
+    }
+
+    fn raise(self, world: &World, dir: &Path, text: &str) {
+        let path = self.path(dir);
+        let path = std::path::absolute(&path).unwrap_or(path);
+        let message = format!("{text}; to acknowledge this, delete {}", path.display());
+        world.problems.raise(self.kind(), &dir.to_string_lossy(), message);
+    }
+}
