@@ -36,6 +36,10 @@ const stalledUploads = ({ id, stalled_uploads: stalled }) => stalled?.partitions
   detail: `Segments of ${stalled.topics.join(", ")} stay on the disk. Check the node's log for "tiered storage".`,
 };
 
+const reported = ({ id, problems: own }) => (own ?? []).map(({ message }) => ({
+  tone: "bad", href: link("nodes", id), title: `Node ${id} needs attention`, detail: message,
+}));
+
 /** The problems in a response to `overview`, the most severe first. */
 export function problems({ has_quorum, voters, missing, nodes, kafka }) {
   const own = link("nodes", me.node);
@@ -46,6 +50,7 @@ export function problems({ has_quorum, voters, missing, nodes, kafka }) {
     },
     ...(has_quorum ? missing : []).map((detail) => ({ tone: "bad", href: own, title: `Node ${me.node} is not ready`, detail })),
     has_quorum && !missing.length && me.sees_kafka && !kafka && { tone: "bad", href: own, title: `The broker of node ${me.node} does not respond` },
+    ...nodes.flatMap(reported),
     ...nodes.flatMap((node) => ofNode(node, has_quorum)),
     ...nodes.map(stalledUploads),
     ...STATES.map(({ state, field, label, tone, effect }) => kafka?.[field] > 0 && {

@@ -44,6 +44,12 @@ impl Problems {
         self.0.lock().insert(kind, subjects);
     }
 
+    /// The kinds that have current problems, each with their number.
+    pub fn counts(&self) -> Vec<(&'static str, usize)> {
+        let kinds = self.0.lock();
+        kinds.iter().map(|(kind, subjects)| (*kind, subjects.len())).filter(|(_, count)| *count > 0).collect()
+    }
+
     /// All current problems, ordered by kind and subject.
     pub fn list(&self) -> Vec<Problem> {
         let kinds = self.0.lock();
@@ -70,7 +76,7 @@ mod tests {
         let expected = Problem { kind: "disk", subject: "/a".to_owned(), message: "second".to_owned() };
         assert_eq!(problems.list(), [expected]);
         assert!(problems.clear("disk", "/a") && !problems.clear("disk", "/a"));
-        assert_eq!(problems.list(), []);
+        assert_eq!((problems.list(), problems.counts()), (vec![], vec![]));
     }
 
     #[test]
@@ -79,6 +85,6 @@ mod tests {
         problems.replace("many", (0..2 * SUBJECTS_MAX).map(|n| (n.to_string(), String::new())));
         assert!(!problems.raise("many", "more", String::new()));
         assert!(problems.raise("other", "", String::new()));
-        assert_eq!(problems.list().len(), SUBJECTS_MAX + 1);
+        assert_eq!(problems.counts(), [("many", SUBJECTS_MAX), ("other", 1)]);
     }
 }

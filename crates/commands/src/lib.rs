@@ -22,6 +22,7 @@ mod lines;
 mod lock;
 mod members;
 mod node;
+mod node_problems;
 mod node_state;
 mod output;
 mod partition;

@@ -1,6 +1,7 @@
 //! `status`: whether both protocols are served, every voter is present, and every partition has a leader and a full ISR.
 use crate::failure::{Failure, explained};
 use crate::members::look_at_members;
+use crate::node_problems::NodeProblems;
 use crate::output::{Output, counted, listed, note};
 use crate::partition::{self, Health};
 use crate::progress::Progress;
@@ -57,7 +58,11 @@ impl Status {
             facts["status"] = if problems.is_empty() { "well" } else { "unwell" }.into();
             facts["healthy"] = problems.is_empty().into();
             facts["problems"] = json!(problems);
-        } else if let Some(ids) = facts["brokers"].as_array() {
+        } else if let Some(fields) = facts.as_object_mut() {
+            // The lines on stderr have the same content.
+            fields.shift_remove("node_problems");
+        }
+        if let Some(ids) = facts["brokers"].as_array().filter(|_| !out.is_json) {
             facts["brokers"] =
                 format!("{} (ID{} {})", ids.len(), if ids.len() == 1 { "" } else { "s" }, listed(ids)).into();
             if let Some(rows) = facts["unhealthy_partitions"].as_array_mut() {
@@ -76,8 +81,9 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
     if !names_kafka && !names_zookeeper && context.target.has_address() {
         return Err(Failure::Usage("specify the cluster with --kafka or --zk".to_owned()));
     }
+    let mut reported = NodeProblems::default();
     if (names_kafka || !names_zookeeper)
-        && let Err(error) = look_at_kafka(&context.new_kafka(TIMEOUT)?, &mut findings).await
+        && let Err(error) = look_at_kafka(&context.new_kafka(TIMEOUT)?, &mut findings, &mut reported).await
     {
         findings.problems.push(explained(&error));
     }
@@ -87,7 +93,8 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
         let responses = join_all(ensemble.servers.iter().map(|server| look_at_server(server, &access))).await;
         for (server, response) in ensemble.servers.iter().zip(responses) {
             match response {
-                Ok(facts) => {
+                Ok((facts, response)) => {
+                    reported.add_kinds(&response);
                     if facts["mode"] == "leader" && findings.facts["nodes"].is_null() {
                         findings.problems.extend(missing_followers(server, &access).await);
                     }
@@ -98,10 +105,13 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
         }
         findings.facts["zookeeper"] = servers.into();
     }
+    // These name causes, and the other problems are often their effects.
+    findings.problems.splice(..0, reported.lines());
+    findings.facts["node_problems"] = reported.rows();
     Ok(findings)
 }
 
-async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), client::Error> {
+async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings, reported: &mut NodeProblems) -> Result<(), client::Error> {
     let cluster = kafka.cluster().await?;
     let count = |is_so: fn(&Partition) -> bool| {
         cluster.topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| is_so(partition)).count()
@@ -123,7 +133,7 @@ async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings) -> Result<(), cli
     unhealthy.sort_by_key(|(topic, it)| (it.leader >= 0, topic.starts_with("__")));
     problems.extend(replica_problems(&cluster, &unhealthy));
     let (members, (disks, of_disks)) =
-        tokio::join!(look_at_members(kafka, &cluster, facts), look_at_disks(kafka, &cluster));
+        tokio::join!(look_at_members(kafka, &cluster, facts), look_at_disks(kafka, &cluster, reported));
     problems.extend(members.into_iter().chain(of_disks));
     facts["disks"] = disks.into();
     facts["unhealthy_partitions"] = unhealthy.iter().map(|(topic, it)| partition::row(topic, it)).collect();
@@ -157,16 +167,19 @@ fn replica_problems(cluster: &Cluster, unhealthy: &[(&str, &Partition)]) -> Vec<
     nodes.chain(states).collect()
 }
 
-/// Returns a row for each disk, and a problem for each full disk and each broker that does not respond.
-async fn look_at_disks(kafka: &Kafka, cluster: &Cluster) -> (Vec<Value>, Vec<String>) {
+/// Returns a row for each disk, and a problem for each full disk and each broker that does not respond. Adds the brokers'
+/// own problems to `reported`.
+async fn look_at_disks(kafka: &Kafka, cluster: &Cluster, reported: &mut NodeProblems) -> (Vec<Value>, Vec<String>) {
     let (mut rows, mut problems) = (Vec::new(), Vec::new());
     let responses =
-        join_all(cluster.brokers.iter().map(|broker| kafka.data_directories(&broker.address))).await;
+        join_all(cluster.brokers.iter().map(|broker| kafka.storage_health(&broker.address))).await;
     for (broker, response) in cluster.brokers.iter().zip(responses) {
         if let Some(error) = response.as_ref().err().filter(|error| error.may_pass()) {
             problems.push(format!("node {} does not respond: {error}", broker.id));
         }
-        for dir in response.unwrap_or_default() {
+        let response = response.unwrap_or_default();
+        reported.add_details(broker.id, response.problems);
+        for dir in response.data_directories {
             let (node, path) = (broker.id, &*dir.path);
             if dir.is_full {
                 problems.push(format!(
@@ -195,14 +208,14 @@ async fn missing_followers(leader: &Address, access: &Access<ZooKeeperLogin>) ->
         .then(|| format!("voters are missing: only {present} of {voters} are in sync with {leader}"))
 }
 
-/// What a ZooKeeper server says of itself, or why it is unwell.
-async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Result<Value, String> {
+/// A ZooKeeper server's row and its response to `srvr`, or why it is unhealthy.
+async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Result<(Value, String), String> {
     let said = four_letters(server, access, "srvr").await.map_err(|error| explained(&error))?;
     let fact = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let number = |name| fact(name).and_then(|text| text.trim().parse::<u64>().ok());
     match fact("Mode") {
         Some("read-only") => Err(format!("{server} has lost contact with the quorum and is read-only")),
-        Some(mode) => Ok(json!({
+        Some(mode) => Ok((json!({
             "server": server.to_string(),
             "mode": mode,
             "znodes": number("Node count"),
@@ -210,7 +223,7 @@ async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Re
             "zxid": fact("Zxid"),
             "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
             "history_since": crate::history::oldest_time(server, access, fact("Zookeeper version")).await,
-        })),
+        }), said.clone())),
         None if said.contains("not currently serving") => {
             Err(format!("{server} is not serving requests: it has no leader"))
         }

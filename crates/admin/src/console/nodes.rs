@@ -22,6 +22,8 @@ use tokio::time::timeout;
 const ELECTIONS_MAX: usize = 12;
 /// How many topics with stalled uploads are named for each node.
 const STALLED_TOPICS_MAX: usize = 5;
+/// How many of its own problems are shown for each node.
+const PROBLEMS_MAX: usize = 10;
 /// The type of the control record with which a leader begins.
 const LEADER_CHANGE: [u8; 2] = 2_i16.to_be_bytes();
 
@@ -158,9 +160,10 @@ async fn rows(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
         }
     }
     row(&mut rows, own)["version"] = env!("CARGO_PKG_VERSION").into();
-    for (id, disks, stalled_uploads) in storage {
+    for (id, Storage { disks, stalled_uploads, problems }) in storage {
         row(&mut rows, id)["disks"] = disks;
         row(&mut rows, id)["stalled_uploads"] = stalled_uploads;
+        row(&mut rows, id)["problems"] = problems;
     }
     if covers_observers {
         rows.values_mut().for_each(|row| row["state"] = json!(Liveness::Unresponsive));
@@ -176,8 +179,15 @@ async fn rows(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
     rows.into_values().collect()
 }
 
-/// The data directories and stalled uploads of the brokers, or the directories of this node if it has no broker.
-async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Value, Value)> {
+/// The fields of a node's row that come from DescribeLogDirs.
+struct Storage {
+    disks: Value,
+    stalled_uploads: Value,
+    problems: Value,
+}
+
+/// The state of the brokers, or of this node if it has no broker.
+async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Storage)> {
     let sources = &asker.shown.sources;
     if sources.internal_connector.is_none() {
         let disk = sources.world.disk.clone();
@@ -188,7 +198,10 @@ async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Val
             });
             directories.collect::<Value>()
         });
-        return Vec::from_iter(own.await.map(|own| (sources.ensemble.config().node_id, own, Value::Null)));
+        let problems = sources.world.problems.list().into_iter().take(PROBLEMS_MAX);
+        let problems = problems.map(|it| json!({ "kind": it.kind, "message": it.message })).collect();
+        let own = Storage { disks: own.await.unwrap_or_default(), stalled_uploads: Value::Null, problems };
+        return vec![(sources.ensemble.config().node_id, own)];
     }
     let Some((brokers, metadata)) = describable(asker).zip(metadata) else { return Vec::new() };
     let mut requests = Vec::new();
@@ -201,7 +214,9 @@ async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Val
             let topics = health.remote_logs.chunk_by(|one, next| one.topic == next.topic);
             let topics: Value = topics.take(STALLED_TOPICS_MAX).map(|all| &*all[0].topic).collect();
             let stalled = json!({ "partitions": health.remote_logs.len(), "topics": topics });
-            Some((broker.id, directories.collect(), stalled))
+            let problems = health.problems.iter().take(PROBLEMS_MAX);
+            let problems = problems.map(|it| json!({ "kind": &*it.kind, "message": &*it.message })).collect();
+            Some((broker.id, Storage { disks: directories.collect(), stalled_uploads: stalled, problems }))
         }));
     }
     join_all(requests).await.into_iter().flatten().flatten().collect()

@@ -12,7 +12,17 @@ const INTEREST_WRITE: u8 = 4;
 pub(super) async fn server(frontend: &Frontend) -> String {
     let mut text = version_line();
     put_numbers(&mut text, frontend, frontend.role().await);
+    put_problems(&mut text, frontend);
     text
+}
+
+/// Adds a last line for `zoolog status` if the node has problems. It omits their subjects, because `srvr` needs no authentication.
+fn put_problems(text: &mut String, frontend: &Frontend) {
+    let kinds: Vec<&str> = frontend.world.problems.counts().into_iter().map(|(kind, _)| kind).collect();
+    if !kinds.is_empty() {
+        let node = frontend.ensemble.config().node_id;
+        text.push_str(&format!("Problems of node {node}: {}\n", kinds.join(", ")));
+    }
 }
 
 /// `stat`.
