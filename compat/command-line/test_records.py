@@ -14,10 +14,19 @@ from harness.waiting import wait_until
 def test_a_file_from_windows_gives_the_same_records(zoolog, name, encoding):
     saved = "\ufeffa\tKöln\r\nb\t2\r\n\r\n".encode(encoding)
     assert b"was created" in zoolog.run("write", name, "--keyed", "-p", 0, stdin=saved).stderr
-    assert zoolog.run("write", name, "-p", 0, stdin=saved).stderr == b""
+    (notice,) = zoolog.run("write", name, "-p", 0, stdin=saved).stderr.splitlines()
+    assert b"--input raw" in notice
     zoolog("write", name, "-p", 0, "--input", "raw", stdin=b"c\r\n\n")
     script = f"\ufeffread {name} -K =\r\n".encode(encoding)
     assert zoolog("shell", stdin=script) == "a=Köln\nb=2\na\tKöln\nb\t2\nc\r\n\n"
+
+
+@pytest.mark.parametrize("data", [b"a\r\n", b"a\n\n", b"\xef\xbb\xbfa\n", b"a\n\x1a"])
+def test_only_a_conversion_causes_a_notice(zoolog, name, data):
+    zoolog("topic", "create", name, "-p", 1)
+    assert zoolog.run("write", name, stdin=b"a\n\nb").stderr == b""
+    assert zoolog.run("write", name, stdin=data).stderr.count(b"--input raw") == 1
+    assert zoolog("read", name) == "a\n\nb\na\n"
 
 
 def test_invalid_input_is_named_and_not_written(zoolog, name):
@@ -27,7 +36,7 @@ def test_invalid_input_is_named_and_not_written(zoolog, name):
     ]:
         error = zoolog.fails(1, "write", name, "--input", "json", stdin=f'{{"value": "valid"}}\n{line}\n'.encode())
         assert "line 2" in error and cause in error
-    assert "UTF-16" in zoolog.fails(1, "write", name, stdin="ab\n".encode("utf-16-le"))
+    assert "UTF-16" in zoolog.fails(1, "write", name, "--input", "text", stdin="ab\n".encode("utf-16-le"))
     assert zoolog("read", name) == ""
     assert b"not as a tombstone" in zoolog.run("write", name, "--keyed", stdin=b"k\tnull\n").stderr
 
@@ -41,7 +50,8 @@ def test_json_copies_a_topic_losslessly(zoolog, servers, name):
     assert producer.flush(60) == 0
     dump = zoolog.run("read", name, "-o", "json").stdout
     for edited in (b"// exported\n" + dump, json.dumps([json.loads(it) for it in dump.splitlines()], indent=2).encode()):
-        assert "one JSON object per line" in zoolog.fails(1, "write", f"{name}-fewer", stdin=edited)
+        assert b"one JSON object per line" in zoolog.run("write", f"{name}-values", "-p", 0, stdin=edited).stderr
+        assert zoolog.run("read", f"{name}-values").stdout.endswith(edited.rstrip() + b"\n")
     zoolog("write", f"{name}-fewer", stdin=dump)
     zoolog("write", f"{name}-same", "--keep-partitions", stdin=dump)
 

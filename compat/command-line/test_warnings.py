@@ -31,21 +31,21 @@ def test_a_loss_of_records_is_named_before_it_happens(zoolog, name):
     assert b"last record of each key" in zoolog.run("topic", "set", name, "cleanup.policy=compact").stderr
 
 
-def test_a_setting_without_effect_is_rejected(node):
+def test_an_unknown_key_is_rejected_and_one_without_effect_is_stored(node):
     zoolog = Zoolog(ZOOLOG_ZK=node.zk, ZOOLOG_KAFKA=node.kafka)
     before = zoolog("config", "show")
     for setting, cause in [
-        ("num.partitons=3", "num.partitions?"), ("num.io.threads=16", "no effect"), ("tickTime=1", "restart"),
-        ("retention.ms=1", "topic set"),
+        ("num.partitons=3", "num.partitions?"), ("tickTime=1", "restart"), ("retention.ms=1", "topic set"),
     ]:
         assert cause in zoolog.fails(1, "config", "set", "message.max.bytes=5000", setting)
     assert zoolog("config", "show") == before
-    assert b"no effect" in zoolog.run("config", "set", "num.io.threads=16", "--force").stderr
+    assert b"no effect" in zoolog.run("config", "set", "num.io.threads=16").stderr
+    assert b"num.partitions?" in zoolog.run("config", "set", "num.partitons=3", "--force").stderr
     assert [zoolog.json("config", "set", "--unset", "num.io.threads")["changed"] for _ in range(2)] == [True, False]
     zoolog("config", "set", "--node", 0, "message.max.bytes=5000")
     assert b"node 0 keeps its own" in zoolog.run("config", "set", "message.max.bytes=6000").stderr
     assert b"no effect" in zoolog.run("topic", "create", "t", "local.retention.ms=1000").stderr
-    assert "no effect" in zoolog.fails(1, "topic", "set", "t", "local.retention.ms=1000")
+    assert b"no effect" in zoolog.run("topic", "set", "t", "local.retention.ms=2000").stderr
 
 
 def test_settings_of_zookeeper_groups_and_loggers(zoolog, name):

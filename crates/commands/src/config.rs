@@ -73,7 +73,7 @@ pub(crate) struct Changes {
     /// Resets a key to its default
     #[arg(long, alias = "delete-config", value_name = "KEY", value_delimiter = ',')]
     unset: Vec<String>,
-    /// Stores settings even if they are unknown or have no effect
+    /// Stores settings even if their keys are unknown
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -1,6 +1,7 @@
 //! Reads a stream as lines, in the encodings and with the line endings that editors and shells produce.
 //!
-//! Invariants: a complete line never waits for the next one. Ambiguous input is an error that names the cause.
+//! Invariants: a complete line never waits for the next one. Input that cannot be read as text is an error that names the cause, or
+//! is returned unchanged if the [`Mode`] allows that. Every conversion is reported.
 use bytes::{Buf as _, Bytes, BytesMut};
 use std::io::{self, Read};
 
@@ -17,41 +18,66 @@ enum Encoding {
     Utf16(fn([u8; 2]) -> u16),
 }
 
+/// What the input may be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Text, which is converted to UTF-8 without line endings.
+    Text,
+    /// The same, but input that is not text is returned unchanged.
+    TextOrBinary,
+    /// Bytes, which are never converted.
+    Raw,
+}
+
 /// A stream of lines.
 pub(crate) struct Lines<R> {
     source: R,
     delimiter: Vec<u8>,
-    /// Disables all conversions.
-    is_raw: bool,
+    /// [`Mode::TextOrBinary`] becomes [`Mode::Raw`] if the start of the input is not text.
+    mode: Mode,
     encoding: Encoding,
     undecoded: Vec<u8>,
+    /// The UTF-16 input that was decoded before the first line was returned, in case it proves to be binary.
+    original: Vec<u8>,
     text: BytesMut,
     /// How many bytes of `text` cannot start a delimiter.
     searched: usize,
     is_at_end: bool,
     /// The number of the last line returned, from 1.
     pub(crate) number: u64,
+    /// The first conversion that changed a byte.
+    pub(crate) conversion: Option<&'static str>,
+    /// Why input that may have been meant as text is returned unchanged.
+    pub(crate) fallback: Option<&'static str>,
 }
 
 impl<R: Read> Lines<R> {
     /// Lines of text that end with LF or CRLF.
     pub(crate) fn new(source: R) -> Lines<R> {
-        Lines::delimited(source, "\n", false)
+        Lines::delimited(source, "\n", Mode::Text)
     }
 
     /// `delimiter` must not be empty.
-    pub(crate) fn delimited(source: R, delimiter: &str, is_raw: bool) -> Lines<R> {
+    pub(crate) fn delimited(source: R, delimiter: &str, mode: Mode) -> Lines<R> {
         Lines {
             source,
             delimiter: delimiter.into(),
-            is_raw,
-            encoding: if is_raw { Encoding::Bytes } else { Encoding::Undetected },
+            mode,
+            encoding: if mode == Mode::Raw { Encoding::Bytes } else { Encoding::Undetected },
             undecoded: Vec::new(),
+            original: Vec::new(),
             text: BytesMut::new(),
             searched: 0,
             is_at_end: false,
             number: 0,
+            conversion: None,
+            fallback: None,
         }
+    }
+
+    /// Whether lines are returned with every byte unchanged.
+    pub(crate) fn is_raw(&self) -> bool {
+        self.mode == Mode::Raw
     }
 
     /// Whether the next line is available without blocking.
@@ -74,25 +100,53 @@ impl<R: Read> Lines<R> {
         let whole = self.text.split_to(end.unwrap_or(self.text.len())).freeze();
         self.text.advance(end.map_or(0, |_| self.delimiter.len()));
         (self.searched, self.number) = (0, self.number + 1);
-        let mut line = &whole[..];
-        if !self.is_raw {
-            // Concatenated files have a mark at the start of each part.
-            while let Some(rest) = line.strip_prefix(BYTE_ORDER_MARK) {
-                line = rest;
-            }
-            if end.is_none() {
-                line = if line == END_OF_FILE_MARK { &[] } else { line.strip_suffix(b"\n").unwrap_or(line) };
-            }
-            while let Some(rest) =
-                line.strip_suffix(b"\r").filter(|_| self.delimiter == b"\n" || end.is_none())
-            {
-                line = rest;
-            }
-            if self.number == 1 && end.is_none() && self.delimiter == b"\n" && line.contains(&b'\r') {
-                return Err(invalid("its lines end with CR; save it with LF or CRLF line endings"));
-            }
-        }
+        let line = self.trimmed(&whole, end.is_none())?;
         Ok((end.is_some() || !line.is_empty()).then(|| whole.slice_ref(line)))
+    }
+
+    /// Removes byte order marks and the line ending from a line of text. `is_last` means that no delimiter follows it.
+    fn trimmed<'a>(&mut self, whole: &'a [u8], is_last: bool) -> io::Result<&'a [u8]> {
+        let may_be_binary = self.mode == Mode::TextOrBinary && matches!(self.encoding, Encoding::Bytes);
+        if may_be_binary && self.number == 1 && is_binary(whole) {
+            self.mode = Mode::Raw;
+        }
+        if self.is_raw() {
+            return Ok(whole);
+        }
+        let (mut line, mut conversion) = (whole, None);
+        // Concatenated files have a mark at the start of each part.
+        while let Some(rest) = line.strip_prefix(BYTE_ORDER_MARK) {
+            (line, conversion) = (rest, Some("a byte order mark was removed"));
+        }
+        if is_last && line == END_OF_FILE_MARK {
+            (line, conversion) = (&[], Some("the final Ctrl-Z was removed"));
+        } else if let Some(rest) = line.strip_suffix(b"\n").filter(|_| is_last) {
+            (line, conversion) = (rest, Some("the final newline was removed"));
+        }
+        while let Some(rest) = line.strip_suffix(b"\r").filter(|_| self.delimiter == b"\n" || is_last) {
+            (line, conversion) = (rest, Some("carriage returns at the ends of lines were removed"));
+        }
+        if matches!(self.encoding, Encoding::Utf16(_)) {
+            conversion = Some("the input was converted from UTF-16 to UTF-8");
+        }
+        if self.number == 1 && is_last && self.delimiter == b"\n" && line.contains(&b'\r') {
+            self.fall_back("its lines end with CR; save it with LF or CRLF line endings")?;
+            return Ok(whole);
+        }
+        if conversion.is_some() && may_be_binary && is_binary(whole) {
+            return Ok(whole);
+        }
+        self.conversion = self.conversion.or(conversion);
+        Ok(line)
+    }
+
+    /// Handles input that cannot be read as text: stops all conversions if the mode allows that.
+    fn fall_back(&mut self, reason: &'static str) -> io::Result<()> {
+        if self.mode != Mode::TextOrBinary {
+            return Err(invalid(reason));
+        }
+        (self.mode, self.encoding, self.fallback) = (Mode::Raw, Encoding::Bytes, Some(reason));
+        Ok(())
     }
 
     /// The next line, which must be valid UTF-8.
@@ -118,36 +172,58 @@ impl<R: Read> Lines<R> {
         self.is_at_end = count == 0;
         self.undecoded.extend_from_slice(&buffer[..count]);
         if matches!(self.encoding, Encoding::Undetected) {
-            self.encoding = match self.undecoded[..] {
+            match self.undecoded[..] {
                 [0xff | 0xfe] if !self.is_at_end => return Ok(()),
                 [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-                    return Err(invalid("it is UTF-32; save it as UTF-8"));
+                    self.fall_back("it is UTF-32; save it as UTF-8")?
                 }
-                [0xff, 0xfe, ..] => Encoding::Utf16(u16::from_le_bytes),
-                [0xfe, 0xff, ..] => Encoding::Utf16(u16::from_be_bytes),
+                [0xff, 0xfe, ..] => self.encoding = Encoding::Utf16(u16::from_le_bytes),
+                [0xfe, 0xff, ..] => self.encoding = Encoding::Utf16(u16::from_be_bytes),
                 [b'\t'..=0xff, 0, b'\t'..=0xff, 0, ..] | [0, b'\t'..=0xff, 0, b'\t'..=0xff, ..] => {
-                    return Err(invalid("it looks like UTF-16 without a byte order mark; save it as UTF-8"));
+                    self.fall_back("it looks like UTF-16 without a byte order mark; save it as UTF-8")?;
                 }
                 [0x1f, 0x8b, 8, ..] | [b'P', b'K', 3, 4, ..] => {
-                    return Err(invalid("it is a gzip or zip file; decompress it"));
+                    self.fall_back("it is a gzip or zip file; decompress it")?
                 }
-                _ => Encoding::Bytes,
-            };
+                _ => self.encoding = Encoding::Bytes,
+            }
         }
-        let Encoding::Utf16(unit) = self.encoding else {
-            self.text.extend_from_slice(&self.undecoded);
-            self.undecoded.clear();
-            return Ok(());
-        };
+        if let Encoding::Utf16(unit) = self.encoding {
+            if self.decode_utf16(unit) {
+                return Ok(());
+            }
+            let reason = "it has a UTF-16 byte order mark but is not valid UTF-16";
+            // Once converted lines have been returned, the input can no longer be returned unchanged.
+            if self.number > 0 {
+                return Err(invalid(reason));
+            }
+            self.fall_back(reason)?;
+            (self.text, self.searched) = (BytesMut::from(&self.original[..]), 0);
+        }
+        self.text.extend_from_slice(&self.undecoded);
+        self.undecoded.clear();
+        Ok(())
+    }
+
+    /// Moves the complete characters from `undecoded` to `text`. Changes nothing and returns false if they are invalid.
+    fn decode_utf16(&mut self, unit: fn([u8; 2]) -> u16) -> bool {
         let mut units: Vec<u16> = self.undecoded.as_chunks::<2>().0.iter().copied().map(unit).collect();
         // The second half of a surrogate pair comes with the next read.
         units.pop_if(|last| (0xd800..0xdc00).contains(last));
-        self.undecoded.drain(..units.len() * 2);
-        let text = String::from_utf16(&units).ok().filter(|_| !self.is_at_end || self.undecoded.is_empty());
-        let text = text.ok_or_else(|| invalid("it has a UTF-16 byte order mark but is not valid UTF-16"))?;
+        let is_cut_off = self.is_at_end && self.undecoded.len() > units.len() * 2;
+        let Some(text) = String::from_utf16(&units).ok().filter(|_| !is_cut_off) else { return false };
         self.text.extend_from_slice(text.as_bytes());
-        Ok(())
+        let decoded = self.undecoded.drain(..units.len() * 2);
+        if self.number == 0 {
+            self.original.extend(decoded);
+        }
+        true
     }
+}
+
+/// Whether a line has control characters that text files and terminal output do not contain.
+fn is_binary(line: &[u8]) -> bool {
+    line.iter().any(|byte| matches!(byte, 0..=0x06 | 0x0e..=0x19 | 0x1c..=0x1f))
 }
 
 fn invalid(reason: &str) -> io::Error {
@@ -176,21 +252,46 @@ mod tests {
     }
 
     #[test]
-    fn ambiguous_input_is_an_error_unless_it_is_raw() {
+    fn input_that_is_not_text_is_an_error_or_stays_unchanged() {
         for (file, cause) in [
             (&b"a\0b\0"[..], "byte order mark"),
             (b"\xff\xfea", "not valid UTF-16"),
             (b"a\rb\r", "CR"),
             (b"\xff\xfe\0\0", "UTF-32"),
+            (b"\xff\xfeab\0\xdc", "not valid UTF-16"),
+            (b"\x1f\x8b\x08\r", "gzip"),
         ] {
             assert!(all(Lines::new(file)).expect_err("an error").to_string().contains(cause), "{cause}");
-            assert_eq!(all(Lines::delimited(file, "\n", true)).expect("lines"), [file]);
+            for mode in [Mode::Raw, Mode::TextOrBinary] {
+                assert_eq!(all(Lines::delimited(file, "\n", mode)).expect("lines"), [file]);
+            }
+        }
+    }
+
+    #[test]
+    fn only_text_is_converted_and_each_conversion_is_reported() {
+        for (file, expected, conversion) in [
+            (&b"a\nb"[..], &[&b"a"[..], b"b"][..], None),
+            (b"a\r\n\x01\r\n", &[b"a", b"\x01\r"], Some("carriage returns")),
+            (b"\x01\r\na\r\n", &[b"\x01\r", b"a\r"], None),
+            (b"\xef\xbb\xbfa\n", &[b"a"], Some("byte order mark")),
+            (b"\xff\xfea\0", &[b"a"], Some("UTF-16")),
+            (b"a\n\x1a", &[b"a"], Some("Ctrl-Z")),
+        ] {
+            let mut lines = Lines::delimited(file, "\n", Mode::TextOrBinary);
+            let found: Vec<Bytes> = std::iter::from_fn(|| lines.read().expect("a line")).collect();
+            assert_eq!(found, expected);
+            assert_eq!(lines.conversion.is_some(), conversion.is_some(), "{file:?}");
+            assert!(
+                lines.conversion.unwrap_or_default().contains(conversion.unwrap_or_default()),
+                "{file:?}"
+            );
         }
     }
 
     #[test]
     fn a_complete_line_does_not_wait_for_the_next() {
-        let mut lines = Lines::delimited(Read::chain(&b"a||b|"[..], &b"|c\n"[..]), "||", false);
+        let mut lines = Lines::delimited(Read::chain(&b"a||b|"[..], &b"|c\n"[..]), "||", Mode::Text);
         assert_eq!((lines.read().expect("a line"), lines.is_ready()), (Some("a".into()), false));
         assert_eq!(all(lines).expect("lines"), ["b", "c"]);
     }

@@ -1,7 +1,7 @@
 //! The part of `status` that shows the problems which nodes report about themselves.
 //!
 //! A broker gives the details to a client with DESCRIBE on the cluster. `srvr` lists only their kinds, because it needs no authentication.
-use kafka_wire::messages::describe_log_dirs::NodeProblem;
+use client::kafka::NodeProblem;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -39,10 +39,14 @@ impl NodeProblems {
         for ((node, kind), details) in &self.0 {
             lines.extend(details.iter().take(MESSAGES_MAX).map(|it| format!("node {node}: {}", it.message)));
             if details.is_empty() {
-                lines.push(format!("node {node} reports the problem {kind}; its log and its console have the details"));
+                lines.push(format!(
+                    "node {node} reports the problem {kind}; its log and its console have the details"
+                ));
             } else if details.len() > MESSAGES_MAX {
                 let more = details.len() - MESSAGES_MAX;
-                lines.push(format!("node {node}: {more} more of the kind {kind}; `zoolog status -o json` lists them"));
+                lines.push(format!(
+                    "node {node}: {more} more of the kind {kind}; `zoolog status -o json` lists them"
+                ));
             }
         }
         lines
@@ -52,9 +56,7 @@ impl NodeProblems {
     pub(crate) fn rows(&self) -> Value {
         let mut rows = Vec::new();
         for ((node, kind), details) in &self.0 {
-            let row = |it: Option<&NodeProblem>| {
-                json!({"node": node, "kind": kind, "subject": it.map(|it| &*it.subject), "message": it.map(|it| &*it.message)})
-            };
+            let row = |it: Option<&NodeProblem>| json!({"node": node, "kind": kind, "subject": it.map(|it| &*it.subject), "message": it.map(|it| &*it.message)});
             rows.extend(details.iter().map(Some).chain(details.is_empty().then_some(None)).map(row));
         }
         rows.into()
@@ -67,7 +69,8 @@ mod tests {
 
     #[test]
     fn a_kind_is_printed_only_if_its_details_are_unknown() {
-        let problem = |n: usize| NodeProblem { kind: "disk".into(), subject: "".into(), message: n.to_string().into() };
+        let problem =
+            |n: usize| NodeProblem { kind: "disk".into(), subject: "".into(), message: n.to_string().into() };
         let mut problems = NodeProblems::default();
         problems.add_kinds("Mode: leader\n");
         assert_eq!(problems.rows(), json!([]));
@@ -76,7 +79,10 @@ mod tests {
         let lines = problems.lines();
         assert!(lines[0].starts_with("node 2 reports the problem clock;"), "{lines:?}");
         assert_eq!(lines[1..3], ["node 2: 0", "node 2: 1"]);
-        assert!(matches!(&lines[6..], [last] if last.starts_with("node 2: 2 more of the kind disk")), "{lines:?}");
+        assert!(
+            matches!(&lines[6..], [last] if last.starts_with("node 2: 2 more of the kind disk")),
+            "{lines:?}"
+        );
         assert_eq!(problems.rows().as_array().map(Vec::len), Some(8));
     }
 }

@@ -1,6 +1,6 @@
 //! `read`: prints the records of a topic. `consume` has the variant that joins a group.
 use crate::failure::Failure;
-use crate::output::{Format, Output, warn};
+use crate::output::{Format, Output, note, warn};
 use crate::position::{self, Position};
 use crate::progress::Progress;
 use crate::record_schemas::Decoding;
@@ -95,6 +95,10 @@ pub(crate) struct Read {
     /// Whether the warning about a record with several lines was printed.
     #[arg(skip)]
     has_warned: Cell<bool>,
+
+    /// Whether the notice about decoded records in a pipe was printed.
+    #[arg(skip)]
+    has_reported_decoding: Cell<bool>,
 
     #[command(flatten)]
     pub(crate) target: Target,
@@ -214,6 +218,11 @@ impl Read {
     ) -> Result<(), Failure> {
         let record = &decoded.apply(*stored);
         let value = record.value.unwrap_or(NULL);
+        let replaces_bytes =
+            (decoded.key.is_some() || decoded.value.is_some()) && (!out.is_json || self.template.is_some());
+        if replaces_bytes && !out.is_terminal && !self.has_reported_decoding.replace(true) {
+            note("records with a schema ID are printed as JSON; --raw prints the stored bytes");
+        }
         if out.is_json {
             // JSON output keeps the stored bytes, so that `write` can copy them.
             let mut object = record_json::format(

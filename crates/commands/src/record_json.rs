@@ -28,13 +28,23 @@ pub(crate) fn format(topic: &str, partition: i32, record: &RecordView<'_>) -> Va
     object
 }
 
-/// Whether a JSON object has all the metadata fields that [`format`] writes. `None` if the line is not an object.
-pub(crate) fn is_record(line: &[u8]) -> Option<bool> {
-    let object: serde_json::Map<String, Value> = serde_json::from_slice(line).ok()?;
-    Some(METADATA_FIELDS.iter().all(|name| object.contains_key(*name)))
+/// Whether a line is exactly what `read -o json` prints for a record.
+pub(crate) fn is_printed_record(line: &[u8]) -> bool {
+    let Ok(object) = serde_json::from_slice::<Value>(line) else { return false };
+    let Some(fields) = object.as_object() else { return false };
+    let names = fields
+        .keys()
+        .map(|name| name.trim_end_matches("_base64"))
+        .filter(|name| !DECODED_FIELDS.contains(name));
+    names.eq(["topic", "partition", "offset", "timestamp", "key", "value", "headers"])
+        && object["topic"].is_string()
+        && ["partition", "offset", "timestamp"].iter().all(|name| object[name].is_i64())
+        && object["headers"].is_array()
+        && object.to_string().as_bytes() == line
+        && parse_object(&object).is_ok()
 }
 
-/// Whether text contains those fields in any layout.
+/// Whether text contains the metadata fields that [`format`] writes, in any layout.
 pub(crate) fn has_record_fields(text: &str) -> bool {
     METADATA_FIELDS.iter().all(|name| text.contains(&format!("\"{name}\":")))
 }
@@ -51,7 +61,11 @@ pub(crate) fn parse(line: &[u8]) -> Result<Record, String> {
         Ok(_) => format!("invalid JSON at column {}; expected one object per line", error.column()),
         Err(_) => "invalid UTF-8".to_owned(),
     })?;
-    let (key, value) = key_and_value(&object, &[&METADATA_FIELDS[..], &DECODED_FIELDS].concat())?;
+    parse_object(&object)
+}
+
+fn parse_object(object: &Value) -> Result<Record, String> {
+    let (key, value) = key_and_value(object, &[&METADATA_FIELDS[..], &DECODED_FIELDS].concat())?;
     let headers = match &object["headers"] {
         Value::Null => &[][..],
         Value::Array(headers) => headers,
@@ -62,9 +76,9 @@ pub(crate) fn parse(line: &[u8]) -> Result<Record, String> {
         Ok((key.ok_or("a header has no key")?, value))
     });
     Ok(Record {
-        partition: integer(&object, "partition", 0..=i32::MAX.into(), "a partition number")?
+        partition: integer(object, "partition", 0..=i32::MAX.into(), "a partition number")?
             .map(|it| it as i32),
-        timestamp: integer(&object, "timestamp", -1..=i64::MAX, "a Unix time in milliseconds")?,
+        timestamp: integer(object, "timestamp", -1..=i64::MAX, "a Unix time in milliseconds")?,
         key,
         value,
         headers: headers.collect::<Result<_, String>>()?,

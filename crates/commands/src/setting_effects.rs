@@ -18,7 +18,7 @@ pub(crate) fn is_tiered(settings: &[Setting], changes: &[Change]) -> bool {
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Applies changes, unless one of them would have no effect. Returns false if they only reset keys that were not set.
+/// Applies changes, unless one of them has an unknown key, and warns of those without effect. Returns false if they only reset keys that were not set.
 pub(crate) async fn apply(
     kafka: &Kafka,
     of: Resource<'_>,
@@ -26,9 +26,10 @@ pub(crate) async fn apply(
     is_forced: bool,
 ) -> Result<bool, Failure> {
     let (problems, is_zoolog) = problems(kafka, of, changes).await?;
-    if is_zoolog && !is_forced && !problems.is_empty() {
+    let has_unknown_key = changes.iter().any(|(key, value)| value.is_some() && is_unknown(of, key));
+    if is_zoolog && !is_forced && has_unknown_key {
         problems.iter().for_each(|problem| note(problem));
-        return Err(Failure::Failed("nothing was changed; --force stores such settings anyway".to_owned()));
+        return Err(Failure::Failed("nothing was changed; --force stores unknown keys anyway".to_owned()));
     }
     let own = match of {
         Resource::Topic(_) | Resource::Group(_) => Source::Topic,
@@ -81,16 +82,18 @@ pub(crate) async fn problems(
         Err(error) if error.is_missing() => Some(false),
         Err(_) => kafka.levels(&kafka.cluster_with(&[]).await?).await.map(|_| true),
     };
-    let is_unknown = |key: &str| {
-        matches!(of, Resource::Broker(_) | Resource::Cluster)
-            && settings::broker_config_or_listener_override(key).is_none()
-    };
     let texts = found.into_iter().filter_map(|(key, text)| match is_zoolog {
-        Some(false) if !is_unknown(key) => None,
-        None if !is_unknown(key) => Some(format!("on Zoolog, {text}")),
+        Some(false) if !is_unknown(of, key) => None,
+        None if !is_unknown(of, key) => Some(format!("on Zoolog, {text}")),
         _ => Some(text),
     });
     Ok((texts.collect(), is_zoolog == Some(true)))
+}
+
+/// Whether a key is not a broker setting. Brokers store such keys, but reject unknown keys of other resources themselves.
+fn is_unknown(of: Resource<'_>, key: &str) -> bool {
+    matches!(of, Resource::Broker(_) | Resource::Cluster)
+        && settings::broker_config_or_listener_override(key).is_none()
 }
 
 /// `others` are the settings on which the effect of `key` may depend.

@@ -111,7 +111,11 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
     Ok(findings)
 }
 
-async fn look_at_kafka(kafka: &Kafka, findings: &mut Findings, reported: &mut NodeProblems) -> Result<(), client::Error> {
+async fn look_at_kafka(
+    kafka: &Kafka,
+    findings: &mut Findings,
+    reported: &mut NodeProblems,
+) -> Result<(), client::Error> {
     let cluster = kafka.cluster().await?;
     let count = |is_so: fn(&Partition) -> bool| {
         cluster.topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| is_so(partition)).count()
@@ -169,7 +173,11 @@ fn replica_problems(cluster: &Cluster, unhealthy: &[(&str, &Partition)]) -> Vec<
 
 /// Returns a row for each disk, and a problem for each full disk and each broker that does not respond. Adds the brokers'
 /// own problems to `reported`.
-async fn look_at_disks(kafka: &Kafka, cluster: &Cluster, reported: &mut NodeProblems) -> (Vec<Value>, Vec<String>) {
+async fn look_at_disks(
+    kafka: &Kafka,
+    cluster: &Cluster,
+    reported: &mut NodeProblems,
+) -> (Vec<Value>, Vec<String>) {
     let (mut rows, mut problems) = (Vec::new(), Vec::new());
     let responses =
         join_all(cluster.brokers.iter().map(|broker| kafka.storage_health(&broker.address))).await;
@@ -209,21 +217,27 @@ async fn missing_followers(leader: &Address, access: &Access<ZooKeeperLogin>) ->
 }
 
 /// A ZooKeeper server's row and its response to `srvr`, or why it is unhealthy.
-async fn look_at_server(server: &Address, access: &Access<ZooKeeperLogin>) -> Result<(Value, String), String> {
+async fn look_at_server(
+    server: &Address,
+    access: &Access<ZooKeeperLogin>,
+) -> Result<(Value, String), String> {
     let said = four_letters(server, access, "srvr").await.map_err(|error| explained(&error))?;
     let fact = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let number = |name| fact(name).and_then(|text| text.trim().parse::<u64>().ok());
     match fact("Mode") {
         Some("read-only") => Err(format!("{server} has lost contact with the quorum and is read-only")),
-        Some(mode) => Ok((json!({
-            "server": server.to_string(),
-            "mode": mode,
-            "znodes": number("Node count"),
-            "connections": number("Connections"),
-            "zxid": fact("Zxid"),
-            "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
-            "history_since": crate::history::oldest_time(server, access, fact("Zookeeper version")).await,
-        }), said.clone())),
+        Some(mode) => Ok((
+            json!({
+                "server": server.to_string(),
+                "mode": mode,
+                "znodes": number("Node count"),
+                "connections": number("Connections"),
+                "zxid": fact("Zxid"),
+                "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
+                "history_since": crate::history::oldest_time(server, access, fact("Zookeeper version")).await,
+            }),
+            said.clone(),
+        )),
         None if said.contains("not currently serving") => {
             Err(format!("{server} is not serving requests: it has no leader"))
         }

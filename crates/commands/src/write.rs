@@ -1,9 +1,10 @@
 //! `write`: arguments or lines become records.
 //!
-//! Invariants: exit code 0 means that every record is acknowledged by the ISR; a line is sent without waiting for the next one.
+//! Invariants: exit code 0 means that every record is acknowledged by the ISR; a line is sent without waiting for the next one;
+//! input that is not stored byte for byte causes a notice.
 use crate::config::parse_setting;
 use crate::failure::{Failure, explained};
-use crate::lines::Lines;
+use crate::lines::{Lines, Mode};
 use crate::output::{Output, counted, note, warn};
 use crate::progress::Progress;
 use crate::record_json;
@@ -74,6 +75,10 @@ pub(crate) struct Write {
     /// The start of an input that was taken for text, to detect reformatted JSON records.
     #[arg(skip)]
     sample: Option<String>,
+
+    /// Whether JSON input was detected and not requested. Lines that `read` did not print are then values.
+    #[arg(skip)]
+    is_detected: bool,
 
     /// Whether a warning about the input was printed.
     #[arg(skip)]
@@ -153,18 +158,30 @@ impl Write {
         if is_typed {
             note("each line is a record; press Ctrl-D to finish");
         }
-        let is_raw = self.input == Some(Input::Raw);
-        let mut lines = Lines::delimited(io::stdin(), &self.delimiter, is_raw);
+        let mode = match self.input {
+            Some(Input::Raw) => Mode::Raw,
+            None if !self.encoding.is_active() => Mode::TextOrBinary,
+            _ => Mode::Text,
+        };
+        let mut lines = Lines::delimited(io::stdin(), &self.delimiter, mode);
+        let mut is_conversion_reported = false;
         let (mut progress, mut records) = (Progress::new(!is_typed), Vec::new());
         // Empty lines become records only if another line follows.
         let mut empty_lines = 0_u64;
         while let Some(line) = lines.read().map_err(|error| unreadable(writer, &error))? {
-            if (!is_raw || self.encoding.is_active())
+            if let Some(reason) = lines.fallback.take() {
+                warn(format!(
+                    "the input is stored unchanged, as binary data. If it is meant as text: {reason}"
+                ));
+                self.input = Some(Input::Raw);
+            }
+            let is_keyed = self.key_separator.is_some() && mode != Mode::Raw;
+            if (!lines.is_raw() || is_keyed || self.encoding.is_active())
                 && (line.is_empty() || (self.is_structured() && line.iter().all(|it| *it == b' ')))
             {
                 empty_lines += 1;
             } else {
-                self.detect_format(&line).map_err(|reason| stopped(writer, reason))?;
+                self.detect_format(&line);
                 let record = self.record(line, lines.number, writer)?;
                 let empty = (0..if self.is_structured() { 0 } else { empty_lines })
                     .map(|_| Record { value: Some(Bytes::new()), ..self.blank() });
@@ -176,12 +193,23 @@ impl Write {
                 }
                 empty_lines = 0;
             }
+            self.report_conversion(lines.conversion, &mut is_conversion_reported);
             if !lines.is_ready() {
                 send(writer, &std::mem::take(&mut records)).await?;
                 progress.show(|| format!("wrote {}", writer.written()));
             }
         }
+        let dropped = (empty_lines > 0).then_some("empty lines at the end were removed");
+        self.report_conversion(lines.conversion.or(dropped), &mut is_conversion_reported);
         send(writer, &records).await
+    }
+
+    /// Prints the first conversion of text. In JSON input, line endings and encodings are not part of the records.
+    fn report_conversion(&self, conversion: Option<&str>, is_reported: &mut bool) {
+        let is_text = self.input != Some(Input::Json) && !self.encoding.is_active();
+        if let Some(conversion) = conversion.filter(|_| is_text && !std::mem::replace(is_reported, true)) {
+            note(&format!("{conversion}; --input raw stores every byte unchanged"));
+        }
     }
 
     /// Whether a line has fields, so that a blank line cannot be a record.
@@ -189,29 +217,27 @@ impl Write {
         self.key_separator.is_some() || self.input == Some(Input::Json) || self.encoding.is_active()
     }
 
-    fn detect_format(&mut self, line: &[u8]) -> Result<(), &'static str> {
+    fn detect_format(&mut self, line: &[u8]) {
         if self.input.is_none() && self.key_separator.is_none() {
-            match record_json::is_record(line) {
-                Some(true) => {
-                    note(
-                        "the input is from `read -o json`, so its records are copied; --input text stores the lines instead",
-                    );
-                    self.input = Some(Input::Json);
-                }
-                Some(false) => {}
-                None => self.sample = Some(String::new()),
+            if record_json::is_printed_record(line) {
+                note(
+                    "the input is from `read -o json`, so its records are copied; --input text stores the lines instead",
+                );
+                (self.input, self.is_detected) = (Some(Input::Json), true);
+            } else {
+                self.sample = Some(String::new());
             }
         }
         self.input.get_or_insert(Input::Text);
         if let Some(sample) = self.sample.as_mut().filter(|it| it.len() < SAMPLE_BYTES) {
-            sample.push_str(&String::from_utf8_lossy(line));
+            sample.push_str(&String::from_utf8_lossy(&line[..line.len().min(SAMPLE_BYTES)]));
             if record_json::has_record_fields(sample) {
-                return Err(
-                    "the input resembles `read -o json`, but its first line is not a record; write one JSON object per line, or use --input text",
+                warn(
+                    "the input resembles `read -o json`, but each line is stored as a value; to copy records, give one JSON object per line and --input json",
                 );
+                self.sample = None;
             }
         }
-        Ok(())
     }
 
     fn record(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {
@@ -221,7 +247,9 @@ impl Write {
 
     fn parse_line(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {
         let blank = self.blank();
-        if self.input == Some(Input::Json) {
+        if self.is_detected && !record_json::is_printed_record(&line) {
+            self.warn_once(number, "is not from `read -o json` and is stored as a value");
+        } else if self.input == Some(Input::Json) {
             let mut record = record_json::parse(&line)
                 .map_err(|reason| stopped(writer, &format!("line {number}: {reason}")))?;
             record.key = blank.key.or(record.key);
@@ -235,7 +263,7 @@ impl Write {
             return Ok(record);
         }
         if self.input == Some(Input::Text) && std::str::from_utf8(&line).is_err() {
-            self.warn_once(number, "is not valid UTF-8 and is written unchanged");
+            self.warn_once(number, "is not valid UTF-8; its encoding is not converted");
         }
         let Some(separator) = &self.key_separator else { return Ok(Record { value: Some(line), ..blank }) };
         let Some(at) = line.windows(separator.len()).position(|it| it == separator.as_bytes()) else {

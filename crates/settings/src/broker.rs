@@ -111,8 +111,35 @@ impl BrokerConfig {
         let layers =
             Layers::new(tiering::normalize(with_both_ids(judged.kept)), ConfigMap::new(), ConfigMap::new());
         let config = BrokerConfig::build(layers)?;
-        let warnings = judged.warnings.into_iter().chain(config.access.warning());
+        let (refused, unused): (Vec<_>, Vec<_>) =
+            judged.conditional.into_iter().partition(|(key, _)| config.has_listener_for(key));
+        if !refused.is_empty() {
+            return Err(refused.into_iter().map(|(_, error)| error).collect());
+        }
+        let unused = unused.into_iter().map(|(key, _)| ConfigWarning::unused(&key));
+        let warnings = judged.warnings.into_iter().chain(unused).chain(config.access.warning());
         Ok((config, warnings.collect()))
+    }
+
+    /// Whether a key applies to a listener of this node. A key of TLS or SASL applies only to listeners with that protocol.
+    fn has_listener_for(&self, key: &str) -> bool {
+        let base = listener_override_base(key).unwrap_or(key);
+        let uses: fn(SecurityProtocol) -> bool = match base.split('.').next() {
+            Some("ssl") => SecurityProtocol::is_encrypted,
+            Some("sasl") => SecurityProtocol::has_logins,
+            _ => return true,
+        };
+        let prefixed = key.strip_prefix("listener.name.").and_then(|rest| rest.split('.').next());
+        let own = self.listeners.iter().map(|listener| (&*listener.name, Some(listener.protocol)));
+        // A broker connects to these without listening on them.
+        let controllers =
+            self.controller_listener_names.iter().map(|name| (&**name, self.listener_protocol(name)));
+        let has_https =
+            self.schema_registry.listeners.iter().any(|url| url.to_lowercase().starts_with("https"));
+        let registry = has_https.then_some(("schema_registry", Some(SecurityProtocol::Ssl)));
+        own.chain(controllers).chain(registry).any(|(name, protocol)| {
+            protocol.is_some_and(uses) && prefixed.is_none_or(|prefix| prefix.eq_ignore_ascii_case(name))
+        })
     }
 
     /// The same file with other dynamic settings, those of `/config/brokers/<default>` and of `/config/brokers/<id>`.
@@ -178,6 +205,7 @@ impl BrokerConfig {
     pub fn unsupported_access_plugin(&self) -> Option<ConfigError> {
         let stored = self.layers.per_broker.iter().filter(|(key, _)| !self.layers.file.contains_key(*key));
         let mut refusals = stored
+            .filter(|(key, _)| self.has_listener_for(key))
             .filter_map(|(key, value)| access_refusal(broker_config_or_listener_override(key)?, key, value));
         refusals.find(|refusal| matches!(refusal, ConfigError::NotSupported { .. }))
     }

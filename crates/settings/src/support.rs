@@ -98,6 +98,12 @@ impl std::fmt::Display for ConfigWarning {
 }
 
 impl ConfigWarning {
+    /// The warning about an unsupported key that is accepted, because the node has no port that it would protect.
+    pub fn unused(key: &str) -> ConfigWarning {
+        let reason = "not supported, but accepted because no port of this node is affected";
+        ConfigWarning { key: key.to_owned(), text: key.to_owned(), reason: Some(reason) }
+    }
+
     /// A warning about a key, in words of its own.
     pub fn new(key: &str, text: String) -> ConfigWarning {
         ConfigWarning { key: key.to_owned(), text, reason: None }
@@ -178,6 +184,8 @@ pub(super) struct ClassifiedSettings {
     pub(super) kept: ConfigMap,
     pub(super) warnings: Vec<ConfigWarning>,
     pub(super) errors: Vec<ConfigError>,
+    /// Keys of TLS and SASL with their refusals, which apply only if a listener uses that protocol.
+    pub(super) conditional: Vec<(String, ConfigError)>,
 }
 
 /// Judges the settings of a file.
@@ -202,7 +210,11 @@ impl ClassifiedSettings {
             return true;
         };
         if let Some(refused) = refusal(def, key, value) {
-            self.errors.push(refused);
+            if def.name.starts_with("ssl.") || def.name.starts_with("sasl.") {
+                self.conditional.push((key.to_owned(), refused));
+            } else {
+                self.errors.push(refused);
+            }
             return false;
         }
         self.warnings.extend(idle_setting(def, key, value));

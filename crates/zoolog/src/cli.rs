@@ -204,6 +204,10 @@ pub(crate) struct Dev {
     #[arg(long, value_name = "PORT", default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..=FIRST_PORT_MAX))]
     pub(crate) kafka_port: u16,
 
+    /// Does not start the schema registry, whose first port is 8081
+    #[arg(long)]
+    pub(crate) no_schema_registry: bool,
+
     /// Sets a key on every node
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub(crate) overrides: Vec<(String, String)>,

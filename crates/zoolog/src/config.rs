@@ -33,7 +33,7 @@ use cluster::{Cluster, ClusterSettings};
 use ensemble::Chroot;
 use net::Address;
 use security::jaas::JaasFile;
-use settings::{BrokerConfig, ConfigWarning, broker_config_or_listener_override};
+use settings::{BrokerConfig, ConfigError, ConfigWarning, broker_config_or_listener_override};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -450,16 +450,24 @@ impl Loading {
     }
 
     fn zookeeper(&mut self) -> ZooSettings {
-        let (mut reading, mut told) = (zoo::Reading::default(), Vec::new());
+        let (mut reading, mut told, mut refusals) = (zoo::Reading::default(), Vec::new(), Vec::new());
         // What both worlds know is judged with Kafka's keys.
         for entry in self.entries.clone().iter().filter(|entry| !knows_kafka(&entry.key)) {
             match reading.set(&entry.key, &entry.value) {
                 Ok(warnings) => told.extend(warnings),
-                Err(refused) => self.refuse_at(&entry.origin, refused.to_string()),
+                Err(refused) => refusals.push((entry.clone(), refused)),
+            }
+        }
+        let zoo = reading.finish();
+        for (entry, refused) in refusals {
+            if matches!(refused, ConfigError::NotSupported { .. }) && !zoo.has_port_for(&entry.key) {
+                told.push(ConfigWarning::unused(&entry.key));
+            } else {
+                self.refuse_at(&entry.origin, refused.to_string());
             }
         }
         self.warn(&told);
-        reading.finish()
+        zoo
     }
 
     /// Adds warnings about settings, with the places where these were made. What is alike in one file becomes one line.

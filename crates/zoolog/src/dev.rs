@@ -8,6 +8,7 @@ use crate::{FAILED, fail};
 use base::properties::{Properties, Property};
 use net::LOCAL_HOST;
 use std::io::{self, Write};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, ExitStatus, Stdio};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
@@ -28,7 +29,7 @@ struct Member {
     id: u16,
     zookeeper_port: u16,
     kafka_port: u16,
-    /// None if an override configures the registry.
+    /// None if the registry is turned off or an override configures it.
     registry_port: Option<u16>,
     folder: PathBuf,
     config: PathBuf,
@@ -46,6 +47,11 @@ pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signal
         Ok(members) => members,
         Err(reason) => return fail(&reason),
     };
+    if members.iter().any(|member| member.registry_port == Some(REGISTRY_PORT)) {
+        eprintln!(
+            "zoolog: the schema registry uses port {REGISTRY_PORT}; --no-schema-registry leaves it free"
+        );
+    }
     let (events, mut received) = mpsc::channel(EVENTS_MAX);
     // How often the nodes were told to stop.
     let stop = watch::Sender::new(0_u32);
@@ -183,7 +189,10 @@ fn prepare(dev: &Dev) -> Result<Vec<Member>, String> {
             "the ZooKeeper and Kafka port ranges overlap; change --zookeeper-port or --kafka-port".to_owned()
         );
     }
-    if dev.overrides.iter().all(|(key, _)| key != REGISTRY_KEY) {
+    if !dev.no_schema_registry && dev.overrides.iter().all(|(key, _)| key != REGISTRY_KEY) {
+        // An override may give any number in its value to another port.
+        let numbers = dev.overrides.iter().flat_map(|(_, value)| value.split(|c: char| !c.is_ascii_digit()));
+        ports.extend(numbers.filter_map(|number| number.parse::<u16>().ok()));
         assign_registry_ports(&mut members, &ports)
             .map_err(|error| format!("cannot find a port for the schema registry: {error}"))?;
     }
@@ -195,20 +204,27 @@ fn prepare(dev: &Dev) -> Result<Vec<Member>, String> {
     Ok(members)
 }
 
-/// A cluster on Kafka's default port gets the registry's default ports where they are free. Other nodes get any free port.
+/// The first node of a cluster on Kafka's default port gets the registry's default port if it is free. Other nodes get any free port.
 fn assign_registry_ports(members: &mut [Member], reserved: &[u16]) -> io::Result<()> {
-    let is_default = members.first().is_some_and(|it| it.kafka_port == client::kafka::PORT_DEFAULT);
-    let (bind, mut held) =
-        (|port| std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, port)), Vec::new());
+    let mut held = Vec::new();
     for member in members {
+        let is_default = member.id == 1 && member.kafka_port == client::kafka::PORT_DEFAULT;
+        member.registry_port = (is_default && is_free(REGISTRY_PORT)).then_some(REGISTRY_PORT);
         while member.registry_port.is_none_or(|port| reserved.contains(&port)) {
-            let socket =
-                bind(if is_default { REGISTRY_PORT + member.id - 1 } else { 0 }).or_else(|_| bind(0))?;
+            let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
             member.registry_port = Some(socket.local_addr()?.port());
             held.push(socket);
         }
     }
     Ok(())
+}
+
+/// Whether no program listens on the port, on any address of this host.
+fn is_free(port: u16) -> bool {
+    let is_in_use = |address: IpAddr| {
+        TcpListener::bind((address, port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    };
+    !is_in_use(Ipv4Addr::UNSPECIFIED.into()) && !is_in_use(Ipv6Addr::UNSPECIFIED.into())
 }
 
 fn member(dev: &Dev, dir: &Path, id: u16) -> Member {
@@ -346,7 +362,14 @@ mod tests {
 
     fn dev(dir: &Path) -> Dev {
         let overrides = vec![("num.partitions".to_owned(), "7".to_owned())];
-        Dev { nodes: 3, dir: dir.to_owned(), zookeeper_port: 2181, kafka_port: 9092, overrides }
+        Dev {
+            nodes: 3,
+            dir: dir.to_owned(),
+            zookeeper_port: 2181,
+            kafka_port: 9092,
+            no_schema_registry: false,
+            overrides,
+        }
     }
 
     #[test]
@@ -388,6 +411,20 @@ mod tests {
         assert!(text.starts_with("listeners=PLAINTEXT://localhost:9092\n"), "{text}");
         let read = Properties::parse(text.as_bytes()).expect("properties");
         assert_eq!(read.entries().iter().map(|it| (&*it.key, &*it.value)).collect::<Vec<_>>(), pairs);
+    }
+
+    #[test]
+    fn at_most_the_first_node_gets_a_well_known_registry_port() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let ports =
+            |dev: &Dev| prepare(dev).expect("files").iter().map(|it| it.registry_port).collect::<Vec<_>>();
+        let is_other = |port: &Option<u16>| port.is_some_and(|port| !(8081..=8083).contains(&port));
+        assert!(ports(&dev(directory.path()))[1..].iter().all(is_other));
+        let overrides = vec![("admin.serverPort".to_owned(), "8081".to_owned())];
+        assert!(ports(&Dev { overrides, ..dev(directory.path()) }).iter().all(is_other));
+        assert_eq!(ports(&Dev { no_schema_registry: true, ..dev(directory.path()) }), [None; 3]);
+        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+        assert!(!is_free(taken.local_addr().expect("an address").port()));
     }
 
     #[test]

@@ -113,6 +113,7 @@ fn effect_of(row: &ConfigDef, of_brokers: bool) -> String {
         Some(kafka) => format!(" Kafka's default is `{kafka}`, but {}.", own.reason),
         None => format!(" Kafka has no default, but {}.", own.reason),
     });
+    let condition = if row.name.starts_with("ssl.") { " with TLS" } else { "" };
     let text = match row.effect {
         Effect::Acts => row.documentation.to_owned(),
         Effect::Differs(difference) => format!("{} {difference}", row.documentation),
@@ -122,9 +123,9 @@ fn effect_of(row: &ConfigDef, of_brokers: bool) -> String {
             format!("**No effect**, always behaves as {values}: {reason}.")
         }
         Effect::RefusedUnless(values, reason) => {
-            format!("**Refused** unless `{}`: {reason}.", values.join("` or `"))
+            format!("**Rejected**{condition} unless `{}`: {reason}.", values.join("` or `"))
         }
-        Effect::Refused(reason) => format!("**Rejected**: {reason}."),
+        Effect::Refused(reason) => format!("**Rejected**{condition}: {reason}."),
     };
     let internal = if row.listing == Listing::WhenSet && of_brokers && row.effect.acts() {
         " DescribeConfigs shows it only if it is set."

@@ -12,7 +12,11 @@ pub(super) async fn put(out: &mut Exposition, ensemble: &Ensemble) {
     );
     out.one(Kind::Gauge, "zoolog_quorum_has_leader", u8::from(crate::health::has_leader(ensemble)));
     let problems = ensemble.world().problems.counts();
-    out.family(Kind::Gauge, "zoolog_node_problems", problems.iter().map(|(kind, count)| ([("kind", *kind)], *count)));
+    out.family(
+        Kind::Gauge,
+        "zoolog_node_problems",
+        problems.iter().map(|(kind, count)| ([("kind", *kind)], *count)),
+    );
     let mut replicas = ensemble.replica_progress().await.unwrap_or_default();
     // An observer whose disk was replaced is listed twice for a while. The map keeps the live entry.
     replicas.sort_by_key(|replica| replica.is_fetching);

@@ -24,9 +24,13 @@ pub use disk::ReservedDisk;
 
 /// The name of the ballast file in each directory.
 pub const BALLAST_FILE: &str = ".zoolog_ballast";
-/// The default reserve: this fraction of the file system, up to this size.
-const DEFAULT_RESERVE: (u64, u64) = (8, 1 << 30);
-/// The same for the ballast.
+/// By default, the reserve and the ballast together hold this much for the internal topics, whose segments have 100 MiB,
+const DEFAULT_BASE_BYTES: u64 = 128 << 20;
+/// plus this many snapshots of the znodes,
+const DEFAULT_SNAPSHOTS: u64 = 3;
+/// but at most this fraction of the file system.
+const DEFAULT_FRACTION: u64 = 8;
+/// The default ballast: this fraction of the file system, up to this size.
 const DEFAULT_BALLAST: (u64, u64) = (16, 32 << 20);
 /// Stopped writes resume when a quarter of the reserve is available to them, within these bounds, so that they do not stop again at once.
 const RESUME_BYTES: (u64, u64) = (1 << 20, 64 << 20);
@@ -59,7 +63,7 @@ pub enum BallastShare {
     All,
 }
 
-/// The configured sizes. `None` derives a size from that of the file system.
+/// The configured sizes. `None` derives a size from those of the file system and of the newest snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReserveSizes {
     /// The free space below which writes of [`Priority::Low`] stop.
@@ -140,6 +144,8 @@ pub struct Reserve {
     dir: PathBuf,
     sizes: ReserveSizes,
     totals: Arc<Totals>,
+    /// The size of the newest snapshot. It is shared by all directories, like the totals.
+    snapshot_bytes: Arc<AtomicU64>,
     /// For each priority, the total of requested bytes up to which no new measurement is needed.
     limits: [AtomicU64; 3],
     /// Locked during a measurement.
@@ -151,12 +157,13 @@ pub struct Reserve {
 impl Reserve {
     /// One reserve for each of a process's directories, which need not exist yet. Nothing is written before [`Reserve::refresh`].
     pub fn for_directories(disk: &Arc<dyn Disk>, dirs: &[PathBuf], sizes: ReserveSizes) -> Vec<Arc<Reserve>> {
-        let totals = Arc::new(Totals::default());
+        let (totals, snapshot_bytes) = (Arc::new(Totals::default()), Arc::new(AtomicU64::new(0)));
         let reserve = |dir: &PathBuf| Reserve {
             disk: disk.clone(),
             dir: dir.clone(),
             sizes,
             totals: totals.clone(),
+            snapshot_bytes: snapshot_bytes.clone(),
             limits: Default::default(),
             status: Mutex::default(),
             is_full: watch::Sender::new(false),
@@ -174,6 +181,11 @@ impl Reserve {
     /// The directory.
     pub fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// Sets the size of the newest snapshot. From the next measurement on, the default reserve of every directory has room for several.
+    pub fn set_snapshot_bytes(&self, bytes: u64) {
+        self.snapshot_bytes.store(bytes, Ordering::Relaxed);
     }
 
     /// The last measurement; `None` before the first, and if the file system does not report its size.
@@ -269,12 +281,17 @@ impl Reserve {
         // Some network and FUSE file systems report a size of 0.
         let space = self.disk.space(&self.dir).ok().filter(|space| space.total > 0);
         *last = space.map(|space| {
-            let default = |(fraction, max): (u64, u64)| (space.total / fraction).min(max);
+            let default_ballast = (space.total / DEFAULT_BALLAST.0).min(DEFAULT_BALLAST.1);
+            let ballast_target_bytes = self.sizes.ballast_bytes.unwrap_or(default_ballast);
+            let snapshots = self.snapshot_bytes.load(Ordering::Relaxed).saturating_mul(DEFAULT_SNAPSHOTS);
+            let protected = snapshots.saturating_add(DEFAULT_BASE_BYTES).min(space.total / DEFAULT_FRACTION);
+            // A larger ballast does not shrink the reserve further, because offset commits cannot use it.
+            let default_reserve = protected.saturating_sub(ballast_target_bytes.min(default_ballast));
             let mut status = ReserveStatus {
                 space,
-                reserve_bytes: self.sizes.reserve_bytes.unwrap_or(default(DEFAULT_RESERVE)),
+                reserve_bytes: self.sizes.reserve_bytes.unwrap_or(default_reserve),
                 ballast_bytes: self.ballast.length(),
-                ballast_target_bytes: self.sizes.ballast_bytes.unwrap_or(default(DEFAULT_BALLAST)),
+                ballast_target_bytes,
                 stopped: [false; 3],
             };
             status.stopped = Priority::ALL.map(|priority| {

@@ -4,10 +4,12 @@ use crate::disk::{Entry, File, OpenMode, SystemDisk};
 
 const MIB: u64 = 1 << 20;
 const TOTAL: u64 = 64 * MIB;
+const SIZES: ReserveSizes = ReserveSizes { reserve_bytes: Some(8 * MIB), ballast_bytes: None };
 
 /// Its free space is what `used` and the ballast files leave.
 struct SmallDisk {
     dirs: Vec<PathBuf>,
+    total: AtomicU64,
     used: AtomicU64,
     measurements: AtomicU64,
     _root: tempfile::TempDir,
@@ -18,7 +20,8 @@ impl Disk for SmallDisk {
         self.measurements.fetch_add(1, Ordering::Relaxed);
         let length = |dir: &PathBuf| std::fs::metadata(dir.join(BALLAST_FILE)).map_or(0, |found| found.len());
         let used = self.used.load(Ordering::Relaxed) + self.dirs.iter().map(length).sum::<u64>();
-        Ok(Space { total: TOTAL, usable: TOTAL.saturating_sub(used) })
+        let total = self.total.load(Ordering::Relaxed);
+        Ok(Space { total, usable: total.saturating_sub(used) })
     }
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         SystemDisk.open(path, mode)
@@ -57,7 +60,7 @@ impl SmallDisk {
         let root = tempfile::tempdir().unwrap();
         let dirs: Vec<_> = (0..count).map(|number| root.path().join(number.to_string())).collect();
         dirs.iter().for_each(|dir| std::fs::create_dir(dir).unwrap());
-        Arc::new(SmallDisk { dirs, used: 0.into(), measurements: 0.into(), _root: root })
+        Arc::new(SmallDisk { dirs, total: TOTAL.into(), used: 0.into(), measurements: 0.into(), _root: root })
     }
 
     fn reserves(self: &Arc<Self>, sizes: ReserveSizes) -> Vec<Arc<Reserve>> {
@@ -81,7 +84,7 @@ impl SmallDisk {
 #[test]
 fn each_priority_stops_at_its_level_with_few_measurements_and_resumes_with_a_margin() {
     let disk = SmallDisk::with_directories(1);
-    let reserve = &disk.reserves(ReserveSizes::default())[0];
+    let reserve = &disk.reserves(SIZES)[0];
     for (priority, left) in [(Priority::Low, 8 * MIB), (Priority::Medium, 6 * MIB), (Priority::High, 2 * MIB)]
     {
         while disk.write(reserve, priority, 1024) {}
@@ -103,7 +106,7 @@ fn each_priority_stops_at_its_level_with_few_measurements_and_resumes_with_a_mar
 #[test]
 fn writes_in_progress_count_in_all_directories_of_a_file_system() {
     let disk = SmallDisk::with_directories(2);
-    let reserves = disk.reserves(ReserveSizes::default());
+    let reserves = disk.reserves(SIZES);
     let requests = reserves.iter().cycle().take(200);
     let admitted: Vec<_> = requests.filter_map(|reserve| reserve.admit(Priority::Low, MIB)).collect();
     // Two ballast files of 4 MiB and the reserve of 8 MiB.
@@ -113,7 +116,7 @@ fn writes_in_progress_count_in_all_directories_of_a_file_system() {
 #[test]
 fn concurrent_writers_do_not_overrun_the_reserve() {
     let disk = SmallDisk::with_directories(2);
-    let reserves = disk.reserves(ReserveSizes::default());
+    let reserves = disk.reserves(SIZES);
     std::thread::scope(|scope| {
         for reserve in reserves.iter().cycle().take(8) {
             scope.spawn(|| {
@@ -129,7 +132,7 @@ fn concurrent_writers_do_not_overrun_the_reserve() {
 #[test]
 fn one_write_that_is_too_large_does_not_stop_the_others() {
     let disk = SmallDisk::with_directories(1);
-    let reserve = &disk.reserves(ReserveSizes::default())[0];
+    let reserve = &disk.reserves(SIZES)[0];
     assert!(!disk.write(reserve, Priority::Low, 60 * MIB));
     assert!(disk.write(reserve, Priority::Low, MIB) && !reserve.is_full());
 }
@@ -137,10 +140,10 @@ fn one_write_that_is_too_large_does_not_stop_the_others() {
 #[test]
 fn the_ballast_is_released_by_share_and_restored_before_writes_resume() {
     let disk = SmallDisk::with_directories(1);
-    disk.reserves(ReserveSizes::default());
+    disk.reserves(SIZES);
     disk.used.store(60 * MIB, Ordering::Relaxed);
     // A process that starts on the full disk.
-    let reserve = &disk.reserves(ReserveSizes::default())[0];
+    let reserve = &disk.reserves(SIZES)[0];
     assert_eq!(disk.usable(), 0);
     for (share, usable) in [(BallastShare::Half, 2 * MIB), (BallastShare::All, 4 * MIB)] {
         while reserve.release_ballast(100_000, share) {}
@@ -174,4 +177,20 @@ fn a_file_system_of_unknown_size_admits_everything() {
         &Reserve::for_directories(&disk, &["/no such directory".into()], ReserveSizes::default())[0];
     reserve.refresh().unwrap();
     assert!(reserve.admit(Priority::Low, 1 << 50).is_some() && reserve.status().is_none());
+}
+
+#[test]
+fn the_default_reserve_includes_the_ballast_and_grows_with_the_snapshot() {
+    for (total, free, reserved) in [(256 * MIB, 44 * MIB, 16 * MIB), (80_000 * MIB, 200 * MIB, 96 * MIB)] {
+        let disk = SmallDisk::with_directories(1);
+        disk.total.store(total, Ordering::Relaxed);
+        disk.used.store(total - free, Ordering::Relaxed);
+        let reserve = &disk.reserves(ReserveSizes::default())[0];
+        assert_eq!(reserve.status().unwrap().reserve_bytes, reserved);
+        assert!(disk.write(reserve, Priority::Low, MIB));
+        reserve.set_snapshot_bytes(100 * MIB);
+        reserve.refresh().unwrap();
+        let grown = if total > 256 * MIB { reserved + 300 * MIB } else { reserved };
+        assert_eq!(reserve.status().unwrap().reserve_bytes, grown);
+    }
 }

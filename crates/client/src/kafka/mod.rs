@@ -32,6 +32,7 @@ pub use configs::{Resource, Setting, Source};
 pub use connection::Call;
 pub use consumer::GroupMember;
 pub use groups::{Committed, Group, GroupOffsets, ListedGroup, Member};
+pub use kafka_wire::messages::describe_log_dirs::NodeProblem;
 pub use levels::{Levels, NodeLevel};
 pub use offsets::{Isolation, OffsetSpec};
 pub use quorum::{Quorum, Replica};

@@ -254,29 +254,39 @@ impl Controller {
         self.assign(view, &topic.name, 0..count, factor)
     }
 
-    /// The replication factor of an internal topic. One that the configuration sets is never lowered (KIP-115). The default is lowered to the
-    /// size of a smaller cluster, counting brokers that are known and not running, so that the first broker to start does not get the only replica.
+    /// The replication factor of an internal topic. It is lowered to the size of a smaller cluster. Brokers that are expected but not
+    /// running count, so that the first broker to start does not get the only replica.
+    ///
+    /// # Errors
+    /// Too few of the expected brokers are running.
     pub fn factor_of_internal_topic(
         &self,
         view: &ClusterView,
         topic: &str,
         wanted: i16,
     ) -> Result<i16, AdminError> {
-        let key = INTERNAL_REPLICATION_KEYS.into_iter().find(|(name, _)| *name == topic).map(|(_, key)| key);
-        if let Some(key) = key.filter(|key| view.broker_config.file_value(key).is_some()) {
-            let brokers = view.brokers.len();
-            return match usize::try_from(wanted).is_ok_and(|wanted| wanted > brokers) {
-                true => Err(AdminError::InvalidReplicationFactor(format!(
-                    "{topic} needs {wanted} replicas, but only {brokers} broker(s) are registered. Start more brokers or lower {key}."
-                ))),
-                false => Ok(wanted),
-            };
-        }
         let registered = view.partition(ensemble::ZNODES_TOPIC, 0).map_or(0, |znodes| znodes.replicas.len());
         let named = view.broker_config.quorum_voters.len();
         let expected = self.shared.brokers_expected.load(std::sync::atomic::Ordering::Relaxed);
         let known = registered.max(named).max(expected).max(1);
-        Ok(wanted.clamp(1, i16::try_from(known).unwrap_or(i16::MAX)))
+        let factor = wanted.clamp(1, i16::try_from(known).unwrap_or(i16::MAX));
+        let key = INTERNAL_REPLICATION_KEYS.into_iter().find(|(name, _)| *name == topic).map(|(_, key)| key);
+        let Some(key) = key.filter(|key| view.broker_config.file_value(key).is_some()) else {
+            return Ok(factor);
+        };
+        let brokers = view.brokers.len();
+        if usize::from(factor.unsigned_abs()) > brokers {
+            return Err(AdminError::InvalidReplicationFactor(format!(
+                "{topic} needs {factor} replicas, but only {brokers} broker(s) are registered. Start more brokers or lower {key}."
+            )));
+        }
+        if factor < wanted {
+            tracing::warn!(
+                "{key} is {wanted}, but the cluster has {factor} broker(s), so {topic} gets {factor} replica(s). After adding brokers, \
+                 run `zoolog topic set {topic} --replicas {wanted}`"
+            );
+        }
+        Ok(factor)
     }
 
     pub(crate) fn coordinator(&self) -> Result<Arc<dyn Coordinator>, AdminError> {

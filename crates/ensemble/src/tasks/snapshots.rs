@@ -31,6 +31,7 @@ pub(super) async fn run(core: Arc<Core>) {
         }
         let now = (core.state.applied_count(), core.log.appended_bytes());
         let size = core.log.newest_snapshot_file().map_or(0, |snapshot| snapshot.size);
+        reserve.iter().for_each(|reserve| reserve.set_snapshot_bytes(size));
         let status = reserve.as_ref().and_then(|reserve| reserve.status());
         let free =
             status.map_or(u64::MAX, |status| status.space.usable.saturating_add(status.ballast_bytes / 2));

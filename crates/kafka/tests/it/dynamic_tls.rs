@@ -250,6 +250,11 @@ async fn a_listener_has_its_own_mapping_rules() {
 
 #[test]
 fn an_access_key_without_effect_stops_the_start() {
+    let listener = [
+        ("listeners", "OUT://:9093"),
+        ("listener.security.protocol.map", "OUT:SSL"),
+        ("inter.broker.listener.name", "OUT"),
+    ];
     for (key, value) in [
         ("principal.builder.class", "org.example.Builder"),
         ("listener.name.out.principal.builder.class", "org.example.Builder"),
@@ -258,7 +263,7 @@ fn an_access_key_without_effect_stops_the_start() {
         ("listener.name.out.ssl.principal.mapping.rules", "RULE:("),
         ("listener.name.OUT.ssl.client.auth", "required"),
     ] {
-        let errors = BrokerConfig::from_file([(key, value)]).expect_err(key);
+        let errors = BrokerConfig::from_file([(key, value)].into_iter().chain(listener)).expect_err(key);
         assert!(errors[0].to_string().contains(key), "{errors:?}");
     }
 }

@@ -22,7 +22,7 @@ server_rows! { SSL, Kafka, Always, Acts;
         "How a server's certificate is matched to its host name; empty turns the check off.";
     "ssl.engine.factory.class", Class, None, Any, PerBroker,
         "The TLS engine factory class.",
-        Differs("Any other class than Kafka's default stops the start.");
+        Differs("Any other class than Kafka's default stops the start if a listener uses TLS.");
     "ssl.key.password", Password, None, Any, PerBroker,
         "The password of the private key.";
     "ssl.keymanager.algorithm", String, Some("SunX509"), Any, PerBroker,

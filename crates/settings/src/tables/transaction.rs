@@ -28,7 +28,7 @@ server_rows! { TRANSACTION, Kafka, Always, Acts;
     "transaction.state.log.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly,
         "How many partitions the transaction state topic is created with. Do not change it afterwards.";
     "transaction.state.log.replication.factor", Short, Some("3"), AtLeast(1), ReadOnly,
-        "The replication factor of the transaction state topic.";
+        "The replication factor of the transaction state topic. A smaller cluster uses its number of brokers.";
     "transaction.state.log.segment.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "The segment size of the transaction state topic, in bytes.";
     "transaction.two.phase.commit.enable", Boolean, Some("false"), Any, ReadOnly,

@@ -7,7 +7,8 @@ server_rows! { ZOOLOG, Zoolog, WhenSet, Acts;
          writing znodes when another program fills the disk. -1 means a sixteenth of the file system, at most 32 MiB.";
     "log.dir.reserved.bytes", Long, Some("-1"), AtLeast(-1), ReadOnly,
         "The free space of a data directory below which produce requests are rejected, in bytes. The rest is for \
-         znodes, offset commits and deletion. -1 means an eighth of the file system, at most 1 GiB.";
+         znodes, offset commits and deletion. -1 means 128 MiB plus three znode snapshots, at most an eighth of the \
+         file system, minus the ballast.";
     "log.scrub.bytes.per.second", Long, Some("8388608"), AtLeast(0), ClusterWide,
         "How fast the background scrub reads and verifies logs, in bytes per second; 0 turns it off.";
     "log.scrub.interval.ms", Long, Some("86400000"), AtLeast(1), ClusterWide,

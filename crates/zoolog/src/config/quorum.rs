@@ -59,6 +59,11 @@ impl Secured {
 }
 
 impl QuorumSecurity {
+    /// Whether the quorum port accepts or makes TLS connections.
+    pub(super) fn uses_tls(&self) -> bool {
+        self.has_tls || self.takes_both
+    }
+
     pub(super) fn of(said: &ServerSettings) -> QuorumSecurity {
         let key_store = store(
             "ssl.quorum.keyStore.location",

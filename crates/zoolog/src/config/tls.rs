@@ -2,6 +2,7 @@
 //!
 //! Invariant: a node that is to speak TLS does, or doesn't start.
 use super::Loading;
+use super::zoo::ZooSettings;
 use net::{ClientAuth, Password, Store, StoreSource, TlsOptions};
 use security::Secret;
 use settings::ServerSettings;
@@ -52,6 +53,21 @@ impl Tls {
 
     fn is_on(&self) -> bool {
         self.unifies_ports || self.secure_port.is_some()
+    }
+}
+
+impl ZooSettings {
+    /// Whether the node has the port to which a key applies. A key of TLS applies only to a port that uses TLS.
+    pub(super) fn has_port_for(&self, key: &str) -> bool {
+        match settings::zookeeper_config(key).map_or(key, |def| def.name) {
+            // The AdminServer uses the quorum's keys.
+            name if name.starts_with("ssl.quorum.") => {
+                self.quorum.uses_tls() || self.admin.iter().any(|port| port.https.is_some())
+            }
+            name if name.starts_with("ssl.") => self.tls.is_on(),
+            "IPAuthenticationProvider.usexforwardedfor" => !self.admin.is_empty(),
+            _ => true,
+        }
     }
 }
 
@@ -127,6 +143,33 @@ mod tests {
         let both = both.expect("good").zookeeper;
         assert!(both.has_client_port && both.secure_port.is_some() && !both.unifies_ports);
         assert_eq!(both.tls.expect("TLS").client_auth, ClientAuth::None);
+    }
+
+    #[test]
+    fn an_unsupported_key_stops_only_a_node_whose_port_it_would_protect() {
+        let client = [("secureClientPort", "2281"), ("ssl.keyStore.location", "/k")];
+        let quorum = [("sslQuorum", "true")];
+        let https = [("admin.forceHttps", "true"), ("ssl.quorum.keyStore.location", "/k")];
+        let kafka = [("listeners", "PLAINTEXT://:9092,SSL://:9093")];
+        for (key, value, port, other) in [
+            ("ssl.crl", "true", &client[..], &https[..]),
+            ("zookeeper.ssl.ocsp", "true", &client, &[]),
+            ("ssl.clientHostnameVerification", "true", &client, &[]),
+            ("ssl.context.supplier.class", "our.Supplier", &client, &[]),
+            ("ssl.authProvider", "ours", &client, &[]),
+            ("ssl.quorum.crl", "true", &quorum, &client),
+            ("ssl.quorum.ocsp", "true", &https, &client),
+            ("ssl.engine.factory.class", "our.Factory", &kafka, &client),
+            ("ssl.trustmanager.algorithm", "Spiffe", &kafka, &[]),
+            ("listener.name.SSL.ssl.client.auth", "required", &kafka, &[]),
+            ("IPAuthenticationProvider.usexforwardedfor", "true", &[], &[("admin.enableServer", "false")]),
+        ] {
+            let errors = configured(&[port, &[(key, value)]].concat()).expect_err(key);
+            assert!(errors.iter().any(|error| error.to_string().contains(key)), "{errors:?}");
+            let warnings = configured(&[other, &[(key, value)]].concat()).expect(key).warnings;
+            assert!(warnings.iter().any(|warning| warning.to_string().contains(key)), "{warnings:?}");
+        }
+        assert_eq!(configured(&[("letAnySaslUserDoX", "anyone")]).expect("a warning only").warnings.len(), 1);
     }
 
     #[test]

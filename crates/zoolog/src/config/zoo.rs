@@ -455,7 +455,6 @@ mod tests {
             ),
             ("DigestAuthenticationProvider.digestAlg", "SHA3-256", "SHA1"),
             ("IPAuthenticationProvider.usexforwardedfor", "true", "false"),
-            ("letAnySaslUserDoX", "anyone", ""),
         ] {
             assert!(refusal(key, refused).contains(key));
             assert_eq!(told(key, accepted), "");

@@ -69,7 +69,7 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         "The path of the kinit command.";
     "letAnySaslUserDoX", ZooKeeperProperty, String, None, Any,
         "An ACL ID that matches every SASL user.",
-        Refused("it is not supported; name the users in the ACL, and remove this key");
+        Nothing("such an ID matches only the user of that name; list the users in the ACL");
     "quorum.auth.enableSasl", ZooCfg, Boolean, Some("false"), Any,
         "Whether servers authenticate to each other with SASL.",
         Differs("They use the passwords of a DigestLoginModule; Kerberos is not supported.");
