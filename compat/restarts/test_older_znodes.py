@@ -5,7 +5,6 @@ import json
 from kazoo.client import KazooClient
 
 from harness import topics
-from harness.waiting import wait_until
 from restarts import power
 from restarts.nodes import TOPIC, addresses, create_topic, kill_all, start
 
@@ -20,7 +19,7 @@ def set_leader_epoch(cluster, epoch):
     zk.close()
 
 
-def test_a_follower_names_the_remedy_and_catches_up_after_it(cluster):
+def test_the_brokers_raise_the_epoch_and_the_follower_catches_up(cluster):
     create_topic(cluster, leader=1)
     set_leader_epoch(cluster, 50)
     assert cluster.terminate(3) == 0
@@ -28,8 +27,6 @@ def test_a_follower_names_the_remedy_and_catches_up_after_it(cluster):
     set_leader_epoch(cluster, 2)
     kill_all(cluster)
     start(cluster, cluster.ids)
-    wait_until(lambda: "raise leader_epoch" in cluster.nodes[3].said(), 20, "the follower's warning")
-    set_leader_epoch(cluster, 100)
     cluster.wait_in_sync([TOPIC])
     topics.produce(cluster.kafka, TOPIC, [(None, b"after")], acks="all")
     assert [message.value() for message in topics.read_all(cluster.kafka, TOPIC)] == [b"before", b"after"]

@@ -18,7 +18,7 @@ use log::id::{format_id, random_id};
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tree::SessionId;
@@ -70,6 +70,8 @@ pub(crate) struct Shared {
     /// The levels that this node found for brokers that report none.
     pub(crate) probed: watch::Sender<BTreeMap<i32, MemberLevel>>,
     pub(crate) unclean_elections: base::Counter,
+    /// Whether this process has taken a block of producer IDs.
+    pub(crate) has_producer_ids: AtomicBool,
     /// A random id, by which this process recognizes its own earlier registrations.
     pub(crate) process_id: String,
     /// This process's last registration.
@@ -98,6 +100,7 @@ impl Controller {
         let (commands, received) = mpsc::channel(COMMANDS_MAX);
         let shared = Arc::new(Shared {
             process_id: format_id(random_id(&*options.world.random)),
+            has_producer_ids: AtomicBool::new(false),
             incarnation: Mutex::default(),
             unclean_elections: base::Counter::default(),
             lease: watch::Sender::new(Lease::None),

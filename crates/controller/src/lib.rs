@@ -13,6 +13,7 @@
 //! - After all ISR members were offline, `recovery` elects by the `evidence` in the partition state and the
 //!   brokers' `log_reports`. `incarnation` detects clean shutdowns.
 //! - `tiering` has the znodes that list the segments in the bucket.
+//! - `timeline` advances epochs and producer IDs after the tree has gone back to an older state.
 //! - `lease` limits how long a broker may trust its view, and `warnings` reports conditions that need an
 //!   operator.
 //!
@@ -44,6 +45,7 @@ mod registration;
 mod shared_map;
 pub mod stop_check;
 pub mod tiering;
+pub mod timeline;
 pub mod tokens;
 mod unclean_elections;
 pub mod view;

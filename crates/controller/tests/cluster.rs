@@ -290,10 +290,11 @@ async fn a_restarted_broker_leads_in_a_new_epoch() {
 async fn producer_ids_are_never_given_out_twice() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
-    assert_eq!(node.controller.producer_id_block().await.unwrap(), 0..1000);
+    let first = node.controller.producer_id_block().await.unwrap();
+    assert_eq!(first.end - first.start, 1000);
     node.stop().await;
     let node = Node::start(dir.path(), &[]).await;
-    assert_eq!(node.controller.producer_id_block().await.unwrap(), 1000..2000);
+    assert!(node.controller.producer_id_block().await.unwrap().start >= first.end);
     node.stop().await;
 }
 

@@ -2,6 +2,7 @@
 use crate::client_policy::ClientPolicy;
 use crate::level::ClusterLevel;
 use crate::members::Membership;
+use crate::timeline::TimelineChanges;
 use std::path::PathBuf;
 
 /// Settings of the coordination side of one node.
@@ -57,6 +58,8 @@ pub struct EnsembleConfig {
     pub membership: Option<Membership>,
     /// The level that this node reports. Tests lower it to imitate an older release.
     pub supported_level: ClusterLevel,
+    /// Advances Kafka's metadata when a timeline begins on this node.
+    pub timeline_changes: Option<TimelineChanges>,
 }
 
 /// The limits of the znode history.
@@ -180,6 +183,7 @@ impl EnsembleConfig {
             cluster: ClusterConfig::alone(),
             membership: None,
             supported_level: ClusterLevel::LATEST,
+            timeline_changes: None,
         }
     }
 

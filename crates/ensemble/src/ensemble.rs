@@ -351,6 +351,11 @@ impl Ensemble {
         self.core.failure()
     }
 
+    /// Whether the node has failed because its log lost against the leader's. It recovers by itself if it is started again.
+    pub fn must_restart(&self) -> bool {
+        self.core.log.is_abandoned()
+    }
+
     /// The node's figures.
     pub fn status(&self) -> Status {
         let standing = self.core.replica.standing();

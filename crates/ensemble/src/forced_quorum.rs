@@ -1,27 +1,18 @@
-//! Forces a new quorum from the data of one stopped node, after the other nodes have lost theirs.
-//!
-//! Invariant: this writes only what an elected leader writes: its vote, then the control batch of its epoch
-//! with the voters, each fsynced in turn. A crash therefore leaves the old quorum or the new one, and every
-//! version can open the directory.
+//! Describes the data of one stopped node, and forces a new quorum from it by beginning a timeline.
 use crate::config::EnsembleConfig;
-use crate::log::{DIR, ZnodeLog};
-use crate::replica::Replica;
+use crate::log::ZnodeLog;
 use crate::start::StartError;
+use crate::timeline::{self, Timeline, TimelineCause};
 use base::World;
 use net::Address;
-use quorum::{ControlRecord, LogView, ReplicaId, VoteState, Voter, VoterSet};
+use quorum::{LogView, ReplicaId, Voter, VoterSet};
 use std::io;
-
-/// How far the new quorum's epochs are ahead. If a server that was taken for lost comes back, it may have seen later epochs than this one; whoever has
-/// the latest is followed, and that must be the new quorum.
-pub(crate) const EPOCHS_AHEAD: i32 = 1_000_000;
 
 /// The data of a stopped node.
 pub struct ForcedQuorum {
     world: World,
     config: EnsembleConfig,
     log: ZnodeLog,
-    vote: VoteState,
     voters: VoterSet,
 }
 
@@ -46,8 +37,8 @@ impl ForcedQuorum {
     /// # Errors
     /// A log that can't be read, or isn't whole.
     pub fn open(world: World, config: EnsembleConfig) -> Result<ForcedQuorum, StartError> {
-        let (vote, log, voters) = read(&world, &config).map_err(|source| failed(&config, source))?;
-        Ok(ForcedQuorum { world, config, log, vote, voters })
+        let (log, voters) = read(&world, &config).map_err(|source| failed(&config, source))?;
+        Ok(ForcedQuorum { world, config, log, voters })
     }
 
     /// What there is.
@@ -74,35 +65,14 @@ impl ForcedQuorum {
         self.voters
     }
 
-    /// Makes this node the only voter.
+    /// Begins a new timeline, in which this node is the only voter.
     ///
     /// # Errors
     /// A disk that fails. Then the old quorum or the new one counts, and this can be tried again.
-    pub fn found_quorum(self) -> Result<(), StartError> {
-        self.write().map_err(|source| failed(&self.config, source))
-    }
-
-    fn write(&self) -> io::Result<()> {
-        let local = self.local();
-        let known = self.vote.epoch.max(LogView::end(&self.log).epoch);
-        let epoch = known.checked_add(EPOCHS_AHEAD).ok_or_else(|| {
-            io::Error::other(format!("epoch {known} is too high for another quorum recovery"))
-        })?;
-        let vote = VoteState { epoch, voted_for: Some(local), leader: None };
-        Replica::note_vote(&*self.world.disk, self.log.dir(), &vote)?;
-        let endpoints = self.voters.get(local.id).map(|voter| voter.endpoints.clone()).unwrap_or_default();
-        let records = vec![
-            ControlRecord::LeaderChange {
-                leader_id: local.id,
-                voters: vec![local.id],
-                granting_voters: vec![local.id],
-            },
-            ControlRecord::Voters(VoterSet::new([Voter { replica: local, endpoints }])),
-        ];
-        self.log.append_control(epoch, records)?;
-        self.log.flush().map_err(io::Error::other)?;
-        self.log.close().map_err(io::Error::other)?;
-        self.log.note_flushed()
+    pub fn found_quorum(self, cause: TimelineCause) -> Result<Timeline, StartError> {
+        let ForcedQuorum { world, config, log, .. } = self;
+        drop(log);
+        timeline::begin(&world, &config, cause)
     }
 
     fn local(&self) -> ReplicaId {
@@ -110,15 +80,13 @@ impl ForcedQuorum {
     }
 }
 
-/// The vote, the log, and the newest voters in it.
-fn read(world: &World, config: &EnsembleConfig) -> io::Result<(VoteState, ZnodeLog, VoterSet)> {
-    let vote = Replica::recall_vote(&*world.disk, &config.dir.join(DIR))?.unwrap_or_default();
+/// The log, and the newest voters in it.
+fn read(world: &World, config: &EnsembleConfig) -> io::Result<(ZnodeLog, VoterSet)> {
     let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
     let nobody_else = |_: Option<&VoterSet>| true;
     let log = ZnodeLog::open(world.clone(), &config.dir, segment_bytes, history, &nobody_else, None)?;
-    let in_snapshot = log.newest_snapshot_file().and_then(|snapshot| snapshot.voters.clone());
-    let newest = log.voter_sets()?.pop().or(in_snapshot);
-    Ok((vote, log, newest.map(|(_, voters)| voters).unwrap_or_default()))
+    let voters = log.newest_voters()?;
+    Ok((log, voters))
 }
 
 fn failed(config: &EnsembleConfig, source: io::Error) -> StartError {

@@ -8,6 +8,7 @@
 //! - `core.rs`: connects the parts above
 //! - `members/`: the membership as ZooKeeper clients see it
 //! - `tasks/`: threads and tasks
+//! - `timeline/`: new numbers after a restore or a recovery
 //! - the other files: the public API
 //!
 //! A file may import from its own item, from those above it and from `config.rs`. Each lock belongs to one
@@ -45,6 +46,7 @@ mod serve;
 mod start;
 mod state;
 mod tasks;
+mod timeline;
 mod topic;
 mod voters;
 mod wakeups;
@@ -73,6 +75,9 @@ pub use state::{
     Closed, Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Recipient, Refusal, Subscriber,
     WatchEvent, WatchKind, WatcherId, WatcherType, Watches, WatchesSummary, address_identity, identities_of,
     is_of_a_node, proven_identities,
+};
+pub use timeline::{
+    NumbersExhausted, TIMELINE_ZNODE, Timeline, TimelineCause, TimelineChanges, Used, epoch_after_revert,
 };
 pub use topic::{ZnodeProduceError, ZnodeProduced, ZnodeRead, ZnodeReadError, ZnodeTopic};
 pub use voters::ReplicaProgress;

@@ -28,6 +28,8 @@ pub struct Metrics {
     pub caught_up_by_log: Counter,
     /// Snapshots that it had other nodes begin with (`snap_count`).
     pub caught_up_by_snapshot: Counter,
+    /// Logs that were set aside at startup because their committed entries differed from the leader's.
+    pub logs_set_aside: Counter,
     /// Bytes of the transactions that it proposed since it leads.
     pub proposal_bytes: Sizes,
     /// Since when it leads, in monotonic milliseconds.

@@ -4,8 +4,9 @@
 //! read here includes every complete entry, because the last entries of a stopped node may have been
 //! acknowledged without its knowledge.
 use crate::config::EnsembleConfig;
-use crate::log::{AclHorizon, ApplyQueue, Content, SnapshotWriter, Summary, ZnodeLog};
+use crate::log::{AclHorizon, ApplyQueue, Content, EpochStart, SnapshotWriter, Summary, ZnodeLog};
 use crate::start::StartError;
+use crate::timeline::Timeline;
 use base::{Disk, World};
 use quorum::{LogOffset, VoterSet};
 use std::io;
@@ -21,6 +22,8 @@ pub struct Head {
     pub epoch: i32,
     /// When the tree was last changed, in milliseconds since 1970.
     pub time_ms: i64,
+    /// The timeline that begins with this log, if one does.
+    pub timeline: Option<Timeline>,
 }
 
 impl Head {
@@ -41,6 +44,7 @@ impl Head {
             time_ms: self.time_ms,
             voters: None,
             secrecy: AclHorizon::unknown(end),
+            epochs: self.timeline.iter().map(EpochStart::from).collect(),
         };
         let mut writer = SnapshotWriter::create(disk, folder, end, &summary)?;
         for record in records {
@@ -59,6 +63,15 @@ impl Head {
 /// # Errors
 /// A log that can't be read, or isn't whole.
 pub fn stored_tree(world: World, config: &EnsembleConfig) -> Result<Tree, StartError> {
+    let (log, tree) = open_with_tree(world, config)?;
+    let failed =
+        |error| StartError::Log { dir: config.dir.display().to_string(), source: io::Error::other(error) };
+    log.close().map_err(failed)?;
+    Ok(tree)
+}
+
+/// Opens the log of a stopped node and replays all of it.
+pub(crate) fn open_with_tree(world: World, config: &EnsembleConfig) -> Result<(ZnodeLog, Tree), StartError> {
     let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };
     let mut builder = TreeBuilder::new();
     let nobody_else = |_: Option<&VoterSet>| true;
@@ -81,6 +94,5 @@ pub fn stored_tree(world: World, config: &EnsembleConfig) -> Result<Tree, StartE
         next = logged.end;
         upcoming.advance();
     }
-    log.close().map_err(|error| failed(io::Error::other(error)))?;
-    Ok(tree)
+    Ok((log, tree))
 }

@@ -3,8 +3,9 @@ use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members;
 use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_asks, encode_verdict};
-use crate::replica::{QuorumRequest, Refuser};
+use crate::replica::{Correction, QuorumRequest, Refuser};
 use crate::state::Owner;
+use crate::timeline::Timeline;
 use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrites};
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ErrorCode, Request, Response};
@@ -66,10 +67,14 @@ impl Ensemble {
 async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Result<Response, ErrorCode> {
     let asked = core.replica.parse(request)?;
     let room = asked.room();
-    let waiting = hand_over(core, asked).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+    let (waiting, correction) = hand_over(core, asked)?;
     // The sender goes when the node stops, or starts over.
     let answer = waiting.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-    core.replica.complete(&core.log, version, answer, room)
+    let mut response = core.replica.complete(&core.log, version, answer, room)?;
+    if let Some(correction) = correction {
+        correction.apply(&mut response);
+    }
+    Ok(response)
 }
 
 /// Has this node's own quorum take a request. `None` if the node stops before it answers.
@@ -77,23 +82,28 @@ pub(crate) async fn ask_quorum(
     core: &Arc<Core>,
     request: quorum::message::Request,
 ) -> Option<quorum::message::Response> {
-    hand_over(core, QuorumRequest::own(request))?.await.ok()
+    hand_over(core, QuorumRequest::own(request)).ok()?.0.await.ok()
 }
 
 /// Hands a request to the quorum; its answer comes through what this returns.
-fn hand_over(core: &Arc<Core>, asked: QuorumRequest) -> Option<oneshot::Receiver<quorum::message::Response>> {
+fn hand_over(
+    core: &Arc<Core>,
+    mut asked: QuorumRequest,
+) -> Result<(oneshot::Receiver<quorum::message::Response>, Option<Correction>), ErrorCode> {
     if core.stopped() {
-        return None;
+        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
     let mut turn = core.replica.turn(&core.log);
     // A fetch takes everything that was sequenced with it.
     let appended = if asked.is_fetch() { core.append_queued(&mut turn) } else { Ok(()) };
+    let has_timeline = || Timeline::of(&core.state.read().tree).is_some();
+    let correction = if appended.is_ok() { turn.examine(&mut asked, has_timeline)? } else { None };
     let (event, answer) = turn.asked(asked);
     let done = appended.and_then(|()| core.wakes.seeing_to(|| core.step_in(&mut turn, event)));
     drop(turn);
     if let Err(error) = done {
         core.fail(error);
-        return None;
+        return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
     if core.wakes.is_behind(core.state.announced()) {
         let applying = core.clone();
@@ -106,7 +116,7 @@ fn hand_over(core: &Arc<Core>, asked: QuorumRequest) -> Option<oneshot::Receiver
             core.runtime.spawn(async move { apply() });
         }
     }
-    Some(answer)
+    Ok((answer, correction))
 }
 
 async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> EnvelopeResponse {

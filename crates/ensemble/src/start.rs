@@ -2,12 +2,13 @@
 use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::log::{AclHorizon, DIR, ZnodeLog};
+use crate::log::{AclHorizon, DIR, Diverged, ZnodeLog};
 use crate::metrics::Metrics;
 use crate::order::{Order, Place};
 use crate::replica::{LISTENER, Replica};
 use crate::state::{Owner, Restored, Rules, State};
 use crate::tasks;
+use crate::timeline::{self, TimelineCause};
 use crate::wakeups::Wakeups;
 use base::{Mutex, World, worker::Worker};
 use net::Peers;
@@ -68,10 +69,15 @@ impl RunningEnsemble {
     /// Without `peers` the node is alone, whatever its configuration says of others.
     pub fn start(
         world: World,
-        config: EnsembleConfig,
+        mut config: EnsembleConfig,
         peers: Option<Peers>,
     ) -> Result<RunningEnsemble, StartError> {
-        let failed = |source: io::Error| StartError::Log { dir: config.dir.display().to_string(), source };
+        let dir = config.dir.clone();
+        let failed = |source: io::Error| StartError::Log { dir: dir.display().to_string(), source };
+        let diverged = Diverged::read(&*world.disk, &dir.join(DIR)).map_err(failed)?;
+        // Without its log, the node knows only the peers in its configuration, and there may be none.
+        let leader = diverged.as_ref().and_then(|it| net::parse_address(it.leader.as_ref()?));
+        config.cluster.bootstrap.extend(leader);
         // Before the log is touched: a node that can't read its vote must not start.
         let vote = Replica::recall_vote(&*world.disk, &config.dir.join(DIR)).map_err(failed)?;
         // A vote that came with the data holds, so that nobody votes twice in its epoch; whoever led there is another place's leader.
@@ -80,7 +86,8 @@ impl RunningEnsemble {
         let mut builder = TreeBuilder::new();
         let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
         let (local, configured) = (ReplicaId::new(config.node_id, config.directory_id), configured(&config));
-        let may_be_new = config.begins_empty || configured.len() > 1 || !configured.contains(local);
+        let may_be_new =
+            config.begins_empty || configured.len() > 1 || !configured.contains(local) || diverged.is_some();
         let no_data = || StartError::NoData { dir: config.dir.display().to_string() };
         if !may_be_new && !world.disk.exists(&config.dir.join(DIR)) {
             return Err(no_data());
@@ -98,6 +105,11 @@ impl RunningEnsemble {
             Some(&mut builder),
         )
         .map_err(failed)?;
+        if znode_log.needs_new_timeline() {
+            drop((znode_log, builder));
+            timeline::begin(&world, &config, TimelineCause::AcceptedLoss)?;
+            return RunningEnsemble::start(world, EnsembleConfig { is_transplanted: false, ..config }, peers);
+        }
         if !may_be_new && znode_log.end() == 0 {
             return Err(no_data());
         }
@@ -115,7 +127,7 @@ impl RunningEnsemble {
                 secrecy: AclHorizon::default(),
             },
         };
-        let core = Arc::new(assemble(world, config, peers, vote, znode_log, restored)?);
+        let core = Arc::new(assemble(world, config, peers, vote, diverged, znode_log, restored)?);
         core.see_to(&mut core.replica.turn(&core.log)).map_err(StartError::Failed)?;
         let (workers, tasks) = tasks::start(&core).map_err(failed_to_spawn)?;
         // The leader's first control batch is appended already and waits to be flushed.
@@ -197,6 +209,7 @@ fn assemble(
     config: EnsembleConfig,
     peers: Option<Peers>,
     vote: Option<VoteState>,
+    diverged: Option<Diverged>,
     log: ZnodeLog,
     restored: Restored,
 ) -> Result<Core, StartError> {
@@ -214,13 +227,15 @@ fn assemble(
         .map_err(|source| StartError::Log { dir: config.dir.display().to_string(), source })?;
     let voters = restored.voters.clone().into_iter().chain(in_log).collect();
     // Who may have lost all that it had is treated like one that has lost some of it.
-    let damaged = log.is_damaged() || (log.end() == 0 && !config.begins_empty);
-    let remembered = Start { vote, voters, damaged, transplanted: config.is_transplanted };
+    let damaged = log.is_damaged() || diverged.is_some() || (log.end() == 0 && !config.begins_empty);
+    let shared_end = diverged.filter(|_| !log.is_damaged()).map(|it| it.shared_end());
+    let remembered = Start { vote, voters, damaged, shared_end, transplanted: config.is_transplanted };
     let wakes = Arc::new(Wakeups::new(config.shortcuts, restored.end.offset));
     let measures = Arc::new(match peers {
         Some(_) => Metrics::of_a_member(world.clock.monotonic_ms()),
         None => Metrics::default(),
     });
+    measures.logs_set_aside.add(u64::from(log.was_set_aside));
     let quorum = quorum_config(&config, own.incarnation as u64);
     let place = Place {
         own,

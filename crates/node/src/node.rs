@@ -13,6 +13,7 @@ use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
 use crate::peer_transports::{PeerTransports, broker_fallbacks};
 use crate::ports::{NodeEndpoints, Ports, fill_in};
+use crate::reverted_tree::RevertedTree;
 use crate::runtime::{DedicatedRuntime, within};
 use crate::settings::{Network, Settings};
 use crate::{
@@ -220,6 +221,7 @@ impl Node {
         settings.ensemble.cluster.cluster_id = folders.identity.cluster_id().map(str::to_owned);
         advertise(&settings.for_peers, node_id, &mut settings.ensemble.cluster);
         settings.ensemble.supported_level = settings.supported_level;
+        settings.ensemble.timeline_changes = Some(takeover::timeline_changes);
         settings.ensemble.tree.protection = Some(crate::protected_znodes::is_protected);
         if let Some(config) = &settings.zookeeper {
             settings.ensemble.client_policy = config.client_policy(ports.zookeeper.as_ref());
@@ -379,7 +381,11 @@ impl Node {
         broker.start_backups(tiering, self.ensemble());
         self.broker = Some(broker.clone());
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
-        self.balancing = Some(crate::balancing::start(&controller, &broker, self.ensemble(), peers.clone()));
+        let mut tasks = crate::balancing::start(&controller, &broker, self.ensemble(), peers.clone());
+        let reverted_tree = RevertedTree::new(&self.world, &self.settings.ensemble.dir, &controller);
+        tasks.spawn(reverted_tree.clone().raise_leader_epochs(broker.clone()));
+        self.balancing = Some(tasks);
+        self.until_failure(reverted_tree.raise_producer_ids(&broker)).await?;
         let metadata = Arc::new(controller.clone());
         let coordinators = Coordinators::start(&broker, metadata.clone(), metadata, peers.clone()).await;
         self.coordinators = Some(coordinators.clone());

@@ -3,7 +3,7 @@ use crate::data_dirs::{DataDirectories, DirectoryError};
 use crate::node::StartError;
 use crate::settings::Settings;
 use base::World;
-use ensemble::{DataSummary, ForcedQuorum};
+use ensemble::{DataSummary, ForcedQuorum, Timeline, TimelineCause};
 use std::path::PathBuf;
 
 /// The data of a stopped node. Nobody else uses its folders meanwhile.
@@ -22,6 +22,7 @@ impl Recovery {
         let folders = DataDirectories::open(&world, settings)?;
         let mut ensemble = settings.ensemble.clone();
         ensemble.directory_id = folders.identity.directory_id();
+        ensemble.timeline_changes = Some(takeover::timeline_changes);
         Ok(Recovery { folders, survivor: ForcedQuorum::open(world, ensemble)? })
     }
 
@@ -43,12 +44,13 @@ impl Recovery {
         Ok(self.survivor.remains()?)
     }
 
-    /// Makes this node the only voter. Folders that were another node's are its own from now on.
+    /// Begins a new timeline with this node as the only voter. Directories that were another node's are its own from now on.
     ///
     /// # Errors
     /// A disk that fails. Then nothing has changed for the node, or all; it can be tried again.
-    pub fn found_quorum(mut self) -> Result<(), StartError> {
-        self.survivor.found_quorum()?;
-        Ok(self.folders.identity.settle(None).map_err(DirectoryError::from)?)
+    pub fn found_quorum(mut self, cause: TimelineCause) -> Result<Timeline, StartError> {
+        let timeline = self.survivor.found_quorum(cause)?;
+        self.folders.identity.settle(None).map_err(DirectoryError::from)?;
+        Ok(timeline)
     }
 }

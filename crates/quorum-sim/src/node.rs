@@ -25,6 +25,7 @@ impl Disk {
             vote: self.vote,
             voters: self.log.voters(0),
             damaged: self.damaged,
+            shared_end: None,
             transplanted: self.transplanted,
         }
     }

@@ -96,11 +96,10 @@ pub enum Action {
 /// Why a replica must stop.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Fatal {
-    /// The leader asked to drop entries that are committed.
+    /// The leader asked to drop entries that are committed. The shell must start again without them.
     #[error(
         "leader {leader} of epoch {epoch} requested truncation to offset {offset}, below the high \
-         watermark {high_watermark}; committed entries would be lost, so this node stops: compare the \
-         logs of the voters"
+         watermark {high_watermark}"
     )]
     TruncationBelowHighWatermark {
         /// Who asked.

@@ -54,8 +54,9 @@ impl Quorum {
         {
             return Err(ErrorCode::DuplicateVoter);
         }
+        let may_lack_entries = self.damaged && !self.shared_end.is_some_and(|end| request.last.covers(end));
         // A new server that lists this one is about to join it, and must not bootstrap a cluster with its vote.
-        if self.damaged || (request.last.offset == 0 && self.is_unconfirmed_only_voter()) {
+        if may_lack_entries || (request.last.offset == 0 && self.is_unconfirmed_only_voter()) {
             return Ok(false);
         }
         if !request.last.covers(step.log.end()) {

@@ -16,6 +16,9 @@ pub struct Start {
     /// This replica may have acknowledged them: it votes for nobody and isn't elected until it has fetched everything
     /// committed again and [`crate::Action::Repaired`] was returned. The shell must remember this over restarts.
     pub damaged: bool,
+    /// With `damaged`: the lost log is known to have shared only the entries up to here with the leader's. The replica then votes as if
+    /// its log ended here, but it is still not elected.
+    pub shared_end: Option<LogOffset>,
     /// The log is a copy of another node's, or of this one's under another id. The voters in it are those of another place: until a leader is found,
     /// the configured ones count, and one of them leads only if all of them vote for it.
     pub transplanted: bool,
@@ -58,6 +61,8 @@ pub enum Event {
         /// The offset.
         committed: i64,
     },
+    /// A replica that starts no elections is in this epoch. A later one ends this replica's epoch, as a vote request would.
+    EpochSeen(i32),
     /// These nodes run a release whose leader ignores what configuration files say, so its followers must request their own votes.
     LegacyNodes(Vec<i32>),
     /// A request came in. Every one is answered, now or later, by [`crate::Action::Reply`] with its correlation.

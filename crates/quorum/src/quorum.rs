@@ -43,6 +43,8 @@ pub struct Quorum {
     pub(crate) legacy_nodes: Vec<i32>,
     pub(crate) high_watermark: i64,
     pub(crate) damaged: bool,
+    /// See [`Start::shared_end`].
+    pub(crate) shared_end: Option<LogOffset>,
     /// A snapshot that the shell is putting in the place of the log.
     pub(crate) installing: Option<LogOffset>,
     pub(crate) stopping: bool,
@@ -130,6 +132,7 @@ impl Quorum {
             role: Role::Unattached(Unattached { deadline: Millis::NEVER, probe: 0 }),
             high_watermark: committed,
             damaged: start.damaged,
+            shared_end: start.shared_end,
             installing: None,
             stopping: false,
             shutdown_complete: false,
@@ -153,7 +156,7 @@ impl Quorum {
             // Who starts with others needn't give a leader time to be heard of: pre-vote keeps one that they know.
             None => quorum.unattached(now, quorum.config.election_timeout_ms / START_SHARE),
         };
-        if quorum.damaged && quorum.is_only_voter() {
+        if quorum.damaged && quorum.shared_end.is_none() && quorum.is_only_voter() {
             quorum.halt(Fatal::OnlyCopyDamaged, &mut step);
         }
         quorum.finish(&mut step);
@@ -276,6 +279,7 @@ impl Quorum {
             Event::SnapshotInstalled { voters } => self.on_snapshot_installed(voters, step),
             Event::SnapshotRejected => self.installing = None,
             Event::Recalled { committed } => self.recall(committed, step),
+            Event::EpochSeen(epoch) => drop(self.learn(CurrentLeader { id: None, epoch }, step)),
             Event::LegacyNodes(ids) => self.legacy_nodes = ids,
             Event::Request { correlation, request } => self.on_request(correlation, request, step),
             Event::Response { from, correlation, response } => {

@@ -8,6 +8,7 @@
 //! - `zookeeper/` has snapshots, transaction logs and the import from a running ensemble.
 //! - `kafka/` has KRaft metadata, checks of the partitions, which are used in place, and the import from a
 //!   running cluster.
+//! - `timeline.rs` advances Kafka's metadata when a cluster continues from an older state.
 //! - `bucket/` restores a Zoolog cluster from its backups and uploaded segments.
 //!
 //! Invariants: Apache's files are never changed. A migration atomically creates one directory, `__znodes-0`.
@@ -21,6 +22,7 @@ mod kafka_chroot;
 mod marker_file;
 mod report;
 mod source;
+mod timeline;
 mod znodes;
 mod zookeeper;
 
@@ -31,6 +33,7 @@ pub use kafka::mirror::{Mirror, Progress};
 pub use kafka_chroot::{KAFKA_CHROOT_ZNODE, is_kafka_at_root, kafka_place};
 pub use report::Report;
 pub use source::{Directories, foreign_folders, rehearse};
+pub use timeline::timeline_changes;
 pub use znodes::{Incomplete, settle};
 pub use zookeeper::FormatError;
 pub use zookeeper::client_import::import_tree;

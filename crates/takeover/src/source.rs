@@ -8,6 +8,7 @@ use crate::kafka::metadata_log::{self, MetadataLog};
 use crate::kafka::partitions::Partitions;
 use crate::marker_file::MigrationMarker;
 use crate::report::Report;
+use crate::timeline;
 use crate::zookeeper::data_dir::{self as zookeeper, Directory};
 use base::{Disk, World};
 use ensemble::Chroot;
@@ -145,7 +146,12 @@ impl Directories {
                 "Stop Apache's server first.",
             ));
         }
-        let Converted { znodes, position: Position { end, epoch, last }, mut report } = surveyed?;
+        let mut converted = surveyed?;
+        if matches!(&source, Source::ZooKeeper(folder) if folder.has_only_snapshots()) {
+            converted = timeline::continue_own_snapshot(world, converted)
+                .map_err(|reason| refused(source.path(), reason, "Restore another snapshot."))?;
+        }
+        let Converted { znodes, position: Position { end, epoch, last }, mut report } = converted;
         files::make_folder(disk, &own, |part| {
             crate::znodes::write_log(&znodes, disk, part, end, epoch).map_err(failed("writing", part))?;
             MigrationMarker { last, changed_ms }.write(disk, part)

@@ -1,6 +1,6 @@
 //! Turns the znodes of Apache ZooKeeper into a valid tree, and writes it as the start of a znode log.
 use crate::report::{counted, examples};
-use ensemble::Head;
+use ensemble::{Head, TIMELINE_ZNODE, Timeline};
 use history::znodes::{QUOTA, QUOTA_STATS, ROOT, Znode, Znodes, parent_of};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -118,7 +118,8 @@ pub(crate) fn write_log(
         Some((offset, path, node)) => view(offset, path, node, &closed),
         None => View::Session(&sessions[index]),
     };
-    Head { end, epoch, time_ms }.write(disk, folder, (0..sessions.len() + nodes.len()).map(record))
+    let timeline = znodes.data(TIMELINE_ZNODE).and_then(Timeline::decode).filter(|it| it.epoch == epoch);
+    Head { end, epoch, time_ms, timeline }.write(disk, folder, (0..sessions.len() + nodes.len()).map(record))
 }
 
 fn session_images(znodes: &Znodes) -> Vec<SessionImage> {

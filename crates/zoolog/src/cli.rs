@@ -180,6 +180,10 @@ pub(crate) struct Recover {
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub(crate) overrides: Vec<(String, String)>,
 
+    /// The data directories were restored from a backup; begins a new timeline even on an only voter
+    #[arg(long)]
+    pub(crate) restored: bool,
+
     /// Skips the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,

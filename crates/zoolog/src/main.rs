@@ -22,6 +22,7 @@ mod machine;
 mod membership;
 mod no_arguments;
 mod recover;
+mod restart;
 mod signals;
 mod sql;
 mod systemd;
@@ -174,7 +175,11 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     let starting = async {
         let mut node = Node::open(world.clone(), Network::Sockets, settings).await?;
         let membership = membership.map(|membership| membership.start(&node));
-        node.serve().await.map(|()| (node, membership))
+        let served = node.serve().await;
+        if node.ensemble().must_restart() {
+            return Err(restart::restart(node, None).await);
+        }
+        served.map(|()| (node, membership))
     };
     let node = tokio::select! {
         node = starting => node,
@@ -201,6 +206,9 @@ async fn serve_until_stopped(node: Node, worker: Option<sql::Supervisor>, signal
         request = signals.next() => request,
         never = systemd::attend(node.ensemble()) => match never {},
         reason = node.failed() => {
+            if node.ensemble().must_restart() {
+                return fail(&restart::restart(node, worker).await.to_string());
+            }
             tracing::error!(reason, "fatal node error");
             return fail(&format!("the node had to stop: {reason}"));
         }

@@ -4,7 +4,7 @@
 use crate::cli::Recover;
 use crate::{configured, fail, wiring};
 use base::World;
-use node::{DataSummary, Recovery, StartError};
+use node::{DataSummary, Recovery, StartError, Timeline, TimelineCause};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write as _};
 use std::process::ExitCode;
@@ -13,8 +13,8 @@ use std::process::ExitCode;
 const CONSEQUENCES: &str = "\
 Writes acknowledged without this node will be lost: znode changes after this offset, and records stored \
 only on other nodes.
-Keep the other nodes stopped until this node is ready. When they rejoin, their znode logs are truncated \
-to this offset.";
+Keep the other nodes stopped until this node is ready. When they rejoin, they set their later znode \
+changes aside.";
 
 /// Runs the command.
 pub(crate) fn run(recover: &Recover) -> ExitCode {
@@ -24,8 +24,9 @@ pub(crate) fn run(recover: &Recover) -> ExitCode {
         Err(code) => return code,
     };
     let node_id = config.node_id;
-    match found_quorum(world, node_id, &wiring::settings(config), recover.yes) {
-        Ok(Outcome::Done) => {
+    match found_quorum(world, node_id, &wiring::settings(config), recover) {
+        Ok(Outcome::Done(Timeline { zxid, epoch, .. })) => {
+            println!("a new timeline begins at offset {zxid} of epoch {epoch}");
             println!("node {node_id} is the only voter now; start it, and then the others");
             ExitCode::SUCCESS
         }
@@ -43,7 +44,7 @@ pub(crate) fn run(recover: &Recover) -> ExitCode {
 
 /// How it ended.
 enum Outcome {
-    Done,
+    Done(Timeline),
     /// There is nobody else.
     Needless,
     Refused,
@@ -55,17 +56,17 @@ fn found_quorum(
     world: World,
     node_id: i32,
     settings: &node::Settings,
-    is_agreed: bool,
+    recover: &Recover,
 ) -> Result<Outcome, StartError> {
     let recovery = Recovery::open(world, settings)?;
     let remains = recovery.remains()?;
     let data: Vec<String> = recovery.data().iter().map(|folder| folder.display().to_string()).collect();
     print!("{}", report(node_id, &data.join(", "), recovery.cluster_id(), &remains));
-    if remains.is_alone {
+    if remains.is_alone && !recover.restored {
         return Ok(Outcome::Needless);
     }
     println!("{CONSEQUENCES}");
-    if !is_agreed {
+    if !recover.yes {
         if !io::stdin().is_terminal() {
             return Ok(Outcome::Unasked);
         }
@@ -73,8 +74,8 @@ fn found_quorum(
             return Ok(Outcome::Refused);
         }
     }
-    recovery.found_quorum()?;
-    Ok(Outcome::Done)
+    let cause = if recover.restored { TimelineCause::RestoredDirectories } else { TimelineCause::Recover };
+    Ok(Outcome::Done(recovery.found_quorum(cause)?))
 }
 
 /// What this node has.

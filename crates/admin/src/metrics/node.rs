@@ -17,6 +17,7 @@ pub(super) async fn put(out: &mut Exposition, ensemble: &Ensemble) {
         "zoolog_node_problems",
         problems.iter().map(|(kind, count)| ([("kind", *kind)], *count)),
     );
+    out.one(Kind::Counter, "zoolog_quorum_logs_set_aside_total", ensemble.measures().logs_set_aside.count());
     let mut replicas = ensemble.replica_progress().await.unwrap_or_default();
     // An observer whose disk was replaced is listed twice for a while. The map keeps the live entry.
     replicas.sort_by_key(|replica| replica.is_fetching);

@@ -373,8 +373,10 @@ impl Partitions {
             // followers must not go by what is left. The controller elects anew.
             let is_inherited = state.leader == node_id
                 && view.brokers.get(&node_id).is_some_and(|own| own.epoch > state.state_zxid);
+            // Records of a lower epoch must not follow those of a higher one, so the epoch is raised first.
+            let is_outdated = self.note_epoch_ahead(&partition, state) && state.leader == node_id;
             let role = Role {
-                leader: if is_inherited { -1 } else { state.leader },
+                leader: if is_inherited || is_outdated { -1 } else { state.leader },
                 leader_epoch: state.leader_epoch,
                 replicas: state.replicas.clone(),
                 isr: state.isr.clone(),

@@ -10,6 +10,7 @@ mod follow;
 mod log_dirs;
 mod maintenance;
 mod moving;
+mod reverted_tree;
 mod scrub;
 mod settings;
 mod space;
@@ -100,6 +101,7 @@ pub struct Partitions {
     moves: moving::Moves,
     marks: topic_id_files::Marks,
     due_reports: evidence::Queue<ReplicaLog>,
+    epochs_ahead: evidence::Queue<controller::timeline::EpochAhead>,
     due_flushes: evidence::Queue<evidence::DueFlush>,
     lease: BrokerLease,
     /// Held by whoever changes the set of partitions; true once it is closed for good.
@@ -140,6 +142,7 @@ impl Partitions {
             moves: moving::Moves::default(),
             marks: topic_id_files::Marks::new(),
             due_reports: evidence::Queue::default(),
+            epochs_ahead: evidence::Queue::default(),
             due_flushes: evidence::Queue::default(),
             changing: Mutex::new(false),
             applied,

@@ -75,8 +75,7 @@ fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, S
                 // No CRC covers the epoch. The batches before it are appended, so that the next fetch shows the leader where it is.
                 if batches.is_empty() {
                     return Err(format!(
-                        "a batch has leader epoch {}, but the partition is in epoch {leader_epoch}; if the znodes were restored \
-                         from an older state, raise leader_epoch in the partition's state znode above that of the batch",
+                        "a batch has leader epoch {}, but the partition is in epoch {leader_epoch}",
                         batch.header().partition_leader_epoch
                     ));
                 }

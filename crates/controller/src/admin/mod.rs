@@ -25,7 +25,7 @@ pub use elections::{ElectionKind, ElectionResult};
 pub use features::FeatureUpdate;
 pub use names::{collide, validate_topic_name};
 pub use node_id_change::HeldLogs;
-pub use producer_ids::above_all_ids as above_all_producer_ids;
+pub(crate) use producer_ids::{CLOCK_IDS_FROM, clock_id, next_start};
 pub use quotas::QuotaChange;
 pub use reassignments::{OngoingReassignment, ReassignmentResult, WantedReassignment};
 pub use tokens::TokenChange;

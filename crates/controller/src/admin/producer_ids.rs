@@ -1,17 +1,23 @@
 //! Blocks of producer ids, taken by compare-and-set of `/latest_producer_id_block` (KIP-360's `ZkProducerIdManager`).
 //!
-//! Invariant: no ID is allocated twice, even if the counter znode is deleted, emptied or set back. Partitions would
-//! acknowledge the records of the second owner and drop them as duplicates.
+//! Invariant: no ID is allocated twice, even if the counter znode is deleted, emptied or set back, or the whole tree is reverted. Partitions
+//! would acknowledge the records of the second owner and drop them as duplicates. A block therefore never starts below the time in
+//! microseconds.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::layout::{self, PRODUCER_ID_BLOCK, ProducerIdBlock};
 use crate::reconcile::create;
 use ensemble::{Coordinator, CoordinatorError, Write, Written, ZNODES_TOPIC};
 use std::ops::Range;
+use std::sync::atomic::Ordering::Relaxed;
 use tree::{Stat, TreeError, Zxid};
 
 /// How many ids a broker takes at once.
 const BLOCK: i64 = 1_000;
+/// IDs from here on were derived from a clock: 2020 in microseconds.
+pub(crate) const CLOCK_IDS_FROM: i64 = 1_577_836_800_000_000;
+/// The most blocks that a process skips if the counter is ahead of the clock.
+const SKIPPED_BLOCKS_MAX: u64 = 1 << 20;
 
 impl Controller {
     /// Takes the next block of producer ids for this broker.
@@ -25,10 +31,11 @@ impl Controller {
                 }
             };
             let recorded = data.filter(|data| !data.is_empty()).map_or(Ok(0), |data| next_start(&data))?;
-            let start = match is_intact(&*coordinator, recorded, &stat).await? {
+            let unused = match is_intact(&*coordinator, recorded, &stat).await? {
                 true => recorded,
                 false => recorded.max(above_all_ids(stat.mtime_ms, stat.mzxid)),
             };
+            let start = self.first_id_after_any_revert(unused);
             let end = start
                 .checked_add(BLOCK)
                 .ok_or_else(|| AdminError::InvalidRequest("producer IDs are exhausted".to_owned()))?;
@@ -44,7 +51,8 @@ impl Controller {
                 // The znode was recreated since the read and had reached the same version.
                 Ok((_, written)) if matches!(&written[..], [Written::Set(it)] if it.czxid != stat.czxid) => {}
                 Ok(_) => {
-                    if start != recorded {
+                    self.shared.has_producer_ids.store(true, Relaxed);
+                    if unused != recorded {
                         tracing::warn!(
                             "{PRODUCER_ID_BLOCK} was deleted or set back; producer IDs continue at {start}"
                         );
@@ -59,12 +67,28 @@ impl Controller {
             }
         }
     }
+
+    /// An ID from `unused` on that no history has used, even one that the tree no longer knows.
+    fn first_id_after_any_revert(&self, unused: i64) -> i64 {
+        let world = &self.shared.options.world;
+        let by_clock = clock_id(world.clock.wall_ms());
+        if unused <= by_clock || self.shared.has_producer_ids.load(Relaxed) {
+            return unused.max(by_clock);
+        }
+        // The clock does not help. A revert restarts the process, so a random first block makes a collision unlikely.
+        unused.saturating_add((world.random.u64() % SKIPPED_BLOCKS_MAX) as i64 * BLOCK)
+    }
+}
+
+/// The lowest ID that is allocated at this time.
+pub(crate) fn clock_id(time_ms: i64) -> i64 {
+    time_ms.max(0).saturating_mul(BLOCK)
 }
 
 /// An ID above all that were allocated before the transaction with this time and zxid.
 ///
 /// Each block takes at least one zxid. The time covers a counter that was imported from another cluster.
-pub fn above_all_ids(time_ms: i64, zxid: Zxid) -> i64 {
+fn above_all_ids(time_ms: i64, zxid: Zxid) -> i64 {
     time_ms.max(0).saturating_add(zxid.0).saturating_mul(BLOCK)
 }
 
@@ -79,7 +103,7 @@ async fn is_intact(coordinator: &dyn Coordinator, next: i64, stat: &Stat) -> Res
     Ok(next >= first.saturating_add(i64::from(stat.version) * BLOCK))
 }
 
-fn next_start(data: &[u8]) -> Result<i64, AdminError> {
+pub(crate) fn next_start(data: &[u8]) -> Result<i64, AdminError> {
     let damaged = |why: String| AdminError::InvalidRequest(why);
     let block: ProducerIdBlock = layout::decode("producer id block", PRODUCER_ID_BLOCK, data)
         .map_err(|error| damaged(error.to_string()))?;

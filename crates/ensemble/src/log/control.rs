@@ -1,4 +1,5 @@
 //! The quorum's control records in KRaft's schemas (KIP-595 LeaderChangeMessage, KIP-853 VotersRecord).
+use crate::log::EpochStart;
 use bytes::Bytes;
 use kafka_wire::Message;
 use kafka_wire::messages::control_records::{
@@ -76,6 +77,15 @@ pub(crate) fn voters(batch: &Batch) -> Option<(i64, VoterSet)> {
         }
     }
     found
+}
+
+/// The epoch that a control batch begins, if it is a leader's first.
+pub(crate) fn epoch_start(batch: &Batch) -> Option<EpochStart> {
+    let (header, mut scratch) = (batch.header(), Scratch::new());
+    let first = batch.records(&mut scratch).ok()?.next()?.ok()?;
+    let start =
+        EpochStart { epoch: header.partition_leader_epoch, offset: header.base_offset, id: header.crc };
+    (first.key?.get(2..4)? == LEADER_CHANGE.to_be_bytes()).then_some(start)
 }
 
 fn read_voters(value: &[u8]) -> Option<VoterSet> {

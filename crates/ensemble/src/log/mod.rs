@@ -3,6 +3,7 @@
 //! [`ZnodeLog`] is all that the other folders use: it is appended to, flushed, cut and read. `records` and `control` say what the bytes
 //! mean, `snapshot` is the head of the topic, and [`ApplyQueue`] reads what the tree is to apply next. Nothing here knows a tree that runs, a
 //! session's connection, or another node; no other lock is taken under one of this folder. `view` is what a client gets to see of it all.
+mod abandoned;
 mod acl_horizon;
 mod apply_queue;
 mod archive;
@@ -10,7 +11,9 @@ mod chunks;
 mod committed;
 mod control;
 mod corruption;
+mod epoch_history;
 mod fetched;
+mod lineage;
 mod origin;
 mod records;
 mod snapshot;
@@ -18,10 +21,12 @@ mod text;
 mod view;
 mod znode_log;
 
+pub(crate) use abandoned::{Diverged, delete_previous_timelines};
 pub(crate) use acl_horizon::AclHorizon;
 pub(crate) use apply_queue::{ApplyQueue, Content, Logged};
 pub(crate) use archive::{Base, Catalog, segment_path};
 pub(crate) use chunks::Chunks;
+pub(crate) use epoch_history::{Divergence, EpochHistory, EpochStart, LogIdentity};
 pub(crate) use origin::Origin;
 pub(crate) use records::{
     DecodeMemory, EncodeMemory, Entry, RecordFault, decode_snapshot_record, decode_txn, encode_txn,

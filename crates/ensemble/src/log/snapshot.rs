@@ -3,10 +3,10 @@
 //! Invariants: a file under its final name is whole (it is written beside, flushed, then renamed) and says in its first batch
 //! how many records it holds; its records lie in offset order, so that it can be served as the head of the topic; a
 //! znode or session occurs once, at the offset of its last change.
-use crate::log::AclHorizon;
 use crate::log::chunks::Chunks;
 use crate::log::control;
 use crate::log::records::{HeaderText, append_node, append_session, decode_snapshot_record};
+use crate::log::{AclHorizon, EpochHistory};
 use base::{Disk, File, OpenMode, World};
 use bytes::{Bytes, BytesMut};
 use log::builder::BuildError;
@@ -55,6 +55,8 @@ pub(crate) struct Summary {
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records before its end need a look before a client may read them.
     pub(crate) secrecy: AclHorizon,
+    /// The recent epochs up to its end. Version 0.2.0 records none.
+    pub(crate) epochs: EpochHistory,
 }
 
 /// A whole snapshot that can be read.
@@ -71,6 +73,8 @@ pub(crate) struct SnapshotFile {
     pub(crate) voters: Option<(i64, VoterSet)>,
     /// Which records before its end need a look before a client may read them.
     pub(crate) secrecy: AclHorizon,
+    /// The recent epochs up to its end.
+    pub(crate) epochs: EpochHistory,
     /// Its size in bytes.
     pub(crate) size: u64,
     file: Arc<dyn File>,
@@ -177,7 +181,9 @@ impl SnapshotFile {
             _ => error,
         })?;
         match scan.summary {
-            Some(Summary { records, last_zxid, time_ms, voters, secrecy }) if records == scan.records => {
+            Some(Summary { records, last_zxid, time_ms, voters, secrecy, epochs })
+                if records == scan.records =>
+            {
                 let (path, places, read_ms) = (path.to_owned(), scan.places, AtomicU64::new(0));
                 Ok(SnapshotFile {
                     end,
@@ -186,6 +192,7 @@ impl SnapshotFile {
                     time_ms,
                     voters,
                     secrecy,
+                    epochs,
                     size,
                     file,
                     places,
@@ -340,13 +347,15 @@ impl<'a> SnapshotWriter<'a> {
 
     /// The first batch: offset 0 is never a znode's, because a log begins with its first leader's control batch.
     fn write_header(&mut self) -> io::Result<()> {
-        let Summary { records, last_zxid, time_ms, voters, secrecy } = self.summary.clone();
+        let Summary { records, last_zxid, time_ms, voters, secrecy, epochs } = self.summary.clone();
+        let epochs = epochs.to_string();
         let (records, last_zxid, secrecy) = (records.to_string(), last_zxid.to_string(), secrecy.to_string());
         let at = voters.as_ref().map(|(offset, _)| offset.to_string());
         let mut headers = vec![
             RecordHeader { key: b"records", value: Some(records.as_bytes()) },
             RecordHeader { key: b"zxid", value: Some(last_zxid.as_bytes()) },
             RecordHeader { key: b"secrecy", value: Some(secrecy.as_bytes()) },
+            RecordHeader { key: b"epochs", value: Some(epochs.as_bytes()) },
         ];
         headers.extend(at.as_ref().map(|at| RecordHeader { key: b"voters", value: Some(at.as_bytes()) }));
         let mut key = [0; 4];
@@ -424,6 +433,7 @@ impl<'a> SnapshotWriter<'a> {
             time_ms: self.summary.time_ms,
             voters: self.summary.voters,
             secrecy: self.summary.secrecy,
+            epochs: self.summary.epochs,
             size: self.position,
             file: self.file,
             places: self.places,
@@ -532,7 +542,11 @@ fn declared_summary(batch: &Batch, end: LogOffset, scratch: &mut Scratch) -> Opt
     };
     let time_ms = record.timestamp;
     let voters = at.and_then(|at| Some((at, control::voters(batch)?.1)));
-    Some(Summary { records, last_zxid, time_ms, voters, secrecy })
+    let epochs = match record.header(b"epochs") {
+        Some(text) => EpochHistory::parse(std::str::from_utf8(text?).ok()?)?,
+        None => EpochHistory::default(),
+    };
+    Some(Summary { records, last_zxid, time_ms, voters, secrecy, epochs })
 }
 
 fn corrupt(cause: impl ToString) -> io::Error {
@@ -553,7 +567,14 @@ mod tests {
     fn large_znodes_lie_in_batches_of_few_so_that_a_snapshot_never_holds_many() {
         let folder = tempfile::tempdir().expect("a folder");
         let secrecy = AclHorizon { secret_below: 5, told_from: 2 };
-        let summary = Summary { records: 3, last_zxid: Zxid(9), time_ms: 7, voters: None, secrecy };
+        let summary = Summary {
+            records: 3,
+            last_zxid: Zxid(9),
+            time_ms: 7,
+            voters: None,
+            secrecy,
+            epochs: EpochHistory::default(),
+        };
         let mut writer = SnapshotWriter::create(&SystemDisk, folder.path(), LogOffset::new(10, 1), &summary)
             .expect("a new snapshot");
         let (data, acl) = (vec![b'x'; BATCH_BYTES / 2], AclList::open());
@@ -586,6 +607,7 @@ mod tests {
             time_ms: 7,
             voters: None,
             secrecy: AclHorizon::default(),
+            epochs: EpochHistory::default(),
         };
         let mut writer =
             SnapshotWriter::create(&SystemDisk, dir.path(), LogOffset::new(13, 1), &summary).unwrap();

@@ -3,11 +3,14 @@
 //! Invariants: the log never starts behind the newest snapshot's end, so that head and tail always join; only whole segments
 //! below the oldest kept snapshot are archived; readers below the log's start are served from that snapshot; a node that must start
 //! over takes one with `snapCount` offsets of the log behind it, so that every replica holds that much of the change feed.
+use crate::log::abandoned::{self, Diverged};
 use crate::log::archive::{self, Base, Catalog};
 use crate::log::committed;
 use crate::log::control;
 use crate::log::corruption::{self, IsOnlyVoter, Known, RecoveryAction};
+use crate::log::epoch_history::EpochHistory;
 use crate::log::fetched::Fetched;
+use crate::log::lineage::NEW_TIMELINE_MARK;
 use crate::log::snapshot::{self, SnapshotFile, SnapshotWriter, Summary};
 use base::{Disk, Mutex, RwLock, World};
 use bytes::Bytes;
@@ -18,7 +21,7 @@ use quorum::{ControlRecord, LogOffset, LogView, VoterSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tree::TreeBuilder;
 
 /// How much of the tail is kept in memory for readers: a few thousand transactions. Whoever is further behind reads the page cache.
@@ -44,7 +47,7 @@ pub(crate) const DIR: &str = "__znodes-0";
 
 /// The log and its snapshots.
 pub(crate) struct ZnodeLog {
-    world: World,
+    pub(super) world: World,
     dir: PathBuf,
     log: Log,
     /// Oldest first.
@@ -61,6 +64,11 @@ pub(crate) struct ZnodeLog {
     archiving: Mutex<()>,
     /// The offsets of the control batches after the newest snapshot, when the log was opened.
     control_offsets: Vec<i64>,
+    pub(super) epochs: Mutex<EpochHistory>,
+    /// Whether the log has lost against the leader's, and the next start will set it aside.
+    pub(super) is_abandoned: AtomicBool,
+    /// Whether opening has set the previous log aside.
+    pub(crate) was_set_aside: bool,
 }
 
 impl ZnodeLog {
@@ -80,6 +88,7 @@ impl ZnodeLog {
         disk.create_dir_all(&dir)?;
         // Each time, because whoever made it may have been killed before this.
         disk.sync_dir(parent)?;
+        let was_set_aside = abandoned::set_aside_if_diverged(&world, &dir)?;
         let Found { whole: snapshots, damaged } = find_snapshots(&world, &dir, tree)?;
         let end = snapshots.last().map_or(LogOffset::default(), |snapshot| snapshot.end);
         // What a snapshot covers was flushed before the snapshot was, so that even a damaged one tells how far the log went.
@@ -120,8 +129,12 @@ impl ZnodeLog {
         )?;
         // From here on the node goes on, and files may change.
         snapshot::remove_unfinished(disk, &dir)?;
+        if matches!(verdict, RecoveryAction::Accepted(_)) {
+            disk.write_file_atomic(&dir.join(NEW_TIMELINE_MARK), b"")?;
+        }
+        let all_control_offsets = examined.control_offsets().to_vec();
         let control_offsets =
-            examined.control_offsets().iter().copied().filter(|offset| *offset >= end.offset).collect();
+            all_control_offsets.iter().copied().filter(|offset| *offset >= end.offset).collect();
         let log = examined.open().map_err(io::Error::other)?;
         if log.log_end_offset() < end.offset {
             log.truncate_fully_and_start_at(end.offset).map_err(io::Error::other)?;
@@ -147,7 +160,11 @@ impl ZnodeLog {
             appended,
             archiving: Mutex::default(),
             control_offsets,
+            epochs: Mutex::default(),
+            is_abandoned: AtomicBool::new(false),
+            was_set_aside,
         };
+        znode_log.load_epoch_history(&all_control_offsets);
         if verdict == RecoveryAction::Fetch {
             tracing::error!(
                 end = znode_log.end(),
@@ -181,12 +198,21 @@ impl ZnodeLog {
         if !*may_note {
             return Ok(());
         }
-        let committed = self.committed().min(self.flushed());
-        if let Some(epoch) = self.log.epoch_at(committed - 1) {
-            committed::note(&*self.world.disk, &self.dir, LogOffset::new(committed, epoch))?;
-        }
+        self.write_committed()?;
         let content = self.flushed().to_string();
         self.world.disk.write_file_atomic(&self.dir.join(FLUSHED_MARK), content.as_bytes())
+    }
+
+    /// Records only the committed offset, which needs no fsync.
+    pub(crate) fn note_committed(&self) -> io::Result<()> {
+        let may_note = self.noting.lock();
+        if *may_note { self.write_committed() } else { Ok(()) }
+    }
+
+    fn write_committed(&self) -> io::Result<()> {
+        let committed = self.committed().min(self.flushed());
+        let Some(epoch) = self.log.epoch_at(committed - 1) else { return Ok(()) };
+        committed::note(&*self.world.disk, &self.dir, LogOffset::new(committed, epoch))
     }
 
     /// Notes nothing any more, as a process that has crashed.
@@ -211,8 +237,11 @@ impl ZnodeLog {
     /// sets among them.
     pub(crate) fn append_fetched(&self, batches: Vec<Batch>) -> Result<Vec<(i64, VoterSet)>, LogError> {
         self.append(&batches)?;
-        let is_control = |batch: &&Batch| batch.header().is_control();
-        let voters = batches.iter().filter(is_control).filter_map(control::voters).collect();
+        let mut voters = Vec::new();
+        for batch in batches.iter().filter(|batch| batch.header().is_control()) {
+            self.note_control_batch(batch);
+            voters.extend(control::voters(batch));
+        }
         self.fetched.lock().keep(batches);
         Ok(voters)
     }
@@ -224,8 +253,10 @@ impl ZnodeLog {
         records: Vec<ControlRecord>,
     ) -> io::Result<Vec<(i64, VoterSet)>> {
         let base = self.end();
-        let batch = control::batch(base, epoch, &records, self.world.clock.wall_ms());
-        self.append(&[batch.map_err(io::Error::other)?]).map_err(io::Error::other)?;
+        let batch =
+            control::batch(base, epoch, &records, self.world.clock.wall_ms()).map_err(io::Error::other)?;
+        self.append(std::slice::from_ref(&batch)).map_err(io::Error::other)?;
+        self.note_control_batch(&batch);
         Ok(control::voter_sets(base, records))
     }
 
@@ -259,7 +290,8 @@ impl ZnodeLog {
     /// Removes everything at and behind `offset`, durably.
     pub(crate) fn truncate_to(&self, offset: i64) -> io::Result<()> {
         self.fetched.lock().forget();
-        self.log.truncate_to(offset).map_err(io::Error::other)?;
+        let end = self.log.truncate_to(offset).map_err(io::Error::other)?;
+        *self.epochs.lock() = self.epoch_history().before(end);
         self.log.flush().map_err(io::Error::other)?;
         self.note_flushed()
     }
@@ -275,6 +307,12 @@ impl ZnodeLog {
             found.extend(control::voters(&batch));
         }
         Ok(found)
+    }
+
+    /// The newest voter set of a log that was just opened; empty if it has none.
+    pub(crate) fn newest_voters(&self) -> io::Result<VoterSet> {
+        let in_snapshot = self.newest_snapshot_file().and_then(|snapshot| snapshot.voters.clone());
+        Ok(self.voter_sets()?.pop().or(in_snapshot).map(|(_, voters)| voters).unwrap_or_default())
     }
 
     /// Evicts older entries from the page cache, now and after each fsync. Until this call they stay cached for the replay.
@@ -319,6 +357,7 @@ impl ZnodeLog {
         self.log.truncate_fully_and_start_at(snapshot.end.offset).map_err(io::Error::other)?;
         self.log.flush().map_err(io::Error::other)?;
         self.note_flushed()?;
+        *self.epochs.lock() = snapshot.epochs.clone();
         let path = snapshot.path.clone();
         let replaced = std::mem::replace(&mut *self.snapshots.write(), vec![Arc::new(snapshot)]);
         // A snapshot that was received anew stands where the old one of its name stood.
@@ -337,12 +376,8 @@ impl ZnodeLog {
 
     /// Everything committed is here again.
     pub(crate) fn forget_damage(&self) -> io::Result<()> {
-        let mark = self.dir.join(DAMAGE_MARK);
-        if self.world.disk.exists(&mark) {
-            self.world.disk.remove_file(&mark)?;
-            self.world.disk.sync_dir(&self.dir)?;
-        }
-        Ok(())
+        abandoned::remove_mark(&*self.world.disk, &self.dir.join(DAMAGE_MARK))?;
+        Diverged::remove(&*self.world.disk, &self.dir)
     }
 
     /// Where the next batch goes.
@@ -698,7 +733,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let log = ZnodeLog::open(World::system(), folder.path(), 1 << 20, 100, &|_| true, None).unwrap();
         let secrecy = AclHorizon::default();
-        let summary = Summary { records: 0, last_zxid: Zxid(0), time_ms: 1, voters: None, secrecy };
+        let summary = Summary {
+            records: 0,
+            last_zxid: Zxid(0),
+            time_ms: 1,
+            voters: None,
+            secrecy,
+            epochs: EpochHistory::default(),
+        };
         let snapshot = |end| log.begin_snapshot(end, &summary).unwrap().finish().unwrap();
         log.add_snapshot(snapshot(5), 1).unwrap();
         let replaced = log.start_over(snapshot(9)).unwrap();

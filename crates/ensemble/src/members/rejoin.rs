@@ -4,13 +4,15 @@
 //! removed from the membership stays removed.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::forced_quorum::EPOCHS_AHEAD;
 use crate::members::{MemberList, Role};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The pause before the request is repeated.
 const RETRY: Duration = Duration::from_millis(500);
+
+/// The least by which `zoolog recover` of version 0.2.0, which begins no timeline, puts the epoch ahead of a member's.
+const LEGACY_EPOCH_JUMP: i32 = 500_000;
 
 /// `last_epoch` is the last epoch in the node's log at startup.
 pub(crate) async fn rejoin_after_recovery(core: Arc<Core>, last_epoch: i32) {
@@ -22,8 +24,10 @@ pub(crate) async fn rejoin_after_recovery(core: Arc<Core>, last_epoch: i32) {
     let ensemble = Ensemble::over(core.clone());
     loop {
         let MemberList { mut members, version, .. } = MemberList::current(&core).await;
-        // This node may have seen some epochs that the recovered node has not.
-        let missed_recovery = core.replica.standing().epoch.saturating_sub(last_epoch) > EPOCHS_AHEAD / 2;
+        let missed_recovery = match ensemble.timeline() {
+            Some(timeline) => timeline.epoch > last_epoch,
+            None => core.replica.standing().epoch.saturating_sub(last_epoch) > LEGACY_EPOCH_JUMP,
+        };
         match members.0.get_mut(&id) {
             Some(own) if missed_recovery && own.role == Role::Observer => own.role = Role::Participant,
             _ => return,

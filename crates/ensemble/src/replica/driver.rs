@@ -12,7 +12,7 @@ use base::lock::MutexGuard;
 use kafka_wire::Records;
 use log::Batch;
 use quorum::message::{ErrorCode, Response};
-use quorum::{Action, ControlRecord, Event, Millis, Quorum};
+use quorum::{Action, ControlRecord, Event, Fatal, Millis, Quorum};
 use std::collections::VecDeque;
 use std::vec;
 use tokio::sync::oneshot;
@@ -40,6 +40,8 @@ pub(crate) enum QuorumUpdate {
 pub(super) struct Received {
     pub(super) batches: Vec<Batch>,
     pub(super) piece: Records,
+    /// Whether the leader has found that both logs use one epoch for different entries.
+    pub(super) has_fork: bool,
 }
 
 /// Events in their order. One at a time, as is usual, takes no memory of its own.
@@ -133,7 +135,15 @@ impl<'a> QuorumDriver<'a> {
                 let voters = self.log.append_fetched(batches).map_err(|error| error.to_string())?;
                 self.events.push(Event::Appended { voters });
             }
+            Action::Fatal(Fatal::TruncationBelowHighWatermark { offset, .. }) => {
+                return Err(self.abandon_log(offset));
+            }
             Action::TruncateTo { offset } => {
+                // After a restart, the log knows more committed entries than the quorum does.
+                if self.received.has_fork || offset < self.log.committed() {
+                    return Err(self.abandon_log(offset));
+                }
+                self.log.keep_uncommitted(offset);
                 self.log.truncate_to(offset).map_err(|error| error.to_string())?;
                 self.events.push(Event::Truncated);
             }
@@ -190,7 +200,7 @@ impl<'a> QuorumDriver<'a> {
             Action::Repaired => self.log.forget_damage().map_err(|error| error.to_string())?,
             Action::Fatal(reason) => return Err(reason.to_string()),
             Action::Send { to, correlation, request } => {
-                match self.replica.call(consensus, to, correlation, request) {
+                match self.replica.call(consensus, self.log, to, correlation, request) {
                     Ok(call) => return Ok(Some(QuorumUpdate::Calls(call))),
                     Err(failed) => self.events.push(failed),
                 }

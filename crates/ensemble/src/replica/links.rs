@@ -6,7 +6,7 @@ use crate::log::ZnodeLog;
 use crate::replica::catch_up_throttle::Answered;
 use crate::replica::driver::{QuorumDriver, Received};
 use crate::replica::wire::{self, QuorumResponse};
-use crate::replica::{Consensus, Replica};
+use crate::replica::{Consensus, Replica, comparison};
 use kafka_wire::{ErrorCode, Records};
 use log::Batch;
 use net::{Address, CallError, Lane, PendingCall};
@@ -145,7 +145,7 @@ impl Consensus {
     }
 
     /// Where a node listens: the first place where it was not called in vain.
-    fn node_address(&self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
+    pub(super) fn node_address(&self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
         self.untried(cluster, id).or_else(|| self.known(cluster, id).next())
     }
 }
@@ -214,6 +214,7 @@ impl Replica {
     pub(super) fn call(
         &self,
         consensus: &mut Consensus,
+        log: &ZnodeLog,
         to: Peer,
         correlation: u64,
         request: Request,
@@ -229,8 +230,12 @@ impl Replica {
             Request::FetchSnapshot(_) => (Lane::ZnodeFetch, config.request_timeout_ms),
             _ => (Lane::Quorum, config.request_timeout_ms),
         };
-        let (version, request) =
+        let needs_comparison = matches!(&request, Request::Fetch(fetch) if consensus.compared_with != Some((to, fetch.current_leader_epoch)));
+        let (version, mut request) =
             wire::request(self.cluster_id.read().as_deref(), config.advertised.as_ref(), request);
+        if needs_comparison {
+            comparison::attach(&mut request, log.identity());
+        }
         let (peers, at) = (peers.clone(), address.clone());
         let call = move || peers.call(&address, lane, version, request, Duration::from_millis(time_limit));
         let calling = match lane {
@@ -345,6 +350,10 @@ impl QuorumDriver<'_> {
             (Peer::Node(id), Err(CallError::Closed(_)) | Ok(Err(_))) => consensus.links.begin_again(id),
             _ => {}
         }
+        if !matches!(answer, Ok(Ok(_))) {
+            // The peer may return as an older copy of itself.
+            consensus.compared_with = None;
+        }
         let failed = |failure| Event::RequestFailed { to, correlation, failure };
         let (mut answer, batches) = match answer {
             Ok(Ok(Taken { answer, batches: Some(batches) })) => (answer, batches),
@@ -372,8 +381,9 @@ impl QuorumDriver<'_> {
         }
         if let Response::Fetch(fetch) = &mut answer.response {
             fetch.records = range_of(&batches);
+            self.examine_response(to, fetch);
         }
-        self.received = Received { batches, piece: answer.records };
+        self.received = Received { batches, piece: answer.records, has_fork: answer.has_fork };
         Ok(Event::Response { from: to, correlation, response: answer.response })
     }
 }

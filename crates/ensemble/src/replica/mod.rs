@@ -6,10 +6,11 @@
 //! no thread.
 //!
 //! Find your room: `driver` is the step, `links` where nodes are and what came of a call, `serving` the answers to other nodes, `wire` their
-//! translation to Kafka's messages, `install` a snapshot of another node, `catch_up_throttle` how fast this node catches up, `learners` how others do.
+//! translation to Kafka's messages, `comparison` whether two logs have forked, `install` a snapshot of another node, `catch_up_throttle` how fast this node catches up, `learners` how others do.
 //!
 //! The lock of the quorum comes before all others of the ensemble, and spans a step and all its actions.
 mod catch_up_throttle;
+mod comparison;
 mod confirmed;
 mod driver;
 mod install;
@@ -19,6 +20,7 @@ mod serving;
 mod vote_file;
 mod wire;
 
+pub(crate) use comparison::Correction;
 pub(crate) use driver::{QuorumDriver, QuorumUpdate};
 pub(crate) use install::judge;
 pub(crate) use links::Call;
@@ -36,11 +38,12 @@ use learners::Learners;
 use links::Links;
 use net::Peers;
 use quorum::message::Response;
-use quorum::{Action, Config, ConfigError, Millis, Quorum, ReplicaId, RoleName, Start, VoteState};
+use quorum::{Action, Config, ConfigError, Millis, Peer, Quorum, ReplicaId, RoleName, Start, VoteState};
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use tokio::sync::{oneshot, watch};
 
 /// One node's part in the quorum.
@@ -59,6 +62,8 @@ pub(crate) struct Replica {
     measures: Arc<Metrics>,
     /// The earliest deadline that the quorum has set since its last tick, in monotonic milliseconds.
     timer: watch::Sender<u64>,
+    /// Until when the problem of a second ensemble lasts, in monotonic milliseconds.
+    second_ensemble_until_ms: AtomicU64,
     consensus: Mutex<Consensus>,
 }
 
@@ -78,6 +83,8 @@ struct Consensus {
     confirmed: Confirmed,
     /// Who has caught up with this leader.
     learners: Learners,
+    /// The leader, with its epoch, that has accepted this node's log as a prefix of its own.
+    compared_with: Option<(Peer, i32)>,
     next_correlation: u64,
     /// The snapshot that is being fetched.
     receiver: Option<SnapshotReceiver>,
@@ -133,6 +140,7 @@ impl Replica {
             replies: HashMap::new(),
             confirmed: Confirmed::default(),
             learners: Learners::default(),
+            compared_with: None,
             next_correlation: 0,
             receiver: None,
             shutdown: None,
@@ -147,6 +155,7 @@ impl Replica {
             pace: Mutex::new(CatchUpThrottle::default()),
             measures,
             timer: watch::Sender::new(Millis::NEVER.0),
+            second_ensemble_until_ms: AtomicU64::new(0),
             consensus: Mutex::new(consensus),
         })
     }

@@ -1,16 +1,18 @@
 //! What the quorum answers to other nodes, and to tools that ask about it.
 //!
 //! Invariant: the bytes of an answer are those of the leadership that the answer speaks of.
-use crate::log::ZnodeLog;
+use crate::log::{LogIdentity, ZnodeLog};
 use crate::replica::driver::QuorumDriver;
-use crate::replica::{Consensus, Refuser, Replica, Waiting, wire};
+use crate::replica::{Consensus, Refuser, Replica, Waiting, comparison, wire};
 use kafka_wire::{ErrorCode, Records, Request, Response};
 use quorum::{Event, Millis, message};
 use tokio::sync::oneshot;
 
 /// A request of another node, as the quorum takes it.
 pub(crate) struct QuorumRequest {
-    request: message::Request,
+    pub(super) request: message::Request,
+    /// What a follower tells about its log.
+    pub(super) identity: Option<Box<LogIdentity>>,
     /// Where a leader says that it listens.
     leader: Option<(i32, net::Address)>,
 }
@@ -18,7 +20,7 @@ pub(crate) struct QuorumRequest {
 impl QuorumRequest {
     /// What this node wants of its own quorum.
     pub(crate) fn own(request: message::Request) -> QuorumRequest {
-        QuorumRequest { request, leader: None }
+        QuorumRequest { request, identity: None, leader: None }
     }
 
     /// A fetch takes everything that was sequenced with it.
@@ -38,11 +40,14 @@ impl QuorumRequest {
 impl Replica {
     /// Reads a request that came in. An error is the answer.
     pub(crate) fn parse(&self, request: Request) -> Result<QuorumRequest, ErrorCode> {
-        let leader = wire::leader_named_in(&request);
+        let (leader, identity) = (wire::leader_named_in(&request), comparison::attached(&request));
         let (cluster, request) = wire::parse_request(request).ok_or(ErrorCode::INVALID_REQUEST)?;
         match self.is_of_this_cluster(cluster.as_deref()) {
-            true => Ok(QuorumRequest { request, leader }),
-            false => Err(ErrorCode::INCONSISTENT_CLUSTER_ID),
+            true => Ok(QuorumRequest { request, identity, leader }),
+            false => {
+                self.notes_second_ensemble(&self.consensus.lock(), &request, 0);
+                Err(ErrorCode::INCONSISTENT_CLUSTER_ID)
+            }
         }
     }
 

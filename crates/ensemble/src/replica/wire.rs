@@ -569,13 +569,19 @@ pub(crate) struct QuorumResponse {
     pub(crate) response: core::Response,
     pub(crate) records: Records,
     pub(crate) endpoints: Vec<(i32, net::Address)>,
+    pub(crate) has_fork: bool,
 }
 
 /// Reads an answer; an error code stands for one that is about the whole request, such as another cluster's id. The range of a fetch's
 /// records is left open: the shell reads the batches.
 pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, ErrorCode> {
     let malformed = ErrorCode::UNKNOWN_SERVER_ERROR;
-    let answer = |response| QuorumResponse { response, records: Records::EMPTY, endpoints: Vec::new() };
+    let answer = |response| QuorumResponse {
+        response,
+        records: Records::EMPTY,
+        endpoints: Vec::new(),
+        has_fork: false,
+    };
     match response {
         Response::Vote(message) => {
             refuse(message.error_code)?;
@@ -666,6 +672,7 @@ fn parse_fetch_response(message: FetchResponse) -> Option<Result<QuorumResponse,
         response,
         records: it.records.unwrap_or_default(),
         endpoints: endpoints.collect(),
+        has_fork: message.has_znode_fork,
     }))
 }
 
@@ -684,7 +691,12 @@ fn parse_fetch_snapshot_response(
         position: u64::try_from(it.position).ok()?,
         bytes: u32::try_from(it.unaligned_records.len()).ok()?,
     });
-    Some(Ok(QuorumResponse { response, records: it.unaligned_records, endpoints: Vec::new() }))
+    Some(Ok(QuorumResponse {
+        response,
+        records: it.unaligned_records,
+        endpoints: Vec::new(),
+        has_fork: false,
+    }))
 }
 
 /// Knows how a request is refused as a whole.

@@ -1,21 +1,30 @@
 //! Periodic housekeeping: records the flushed and committed offsets, and releases memory after a load peak.
 use crate::core::Core;
+use log::Notice;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How often it is noted what is flushed and committed.
 const NOTE_FLUSHED_MS: u64 = 5_000;
+/// How soon a new committed offset is recorded. After a crash, the loss of later entries cannot be told from an ordinary truncation.
+const NOTE_COMMITTED_MS: u64 = 200;
 /// For how long nothing must have been applied until what a busy time left is cleared away.
 const SETTLED_MS: u64 = 1_000;
 /// How many transactions make a time busy: fewer leave little behind, and looking for it holds up whoever needs memory meanwhile.
 const BUSY_TXNS: u64 = 1_000;
 
-/// Notes now and then what is flushed and committed.
+/// Periodically records the flushed and committed offsets, and clears the problems that have ended or were acknowledged.
 pub(crate) async fn note_flushed(core: Arc<Core>) {
     let mut interval = tokio::time::interval(Duration::from_millis(NOTE_FLUSHED_MS));
     let mut noted = (0, 0);
     while !core.stopped() {
         interval.tick().await;
+        core.replica.expire_problems();
+        if !core.world.problems.list().is_empty() {
+            let world = core.world.clone();
+            // The next round tries again.
+            let _checked = core.world.workers.blocking(move || Notice::clear_acknowledged(&world)).await;
+        }
         let known = (core.log.flushed(), core.log.committed());
         if known == noted {
             continue;
@@ -27,6 +36,27 @@ pub(crate) async fn note_flushed(core: Arc<Core>) {
                 // Without the note, damage to what was flushed since looks like a torn write. A disk that fails shows at the log's own flush.
                 tracing::warn!(%error, "cannot record the flushed offset of __znodes; retrying");
             }
+        }
+    }
+}
+
+/// Records the committed offset shortly after it moves.
+pub(crate) async fn note_committed(core: Arc<Core>) {
+    let mut applied = core.state.subscribe();
+    while applied.changed().await.is_ok() && !core.stopped() {
+        tokio::time::sleep(Duration::from_millis(NOTE_COMMITTED_MS)).await;
+        // The committed entries are recorded only as far as they are fsynced, which a leader may do later.
+        if core.log.flushed() >= core.log.committed() {
+            applied.borrow_and_update();
+        } else {
+            applied.mark_changed();
+        }
+        let noting = core.clone();
+        if let Ok(Err(error)) | Err(error) =
+            core.world.workers.blocking(move || noting.log.note_committed()).await
+        {
+            // `note_flushed` writes the same file, and warns.
+            tracing::debug!(%error, "cannot record the committed offset of __znodes");
         }
     }
 }

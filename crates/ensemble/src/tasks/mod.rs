@@ -64,6 +64,7 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         tasks.push(tokio::spawn(forwarder::run(core.clone())));
         tasks.push(tokio::spawn(lease::run(core.clone())));
         tasks.push(tokio::spawn(probes::run(core.clone())));
+        tasks.push(tokio::spawn(housekeeping::note_committed(core.clone())));
         if core.config.supported_level >= crate::ClusterLevel::KEEPER_EXTENSIONS {
             tasks.push(tokio::spawn(crate::member_levels::record_levels(core.clone())));
         }

@@ -2,6 +2,7 @@
 //!
 //! Invariant: history is deleted before the disk's reserve is reached, so it is never the reason for a full disk.
 use crate::core::Core;
+use crate::log::delete_previous_timelines;
 use crate::retained_log::{HistoryStatus, RetainedLog};
 use base::reserve::{Priority, ReserveStatus};
 use std::io;
@@ -64,6 +65,10 @@ pub(super) fn enforce(core: &Core) {
 
 fn try_enforce(core: &Core) -> io::Result<HistoryStatus> {
     let (disk, now_ms) = (&*core.world.disk, core.world.clock.wall_ms());
+    let is_full = reserve(core).is_some_and(|it| it.space.usable < free_bytes_min(core));
+    let until_ms =
+        if is_full { i64::MAX } else { core.world.clock.expiry_ms().saturating_sub(core.config.history.ms) };
+    delete_previous_timelines(disk, core.log.dir(), until_ms)?;
     let archived_bytes = core.log.catalog()?.enforce(
         disk,
         core.log.dir(),

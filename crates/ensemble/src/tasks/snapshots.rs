@@ -103,7 +103,8 @@ fn stream_snapshot(core: &Core, begun: &mut Begun) -> std::io::Result<()> {
     snapshot.sort();
     let records = snapshot.len() as u64;
     let time_ms = core.world.clock.wall_ms();
-    let summary = Summary { records, last_zxid: snapshot.at(), time_ms, voters, secrecy };
+    let epochs = core.log.epoch_history().before(end);
+    let summary = Summary { records, last_zxid: snapshot.at(), time_ms, voters, secrecy, epochs };
     let mut writer = core.log.begin_snapshot(end, &summary)?;
     // The tree is held for one batch at a time, and not while that is written.
     while !snapshot

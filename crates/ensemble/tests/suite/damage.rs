@@ -143,6 +143,9 @@ async fn an_operator_can_accept_a_loss() {
     for _ in 0..2 {
         let (node, client) = serving(&config).await;
         assert_eq!(first_missing(&client, 50).await, 20);
+        let timeline = node.ensemble().timeline().expect("the lost zxids are not used again");
+        assert!(timeline.cause == ensemble::TimelineCause::AcceptedLoss && timeline.zxid > 1_000_000);
+        assert!(node.ensemble().status().last_zxid.0 > timeline.zxid);
         node.stop().await.unwrap();
         assert!(!acceptance.exists(), "it holds once");
     }

@@ -8,4 +8,5 @@ mod network;
 mod node;
 mod seen;
 mod survivor;
+mod timelines;
 mod view;

@@ -1,8 +1,12 @@
 //! Several nodes in one process: a transport of queues that can be cut, folders that can be emptied, nodes that can be killed.
-use ensemble::{ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig, Mode, RunningEnsemble};
+use ensemble::{
+    ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig, ForcedQuorum, Mode, RunningEnsemble, Timeline,
+    TimelineCause,
+};
 use kafka_wire::{Request, RequestHeader, Response};
 use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -172,6 +176,71 @@ impl Cluster {
         }
     }
 
+    /// Starts these nodes and waits until all running nodes serve. As in the binary, a node whose log has lost is restarted.
+    pub(crate) async fn converge(&mut self, indexes: &[usize]) {
+        indexes.iter().for_each(|index| self.launch(*index));
+        let serves = |node: &Ensemble| {
+            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+            std::pin::pin!(node.serving()).poll(&mut context) == std::task::Poll::Ready(Ok(()))
+        };
+        loop {
+            eventually(|| self.nodes().all(serves) || self.nodes().any(Ensemble::must_restart)).await;
+            let must_restart =
+                |it: &Member| it.running.as_ref().is_some_and(|it| it.ensemble().must_restart());
+            let Some(index) = self.members.iter().position(must_restart) else { return };
+            self.kill(index).await;
+            self.launch(index);
+        }
+    }
+
+    /// The configuration of a node's next start.
+    pub(crate) fn config(&mut self, index: usize) -> &mut EnsembleConfig {
+        &mut self.members[index].config
+    }
+
+    fn log_dir(&self, index: usize) -> PathBuf {
+        self.members[index].config.dir.join("__znodes-0")
+    }
+
+    /// A copy of the log of a node that is down.
+    pub(crate) fn backup(&self, index: usize) -> tempfile::TempDir {
+        let backup = tempfile::tempdir().unwrap();
+        copy_files(&self.log_dir(index), backup.path());
+        backup
+    }
+
+    /// Replaces the log of a node that is down.
+    pub(crate) fn restore(&self, index: usize, backup: &tempfile::TempDir) {
+        std::fs::remove_dir_all(self.log_dir(index)).unwrap();
+        copy_files(backup.path(), &self.log_dir(index));
+    }
+
+    /// `zoolog recover` on a node that is down.
+    pub(crate) fn recover(&self, index: usize) -> Timeline {
+        let data = ForcedQuorum::open(base::World::system(), self.members[index].config.clone()).unwrap();
+        data.found_quorum(TimelineCause::Recover).unwrap()
+    }
+
+    /// The committed offset that a node would know after a crash.
+    pub(crate) fn recorded_committed_end(&self, index: usize) -> i64 {
+        let text = std::fs::read_to_string(self.log_dir(index).join(".zoolog_committed")).unwrap_or_default();
+        text.split(' ').next().and_then(|offset| offset.parse().ok()).unwrap_or(0)
+    }
+
+    /// The entry of a node's log directory with this suffix.
+    pub(crate) fn entry_ending_with(&self, index: usize, suffix: &str) -> PathBuf {
+        let mut paths = std::fs::read_dir(self.log_dir(index)).unwrap().map(|entry| entry.unwrap().path());
+        paths.find(|path| path.to_string_lossy().ends_with(suffix)).expect("the entry exists")
+    }
+
+    /// The tree of the log that a node has set aside.
+    pub(crate) fn set_aside_tree(&self, index: usize) -> tree::Tree {
+        let dir = tempfile::tempdir().unwrap();
+        copy_files(&self.entry_ending_with(index, ".set-aside"), &dir.path().join("__znodes-0"));
+        let config = EnsembleConfig { dir: dir.path().to_owned(), ..self.members[index].config.clone() };
+        ensemble::stored_tree(base::World::system(), &config).unwrap()
+    }
+
     /// Starts all nodes, which are down, at other addresses that only their configurations tell.
     pub(crate) async fn restart_elsewhere(&mut self) {
         for member in &mut self.members {
@@ -305,6 +374,13 @@ impl Cluster {
                 running.stop().await.unwrap();
             }
         }
+    }
+}
+
+fn copy_files(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_file()) {
+        std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
     }
 }
 

@@ -1,7 +1,9 @@
 //! A new quorum out of one node's data: whenever the disk fails meanwhile, the old one or the new one is left, with all the data.
 use base::disk::Entry;
 use base::{Disk, File, OpenMode, SystemDisk, World};
-use ensemble::{Coordinator, EmbeddedClient, EnsembleConfig, ForcedQuorum, RunningEnsemble, Write};
+use ensemble::{
+    Coordinator, EmbeddedClient, EnsembleConfig, ForcedQuorum, RunningEnsemble, TimelineCause, Write,
+};
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
@@ -142,7 +144,7 @@ async fn a_crash_leaves_the_old_quorum_or_the_new_one() {
         let world = World { disk: Arc::new(disk.clone()), ..World::system() };
         let survivor = ForcedQuorum::open(world, config(dir.path(), 2)).expect("the log is whole");
         disk.dies_after(changes);
-        let is_done = survivor.found_quorum().is_ok();
+        let is_done = survivor.found_quorum(TimelineCause::Recover).is_ok();
         let left = ForcedQuorum::open(World::system(), config(dir.path(), 2)).expect("the log is whole");
         let voters: Vec<i32> =
             left.remains().expect("it can be read").voters.iter().map(|(id, _)| *id).collect();

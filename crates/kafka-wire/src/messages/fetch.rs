@@ -17,6 +17,14 @@ messages! {
         topics: Vec<FetchTopic> [0+];
         forgotten_topics_data: Vec<ForgottenTopic> [7+];
         rack_id: Str [11+], ignorable;
+        znode_epochs: Vec<ZnodeEpoch> [18+] tag 10010 [18+], ignorable;
+        last_znode_batch_crc: i64 [18+] tag 10011 [18+] = -1, ignorable;
+    }
+
+    ZnodeEpoch {
+        epoch: i32 [18+];
+        start_offset: i64 [18+];
+        id: i32 [18+];
     }
 
     ForgottenTopic {
@@ -53,6 +61,7 @@ messages! {
         session_id: i32 [7+];
         responses: Vec<FetchableTopicResponse> [0+];
         node_endpoints: Vec<NodeEndpoint> [16+] tag 0 [16+];
+        has_znode_fork: bool [18+] tag 10010 [18+], ignorable;
     }
 
     NodeEndpoint {

@@ -4,11 +4,11 @@
 use super::segments::Uploaded;
 use crate::kafka::layout::Growing;
 use base::Random;
-use controller::layout::{self, ConfigEntity, PartitionState, ProducerIdBlock, TopicAssignment};
+use controller::layout::{self, ConfigEntity, PartitionState, TopicAssignment};
 use controller::tiering::znodes::{
     self, OwnerZnode, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode,
 };
-use ensemble::{Chroot, ZNODES_TOPIC};
+use ensemble::{Chroot, Timeline, ZNODES_TOPIC};
 use history::Znodes;
 use log::TopicPartition;
 use log::id::random_id;
@@ -17,7 +17,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use tree::Zxid;
 
 /// The znodes that describe the lost nodes, or request work of them.
 const OBSOLETE: [&str; 6] = [
@@ -28,8 +27,6 @@ const OBSOLETE: [&str; 6] = [
     layout::REASSIGN_PARTITIONS,
     layout::PREFERRED_ELECTION,
 ];
-/// How far new producer IDs are at least above the last block in the backup.
-const PRODUCER_IDS_AHEAD: i64 = 1 << 36;
 
 /// A partition as of the tree's backup.
 pub(super) struct StoredPartition {
@@ -148,21 +145,12 @@ impl Metadata {
         partition
     }
 
-    /// Forgets the lost nodes, and advances the zxid, the controller epoch and the producer IDs. Call it before other changes.
-    pub(super) fn begin_cluster(&mut self, owner: &Owner) -> Result<(), String> {
-        self.tree.last = Zxid(owner.restore.zxid);
+    /// Forgets the lost nodes and begins the timeline at the owner's position. Call it before other changes.
+    pub(super) fn begin_cluster(&mut self, owner: &Owner, timeline: Timeline) -> Result<(), String> {
         self.tree.znodes.remove_all(ensemble::LEVELS_ZNODE);
         OBSOLETE.iter().for_each(|path| self.remove(path));
-        self.put(layout::CONTROLLER_EPOCH, &owner.restore.epoch)?;
-        let used = self
-            .get::<ProducerIdBlock>(layout::PRODUCER_ID_BLOCK)
-            .and_then(|it| it.block_end.parse::<i64>().ok());
-        let floor = controller::admin::above_all_producer_ids(self.tree.time_ms, self.tree.last);
-        let last = used.unwrap_or(0).saturating_add(PRODUCER_IDS_AHEAD).max(floor).to_string();
-        self.put(
-            layout::PRODUCER_ID_BLOCK,
-            &ProducerIdBlock { version: 1, broker: -1, block_start: last.clone(), block_end: last },
-        )?;
+        let (zxid, epoch, parent_end) = (owner.restore.zxid, owner.restore.epoch, self.tree.last.0 + 1);
+        crate::timeline::begin(&mut self.tree, &Timeline { zxid, epoch, parent_end, ..timeline })?;
         let Owner { owner_id, prefix_id, .. } = owner.clone();
         self.put(znodes::ROOT, &OwnerZnode { owner_id: Some(owner_id), prefix_id: Some(prefix_id) })
     }

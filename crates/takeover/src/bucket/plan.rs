@@ -13,7 +13,7 @@ use controller::layout::{self, ClusterId};
 use controller::tiering::BACKED_UP_TOPICS;
 use controller::tiering::znodes::{self, OwnerZnode, TopicZnode};
 use controller::view::TRANSACTIONS_TOPIC;
-use ensemble::{TreeReplay, ZNODES_TOPIC};
+use ensemble::{Timeline, TimelineCause, TreeReplay, Used, ZNODES_TOPIC};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use history::{Znodes, utc};
 use log::TopicPartition;
@@ -23,11 +23,6 @@ use remote::{ObjectInfo, Owner, PartitionId, RestorePosition, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tree::SessionId;
-
-/// More than the lost cluster can have used after its last backup: a week of 100,000 writes per second.
-const ZXIDS_AHEAD: i64 = 1 << 36;
-/// The same for elections.
-const EPOCHS_AHEAD: i32 = 100_000;
 
 /// The content of the new node.
 pub(super) struct Plan {
@@ -79,9 +74,10 @@ impl Plan {
         let previous = previous.map(|owner| owner.restore).unwrap_or_default();
         let epoch =
             partitions.iter().map(|it| it.leader_epoch).fold(used.epoch.max(previous.epoch), i32::max);
-        let position =
-            used.zxid.max(previous.zxid).checked_add(ZXIDS_AHEAD).zip(epoch.checked_add(EPOCHS_AHEAD));
-        let (zxid, epoch) = position.ok_or_else(|| unusable("its zxids or epochs are exhausted"))?;
+        let written_ms = crate::timeline::written_ms(&metadata.tree.znodes);
+        let used = Used { epoch, end: used.zxid.max(previous.zxid), written_ms };
+        let timeline = Timeline::next(restore.world, used, TimelineCause::BucketImport).map_err(unusable)?;
+        let Timeline { zxid, epoch, .. } = timeline;
         let cluster = metadata
             .get::<ClusterId>(layout::CLUSTER_ID)
             .ok_or_else(|| unusable("its tree has no cluster ID"))?;
@@ -91,7 +87,7 @@ impl Plan {
             prefix_id: format_id(random_id(random)),
             restore: RestorePosition { zxid, epoch },
         });
-        metadata.begin_cluster(&owner).map_err(unusable)?;
+        metadata.begin_cluster(&owner, timeline).map_err(unusable)?;
         for topic in partitions.chunk_by(|left, right| left.name.topic == right.name.topic) {
             metadata.assign(topic, restore.broker.node_id, owner.restore.epoch).map_err(unusable)?;
             let (name, factor) =

@@ -126,6 +126,11 @@ impl Directory {
         self.snapshots.iter().chain(&self.logs).map(|(_, path)| path.as_path())
     }
 
+    /// Whether it has snapshots, but nothing else that a server writes.
+    pub(crate) fn has_only_snapshots(&self) -> bool {
+        self.logs.is_empty() && self.epoch_file.is_none()
+    }
+
     /// Refuses a folder whose server runs. Apache locks nothing, but its script notes the process.
     pub(crate) fn require_stopped(&self, disk: &dyn Disk) -> Result<()> {
         for file in &self.pid_files {

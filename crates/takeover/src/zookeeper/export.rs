@@ -31,6 +31,7 @@ pub fn export_zookeeper(
     znodes.sessions.retain(|id, _| !is_of_a_node(*id));
     znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
     znodes.remove_all(ensemble::LEVELS_ZNODE);
+    znodes.remove_all(ensemble::TIMELINE_ZNODE);
     if let Some(place) = kafka {
         znodes.remove_all(crate::KAFKA_CHROOT_ZNODE);
         znodes.remove_all(&place.full(&layout::topic_path(ZNODES_TOPIC)));

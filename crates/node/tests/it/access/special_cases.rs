@@ -109,14 +109,10 @@ async fn producer_ids_do_not_repeat_after_the_counter_is_lost_or_set_back() {
             let data = if step == "empty" { String::new() } else { counter(4_999_999_999) };
             session.set(COUNTER, data.into(), None).await.expect("set");
         }
-        for (index, running) in cluster.iter().enumerate() {
+        for running in &cluster {
             let block =
                 running.node.controller().expect("a broker").producer_id_block().await.expect("a block");
-            let may_skip = index == 0 && step != "intact";
-            assert!(
-                block.start == next || (may_skip && block.start > next),
-                "{step}: {block:?} after {next}"
-            );
+            assert!(block.start >= next, "{step}: {block:?} after {next}");
             next = block.end;
         }
     }

@@ -1,0 +1,42 @@
+//! Finds the evidence in the partitions that the tree was reverted to an older state: leader epochs and producer IDs that it does not know.
+use super::Partitions;
+use crate::partition::Partition;
+use controller::timeline::EpochAhead;
+use controller::view::PartitionView;
+use log::{Batch, ReadLimits};
+
+impl Partitions {
+    /// Whether a replica has records of a higher leader epoch than its partition's state. If so, it is queued.
+    pub(super) fn note_epoch_ahead(&self, partition: &Partition, state: &PartitionView) -> bool {
+        let is_ahead = |epoch: &i32| *epoch > state.leader_epoch;
+        if state.partition_epoch < 0 || !partition.log().latest_epoch().as_ref().is_some_and(is_ahead) {
+            return false;
+        }
+        // The epoch checkpoint has no checksum, and can list an epoch without records.
+        let Some(epoch) = last_batch_epoch(partition).filter(is_ahead).filter(|_| !partition.is_corrupt())
+        else {
+            return false;
+        };
+        let ahead = EpochAhead { topic: partition.topic().clone(), partition: partition.index(), epoch };
+        self.epochs_ahead.put(partition, ahead);
+        true
+    }
+
+    /// Waits for replicas whose records have a higher leader epoch than the tree. They do not lead until the epoch is raised.
+    pub async fn epochs_ahead(&self) -> Vec<EpochAhead> {
+        self.epochs_ahead.take_all().await
+    }
+
+    /// The highest producer ID of each replica.
+    pub fn highest_producer_ids(&self) -> Vec<i64> {
+        let highest = |partition: &Partition| partition.log().producers().into_iter().map(|(id, _)| id).max();
+        self.replicas().iter().filter_map(|replica| highest(&replica.partition)).collect()
+    }
+}
+
+fn last_batch_epoch(partition: &Partition) -> Option<i32> {
+    let end = partition.log().log_end_offset();
+    let last =
+        partition.log().read(end - 1, ReadLimits { max_bytes: 1, at_least_one: true, until: end }).ok()?;
+    Some(Batch::iter(last.into_bytes()).next()?.ok()?.header().partition_leader_epoch)
+}

@@ -1,0 +1,121 @@
+//! How a znode log relates to other logs: comparing it with a follower's, abandoning it for the leader's, and ending its timeline.
+use crate::log::abandoned::{self, Diverged};
+use crate::log::epoch_history::{Divergence, EpochHistory, LogIdentity};
+use crate::log::{ZnodeLog, control};
+use bytes::Bytes;
+use log::Batch;
+use quorum::{LogOffset, LogView};
+use std::io;
+use std::sync::atomic::Ordering;
+
+/// Exists from the acceptance of a loss until a new timeline has begun.
+pub(super) const NEW_TIMELINE_MARK: &str = ".zoolog_needs_timeline";
+
+impl ZnodeLog {
+    pub(crate) fn epoch_history(&self) -> EpochHistory {
+        self.epochs.lock().clone()
+    }
+
+    /// Builds the history of a log that was just opened, from its newest snapshot and the offsets of its control batches.
+    pub(super) fn load_epoch_history(&self, control_offsets: &[i64]) {
+        let snapshot = self.newest_snapshot_file().filter(|snapshot| !snapshot.epochs.is_empty());
+        let from =
+            snapshot.as_ref().map_or(0, |snapshot| snapshot.end.offset).max(LogView::start(self).offset);
+        let mut history = snapshot.map(|snapshot| snapshot.epochs.clone()).unwrap_or_default();
+        for offset in control_offsets.iter().filter(|offset| (from..self.end()).contains(offset)) {
+            match self.batch_at(*offset) {
+                Some(batch) => control::epoch_start(&batch).into_iter().for_each(|start| history.push(start)),
+                // A history with a missing epoch would look like another log's.
+                None => history = EpochHistory::default(),
+            }
+        }
+        *self.epochs.lock() = history;
+    }
+
+    /// Records the epoch that an appended control batch begins, if it begins one.
+    pub(super) fn note_control_batch(&self, batch: &Batch) {
+        if let Some(start) = control::epoch_start(batch) {
+            self.epochs.lock().push(start);
+        }
+    }
+
+    /// The batch that contains an offset, if the log has an intact one.
+    fn batch_at(&self, offset: i64) -> Option<Batch> {
+        if !(LogView::start(self).offset..self.end()).contains(&offset) {
+            return None;
+        }
+        let bytes = Bytes::from(self.read_tail(offset, self.end(), 1).ok()?.concat());
+        Batch::iter(bytes).next()?.ok().filter(Batch::crc_is_valid)
+    }
+
+    /// What a leader needs to compare this log with its own.
+    pub(crate) fn identity(&self) -> LogIdentity {
+        // Each node converts a snapshot file by itself. The results differ, but no client has seen them.
+        let is_unused =
+            |snapshot: &super::SnapshotFile| snapshot.voters.is_none() && snapshot.end.offset == self.end();
+        if self.newest_snapshot_file().is_some_and(|snapshot| is_unused(&snapshot)) {
+            return LogIdentity::default();
+        }
+        let last_crc = self.batch_at(self.end() - 1).map(|batch| batch.header().crc);
+        LogIdentity { epochs: self.epoch_history(), last_crc }
+    }
+
+    /// Compares this log, the leader's, with a follower's that ends at `end`.
+    pub(crate) fn divergence(&self, follower: &LogIdentity, end: LogOffset) -> Option<Divergence> {
+        let history = self.epoch_history();
+        history.divergence(&follower.epochs, end).or_else(|| {
+            // This covers epochs without an ID, and a leader that was reverted together with its memory.
+            let (crc, batch) = (follower.last_crc?, self.batch_at(end.offset.checked_sub(1)?)?);
+            let differs = batch.header().partition_leader_epoch == end.epoch && batch.header().crc != crc;
+            differs.then(|| Divergence { offset: history.start_of(end.epoch).unwrap_or(0), is_fork: true })
+        })
+    }
+
+    /// Durably records that the entries from `offset` on lose against the leader's. The next start sets the log aside.
+    pub(crate) fn abandon(&self, offset: i64, leader: Option<String>) -> io::Result<()> {
+        let disk = &*self.world.disk;
+        let epoch = self.epochs.lock().position_at(offset).epoch;
+        let time_ms = self.world.clock.wall_ms();
+        Diverged { time_ms, offset, epoch, end: self.end(), leader, is_set_aside: false }
+            .write(disk, self.dir())?;
+        self.is_abandoned.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    /// Whether [`ZnodeLog::abandon`] has succeeded.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.is_abandoned.load(Ordering::Acquire)
+    }
+
+    /// Copies the entries from `offset` on before they are truncated. This node cannot know whether the last of them were committed.
+    pub(crate) fn keep_uncommitted(&self, offset: i64) {
+        let batches =
+            self.read_whole(offset, self.end(), abandoned::UNCOMMITTED_BYTES_MAX).map_err(io::Error::other);
+        match batches
+            .and_then(|batches| abandoned::keep_uncommitted(&self.world, self.dir(), offset, &batches))
+        {
+            Ok(file) => {
+                let (end, file) = (self.end(), file.display());
+                tracing::info!(offset, end, %file, "truncating uncommitted entries of __znodes that the leader lacks");
+            }
+            Err(error) => {
+                tracing::warn!(offset, %error, "cannot keep a copy of truncated entries of __znodes")
+            }
+        }
+    }
+
+    /// Whether an operator has accepted a loss, and no timeline has begun since.
+    pub(crate) fn needs_new_timeline(&self) -> bool {
+        self.world.disk.exists(&self.dir().join(NEW_TIMELINE_MARK))
+    }
+
+    /// Closes this log, after the first snapshot of a new timeline was written into its directory.
+    pub(crate) fn end_timeline(self, start: LogOffset) -> io::Result<()> {
+        self.close().map_err(io::Error::other)?;
+        let (world, dir) = (self.world.clone(), self.dir().to_owned());
+        drop(self);
+        abandoned::keep_previous_timeline(&world, &dir, start.offset)?;
+        world.disk.write_file_atomic(&dir.join(format!("{:020}.log", start.offset)), b"")?;
+        abandoned::remove_mark(&*world.disk, &dir.join(NEW_TIMELINE_MARK))
+    }
+}

@@ -1,0 +1,202 @@
+//! Nodes that return to an older state: histories that differ are detected, and a timeline uses no number again.
+use crate::cluster::{connect, data};
+use crate::network::{Cluster, eventually};
+use ensemble::{Ensemble, Mode, Timeline};
+use tree::{AclList, Create, CreateMode, Op, Request, Zxid};
+
+/// Creates a znode whose data is its path.
+async fn create(node: &Ensemble, path: &str) -> Zxid {
+    let (data, acl) = (Some(path.to_owned().into()), AclList::open());
+    let create = Create { path: path.into(), data, acl, mode: CreateMode::Persistent, ttl_ms: None };
+    node.write(None, &[], Request::Op(Op::Create(create))).await.expect("it is created").0
+}
+
+/// The same, and waits until every running node has it.
+async fn replicate(cluster: &Cluster, path: &str) -> Zxid {
+    let zxid = create(&cluster.leader_node(), path).await;
+    eventually(|| cluster.nodes().all(|node| data(node, path).is_some())).await;
+    zxid
+}
+
+fn problems(node: &Ensemble) -> Vec<&'static str> {
+    node.world().problems.list().into_iter().map(|problem| problem.kind).collect()
+}
+
+async fn kill_all(cluster: &mut Cluster, indexes: &[usize]) {
+    for index in indexes {
+        cluster.cut_off(*index);
+    }
+    for index in indexes {
+        cluster.kill(*index).await;
+        cluster.heal(*index);
+    }
+}
+
+/// Asserts that the nodes have the same tree, without `lost`, and that only `loser` has set it aside and reports that.
+async fn assert_lost_only_on(cluster: &Cluster, loser: usize, lost: &str) {
+    replicate(cluster, "/converged").await;
+    let digest = |node: &Ensemble| node.read(|view| view.tree().digest());
+    eventually(|| cluster.nodes().all(|node| digest(node) == digest(cluster.node(loser)))).await;
+    for (index, node) in cluster.nodes().enumerate() {
+        assert_eq!(data(node, lost), None);
+        assert_eq!(problems(node), if index == loser { vec!["records_set_aside"] } else { Vec::new() });
+        assert_eq!(node.measures().logs_set_aside.count(), u64::from(index == loser));
+    }
+    assert!(cluster.set_aside_tree(loser).get(lost).is_some(), "the lost znode can be read from the files");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_epoch_that_is_elected_twice_is_detected() {
+    let mut cluster = Cluster::start(3).await;
+    replicate(&cluster, "/shared").await;
+    kill_all(&mut cluster, &[0, 1, 2]).await;
+    let backups = [0, 1, 2].map(|index| cluster.backup(index));
+    // A split vote skips an epoch, so it can take several attempts to elect the same one.
+    loop {
+        (0..3).for_each(|index| cluster.restore(index, &backups[index]));
+        cluster.restart_all().await;
+        replicate(&cluster, "/first").await;
+        let epoch = cluster.node(2).status().epoch;
+        kill_all(&mut cluster, &[0, 1, 2]).await;
+        (0..2).for_each(|index| cluster.restore(index, &backups[index]));
+        cluster.converge(&[0, 1]).await;
+        if cluster.leader_node().status().epoch == epoch {
+            break;
+        }
+        kill_all(&mut cluster, &[0, 1]).await;
+    }
+    for path in ["/second", "/second/a", "/second/b", "/second/c"] {
+        replicate(&cluster, path).await;
+    }
+    cluster.converge(&[2]).await;
+    assert_lost_only_on(&cluster, 2, "/first").await;
+    cluster.stop().await;
+}
+
+/// With a snapshot after every write, the lost entries are in the node's tree as soon as it starts.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_that_a_stale_voter_loses_are_set_aside() {
+    for snapshot_every in [1, 100_000] {
+        let mut cluster = Cluster::start_with(3, |config| config.snapshot_every = snapshot_every).await;
+        replicate(&cluster, "/shared").await;
+        kill_all(&mut cluster, &[0, 1, 2]).await;
+        let backup = cluster.backup(0);
+        cluster.converge(&[0, 1]).await;
+        let zxid = replicate(&cluster, "/acknowledged").await;
+        eventually(|| cluster.recorded_committed_end(1) > zxid.0).await;
+        let epoch = cluster.node(1).status().epoch;
+        kill_all(&mut cluster, &[0, 1]).await;
+        cluster.restore(0, &backup);
+        cluster.converge(&[0, 2]).await;
+        while cluster.leader_node().status().epoch <= epoch {
+            kill_all(&mut cluster, &[0, 2]).await;
+            cluster.converge(&[0, 2]).await;
+        }
+        cluster.converge(&[1]).await;
+        assert_lost_only_on(&cluster, 1, "/acknowledged").await;
+        // The node votes again, and still reports the loss after a restart.
+        kill_all(&mut cluster, &[0, 1, 2]).await;
+        cluster.converge(&[0, 1]).await;
+        assert_eq!(problems(cluster.node(1)), ["records_set_aside"]);
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_observer_that_is_ahead_of_reverted_voters_follows_them() {
+    let mut cluster = Cluster::start_with(3, |config| {
+        config.cluster.voters.truncate(2);
+        config.cluster.auto_join = false;
+    })
+    .await;
+    replicate(&cluster, "/shared").await;
+    kill_all(&mut cluster, &[0, 1, 2]).await;
+    let backups = [0, 1].map(|index| cluster.backup(index));
+    for _ in 0..3 {
+        cluster.converge(&[0, 1]).await;
+        kill_all(&mut cluster, &[0, 1]).await;
+    }
+    cluster.restart_all().await;
+    let zxid = replicate(&cluster, "/later").await;
+    eventually(|| cluster.recorded_committed_end(2) > zxid.0).await;
+    kill_all(&mut cluster, &[0, 1, 2]).await;
+    (0..2).for_each(|index| cluster.restore(index, &backups[index]));
+    cluster.converge(&[0, 1, 2]).await;
+    assert_lost_only_on(&cluster, 2, "/later").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovery_passes_all_used_numbers_and_only_a_node_with_later_entries_reports_a_loss() {
+    let mut cluster = Cluster::start(5).await;
+    let (client, _) = connect(cluster.node(0)).await;
+    let session = client.session.id();
+    drop(client);
+    replicate(&cluster, "/shared").await;
+    kill_all(&mut cluster, &[0, 1, 2, 3, 4]).await;
+    let backups = [0, 1, 2, 3, 4].map(|index| cluster.backup(index));
+    cluster.converge(&[2, 3, 4]).await;
+    let zxid = replicate(&cluster, "/later").await;
+    eventually(|| cluster.recorded_committed_end(2) > zxid.0).await;
+    let epoch = cluster.node(2).status().epoch;
+    kill_all(&mut cluster, &[2, 3, 4]).await;
+    (3..5).for_each(|index| cluster.restore(index, &backups[index]));
+
+    let first = cluster.recover(0);
+    cluster.restore(0, &backups[0]);
+    eventually(|| base::World::system().clock.wall_ms() > first.time_ms + 1_000).await;
+    let second = cluster.recover(0);
+    assert!(first.zxid > zxid.0 && first.epoch >= epoch + Timeline::EPOCH_JUMP_MIN / 2, "{first:?}");
+    assert!(second.zxid > first.zxid + 1_000_000 && second.epoch > first.epoch, "{second:?}");
+    cluster.converge(&[0]).await;
+    assert!(create(cluster.node(0), "/new").await.0 > second.zxid);
+    assert!(cluster.node(0).read(|view| view.tree().session(session).is_some()), "sessions survive");
+    cluster.converge(&[1, 2, 3, 4]).await;
+    assert_lost_only_on(&cluster, 2, "/later").await;
+    assert!(cluster.nodes().all(|node| node.timeline() == Some(second) && data(node, "/shared").is_some()));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_ordinary_failover_reports_nothing_and_keeps_a_copy_of_what_it_truncates() {
+    let mut cluster = Cluster::start_with(3, |config| config.shortcuts = false).await;
+    let leader = cluster.leader();
+    replicate(&cluster, "/shared").await;
+    cluster.cut_off(leader);
+    let node = cluster.node(leader).clone();
+    let unacknowledged = tokio::spawn(async move { create(&node, "/unacknowledged").await });
+    eventually(|| cluster.has_in_its_log(leader, "/unacknowledged")).await;
+    unacknowledged.abort();
+    cluster.kill(leader).await;
+    eventually(|| cluster.nodes().any(|node| node.status().mode == Mode::Leader)).await;
+    replicate(&cluster, "/next").await;
+    cluster.heal(leader);
+    cluster.restart(leader).await;
+    assert!(cluster.nodes().all(|node| problems(node).is_empty() && data(node, "/unacknowledged").is_none()));
+    let copy = std::fs::read(cluster.entry_ending_with(leader, ".uncommitted")).unwrap();
+    assert!(String::from_utf8_lossy(&copy).contains("/unacknowledged"));
+    cluster.stop().await;
+}
+
+/// Nodes without a broker have no cluster ID that would keep the two ensembles apart.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wiped_node_that_elected_itself_replaces_no_data() {
+    let mut cluster = Cluster::start(3).await;
+    replicate(&cluster, "/kept").await;
+    for _ in 0..3 {
+        kill_all(&mut cluster, &[0, 1, 2]).await;
+        cluster.restart_all().await;
+    }
+    kill_all(&mut cluster, &[0, 1, 2]).await;
+    cluster.wipe(0);
+    cluster.config(0).cluster.voters.truncate(1);
+    cluster.converge(&[0]).await;
+    create(cluster.node(0), "/second-ensemble").await;
+    cluster.converge(&[1, 2]).await;
+    eventually(|| problems(cluster.node(0)) == ["second_ensemble"]).await;
+    create(cluster.node(1), "/later").await;
+    cluster.kill(0).await;
+    assert!(cluster.nodes().all(|node| data(node, "/second-ensemble").is_none()));
+    assert!(cluster.nodes().all(|node| data(node, "/kept").is_some()));
+    cluster.stop().await;
+}
