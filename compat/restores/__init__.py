@@ -1,0 +1,1 @@
+"""Restores, forced quorums, and disks that were lost or reverted."""

@@ -1,0 +1,130 @@
+"""The procedures of backup-and-restore.md that copy data directories."""
+
+import shutil
+
+import pytest
+
+from restores.steps import assert_advanced, majority, orders
+
+BACKED_UP = ["first", "before-1", "before-2", "before-3"]
+SET_ASIDE = ("records_set_aside", "__znodes-0")
+
+
+def back_up_in_turn(site):
+    """Backs up each node after one more write, so node 3 has the newest backup. Then all disks are lost."""
+    backups = {}
+    for number in site.cluster.ids:
+        site.write(f"before-{number}")
+        backups[number] = site.back_up(number)
+    site.write("lost")
+    used = site.numbers()
+    site.lose_disks(site.cluster.ids)
+    for number, backup in backups.items():
+        site.restore(number, backup)
+    return used
+
+
+@pytest.mark.parametrize("others", orders((1, 2), fast=(1, 2)))
+def test_each_node_gets_its_own_backup(site, others):
+    used = back_up_in_turn(site)
+    assert "a new timeline begins" in site.recover(3, "--restored")
+    site.start_in_order((3, *others), lambda _: True, lambda: site.write_znode("after"))
+    site.converge()
+    assert site.znodes() == {*BACKED_UP, "after", "last"}
+    assert site.records() == [*BACKED_UP, "last"]
+    assert_advanced(used, site.numbers())
+    site.zoolog()("status", "--wait")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("order", [(1, 3, 2), (2, 3, 1), (1, 2, 3), (2, 1, 3)], ids=str)
+def test_the_new_timeline_wins_if_other_nodes_start_first(site, order):
+    back_up_in_turn(site)
+    site.recover(3, "--restored")
+    site.start_in_order(order, majority, lambda: site.write_znode("early"))
+    site.converge()
+    assert site.znodes() >= set(BACKED_UP)
+    assert "early" in site.znodes() or {(1, *SET_ASIDE), (2, *SET_ASIDE)} & site.problems()
+    site.acknowledge()
+
+
+@pytest.mark.parametrize("order", orders(fast=(1, 2, 3)))
+def test_a_restore_without_a_new_timeline_converges_and_reports_what_it_loses(site, order):
+    back_up_in_turn(site)
+    site.start_in_order(order, majority, lambda: site.write("after"))
+    site.converge()
+    assert site.znodes() >= {"first", "before-1", "after"}
+    assert site.records()[-2:] == ["after", "last"]
+    if order[-1] == 3:
+        assert "before-3" not in site.znodes()
+        assert (3, *SET_ASIDE) in site.problems()
+    else:
+        assert site.znodes() >= set(BACKED_UP)
+    assert "before-3" in site.records() or (3, "records_set_aside", "orders-0") in site.problems()
+    site.acknowledge()
+
+
+@pytest.mark.parametrize("order", orders())
+def test_all_nodes_get_the_backup_of_one_node(site, order):
+    backup = site.back_up(2)
+    site.write("lost")
+    used = site.numbers()
+    site.lose_disks(site.cluster.ids)
+    for number in site.cluster.ids:
+        site.restore(number, backup)
+    site.recover(order[0], "--restored")
+    site.start_in_order(order, lambda _: True, lambda: site.write_znode("after"))
+    site.converge()
+    assert (site.znodes(), site.records()) == ({"first", "after", "last"}, ["first", "last"])
+    assert_advanced(used, site.numbers())
+    site.zoolog()("status", "--wait")
+
+
+@pytest.mark.parametrize("others", orders((1, 3)))
+def test_one_node_is_restored_and_the_others_start_empty(site, others):
+    backup = site.back_up(2)
+    site.write("lost")
+    used = site.numbers()
+    site.lose_disks(site.cluster.ids)
+    site.restore(2, backup)
+    site.recover(2, "--restored")
+    site.start(2)
+    site.elect_unclean()
+    site.start_in_order(others, lambda _: True, lambda: site.write("after"))
+    site.converge()
+    assert (site.znodes(), site.records()) == ({"first", "after", "last"}, ["first", "after", "last"])
+    assert_advanced(used, site.numbers())
+    site.zoolog()("status", "--wait")
+
+
+@pytest.mark.long
+def test_a_restored_node_follows_peers_with_newer_data(site):
+    backup = site.back_up(1)
+    site.write("second")
+    site.stop(1)
+    site.restore(1, backup)
+    site.start(1)
+    site.converge()
+    assert (site.znodes(), site.records()) == ({"first", "second", "last"}, ["first", "second", "last"])
+    site.zoolog()("status", "--wait")
+
+
+def test_a_backup_that_is_restored_twice_issues_no_number_twice(single):
+    node = single.cluster.nodes[1]
+    single.stop(1)
+    for name in ("data", "znodes"):
+        shutil.copytree(node.folder / name, single.backups / name)
+    used = {}
+    for attempt in ("original", "once", "twice"):
+        if used:
+            for name in ("data", "znodes"):
+                shutil.rmtree(node.folder / name)
+                shutil.copytree(single.backups / name, node.folder / name)
+            single.recover(1, "--restored")
+        single.start(1)
+        single.write(attempt)
+        assert (single.znodes(), single.records()) == ({"first", attempt}, ["first", attempt])
+        numbers = single.numbers()
+        assert_advanced(used, numbers)
+        used = numbers
+        single.stop(1)
