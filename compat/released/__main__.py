@@ -9,7 +9,7 @@ from pathlib import Path
 
 from harness.cluster import Cluster
 from harness.node import Node
-from released import contents, folders, level2, listing
+from released import contents, folders, level2, level3, listing
 
 
 def one(folder: Path, binary: Path) -> contents.Kept:
@@ -77,14 +77,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="released", description=__doc__)
     parser.add_argument("binary", type=Path)
     parser.add_argument("version")
-    parser.add_argument("--only", choices=["one", "three", "killed", "level2"])
+    parser.add_argument("--only", choices=["one", "three", "killed", "level2", "level3"])
     arguments = parser.parse_args()
     for fill in (one, three, killed):
         if arguments.only in (None, fill.__name__):
             make(fill, arguments.binary.resolve(), folders.HERE / arguments.version)
-    if arguments.only in (None, "level2"):
-        with tempfile.TemporaryDirectory(prefix="zoolog-released-") as work:
-            level2.make(arguments.binary.resolve(), Path(work), folders.HERE / arguments.version)
+    for name, make_level in (("level2", level2.make), ("level3", level3.make)):
+        if arguments.only in (None, name):
+            with tempfile.TemporaryDirectory(prefix="zoolog-released-") as work:
+                make_level(arguments.binary.resolve(), Path(work), folders.HERE / arguments.version)
 
 
 if __name__ == "__main__":

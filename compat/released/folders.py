@@ -33,12 +33,12 @@ def listing_of(archive: Path) -> Path:
 
 
 def pack(folder: Path, archive: Path) -> None:
-    """Packs the data of the nodes in `folder`, which don't run."""
+    """Packs the data of the nodes in `folder`, which don't run, and their bucket."""
     archive.parent.mkdir(exist_ok=True)
     plain = io.BytesIO()
     with tarfile.open(fileobj=plain, mode="w", format=tarfile.PAX_FORMAT) as tar:
-        for path in sorted(folder.glob("node*/data/**/*")):
-            if path.name == ".lock":
+        for path in sorted([*folder.glob("node*/data/**/*"), *folder.glob("bucket/**/*")]):
+            if path.name in (".lock", ".zoolog_ballast"):
                 continue
             entry = tar.gettarinfo(path, arcname=str(path.relative_to(folder)))
             entry.uid = entry.gid = 0

@@ -20,15 +20,17 @@ from members.test_reconfig import grow
 from harness import raw, topics
 from harness.cluster import Cluster
 from harness.command import Zoolog, environment
+from harness.node import NodeError
 from harness.paths import server_binary
 from harness.waiting import wait_until
 from released import contents, load
 from released.load import SECONDS
+from released.releases import RELEASES
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
-LEVELS = {"d80a6cd": 1, "eda726c": 2}
-LATEST = 3
+LEVELS = {commit: it.level for commit, it in RELEASES.items()}
+LATEST = 4
 COORDINATOR_NOT_AVAILABLE = 15
 SETTINGS = {
     "offsets.topic.num.partitions": 3,
@@ -168,7 +170,15 @@ def test_a_rolling_upgrade_under_load(commit, leading):
         version = Zoolog()("--version").split()[1]
         assert [(node["version"], node["level"]) for node in wait_healthy(cluster)["nodes"]] == [(version, LATEST)] * 3
 
-        if level >= 2:
+        if level >= 3:
+            # From the third release on, a finished upgrade is final.
+            assert cluster.terminate(2) == 0
+            cluster.nodes[2].binary = old
+            with pytest.raises(NodeError, match=f"the cluster is at level {LATEST}"):
+                cluster.start_node(2, SECONDS)
+            cluster.nodes[2].binary = None
+            cluster.start_node(2, SECONDS)
+        elif level == 2:
             # A finished upgrade can be rolled back to the second release, and repeated.
             replace(cluster, 2, old)
             wait_level(cluster, level)

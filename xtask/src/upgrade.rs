@@ -1,4 +1,5 @@
-//! `cargo xtask upgrade`: builds each released commit, and upgrades three nodes from it to this checkout under load.
+//! `cargo xtask upgrade`: builds each released commit, compares its results for ordinary commands with this checkout's, and upgrades
+//! three nodes from it under load.
 
 use std::fs;
 use std::path::Path;
@@ -8,8 +9,8 @@ use anyhow::{Context, Result};
 
 use crate::{compat, process, toolbox};
 
-/// The released commits, oldest first. compat/released/test_upgrade.py names them too.
-const RELEASES: [&str; 2] = ["d80a6cd", "eda726c"];
+/// The released commits, oldest first. compat/released/releases.py names them too.
+const RELEASES: [&str; 3] = ["d80a6cd", "eda726c", "1a9473b6"];
 
 /// Runs the upgrade tests; `arguments` are for pytest.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
@@ -22,7 +23,9 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
     pytest.env("ZOOLOG_RELEASES", &releases).args([
         "-m",
         "pytest",
+        "released/test_programs.py",
         "released/test_upgrade.py",
+        "released/test_level3.py",
         "clickhouse/test_upgrade.py",
         "tiered/test_cluster.py::test_tiering_is_refused_until_the_upgrade_ends",
     ]);
@@ -57,9 +60,10 @@ mod tests {
 
     #[test]
     fn the_upgrade_tests_cover_every_release() {
-        let tests = fs::read_to_string(crate::root().join("compat/released/test_upgrade.py")).unwrap();
-        let levels: Vec<String> =
-            (1..).zip(RELEASES).map(|(level, commit)| format!("\"{commit}\": {level}")).collect();
-        assert!(tests.contains(&format!("LEVELS = {{{}}}", levels.join(", "))));
+        let listed = fs::read_to_string(crate::root().join("compat/released/releases.py")).unwrap();
+        assert_eq!(listed.matches(": Release(").count(), RELEASES.len());
+        for (level, commit) in (1..).zip(RELEASES) {
+            assert!(listed.contains(&format!("\"{commit}\": Release({level},")), "{commit}");
+        }
     }
 }

@@ -1,0 +1,265 @@
+"""Ordinary configurations, command lines and requests, whose results must stay as each release gave them.
+
+A step is a shell command, `4lw COMMAND`, or `METHOD PORT:PATH [BODY]` with the port `admin` or `registry`. The steps of a
+scenario run in order against one node. After a change to this table, record all releases again; see the README.
+"""
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+
+class Compare(Enum):
+    """What is compared besides the exit code or HTTP status."""
+
+    CODE = auto()
+    # Every byte of the output.
+    BYTES = auto()
+    # The names and types of JSON fields.
+    FIELDS = auto()
+    # The names and values of JSON fields.
+    VALUES = auto()
+    # The cells of a table, which may gain columns at its end.
+    COLUMNS = auto()
+    # The name at the start of each line.
+    NAMES = auto()
+
+
+@dataclass(frozen=True)
+class Step:
+    """One command or request."""
+
+    compare: Compare
+    text: str
+    # The cluster level of the first release that has it.
+    since: int = 2
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """A node's configuration, and the steps that run against it."""
+
+    name: str
+    settings: dict[str, str]
+    steps: list[Step]
+    since: int = 1
+
+
+CODE, BYTES, FIELDS, VALUES, COLUMNS, NAMES = Compare
+HTTP = {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": "0"}
+SMALL = {"offsets.topic.num.partitions": "1"}
+WRITES = [Step(BYTES, "zoolog write t a >&2; zoolog read t")]
+APPLICATION_JSON = '{"topic":"news","partition":1,"offset":2,"timestamp":3,"headers":{},"body":"x"}'
+
+ZNODES = [
+    Step(BYTES, "zoolog create /app blue"),
+    Step(CODE, "zoolog create /app again"),
+    Step(BYTES, "zoolog create -p /app/queue/first one"),
+    Step(BYTES, "zoolog create -s /app/queue/item- two"),
+    Step(BYTES, "zoolog get /app"),
+    Step(FIELDS, "zoolog get /app -o json"),
+    Step(CODE, "zoolog get /missing"),
+    Step(CODE, "zoolog get relative"),
+    Step(BYTES, "zoolog set /app green"),
+    Step(CODE, "zoolog set /app red --if-version 7"),
+    Step(BYTES, r"printf '\377\0\r\n' | zoolog set /app/queue - >&2; zoolog get /app/queue"),
+    Step(BYTES, "zoolog ls /app/queue"),
+    Step(BYTES, "zoolog ls -R /app"),
+    Step(VALUES, "zoolog ls /app/queue -o json"),
+    Step(FIELDS, "zoolog ls -l /app -o json"),
+    Step(NAMES, "zoolog ls /"),
+    Step(BYTES, "zoolog ls /zookeeper"),
+    Step(BYTES, r"printf 'create /script x\nget /script\n' | zoolog shell"),
+    Step(CODE, "zoolog rm /app --yes"),
+    Step(CODE, "zoolog rm -r /app"),
+    Step(FIELDS, "zoolog history /app -o json", since=3),
+    Step(BYTES, "zoolog history /app --template '{after.data}'", since=3),
+    Step(BYTES, "zoolog history /app -n 1 --template '{zxid}' > good", since=3),
+    Step(VALUES, "zoolog rm -r /app --yes -o json"),
+    Step(BYTES, "zoolog get /app --at $(cat good)", since=3),
+    Step(FIELDS, "zoolog diff /app --from $(cat good) -o json", since=3),
+    Step(FIELDS, "zoolog restore /app --at $(cat good) --yes -o json", since=3),
+    Step(BYTES, "zoolog get /app; zoolog ls -R /app", since=3),
+    Step(BYTES, "zoolog lock /lock -- sh -c 'echo held; exit 7'", since=3),
+]
+
+RECORDS = [
+    Step(BYTES, "zoolog topic create orders --partitions 1 retention.ms=-1"),
+    Step(CODE, "zoolog topic create orders"),
+    Step(CODE, "zoolog topic create wide --replicas 2"),
+    Step(BYTES, "zoolog write orders apples pears"),
+    Step(VALUES, "zoolog write orders -k ann -H till=3 plums -o json"),
+    Step(BYTES, r"printf 'bob\tfigs\n' | zoolog write orders --keyed -z zstd"),
+    Step(BYTES, "zoolog write orders -k ann --tombstone"),
+    Step(CODE, r"printf 'no tab\n' | zoolog write orders --keyed"),
+    Step(BYTES, "zoolog read orders"),
+    Step(BYTES, "zoolog read orders -o -2 --values"),
+    Step(BYTES, "zoolog read orders -o 1 -n 2"),
+    Step(BYTES, "zoolog read orders --grep pl.ms"),
+    Step(BYTES, "zoolog read orders -o @-1h -n 1"),
+    Step(BYTES, "zoolog read orders -o @2020-01-01T00:00 -n 1"),
+    Step(BYTES, "zoolog read orders -o @2999-01-01T00:00"),
+    Step(BYTES, "zoolog read orders --long | cut -f 1,2,4-"),
+    Step(BYTES, "zoolog read orders -o json | sed 's/\"timestamp\":[0-9]*//'"),
+    Step(CODE, "zoolog read missing"),
+    Step(COLUMNS, "zoolog topic list | cut -c 1-40 | tr -s ' ' | cut -d ' ' -f 1-3"),
+    Step(FIELDS, "zoolog topic list -o json"),
+    Step(FIELDS, "zoolog topic show orders -o json"),
+    Step(FIELDS, "zoolog topic set orders max.message.bytes=2000000 -o json"),
+    Step(CODE, "zoolog topic set orders local.retention.ms=-2 preallocate=true"),
+    Step(CODE, "zoolog topic set orders no.such.key=1"),
+    Step(FIELDS, "zoolog group seek billing 1 orders -o json"),
+    Step(COLUMNS, "zoolog group list"),
+    Step(VALUES, "zoolog group list -o json"),
+    Step(VALUES, "zoolog group show billing -o json"),
+    Step(BYTES, "zoolog read orders -g billing -n 1", since=3),
+    Step(CODE, "zoolog group delete billing"),
+    Step(CODE, "zoolog group delete billing --yes"),
+    Step(FIELDS, "zoolog partition list -o json", since=3),
+    Step(BYTES, "zoolog write __znodes -k /produced hello >&2; zoolog get /produced"),
+    Step(BYTES, "zoolog read __znodes --grep /produced -o json | grep -o '{\"key\":\"[a-z_-]*\"' | sort -u"),
+    Step(CODE, "zoolog topic delete orders"),
+    Step(CODE, "zoolog topic delete orders --yes"),
+]
+
+
+def _stored(topic: str, source: str, flags: str = "") -> Step:
+    return Step(BYTES, f"{source} | zoolog write {topic} {flags}>&2; zoolog read {topic}")
+
+
+INPUT = [
+    _stored("text", r"printf 'a\n\nb'"),
+    _stored("crlf", r"printf 'a\r\nb\n\n'"),
+    _stored("latin1", r"printf 'K\366ln\n'"),
+    _stored("binary", r"printf '\1\2\r\n\3\n\n'"),
+    _stored("gzip", r"printf '\37\213\10\0\r\nrest\n'"),
+    _stored("pairs", r"printf 'a\0b\0\n'"),
+    _stored("marked", r"printf '\377\376\1\2\n'"),
+    _stored("cr", r"printf 'a\rb\r'"),
+    _stored("application", f"echo '{APPLICATION_JSON}'"),
+    _stored("indented", f"echo '{APPLICATION_JSON}' | sed 's/,/,\\n/g'"),
+    Step(CODE, "zoolog write source -k k v"),
+    Step(BYTES, "zoolog read source -o json | zoolog write copy >&2; zoolog read copy | cut -c 1-9"),
+    Step(BYTES, r"printf 'a\r\n\n' | zoolog write raw --input raw >&2; zoolog read raw", since=3),
+]
+
+OPERATIONS = [
+    Step(CODE, "zoolog --version", since=1),
+    Step(CODE, "zoolog --no-such-flag", since=1),
+    Step(CODE, "zoolog serve missing.cfg", since=1),
+    Step(BYTES, "4lw ruok", since=1),
+    Step(BYTES, "4lw isro", since=1),
+    Step(NAMES, "4lw srvr", since=1),
+    Step(NAMES, "4lw conf", since=1),
+    Step(NAMES, "4lw mntr", since=1),
+    Step(NAMES, "4lw hist", since=3),
+    Step(CODE, "zoolog write t a; zoolog group seek g start t; zoolog status --wait"),
+    Step(FIELDS, "zoolog status -o json"),
+    Step(BYTES, "zoolog status -o json | grep -o '\"status\":\"[a-z]*\"'"),
+    Step(FIELDS, "zoolog node list -o json"),
+    Step(FIELDS, "zoolog config show -o json"),
+    Step(CODE, "zoolog config set log.retention.ms=86400000"),
+    Step(CODE, "zoolog config set message.max.bytes=2000000 num.io.threads=16"),
+    Step(BYTES, "zoolog config show message.max.bytes -o json | grep -o '\"value\":\"[0-9]*\"' | sort -u"),
+    Step(CODE, "zoolog config set --node 0 background.threads=12"),
+    Step(CODE, "zoolog config set log.retention.ms=soon"),
+    Step(CODE, "zoolog config set num.partitons=3"),
+    Step(CODE, "zoolog config set --unset log.retention.ms"),
+    Step(FIELDS, "echo dataDir=$PWD/new > zoo.cfg; zoolog config check zoo.cfg -o json"),
+    Step(CODE, "echo tickTime=soon > bad.cfg; zoolog config check bad.cfg"),
+    Step(FIELDS, "echo secret | zoolog user create ann >&2; zoolog user list -o json", since=3),
+    Step(FIELDS, "zoolog quota set --principal ann producer_byte_rate=1000 >&2; zoolog quota list -o json", since=3),
+    Step(CODE, "GET admin:/livez"),
+    Step(CODE, "GET admin:/readyz"),
+    Step(CODE, "GET admin:/readyz/isr", since=3),
+    Step(CODE, "GET admin:/missing"),
+    Step(NAMES, "GET admin:/metrics"),
+    Step(VALUES, "GET admin:/commands/ruok"),
+    *(Step(FIELDS, f"GET admin:/commands/{name}") for name in (
+        "configuration", "server_stats", "watch_summary", "leader", "dirs")),
+    *(Step(FIELDS, f"POST admin:/console/api/{name} {{}}") for name in ("me", "nodes", "topics")),
+    Step(FIELDS, 'POST admin:/console/api/topic {"name":"t"}'),
+    Step(FIELDS, 'POST admin:/console/api/znode/create {"path":"/console"}'),
+    Step(FIELDS, 'POST admin:/console/api/znode {"path":"/console"}'),
+    Step(FIELDS, 'POST admin:/console/api/topic/delete {"name":"t"}'),
+]
+
+SCHEMAS = [
+    Step(FIELDS, r'POST registry:/subjects/s-value/versions {"schema":"\"string\""}'),
+    Step(VALUES, "GET registry:/subjects"),
+    Step(FIELDS, "GET registry:/subjects/s-value/versions/latest"),
+    Step(FIELDS, "GET registry:/schemas/ids/1"),
+    Step(BYTES, "GET registry:/schemas/ids/1/schema"),
+    Step(FIELDS, "GET registry:/schemas/ids/99"),
+    Step(VALUES, "GET registry:/config"),
+    Step(FIELDS, r'POST registry:/subjects/s-value/versions {"schema":"\"int\""}'),
+    Step(VALUES, r'POST registry:/compatibility/subjects/s-value/versions/latest {"schema":"\"bytes\""}'),
+    Step(VALUES, 'PUT registry:/config/s-value {"compatibility":"NONE"}'),
+    Step(BYTES, "zoolog write s --schema '\"hi\"' >&2; zoolog read s; zoolog read s --raw"),
+    Step(FIELDS, "zoolog read s -o json"),
+    Step(FIELDS, "zoolog schema list -o json"),
+    Step(BYTES, "zoolog schema show s-value"),
+    Step(CODE, "zoolog schema show missing"),
+    Step(VALUES, "DELETE registry:/subjects/s-value"),
+]
+
+# Configurations that are copied from Apache's servers. A node must start with each.
+CONFIGURATIONS = {
+    "revocation without TLS": {"ssl.crl": "true", "ssl.ocsp": "true", "ssl.quorum.crl": "true", "ssl.quorum.ocsp": "true"},
+    "TLS plug-ins without TLS": {
+        "ssl.clientHostnameVerification": "true", "ssl.context.supplier.class": "our.Supplier",
+        "ssl.engine.factory.class": "our.Factory"},
+    "an ID for all SASL users": {"letAnySaslUserDoX": "anyone"},
+    "keys without effect": {"num.io.threads": "16", "num.network.threads": "3", "forceSync": "no", "no.such.key": "1"},
+    "a zoo.cfg": {"initLimit": "10", "syncLimit": "5", "maxClientCnxns": "60", "autopurge.purgeInterval": "1"},
+}
+
+SCENARIOS = [
+    Scenario("znodes", {}, ZNODES, since=2),
+    Scenario("records", SMALL, RECORDS, since=2),
+    Scenario("input", {}, INPUT, since=2),
+    Scenario("operations", HTTP | SMALL, OPERATIONS),
+    Scenario("schemas", SMALL | {"schema.registry.listeners": "http://REGISTRY"}, SCHEMAS, since=3),
+    Scenario("production replication", SMALL | {
+        "offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3",
+        "transaction.state.log.min.isr": "2",
+    }, [*WRITES, Step(CODE, "zoolog group seek g start t")]),
+    Scenario("a custom principal builder", {"principal.builder.class": "our.Builder"}, []),
+    *(Scenario(name, settings, WRITES) for name, settings in CONFIGURATIONS.items()),
+]
+
+
+class Reason(Enum):
+    """The only reasons for which a result may differ from that of a release."""
+
+    WRONG_RESULT = auto()
+    SECURITY_HOLE = auto()
+    # Two releases contradict each other, and the later one holds.
+    LATER_RELEASE = auto()
+
+
+WRONG_RESULT, SECURITY_HOLE, LATER_RELEASE = Reason
+PRINCIPAL_BUILDER = ("a custom principal builder: start", SECURITY_HOLE, "Ignoring the class gave clients other names.")
+
+# By release: text that only one step's name contains, why its result differs, and how.
+ACCEPTED: dict[str, list[tuple[str, Reason, str]]] = {
+    "d80a6cd": [
+        PRINCIPAL_BUILDER,
+        ("keys without effect: start", LATER_RELEASE, "Such keys cause warnings and no longer stop the start."),
+    ],
+    "eda726c": [
+        PRINCIPAL_BUILDER,
+        ("write crlf", LATER_RELEASE, "Line endings and final empty lines are removed, with a notice."),
+        ("write copy", LATER_RELEASE, "The output of `read -o json` is copied as records, with a notice."),
+        ("num.partitons", WRONG_RESULT, "A misspelled key was reported as set."),
+    ],
+    "1a9473b6": [
+        ("write binary", WRONG_RESULT, "Binary data was converted like text."),
+        *((f"write {topic} ", WRONG_RESULT, "Input that eda726c stored was rejected.") for topic in (
+            "gzip", "pairs", "marked", "cr", "application", "indented")),
+        *((step, WRONG_RESULT, "A valid key without effect rejected the whole change.") for step in (
+            "num.io.threads", "config show message.max.bytes", "background.threads")),
+        ("production replication: zoolog group", WRONG_RESULT, "A standalone node waited for brokers that do not exist."),
+        *((f"{name}: start", WRONG_RESULT, "Keys that cannot matter on this node stopped it.") for name in (
+            "revocation without TLS", "TLS plug-ins without TLS", "an ID for all SASL users")),
+    ],
+}
