@@ -4,7 +4,7 @@ use net::{ClientAuth, TlsOptions};
 
 /// `cert NAME ISSUER [EXTENSION...]` writes NAME.crt, and NAME.pem with the key and the chain. Without extensions it has version 1.
 /// The variables `subject`, `key` and `sign` override the defaults.
-const TOOLS: &str = r#"
+pub(crate) const TOOLS: &str = r#"
     CA=basicConstraints=critical,CA:TRUE; LEAF=basicConstraints=CA:FALSE
     cp ca.pem ca.crt; : > ca.chain; printf '[req]\ndistinguished_name=dn\n[dn]\n' > base.cnf
     V1=$(openssl req -help 2>&1 | grep -o -e -x509v1 || true)
@@ -20,35 +20,32 @@ const TOOLS: &str = r#"
     }
 "#;
 
-fn create(script: &str) -> Directory {
+pub(crate) fn create(script: &str) -> Directory {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(&format!("{TOOLS}\n{script}"));
     folder
 }
 
-/// Presents each certificate as a client's and as a server's. An empty reason means that it is accepted.
-async fn expect(folder: &Directory, trusted: &str, cases: &[(&str, &str)]) {
+/// Presents a certificate as a client's and as a server's. Returns the errors, which are empty if it is accepted.
+pub(crate) async fn present(folder: &Directory, trusted: &str, name: &str) -> [String; 2] {
     let trust_store = Some(folder.store(trusted, None, None));
+    let key_store = Some(folder.store(&format!("{name}.pem"), None, None));
+    let (server, client) = folder.ends("server.pem");
+    let as_client = (
+        TlsOptions { client_auth: ClientAuth::Required, trust_store: trust_store.clone(), ..server.clone() },
+        TlsOptions { key_store: key_store.clone(), ..client },
+    );
+    let as_server = (TlsOptions { key_store, ..server }, TlsOptions { trust_store, ..TlsOptions::default() });
+    [meet(&as_client, "localhost").await, meet(&as_server, "localhost").await]
+        .map(|outcome| outcome.err().map(|error| error.to_string()).unwrap_or_default())
+}
+
+/// Checks the outcome of each certificate in both roles. An empty reason means that it is accepted.
+async fn expect(folder: &Directory, trusted: &str, cases: &[(&str, &str)]) {
     let mut wrong = Vec::new();
     for (name, reason) in cases {
-        let key_store = Some(folder.store(&format!("{name}.pem"), None, None));
-        let (server, client) = folder.ends("server.pem");
-        let as_client = (
-            TlsOptions {
-                client_auth: ClientAuth::Required,
-                trust_store: trust_store.clone(),
-                ..server.clone()
-            },
-            TlsOptions { key_store: key_store.clone(), ..client },
-        );
-        let as_server = (
-            TlsOptions { key_store, ..server },
-            TlsOptions { trust_store: trust_store.clone(), ..TlsOptions::default() },
-        );
-        for ends in [as_client, as_server] {
-            let error =
-                meet(&ends, "localhost").await.err().map(|error| error.to_string()).unwrap_or_default();
+        for error in present(folder, trusted, name).await {
             if !error.contains(reason) || error.is_empty() != reason.is_empty() {
                 wrong.push(format!("{name}: expected {reason:?}, got {error:?}"));
             }

@@ -76,8 +76,8 @@ impl<'a> Certificate<'a> {
         }
     }
 
-    /// Rejects duplicate, malformed and unsupported critical extensions.
-    pub(super) fn check_extensions(&self) -> Result<(), Error> {
+    /// Rejects duplicate, malformed and unprocessed critical extensions (RFC 5280, 4.2).
+    pub(super) fn check_extensions(&self, is_leaf: bool) -> Result<(), Error> {
         let mut seen = BTreeSet::new();
         for extension in self.x509.extensions() {
             let (id, parsed) = (extension.oid.to_id_string(), extension.parsed_extension());
@@ -86,12 +86,8 @@ impl<'a> Certificate<'a> {
                 return Err(self.reject(format!("has a duplicate or malformed extension {id}")));
             }
             let is_supported = is_restricting
-                || matches!(
-                    parsed,
-                    ParsedExtension::CertificatePolicies(_)
-                        | ParsedExtension::NSCertType(_)
-                        | ParsedExtension::CRLDistributionPoints(_)
-                );
+                || matches!(parsed, ParsedExtension::CertificatePolicies(_))
+                || (is_leaf && matches!(parsed, ParsedExtension::NSCertType(_)));
             if extension.critical && !is_supported {
                 return Err(self.reject(format!("has the unsupported critical extension {id}")));
             }

@@ -5,7 +5,11 @@ use super::certificate::Certificate;
 use super::{Role, fits};
 use crate::tls::name::{CanonicalName, canonical};
 use rustls::Error;
+use std::net::{IpAddr, Ipv4Addr};
+use x509_parser::asn1_rs::Tag;
 use x509_parser::extensions::{GeneralName, GeneralSubtree};
+use x509_parser::oid_registry::OID_X509_COMMON_NAME;
+use x509_parser::x509::AttributeTypeAndValue;
 
 /// A name or the base of a subtree, prepared for comparison.
 enum Name<'a> {
@@ -39,8 +43,11 @@ fn bases<'a>(subtrees: Option<&[GeneralSubtree<'a>]>) -> Vec<(u32, Name<'a>)> {
 }
 
 /// Applies the constraints of `issuer` to the certificates below it, of which the leaf is the first.
+///
+/// Java ignores the constraints of a trust anchor, so existing CAs below one may have any CN. Such a CN identifies no peer.
 pub(super) fn check(
     issuer: &Certificate<'_>,
+    is_anchor: bool,
     below: &[&Certificate<'_>],
     role: Role,
     comparisons_left: &mut usize,
@@ -55,7 +62,21 @@ pub(super) fn check(
     for (index, certificate) in
         below.iter().enumerate().filter(|(index, it)| *index == 0 || !it.is_self_issued())
     {
-        for original in names(certificate, index == 0 && role == Role::Server) {
+        let common_name = common_name(certificate).filter(|_| index == 0 || !is_anchor);
+        let address = common_name.as_deref().and_then(ip_address);
+        let mut names = names(certificate);
+        let has = |tag| certificate.alternative_names().iter().any(|name| prepare(name).0 == tag);
+        // The most specific CN stands in for a missing alternative name of its type.
+        let implied = match &address {
+            Some(address) => Some(GeneralName::IPAddress(address)),
+            None => common_name.as_deref().filter(|it| is_dns_name(it)).map(GeneralName::DNSName),
+        };
+        names.extend(implied.filter(|name| !has(prepare(name).0)));
+        // Host name verification also accepts a CN with a wildcard or an underscore.
+        let host =
+            certificate.fallback_host_name().filter(|it| !it.contains(' ') && ip_address(it).is_none());
+        names.extend(host.filter(|_| index == 0 && role == Role::Server).map(GeneralName::DNSName));
+        for original in names {
             *comparisons_left = comparisons_left
                 .checked_sub(permitted.len() + excluded.len())
                 .ok_or_else(|| certificate.reject("has too many names to compare with nameConstraints"))?;
@@ -74,8 +95,8 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Every name by which the certificate can identify its holder.
-fn names<'a>(certificate: &'a Certificate<'_>, is_server: bool) -> Vec<GeneralName<'a>> {
+/// The subject and the alternative names.
+fn names<'a>(certificate: &'a Certificate<'_>) -> Vec<GeneralName<'a>> {
     let subject = certificate.x509.subject();
     let mut names: Vec<GeneralName<'a>> = certificate.alternative_names().to_vec();
     if names.is_empty() {
@@ -84,13 +105,49 @@ fn names<'a>(certificate: &'a Certificate<'_>, is_server: bool) -> Vec<GeneralNa
         );
     }
     names.extend((!certificate.subject.is_empty()).then(|| GeneralName::DirectoryName(subject.clone())));
-    names.extend(
-        certificate
-            .fallback_host_name()
-            .filter(|host| is_server && !host.contains(' '))
-            .map(GeneralName::DNSName),
-    );
     names
+}
+
+/// The text of the most specific CN.
+fn common_name(certificate: &Certificate<'_>) -> Option<String> {
+    let is_common_name = |it: &&AttributeTypeAndValue<'_>| *it.attr_type() == OID_X509_COMMON_NAME;
+    let parts = certificate.x509.subject().iter_rdn();
+    let value = parts.filter_map(|part| part.iter().find(is_common_name)).last()?.attr_value();
+    Some(match value.tag() {
+        Tag::BmpString => {
+            let units = value.as_bytes().as_chunks().0.iter().map(|pair| u16::from_be_bytes(*pair));
+            String::from_utf16_lossy(&units.collect::<Vec<_>>())
+        }
+        _ => String::from_utf8_lossy(value.as_bytes()).into_owned(),
+    })
+}
+
+/// Whether a CN has the syntax of a DNS name (RFC 1123, 2.1). For Java, a plain number is an incomplete address.
+fn is_dns_name(text: &str) -> bool {
+    let is_label = |label: &str| {
+        label.starts_with(|it: char| it.is_ascii_alphanumeric())
+            && label.chars().all(|it| it.is_ascii_alphanumeric() || it == '-')
+    };
+    text.split('.').all(is_label) && text.parse::<u32>().is_err()
+}
+
+/// The bytes of a CN that is an IP address. As in Java, the last number of an IPv4 address may stand for several bytes.
+fn ip_address(text: &str) -> Option<Vec<u8>> {
+    let address = match text.rsplit_once('.').filter(|_| !text.contains(':')) {
+        Some((first, last)) => {
+            let first: Vec<u8> = first.split('.').map(|it| it.parse().ok()).collect::<Option<_>>()?;
+            let mut bytes = last.parse::<u32>().ok()?.to_be_bytes();
+            let unused =
+                bytes.get_mut(..first.len()).filter(|it| it.len() < 4 && it.iter().all(|it| *it == 0))?;
+            unused.copy_from_slice(&first);
+            IpAddr::from(Ipv4Addr::from(bytes))
+        }
+        None => text.parse().ok()?,
+    };
+    Some(match address.to_canonical() {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    })
 }
 
 impl Name<'_> {

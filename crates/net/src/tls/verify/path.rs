@@ -45,7 +45,7 @@ impl Validation<'_> {
         if self.anchors.iter().any(|anchor| anchor.der == *der) {
             return Ok(());
         }
-        leaf.check_extensions()?;
+        leaf.check_extensions(true)?;
         leaf.check_usage(self.role)?;
         let others: Vec<_> = others.iter().filter_map(|other| Certificate::parse(other).ok()).collect();
         self.extend(&[&leaf], &others, &mut Budget { attempts: ATTEMPTS_MAX, comparisons: COMPARISONS_MAX })
@@ -90,7 +90,7 @@ impl Validation<'_> {
     }
 
     fn check_intermediate(&self, issuer: &Certificate<'_>, below: &[&Certificate<'_>]) -> Result<(), Error> {
-        issuer.check_extensions()?;
+        issuer.check_extensions(false)?;
         issuer.check_is_ca()?;
         issuer.check_validity(self.now)?;
         let depth = below.iter().skip(1).filter(|it| !it.is_self_issued()).count();
@@ -113,7 +113,8 @@ impl Validation<'_> {
             anchor.check_is_ca()?;
         }
         for (index, issuer) in path.iter().copied().chain([anchor]).enumerate().skip(1) {
-            name_constraints::check(issuer, &path[..index], self.role, &mut budget.comparisons)?;
+            let is_anchor = index == path.len();
+            name_constraints::check(issuer, is_anchor, &path[..index], self.role, &mut budget.comparisons)?;
         }
         policies::check(path)
     }
