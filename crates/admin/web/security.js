@@ -80,7 +80,7 @@ function deleteAcl(list, acl) {
 
 function users(signal) {
   const remove = (user) => confirm(`Delete ${user.name}`,
-    `Clients and nodes will no longer be able to authenticate as ${user.name} with SCRAM. Open connections, console logins, ACLs and quotas remain.`,
+    `Clients and nodes will no longer be able to authenticate as ${user.name} with SCRAM. The user's console logins end. Open connections, ACLs and quotas remain.`,
     () => change(list, "user/delete", user, `Deleted ${user.name}.`));
   const list = paged(signal, { name: "users", label: "Search users", noun: "user" }, ({ rows }, search, order) => (rows.length ? table([
     ["Name", (row) => h("span.name", row.name), "wrap", "name"],

@@ -7,7 +7,7 @@
 use crate::acceptor::Acceptor;
 use crate::exchange::Peer;
 use crate::in_process::InProcessConnection;
-use crate::login::{self, Registry};
+use crate::login::{self, Registry, StoredCredential};
 use crate::tls;
 use bytes::Bytes;
 use controller::ClusterLevel;
@@ -58,6 +58,8 @@ pub struct Credentials {
     listener: Arc<str>,
     /// How long the login lasts, in milliseconds, if it doesn't for ever.
     pub lifetime_ms: Option<u64>,
+    /// The user name and the credential that the password matched, if there was a password.
+    account: Option<(String, StoredCredential)>,
 }
 
 /// Somebody who was let in.
@@ -117,6 +119,7 @@ impl InternalConnector {
             subject: self.acceptor.listeners.nobody(),
             listener: listener.into(),
             lifetime_ms: None,
+            account: None,
         })
     }
 
@@ -131,9 +134,21 @@ impl InternalConnector {
         let registry = Registry { acceptor: &self.acceptor, access: &access };
         self.within(reaches).filter(|listener| !self.demands_certificates(listener)).find_map(|listener| {
             let at = self.acceptor.logins.at(listener)?;
-            let (subject, lifetime_ms) = login::by_password(&at, name, password, &registry)?;
-            Some(Credentials { subject: Arc::new(subject), listener: listener.into(), lifetime_ms })
+            let (subject, lifetime_ms, credential) = login::by_password(&at, name, password, &registry)?;
+            let account = Some((name.to_owned(), credential));
+            Some(Credentials { subject: Arc::new(subject), listener: listener.into(), lifetime_ms, account })
         })
+    }
+
+    /// Whether the listener would still accept the password of a login: its credential is unchanged, and its mechanism is enabled.
+    pub fn is_current(&self, Credentials { listener, account, .. }: &Credentials) -> bool {
+        let Some((name, credential)) = account else { return true };
+        let Some((frontend, at)) = self.acceptor.frontend().zip(self.acceptor.logins.at(listener)) else {
+            return false;
+        };
+        let access = frontend.node.controller.view().access.clone();
+        let registry = Registry { acceptor: &self.acceptor, access: &access };
+        !self.demands_certificates(listener) && registry.credentials(&at, name).any(|it| it == *credential)
     }
 
     /// Lets in the holder of a pass, who is at `remote`.

@@ -21,7 +21,7 @@ use kafka_wire::messages::{
 use kafka_wire::{ApiKey, DecodeError, EncodeError, ErrorCode, Request, RequestHeader, Response, Str};
 use security::sasl::gssapi::GssapiServer;
 use security::sasl::oauthbearer::OAuthBearerServer;
-use security::sasl::scram::{ScramAccount, ScramUser, TokenOwner};
+use security::sasl::scram::{ScramAccount, ScramCredential, ScramUser, TokenOwner};
 use security::sasl::{
     self, Accounts, Mechanism, RANDOM_BYTES, SaslClient, SaslError, SaslServer, ScramMechanism, Step,
 };
@@ -126,6 +126,49 @@ struct Known {
 pub(crate) struct Registry<'a> {
     pub(crate) acceptor: &'a Acceptor,
     pub(crate) access: &'a AccessView,
+}
+
+impl Registry<'_> {
+    /// The SCRAM credential of a user on a listener.
+    fn scram_credential(
+        &self,
+        listener: &str,
+        mechanism: ScramMechanism,
+        name: &str,
+    ) -> Option<ScramCredential> {
+        let nodes = self.acceptor.inter_node.listener(listener);
+        let uses_tree = !nodes.is_some_and(|nodes| nodes.lists_scram_users);
+        let of_node = nodes.and_then(|nodes| nodes.credential(mechanism, name));
+        of_node.or_else(|| self.access.credential(mechanism, name).filter(|_| uses_tree)).cloned()
+    }
+
+    /// The credentials of a user, for each password mechanism that the listener has enabled.
+    pub(crate) fn credentials<'a>(
+        &'a self,
+        at: &'a ListenerLogins,
+        name: &'a str,
+    ) -> impl Iterator<Item = StoredCredential> + 'a {
+        at.mechanisms().filter_map(move |method| self.credential(at, method, name))
+    }
+
+    fn credential(&self, at: &ListenerLogins, method: Method, name: &str) -> Option<StoredCredential> {
+        match method {
+            Method::Password(Mechanism::Plain) => {
+                at.passwords.get(name).cloned().map(StoredCredential::Plain)
+            }
+            Method::Password(Mechanism::Scram(mechanism)) => {
+                self.scram_credential(&at.listener, mechanism, name).map(StoredCredential::Scram)
+            }
+            Method::OAuthBearer | Method::Gssapi => None,
+        }
+    }
+}
+
+/// What the cluster stores to verify a user's password with one mechanism.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum StoredCredential {
+    Plain(Secret),
+    Scram(ScramCredential),
 }
 
 /// The answer to a frame.
@@ -340,9 +383,7 @@ impl Login {
         let uses_tree = !nodes.is_some_and(|nodes| nodes.lists_scram_users);
         let scram = |mechanism: ScramMechanism, user: &ScramUser| match user {
             ScramUser::Named(name) => {
-                let of_node = nodes.and_then(|nodes| nodes.credential(mechanism, name));
-                let credential =
-                    of_node.or_else(|| access.credential(mechanism, name).filter(|_| uses_tree))?.clone();
+                let credential = registry.scram_credential(&self.at.listener, mechanism, name)?;
                 Some(ScramAccount { credential, token: None })
             }
             ScramUser::Token(_) if !uses_tree => None,
@@ -415,14 +456,14 @@ impl Login {
     }
 }
 
-/// Plays both sides of a login for somebody who has told his password, with one mechanism of the listener after the other: who he is, and for how
-/// many milliseconds.
+/// Runs both sides of a SASL exchange with each password mechanism of the listener in turn. Returns the subject, the lifetime of the
+/// authentication in milliseconds, and the credential that matched.
 pub(crate) fn by_password(
     at: &Arc<ListenerLogins>,
     name: &str,
     password: &Secret,
     registry: &Registry<'_>,
-) -> Option<(Subject, Option<u64>)> {
+) -> Option<(Subject, Option<u64>, StoredCredential)> {
     at.mechanisms().find_map(|method| {
         let Method::Password(mechanism) = method else { return None };
         let mut login = Login::new(at.clone());
@@ -435,7 +476,9 @@ pub(crate) fn by_password(
             let proven = login.prove(&token, registry).ok()?;
             match proven.then {
                 SaslNext::Continue => token = client.step(&proven.token).ok()??,
-                SaslNext::Through(subject) => return Some((subject, proven.lifetime_ms)),
+                SaslNext::Through(subject) => {
+                    return Some((subject, proven.lifetime_ms, registry.credential(at, method, name)?));
+                }
                 SaslNext::Failed(_) => return None,
             }
         }

@@ -1,11 +1,13 @@
-//! Who has logged in: the browser keeps a token and sends it with each call, the node keeps what was proven and never a password.
+//! Console logins. The browser sends a token with each request, and the node keeps the authenticated identity.
 //!
-//! Invariant: there are few logins, and those that anybody can make up never push out those that a door knows.
+//! Invariants: a login ends with its credential; the number of logins is bounded, and one with an unverified digest never evicts an
+//! authenticated one.
 use super::Asker;
 use super::blob::hex;
 use super::paging::Nothing;
 use super::problem::{Answer, Problem};
 use crate::caller::{self, Login};
+use crate::state::Sources;
 use base::{Mutex, World};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -25,11 +27,23 @@ const CREDENTIALS_BYTES_MAX: usize = 4096;
 pub(super) struct Logins(Mutex<HashMap<String, (Arc<Login>, u64)>>);
 
 impl Logins {
-    pub(super) fn find(&self, token: &str, world: &World) -> Result<Arc<Login>, Problem> {
+    /// The login of a token. Only Kafka's credentials are checked again, because those of ZooKeeper change only with a restart.
+    pub(super) fn find(&self, token: &str, sources: &Sources) -> Result<Arc<Login>, Problem> {
+        let ended = |text| Problem::new(StatusCode::UNAUTHORIZED, text);
+        let login = self.unexpired(token, &sources.world);
+        let login = login.ok_or_else(|| ended("Your session has expired. Log in again."))?;
+        let kafka = sources.internal_connector.as_ref().zip(login.kafka.as_ref());
+        if kafka.is_some_and(|(connector, credentials)| !connector.is_current(credentials)) {
+            self.0.lock().remove(token);
+            return Err(ended("Your credential is no longer valid. Log in again."));
+        }
+        Ok(login)
+    }
+
+    fn unexpired(&self, token: &str, world: &World) -> Option<Arc<Login>> {
         let logins = self.0.lock();
-        let found = logins.get(token).filter(|(_, ends_ms)| world.clock.monotonic_ms() < *ends_ms);
-        let ended = || Problem::new(StatusCode::UNAUTHORIZED, "Your session has expired. Log in again.");
-        found.map(|(login, _)| login.clone()).ok_or_else(ended)
+        let (login, ends_ms) = logins.get(token)?;
+        (world.clock.monotonic_ms() < *ends_ms).then(|| login.clone())
     }
 
     fn add(&self, login: Login, world: &World) -> Result<String, Problem> {
@@ -107,7 +121,10 @@ mod tests {
             || Login { name: "ann".to_owned(), kafka: None, zookeeper: zookeeper::Credentials::default() };
         let tokens: Vec<String> =
             (0..2 * LOGINS_MAX).map(|_| logins.add(made_up(), &world).expect("room")).collect();
-        assert_eq!(tokens.iter().filter(|token| logins.find(token, &world).is_ok()).count(), LOGINS_MAX);
-        assert!(logins.find("", &world).is_err());
+        assert_eq!(
+            tokens.iter().filter(|token| logins.unexpired(token, &world).is_some()).count(),
+            LOGINS_MAX
+        );
+        assert!(logins.unexpired("", &world).is_none());
     }
 }

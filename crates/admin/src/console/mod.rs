@@ -11,6 +11,7 @@ mod brokers;
 mod calls;
 mod carrier;
 mod confirmation;
+mod external_registry;
 mod files;
 mod groups;
 mod guard;
@@ -120,7 +121,7 @@ async fn carry_out(
     guard::check(head, visitor)?;
     let body = read(shown, body).await?;
     let token = caller::credentials(&head.headers, "bearer");
-    let login = token.map(|token| console.logins.find(token, &shown.sources.world)).transpose()?;
+    let login = token.map(|token| console.logins.find(token, &shown.sources)).transpose()?;
     calls::carry_out(&Asker::new(shown, console, visitor, token, login), name, &body).await
 }
 

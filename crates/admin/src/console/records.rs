@@ -9,7 +9,7 @@ use super::paging::ROWS;
 use super::problem::{Answer, Problem, about};
 use super::remote_reads::RemoteReads;
 use super::scan::{Filter, Found, Scan};
-use super::schemas::Schemas;
+use super::schemas::registry_of;
 use client::kafka::list_offsets::{EARLIEST, LATEST};
 use client::kafka::partition_of;
 use hyper::StatusCode;
@@ -86,7 +86,7 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
         enough: ROWS,
         budget: BUDGET_BYTES / wanted.len().max(1),
         shown_bytes: SHOWN_BYTES,
-        registry: Schemas::of(asker)?.map(|it| it.registry),
+        registry: registry_of(asker)?,
         ..Scan::default()
     };
     let (mut scanned, mut remote) = (Vec::new(), RemoteReads::default());
@@ -173,7 +173,7 @@ pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, o
         enough: 1,
         budget: 0,
         shown_bytes: WHOLE_BYTES_MAX,
-        registry: Schemas::of(asker)?.map(|it| it.registry),
+        registry: registry_of(asker)?,
         ..Scan::default()
     };
     let mut remote = RemoteReads::default();

@@ -5,7 +5,7 @@
 //! reaches `/streams` alone.
 use super::Asker;
 use super::problem::Problem;
-use super::schemas::Schemas;
+use super::schemas::registry_of;
 use bytes::Bytes;
 use client::registry::{Registry, RegistryError};
 use ensemble::ZNODES_TOPIC;
@@ -55,7 +55,7 @@ pub(super) struct Relay {
 
 impl Relay {
     pub(super) fn of(mut asker: Asker<'_>) -> Result<Relay, Problem> {
-        let registry = Schemas::of(&asker)?.map(|it| it.registry);
+        let registry = registry_of(&asker)?;
         let sources = &asker.shown.sources;
         let kafka = asker
             .internal_clients

@@ -1,7 +1,7 @@
 //! Subjects and their versions, from the built-in schema registry or an external one.
-use super::Asker;
 use super::paging::Paging;
 use super::problem::{Answer, Problem};
+use super::{Asker, external_registry};
 use base::properties::Properties;
 use client::registry::{Registry, RegistryError, escape};
 use controller::config::BrokerConfig;
@@ -26,13 +26,6 @@ impl From<RegistryError> for Problem {
     }
 }
 
-/// The registry as one user sees it.
-pub(super) struct Schemas {
-    pub(super) registry: Registry,
-    /// An external registry knows only the node's account, so the node applies the user's ACLs to subjects.
-    filter: Option<Access>,
-}
-
 fn external(urls: &str, config: &BrokerConfig) -> Result<Registry, client::Error> {
     let keys = [
         "schema.registry.basic.auth.user.info",
@@ -45,27 +38,24 @@ fn external(urls: &str, config: &BrokerConfig) -> Result<Registry, client::Error
     Registry::new(urls, &properties)
 }
 
-impl Schemas {
-    /// Returns `None` if no registry is configured.
-    pub(super) fn of(asker: &Asker<'_>) -> Result<Option<Schemas>, Problem> {
-        asker.brokers()?;
-        let (node, client) = (asker.shown.kafka.lock().clone(), asker.internal_clients.kafka.clone());
-        let Some((node, access)) = node.zip(client.map(crate::registry::access)) else { return Ok(None) };
-        let config = node.controller.view().broker_config.clone();
-        let (mut registry, filter) = match config.schema_registry.url.as_deref().filter(|it| !it.is_empty()) {
-            Some(urls) => {
-                (external(urls, &config).map_err(|it| Problem::unavailable(it.to_string()))?, Some(access))
-            }
-            None if config.schema_registry.listeners.is_empty() => return Ok(None),
-            None => (built_in(node.registry, access), None),
-        };
-        registry.timeout = TIMEOUT;
-        Ok(Some(Schemas { registry, filter }))
-    }
-
-    fn may_read(&self, subject: &str) -> bool {
-        self.filter.as_ref().is_none_or(|it| it.may_read_directly(subject))
-    }
+/// The registry as the user sees it. Returns `None` if no registry is configured.
+pub(super) fn registry_of(asker: &Asker<'_>) -> Result<Option<Registry>, Problem> {
+    asker.brokers()?;
+    let (node, client) = (asker.shown.kafka.lock().clone(), asker.internal_clients.kafka.clone());
+    let Some((node, access)) = node.zip(client.map(crate::registry::access)) else { return Ok(None) };
+    let config = node.controller.view().broker_config.clone();
+    let (mut registry, timeout) = match config.schema_registry.url.as_deref().filter(|it| !it.is_empty()) {
+        Some(urls) => {
+            let mut external = external(urls, &config).map_err(|it| Problem::unavailable(it.to_string()))?;
+            external.timeout = TIMEOUT;
+            // A lookup by GUID takes three requests.
+            (external_registry::filtered(external, access), 3 * TIMEOUT)
+        }
+        None if config.schema_registry.listeners.is_empty() => return Ok(None),
+        None => (built_in(node.registry, access), TIMEOUT),
+    };
+    registry.timeout = timeout;
+    Ok(Some(registry))
 }
 
 fn built_in(registry: std::sync::Arc<registry::Registry>, access: Access) -> Registry {
@@ -84,14 +74,14 @@ fn built_in(registry: std::sync::Arc<registry::Registry>, access: Access) -> Reg
 }
 
 pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let Some(schemas) = Schemas::of(asker)? else {
+    let Some(registry) = registry_of(asker)? else {
         return Ok(json!({ "enabled": false, "total": 0, "rows": [] }));
     };
-    let mut names: Vec<String> = schemas.registry.request("GET", "/subjects", None).await?;
-    names.retain(|name| paging.finds(name) && schemas.may_read(name));
+    let mut names: Vec<String> = registry.request("GET", "/subjects", None).await?;
+    names.retain(|name| paging.finds(name));
     let mut rows = Vec::new();
     for name in paging.of(&names) {
-        match schemas.registry.version(name, None).await {
+        match registry.version(name, None).await {
             Ok(it) => rows.push(
                 json!({ "name": name, "version": it.version, "id": it.id, "type": it.definition.format }),
             ),
@@ -112,12 +102,9 @@ pub(super) struct Query {
 }
 
 pub(super) async fn show(asker: &Asker<'_>, Query { name, version, base }: Query) -> Answer {
-    let schemas = Schemas::of(asker)?
+    let registry = registry_of(asker)?
         .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "No schema registry is configured."))?;
-    if !schemas.may_read(&name) {
-        return Err(Problem::forbidden("You are not authorized to read this subject."));
-    }
-    let (registry, escaped) = (schemas.registry, escape(&name));
+    let escaped = escape(&name);
     let versions: Vec<i32> = registry.request("GET", &format!("/subjects/{escaped}/versions"), None).await?;
     let config: Value = registry
         .request("GET", &format!("/config/{escaped}?defaultToGlobal=true"), None)

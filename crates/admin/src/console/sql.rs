@@ -132,7 +132,7 @@ async fn login(
     head: &Parts,
 ) -> Result<Option<Arc<Login>>, Problem> {
     if let Some(token) = caller::credentials(&head.headers, "bearer") {
-        return console.logins.find(token, &shown.sources.world).map(Some);
+        return console.logins.find(token, &shown.sources).map(Some);
     }
     let Some((name, password)) = caller::basic(&head.headers) else { return Ok(None) };
     let login = visitor.log_in(shown, name, password).await.filter(Login::is_known);

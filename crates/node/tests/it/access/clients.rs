@@ -142,13 +142,19 @@ impl Client {
         (status, String::from_utf8_lossy(&body).into_owned())
     }
 
-    async fn http_as(self, node: &Node, authorization: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
+    pub(super) async fn http_as(
+        self,
+        node: &Node,
+        authorization: &str,
+        path: &str,
+        body: &[u8],
+    ) -> (u16, Vec<u8>) {
         let method = if body.is_empty() { "GET" } else { "POST" };
         self.request(node.places().admin[0], method, authorization, path, body).await
     }
 
     /// Repeats the request while a leader or coordinator is unavailable.
-    async fn request(
+    pub(super) async fn request(
         self,
         address: SocketAddr,
         method: &str,

@@ -4,6 +4,7 @@
 //! runs the same probes, so that no probe can pass by failing for an unrelated reason.
 use super::clients::{Client, create, delete, is_authorized, kafka_request, round_trip};
 use super::setups::Setup;
+use super::standalone;
 use ensemble::ZNODES_TOPIC;
 use kafka_wire::messages::VoteRequest;
 use kafka_wire::{ApiKey, ErrorCode, Request};
@@ -54,6 +55,9 @@ const PUBLIC_COMMANDS: &str = "\
     last_snapshot leader monitor observer_connection_stat_reset observers ruok server_stats \
     set_trace_mask system_properties voting_view watch_summary zabstate";
 const PUBLIC_ROW: &str = "Health checks, other commands, console assets and login";
+/// The rows that `standalone` checks, because they need other settings.
+const EXTERNAL_REGISTRY_ROW: &str = "Schemas of an external registry: console, `/sql`";
+const STALE_LOGIN_ROW: &str = "Console login after its credential was changed or deleted";
 
 /// The rows of the table in the manual.
 const ROWS: &[(&str, &[Probe])] = &[
@@ -95,6 +99,8 @@ const ROWS: &[(&str, &[Probe])] = &[
         "Subjects and all changes: schema registry, console",
         &[Registry { is_global: false }, Http(CONSOLE, "subjects subject", "")],
     ),
+    (EXTERNAL_REGISTRY_ROW, &[]),
+    (STALE_LOGIN_ROW, &[]),
     ("Reading global settings: schema registry", &[Registry { is_global: true }]),
     ("`/sql`, with the access of the console", &[Http("/", "sql", "")]),
     ("Cluster overview: console", &[Http(CONSOLE, "overview nodes", "")]),
@@ -418,6 +424,21 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
             }
         }
         target.assert_every_request_needs_authentication(setup).await;
+    }
+    for cells in documented_rows().filter(|cells| cells[column] != "n/a") {
+        let expected = cells[column] == "yes";
+        match cells[0] {
+            EXTERNAL_REGISTRY_ROW => {
+                standalone::assert_external_registry(
+                    setup,
+                    skip_acl,
+                    [(outsider, expected), (permitted, true)],
+                )
+                .await;
+            }
+            STALE_LOGIN_ROW => standalone::assert_stale_logins(setup, skip_acl, expected).await,
+            _ => {}
+        }
     }
 }
 

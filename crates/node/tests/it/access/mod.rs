@@ -3,3 +3,4 @@ mod clients;
 mod matrix;
 mod setups;
 mod special_cases;
+mod standalone;

@@ -6,6 +6,7 @@ use net::{ClientAuth, Store, StoreSource, TlsOptions};
 use node::Settings;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use security::jaas::LoginModule;
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use zookeeper::SecurePort;
 
@@ -54,12 +55,17 @@ impl Setup {
     }
 
     pub(super) fn apply(self, settings: &mut Settings) {
+        self.apply_with(settings, &[]);
+    }
+
+    /// `overrides` replace Kafka settings.
+    pub(super) fn apply_with(self, settings: &mut Settings, overrides: &[(&str, &str)]) {
         let protocol = match self {
             Setup::TlsOnly | Setup::Certificates => "SSL",
             Setup::Loopback => "PLAINTEXT",
             _ => "SASL_PLAINTEXT",
         };
-        self.configure_kafka(settings, protocol);
+        self.configure_kafka(settings, protocol, overrides);
         self.configure_zookeeper(settings);
         with_http(settings);
         settings.admin[0].backup_interval_ms = 0;
@@ -70,7 +76,7 @@ impl Setup {
     }
 
     /// The listeners are `NODES` for the quorum, `SECURE` with `protocol`, and `OPEN` unless Kafka is secured.
-    pub(super) fn configure_kafka(self, settings: &mut Settings, protocol: &str) {
+    pub(super) fn configure_kafka(self, settings: &mut Settings, protocol: &str, overrides: &[(&str, &str)]) {
         let (open, inter_broker) =
             if self.secures_kafka() { ("", "SECURE") } else { (",OPEN://127.0.0.1:0", "OPEN") };
         let authorizer =
@@ -95,6 +101,7 @@ impl Setup {
             ("super.users", "User:admin"),
             ("offsets.topic.num.partitions", "1"),
         ];
+        let pairs = BTreeMap::from_iter(pairs.into_iter().chain(overrides.iter().copied()));
         settings.broker = BrokerConfig::from_file(pairs).expect("valid settings").0;
         settings.for_clients = settings.broker.advertised_listeners.clone();
     }

@@ -58,7 +58,7 @@ async fn a_connection_is_still_encrypted_after_sasl_and_a_certificate_is_not_sas
         ),
     ] {
         let running = start(|settings| {
-            setup.configure_kafka(settings, protocol);
+            setup.configure_kafka(settings, protocol, &[]);
             setup.configure_zookeeper(settings);
         })
         .await;
