@@ -109,7 +109,7 @@ impl Check {
             }
             Check::Tidy => tidy::run(root),
             Check::Scripts => scripts::run(root),
-            Check::Deny => deny(root),
+            Check::Deny => deny(root, root),
             Check::Clippy => debug::lint(root),
             Check::Nodes => sim::slice(root),
             Check::Server => release::build(root),
@@ -306,12 +306,12 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Licenses, bans and sources always; advisories only when their database can be fetched.
-fn deny(root: &Path) -> Result<()> {
+/// Checks the dependencies of a workspace: licenses, bans and sources always; advisories only when their database can be fetched.
+pub(crate) fn deny(root: &Path, workspace: &Path) -> Result<()> {
     let program = toolbox::cargo_deny(root)?;
     let deny = |arguments: &[&str]| {
         let mut command = Command::new(&program);
-        command.current_dir(root).args(["--workspace", "--locked"]).args(arguments);
+        command.current_dir(workspace).args(["--workspace", "--locked"]).args(arguments);
         command
     };
     process::run(&mut deny(&["check", "--hide-inclusion-graph", "licenses", "bans", "sources"]))?;

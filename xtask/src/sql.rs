@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
     pytest: Vec<String>,
 }
 
-/// Formatting, lints, licences and unit tests; then the suite, against the server and the program.
+/// Formatting, lints, dependency checks and unit tests; then the suite, against the server and the program.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     let folder = root.join("sql");
     // Clippy compiles our crates, so that DataFusion is not checked in a pass of its own.
@@ -33,9 +33,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     };
     if !arguments.measure && arguments.pytest.is_empty() {
         process::run(cargo(&folder).args(["fmt", "--check"]))?;
-        let deny =
-            ["--workspace", "--locked", "check", "--hide-inclusion-graph", "licenses", "bans", "sources"];
-        process::run(Command::new(toolbox::cargo_deny(root)?).current_dir(&folder).args(deny))?;
+        plan::deny(root, &folder)?;
         compile(&["test", "--lib"])?;
     }
     compile(&["build"])?;
