@@ -36,12 +36,15 @@ pub(crate) async fn infer(topic: &str, sample: &Sample, registry: &Registry) -> 
         match registry.describe(&sample.values).await? {
             Ok(types) => {
                 (layout.format, layout.inferred) = (framed_format(types[0].0, None), true);
-                for field in types.iter().flat_map(|it| framed::fields_of(&it.1)) {
-                    if layout.fields.iter().all(|it| it.name != field.name)
-                        && !rows::OF_RECORD.contains(&&*field.name)
-                    {
-                        layout.fields.push(field);
-                    }
+                layout.converts_times = types.iter().any(|it| framed::has_encoded_times(&it.1));
+                for (_, described) in &types {
+                    let mut fields = framed::fields_of(described);
+                    framed::unite(&mut layout.fields, &fields);
+                    fields.retain(|field| {
+                        !rows::OF_RECORD.contains(&&*field.name)
+                            && !layout.fields.iter().any(|it| it.corresponds_to(field))
+                    });
+                    layout.fields.append(&mut fields);
                 }
             }
             Err(reason) => warn("registry", topic, || {
@@ -49,9 +52,15 @@ pub(crate) async fn infer(topic: &str, sample: &Sample, registry: &Registry) -> 
             }),
         }
     }
-    if sample.keys.are_framed() {
-        let types = registry.describe(&sample.keys).await?;
-        layout.key = types.ok().map(|types| KeyFormat::Registry(framed::kind_of(&types[0].1)));
+    if sample.keys.are_framed()
+        && let Ok(types) = registry.describe(&sample.keys).await?
+    {
+        let key = |index: usize| [Field::new(rows::KEY, framed::kind_of(&types[index].1))];
+        let mut newest = key(0);
+        (1..types.len()).for_each(|index| framed::unite(&mut newest, &key(index)));
+        layout.converts_times |= types.iter().any(|it| framed::has_encoded_times(&it.1));
+        let [Field { kind, .. }] = newest;
+        layout.key = Some(KeyFormat::Registry(kind));
     }
     Ok(layout)
 }
@@ -75,7 +84,15 @@ pub(crate) async fn table(creation: Creation, catalog: &Catalog) -> Result<Table
         fields.is_some(),
     );
     if let Format::Framed { declared: Some(text), .. } = &layout.format {
-        known = framed::fields_of(&Schema::parse(schemas::Format::Avro, text, &[])?.describe(None));
+        let schema = Schema::parse(schemas::Format::Avro, text, &[])?;
+        let (described, mut evidence) = (schema.describe(None), 0);
+        for Fetched { batches, .. } in &records {
+            evidence +=
+                framed::evidence_of_ids(&schema, batches).map_err(|halt| topic::damaged(&topic, halt))?;
+        }
+        layout.has_schema_ids = (evidence != 0).then_some(evidence > 0);
+        layout.converts_times |= framed::has_encoded_times(&described);
+        known = framed::fields_of(&described);
         rows::warnings::clear();
     }
     layout.fields = match (&layout.format, fields) {
@@ -147,11 +164,12 @@ fn set_key_format(layout: &mut Layout, options: &mut Options, sample: &Sample) -
     Ok(())
 }
 
-/// Warns about declared fields that are not among the `known` ones, and gives the others their schema defaults.
+/// Warns about declared fields that are not among the `known` ones, and gives the others their schema defaults and aliases.
 fn match_fields(declared: &mut [Field], known: &[Field], prefix: &str) {
     for field in declared {
         let path = format!("{prefix}{}", field.name);
-        let Some(found) = known.iter().find(|it| it.name == field.name) else {
+        let same = known.iter().find(|it| it.name == field.name);
+        let Some(found) = same.or_else(|| known.iter().find(|it| it.corresponds_to(field))) else {
             let similar = known.iter().find_map(|it| match &it.kind {
                 _ if it.name.eq_ignore_ascii_case(&field.name) => {
                     Some(format!("; names are case-sensitive, and there is {}", it.name))
@@ -167,6 +185,8 @@ fn match_fields(declared: &mut [Field], known: &[Field], prefix: &str) {
             continue;
         };
         field.default.clone_from(&found.default);
+        field.aliases =
+            found.aliases.iter().chain([&found.name]).filter(|it| **it != field.name).cloned().collect();
         let (mut own, mut other) = (&mut field.kind, &found.kind);
         while let Kind::Array(item) = own {
             (own, other) = (item, if let Kind::Array(item) = other { item } else { &Kind::Json });

@@ -1,9 +1,11 @@
 //! A SELECT that goes on: it tells the rows of records as they come, from the moment that it begins. It keeps nothing when it ends.
+//! A table that it aggregates is read from its start.
 use crate::catalog::Catalog;
 use crate::execution::Answer;
 use crate::flow::feed::Feed;
 use crate::flow::{Blueprint, Flow, Settings};
 use crate::query::Query;
+use crate::table::Keeps;
 use crate::{planner, topic};
 use anyhow::{Context as _, Result};
 use datafusion::arrow::array::RecordBatch;
@@ -20,12 +22,13 @@ pub(crate) async fn run(mut query: Query, catalog: &mut Catalog, answer: &Answer
     let (mut flow, mut feed) =
         (Flow::new(&blueprint, Settings::default(), &catalog.registry)?, Feed::new(&catalog.kafka));
     for input in &flow.inputs {
-        let ends = topic::tails(&topic::extent(&catalog.kafka, &input.topic).await?, 0);
-        answer.meter.plan(&input.topic, &ends);
+        let extent = topic::extent(&catalog.kafka, &input.topic).await?;
+        let spans = if input.keeps == Keeps::Table { extent } else { topic::tails(&extent, 0) };
+        answer.meter.plan(&input.topic, &spans);
         feed.add(
             &input.topic,
-            &ends.iter().map(|(partition, span)| (*partition, span.end)).collect(),
-            ends.len(),
+            &spans.iter().map(|(partition, span)| (*partition, span.start)).collect(),
+            spans.len(),
         );
     }
     answer.output.lock().columns(&blueprint.schema)?;

@@ -110,7 +110,13 @@ fn add_missing(error: &anyhow::Error, query: &Query, tables: &mut Tables) -> Res
     }
     match &mut candidates[..] {
         [(_, table)] if table.layout.schema().index_of(name).is_err() => {
-            table.layout.fields.push(Field::new(name, Kind::Json))
+            let fields = &mut table.layout.fields;
+            if let Some(renamed) = fields.iter().find(|it| it.aliases.contains(name)).cloned() {
+                let others = renamed.aliases.iter().chain([&renamed.name]).filter(|it| *it != name);
+                fields.push(Field { name: name.clone(), aliases: others.cloned().collect(), ..renamed });
+                return Ok(true);
+            }
+            fields.push(Field::new(name, Kind::Json));
         }
         [_, _, ..] => bail!("no sampled record has the field {name}; qualify it with its stream or table"),
         _ => return Ok(false),
@@ -149,7 +155,8 @@ pub(crate) fn relax(table: &mut Table, query: &Query) {
 
 fn relax_fields(fields: &mut [Field], is_copied: &dyn Fn(&str) -> bool) {
     for field in fields {
-        if is_copied(&field.name) {
+        // The decoder renames nested fields by their types.
+        if is_copied(&field.name) && !field.kind.has_aliases() {
             field.kind = Kind::Verbatim;
         } else if let Kind::Object(members) = element(&mut field.kind) {
             relax_fields(members, is_copied);

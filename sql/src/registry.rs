@@ -70,6 +70,17 @@ impl Registry {
         Ok(if types.is_empty() { Err(reason) } else { Ok(types) })
     }
 
+    /// The fields of all schemas that have been fetched.
+    pub(crate) async fn known_fields(&self) -> Vec<Vec<rows::Field>> {
+        self.known
+            .lock()
+            .await
+            .values()
+            .flatten()
+            .map(|it| rows::framed::fields_of(&it.describe(None)))
+            .collect()
+    }
+
     async fn fetch(&self, id: SchemaId, known: &mut Schemas) -> Result<()> {
         if known.contains_key(&id) {
             return Ok(());

@@ -4,6 +4,7 @@ use crate::execution::Answer;
 use crate::inference::{self, Tables};
 use crate::planner::{self, Planner};
 use crate::query::Query;
+use crate::registry::Registry;
 use crate::source::Source;
 use crate::topic::{self, Spans};
 use crate::{newest, show};
@@ -27,7 +28,7 @@ pub(crate) async fn run(query: &Query, catalog: &mut Catalog, answer: &Answer) -
             let (state, logical, physical) = inputs.plan(query, catalog, answer).await?;
             let mut stream = execute_stream(physical, state.task_ctx())?;
             let mut next = stream.try_next().await?;
-            if inputs.widen(answer) {
+            if inputs.widen(answer, &catalog.registry).await {
                 answer.meter.restart();
                 continue;
             }
@@ -100,18 +101,27 @@ impl Inputs {
         Ok((state, logical, physical))
     }
 
-    /// Changes the inferred columns that the scan has contradicted to JSON. Returns whether there were any.
-    fn widen(&mut self, answer: &Answer) -> bool {
+    /// Gives the inferred columns that the scan has contradicted wider decimals, or else the type JSON. Returns whether there were any.
+    async fn widen(&mut self, answer: &Answer, registry: &Registry) -> bool {
         let mut has_changed = false;
         for table in self.tables.values_mut().filter(|it| it.layout.inferred && !answer.meter.is_cut()) {
-            for rows::Field { name, kind, .. } in &mut table.layout.fields {
-                if *kind != Kind::Json && answer.meter.has_mismatch(&table.topic, name) {
+            for field in &mut table.layout.fields {
+                if field.kind == Kind::Json || !answer.meter.has_mismatch(&table.topic, &field.name) {
+                    continue;
+                }
+                let former = field.kind.clone();
+                for others in registry.known_fields().await {
+                    rows::framed::widen_decimals(std::slice::from_mut(field), &others);
+                }
+                has_changed = true;
+                let rows::Field { name, kind, .. } = field;
+                if *kind == former {
                     rows::warnings::warn("widened", name, || {
                         format!(
                             "{name} is {kind} in the sample but not in all records, so it is read as JSON"
                         )
                     });
-                    (*kind, has_changed) = (Kind::Json, true);
+                    *kind = Kind::Json;
                 }
             }
         }

@@ -206,7 +206,7 @@ impl Reading {
     }
 
     async fn read_table(&mut self) -> Result<VecDeque<Fetched>> {
-        let mut latest = Latest::default();
+        let mut latest = Latest::new(self.scan.spans.len());
         while let Some(it) = self.fetch().await? {
             latest
                 .add(it.partition, &it.batches, &it.offsets)

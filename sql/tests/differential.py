@@ -11,10 +11,15 @@ from judging import Judge, assert_same
 
 from harness.waiting import wait_until
 
+TIMED = ("FINAL", "JOINED", "HELD")
+
 
 @dataclass(frozen=True)
 class Case:
-    """`kind` is STREAM or TABLE; FINAL is a stream with EMIT FINAL, and JOINED one that has a watermark without it."""
+    """`kind` is STREAM or TABLE; FINAL is a stream with EMIT FINAL, and JOINED one that has a watermark without it.
+
+    HELD is a stream whose rows are sorted by the watermark.
+    """
 
     kind: str
     query: str
@@ -54,7 +59,7 @@ class Comparison:
 
     def _statement(self, label: str, options: str) -> str:
         case = self.cases[label]
-        clause = f"WITH ({options})" if case.kind in ("FINAL", "JOINED") else ""
+        clause = f"WITH ({options})" if case.kind in TIMED else ""
         head = f"CREATE OR REPLACE {'TABLE' if case.kind == 'TABLE' else 'STREAM'} {self.jobs[label]} {clause}"
         return f"{head} AS {case.query.format(**self.topics)} {'EMIT FINAL' if case.kind == 'FINAL' else ''}"
 
@@ -74,7 +79,7 @@ class Comparison:
             self.sql.write(self.topics[name], rest)
         self._settle()
         for label in self.running:
-            if self.cases[label].kind in ("FINAL", "JOINED"):
+            if self.cases[label].kind in TIMED:
                 self.sql(self._statement(label, "idle_timeout = '100 milliseconds', on_idle = 'close'"))
 
     def check(self, label: str) -> None:
@@ -86,8 +91,11 @@ class Comparison:
         status = self.sql.until(name, state="running", lag=0, waits_for="" if case.kind == "TABLE" else "new records")
         assert (status["bad"], status["late"]) == (0, 0)
         assert_same(self.sql.latest(name) if case.kind == "TABLE" else self.sql.values(name), expected, "the job")
-        if case.kind in ("FINAL", "JOINED"):
-            assert self.sql.state(name).keys() == {b"job", b"clock"}
+        if case.kind in TIMED:
+            # Deduplication and lag remember their keys for `state_ttl`.
+            identity = self.sql.state(name)[b"job"]
+            remembering = tuple(re.findall(rb"(\d+:) (?:first|lag) ", identity))
+            assert {it for it in self.sql.state(name) if not it.startswith(remembering)} == {b"job", b"clock"}
 
     def close(self) -> None:
         """Drops the jobs."""

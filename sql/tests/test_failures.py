@@ -26,12 +26,17 @@ QUERIES = {
         "GROUP BY window_start, status HAVING min(id) >= 0",
         "EMIT FINAL",
     ),
+    "lags": (
+        "STREAM",
+        "SELECT id, lag(id) OVER (PARTITION BY customer ORDER BY _timestamp, id) AS before FROM {} QUALIFY id >= 0",
+        "",
+    ),
 }
 BURST = 100
 
 
 class Load:
-    """Three jobs over orders that keep coming."""
+    """Jobs over orders that keep coming."""
 
     def __init__(self, sql, copies):
         self.sql, self.records, self.failure = sql, orders(BURST, 6), []
@@ -96,13 +101,13 @@ def test_jobs_and_their_worker_are_killed_at_random_moments(program):
     dice = random.Random(SEED)
     with Node(SMALL, binary=program) as node:
         load = Load(User(program, node.kafka, node.zk), 1)
-        for turn in range(18):
-            name = list(QUERIES)[turn % 3]
+        for turn in range(24):
+            name = list(QUERIES)[turn % len(QUERIES)]
             load.advances(name)
             # No wait for anything: it chooses the moment within the rounds.
             time.sleep(dice.random() / 4)
             worker = wait_until(lambda: worker_of(node))
-            victim = worker if turn % 8 == 7 else child(worker, f"--job={name}")
+            victim = worker if turn % 9 == 7 else child(worker, f"--job={name}")
             strike(victim, signal.SIGKILL)
         load.judge()
 

@@ -1,16 +1,19 @@
-"""Version 1 jobs continue from their stored state, and write what that version wrote."""
+"""Jobs of released versions continue from their stored state, and write what their version wrote."""
 
 import json
 
+import pytest
 import version1
-from asking import PATIENCE, Record
+import version2
+from asking import PATIENCE, Record, fresh
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
 
-def test_stored_jobs_keep_their_state_and_their_output_format(jobs):
-    stored = json.loads(version1.FIXTURE.read_text())
-    version1.write(jobs, is_first=True)
+@pytest.mark.parametrize("version", [version1, version2], ids=["1", "2"])
+def test_stored_jobs_keep_their_state_and_their_output_format(jobs, version):
+    stored = json.loads(version.FIXTURE.read_text())
+    version.write(jobs, is_first=True)
     for name, job in stored.items():
         state, (topic,) = f"_sql-{name}-state", json.loads(job["znode"])["tables"]
         jobs.admin.create_topics([NewTopic(state, 1, 1)])[state].result(PATIENCE)
@@ -18,11 +21,22 @@ def test_stored_jobs_keep_their_state_and_their_output_format(jobs):
         consumer = Consumer({**jobs.settings, "group.id": f"_sql-{name}"})
         consumer.commit(offsets=[TopicPartition(topic, 0, 1)], asynchronous=False)
         consumer.close()
+        if topic == "v2_avro":
+            declaration = json.dumps(json.loads(job["znode"])["tables"][topic])
+            assert jobs.run("create", "--parents", f"/streams/tables/{topic}", declaration).returncode == 0
         assert jobs.run("create", "--parents", f"/streams/jobs/{name}", job["znode"]).returncode == 0
         jobs.caught_up(name)
         assert jobs.run("get", f"/streams/jobs/{name}").stdout.decode().strip() == job["znode"]
-        jobs("CREATE OR REPLACE " + version1.JOBS[name].replace(" AS ", " WITH (on_error = 'skip') AS ", 1))
-    version1.write(jobs, is_first=False)
+        jobs("CREATE OR REPLACE " + version.JOBS[name].replace(" AS ", " WITH (on_error = 'skip') AS ", 1))
+    version.write(jobs, is_first=False)
     for name, job in stored.items():
         assert jobs.caught_up(name)["bad"] == 0
         assert version1.output(jobs, name) == job["output"] != []
+
+
+def test_a_new_job_has_the_oldest_version_that_can_run_it(jobs):
+    topic = jobs.topic([Record({"n": 1})])
+    for column, expected in [("n", {"version", "table"}), ("lag(n) OVER (ORDER BY n) AS m", {"version", "relation"})]:
+        name = fresh()
+        jobs(f"CREATE STREAM {name} AS SELECT {column} FROM {topic}")
+        assert json.loads(jobs.run("get", f"/streams/jobs/{name}").stdout)["output"].keys() == expected

@@ -82,12 +82,14 @@ def test_a_backlog_is_not_buffered_while_another_partition_holds_the_watermark(j
 def test_deduplication_reports_an_earlier_duplicate_and_expires_its_state(jobs):
     topic, name = jobs.topic([at(5, id=1), at(6, id=1), at(4, id=1)], linger_ms=1000), fresh()
     query = f"SELECT * FROM {topic} QUALIFY row_number() OVER (PARTITION BY id ORDER BY ts) = 1"
-    jobs(f"CREATE STREAM {name} WITH (state_ttl = '1 second') AS {query}")
+    jobs(f"CREATE STREAM {name} WITH (idle_timeout = '1 second') AS {query}")
+    assert wait_until(lambda: jobs.values(name), PATIENCE, every=0.3) == [at(4, id=1).value]
+    jobs.write(topic, [at(3, id=1)])
     assert jobs.caught_up(name)["late"] == 1
-    wait_until(lambda: jobs.state(name).keys() == {b"job"}, PATIENCE)
+    jobs(f"CREATE OR REPLACE STREAM {name} WITH (idle_timeout = '1 second', state_ttl = '1 second') AS {query}")
+    wait_until(lambda: jobs.state(name).keys() == {b"job", b"clock"}, PATIENCE)
     jobs.write(topic, [at(7, id=1)])
-    jobs.caught_up(name)
-    assert jobs.values(name) == [at(5, id=1).value, at(7, id=1).value]
+    wait_until(lambda: jobs.values(name) == [at(4, id=1).value, at(7, id=1).value], PATIENCE, every=0.3)
 
 
 def write_transactions(sql, topic, partition, pause, ending):

@@ -3,6 +3,7 @@
 import json
 import os
 import struct
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -40,31 +41,31 @@ def write(sql: User, is_first: bool) -> None:
 def output(sql: User, job: str, skipped: int = 0) -> list[str]:
     """The records of a job; of a table, the latest for each key."""
     records = sql.read(job)[skipped:]
-    if JOBS[job].startswith("TABLE"):
+    if job.endswith("_sums"):
         records = list({it.key(): it for it in records}.values())
     return sorted(f"{it.key()} {it.value()} {it.headers()} {it.timestamp()[1] > START + 10**9}" for it in records)
 
 
-def main() -> None:
+def record(fixture: Path, jobs: Mapping[str, str], write: Callable[[User, bool], None], declaration: str) -> None:
     """Records the stored jobs, and what they write next."""
     os.environ.update(EAGER)
     with installed() as program, Node(SMALL, binary=program) as node:
         sql, written = User(program, node.kafka, node.zk), {}
         stored: dict[str, dict[str, Any]] = {}
-        write(sql, is_first=True)
-        sql(f"CREATE STREAM v1_avro WITH (avro_schema = '{json.dumps(AVRO)}')")
-        for job, statement in JOBS.items():
+        write(sql, True)
+        sql(declaration)
+        for job, statement in jobs.items():
             sql(f"CREATE {statement}")
             sql.caught_up(job)
             state = {key.decode(): value.decode() for key, value in sql.state(job).items()}
             stored[job] = {"znode": sql.run("get", f"/streams/jobs/{job}").stdout.decode().strip(), "state": state}
             written[job] = len(sql.read(job))
-        write(sql, is_first=False)
-        for job in JOBS:
+        write(sql, False)
+        for job in jobs:
             sql.caught_up(job)
             stored[job]["output"] = output(sql, job, written[job])
-    FIXTURE.write_text(json.dumps(stored, indent=1) + "\n")
+    fixture.write_text(json.dumps(stored, indent=1) + "\n")
 
 
 if __name__ == "__main__":
-    main()
+    record(FIXTURE, JOBS, write, f"CREATE STREAM v1_avro WITH (avro_schema = '{json.dumps(AVRO)}')")

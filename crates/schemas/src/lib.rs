@@ -27,7 +27,7 @@ pub use definition::{Definition, Dependency, Format, Reference, ResolveError};
 pub use framing::{Guid, Part, SchemaId};
 pub use output::Style;
 pub use schema::Schema;
-pub use types::{Field, Type};
+pub use types::{Field, TimeEncoding, Type};
 
 /// Why a schema or a value is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -25,6 +25,8 @@ pub enum Type {
     Timestamp,
     /// Days since the epoch.
     Date,
+    /// A time that is decoded as it is stored, because only an annotation says what it means.
+    Encoded(TimeEncoding),
     /// A string or an enum symbol.
     String,
     /// A string of hexadecimal digits.
@@ -39,6 +41,38 @@ pub enum Type {
     Any,
 }
 
+/// The representation of a [`Type::Encoded`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeEncoding {
+    /// A date, in days since the epoch.
+    Days,
+    /// A timestamp without a time zone, with this many units per second.
+    SinceEpoch(i64),
+    /// A time of day, with this many units per second.
+    SinceMidnight(i64),
+    /// A timestamp with an offset, as ISO 8601 text.
+    Text,
+}
+
+impl TimeEncoding {
+    /// The encoding of a semantic type of Kafka Connect or Debezium, or of Avro's logical types for a time of day.
+    pub(crate) fn named(name: &str) -> Option<TimeEncoding> {
+        let packages = ["io.debezium.time.", "org.apache.kafka.connect.data."];
+        let class = packages.into_iter().find_map(|package| name.strip_prefix(package));
+        Some(match (class, name) {
+            (Some("Date"), _) => TimeEncoding::Days,
+            (Some("Timestamp"), _) => TimeEncoding::SinceEpoch(1_000),
+            (Some("MicroTimestamp"), _) => TimeEncoding::SinceEpoch(1_000_000),
+            (Some("NanoTimestamp"), _) => TimeEncoding::SinceEpoch(1_000_000_000),
+            (Some("ZonedTimestamp" | "IsoTimestamp"), _) => TimeEncoding::Text,
+            (Some("Time"), _) | (_, "time-millis") => TimeEncoding::SinceMidnight(1_000),
+            (Some("MicroTime"), _) | (_, "time-micros") => TimeEncoding::SinceMidnight(1_000_000),
+            (Some("NanoTime"), _) => TimeEncoding::SinceMidnight(1_000_000_000),
+            _ => return None,
+        })
+    }
+}
+
 /// A field of a [`Type::Record`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
@@ -48,6 +82,8 @@ pub struct Field {
     pub kind: Type,
     /// The value, in [`crate::Style::Exact`], for records whose schema lacks the field. Only Avro has one.
     pub default: Option<String>,
+    /// The names that the field has in other versions of the schema. Only Avro has them.
+    pub aliases: Vec<String>,
 }
 
 /// Bounds the expansion of named types, identified by `K`, into a tree.

@@ -18,6 +18,8 @@ use std::sync::{Arc, LazyLock};
 pub(crate) struct Column {
     name: String,
     default: Option<String>,
+    /// Whether a number with more decimal places than its DECIMAL type is rounded. Otherwise it does not match.
+    rounds: bool,
     values: Values,
 }
 
@@ -85,7 +87,20 @@ impl Column {
                 }
             }
         };
-        Column { name: name.to_owned(), default: None, values }
+        Column { name: name.to_owned(), default: None, rounds: true, values }
+    }
+
+    pub(crate) fn without_rounding(mut self) -> Column {
+        fn forbid(column: &mut Column) {
+            column.rounds = false;
+            match &mut column.values {
+                Values::List { items, .. } => forbid(items),
+                Values::Struct { columns, .. } => columns.iter_mut().for_each(forbid),
+                _ => {}
+            }
+        }
+        forbid(&mut self);
+        self
     }
 
     pub(crate) fn of(field: &Field) -> Column {
@@ -154,7 +169,7 @@ impl Column {
             Values::Bigint(values) => values.append_value(integer(text)?),
             Values::Double(values) => values.append_value(double(name, text)?),
             Values::Decimal(values, precision, scale) => {
-                values.append_value(decimal(name, text, *precision, *scale)?)
+                values.append_value(decimal(name, text, *precision, *scale, self.rounds)?)
             }
             Values::Text(values) => values.append_value(text),
             Values::Timestamp(values) => {
@@ -269,8 +284,8 @@ fn double(name: &str, text: &str) -> Option<f64> {
     Some(value)
 }
 
-fn decimal(name: &str, text: &str, precision: u8, scale: i8) -> Option<i128> {
-    let number = Number::parse(text)?;
+fn decimal(name: &str, text: &str, precision: u8, scale: i8, rounds: bool) -> Option<i128> {
+    let number = Number::parse(text).filter(|it| rounds || it.scale() <= scale.into())?;
     if number.scale() > scale.into() {
         warn("rounded", name, || {
             format!("{name} is rounded to {scale} decimal places in values such as {text}")
@@ -293,11 +308,22 @@ fn epoch_micros(text: &str, epoch: Epoch) -> Option<i64> {
 }
 
 /// Parses an ISO 8601 date or time, rounded to microseconds since 1970. A time without an offset is in UTC.
+/// The fraction may follow a comma, and an offset may be followed by the name of its zone in brackets (RFC 9557).
 pub fn parse_time(text: &str) -> Option<i64> {
     static UTC: LazyLock<arrow::array::timezone::Tz> =
         LazyLock::new(|| layout::UTC.parse().expect("a valid offset"));
     text.as_bytes().get(4).filter(|it| **it == b'-')?;
-    let time = arrow::compute::kernels::cast_utils::string_to_datetime(&*UTC, text).ok()?;
+    let parse = |text: &str| arrow::compute::kernels::cast_utils::string_to_datetime(&*UTC, text).ok();
+    let time = parse(text).or_else(|| {
+        let has_offset = |time: &&str| time.get(11..).is_some_and(|it| it.contains(['Z', '+', '-']));
+        let time = text.strip_suffix(']').and_then(|it| it.split_once('[')).map(|it| it.0).filter(has_offset);
+        let mut time = time.unwrap_or(text).replacen(',', ".", 1);
+        // Java omits seconds that are zero.
+        if time.get(16..).is_some_and(|it| it.starts_with(['Z', '+', '-'])) {
+            time.insert_str(16, ":00");
+        }
+        parse(&time)
+    })?;
     Some(time.timestamp_micros() + i64::from(time.timestamp_subsec_nanos() % 1000 >= 500))
 }
 

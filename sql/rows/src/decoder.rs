@@ -142,6 +142,8 @@ impl Decoder {
         schemas: &Schemas,
     ) -> Result<Decoded, Halt> {
         let has = |name| self.schema.column_with_name(name).is_some();
+        // Nobody has asked for the rounding of an inferred type.
+        let column = |column: Column| if self.layout.inferred { column.without_rounding() } else { column };
         let mut rows = Rows {
             origins: Origins::default(),
             times: Vec::new(),
@@ -152,14 +154,14 @@ impl Decoder {
                 .key
                 .as_ref()
                 .filter(|_| has(layout::KEY))
-                .map(|it| Column::new(layout::KEY, it.kind())),
+                .map(|it| column(Column::new(layout::KEY, it.kind()))),
             values: has(layout::VALUE).then(|| Blobs::new(self.layout.has_binary_values())),
             headers: has(layout::HEADERS).then(Headers::default),
-            fields: self.places.iter().map(|place| Column::of(&self.layout.fields[*place])).collect(),
+            fields: self.places.iter().map(|place| column(Column::of(&self.layout.fields[*place]))).collect(),
             faults: Vec::new(),
         };
-        let mut json = Vec::new();
-        each_record(batches, offsets, |record| self.add(&mut rows, record, schemas, &mut json))?;
+        let mut reader = framed::Reader::new(&self.layout, self.declared.as_ref(), schemas);
+        each_record(batches, offsets, |record| self.add(&mut rows, record, &mut reader))?;
         Ok(self.finish(partition, rows)?)
     }
 
@@ -167,8 +169,7 @@ impl Decoder {
         &self,
         rows: &mut Rows,
         record: &RecordView<'_>,
-        schemas: &Schemas,
-        json: &mut Vec<u8>,
+        reader: &mut framed::Reader<'_>,
     ) -> Result<(), Halt> {
         let fields = &mut rows.fields[..];
         let mut fault = match (record.value.filter(|_| !fields.is_empty()), &self.layout.format) {
@@ -176,8 +177,8 @@ impl Decoder {
             (Some(value), Format::Csv(delimiter)) => self.push_csv(fields, value, *delimiter),
             (Some(value), format @ (Format::Avro(_) | Format::Framed { .. })) => {
                 let style = if matches!(format, Format::Avro(_)) { Style::Columns } else { Style::Exact };
-                match framed::decode(record, Part::Value, style, self.declared.as_ref(), schemas, json)? {
-                    Ok(()) => self.push_json(fields, json),
+                match reader.decode(record, Part::Value, style)? {
+                    Ok(()) => self.push_json(fields, &reader.json),
                     Err(reason) => self.push_invalid(fields, value, reason),
                 }
             }
@@ -194,7 +195,7 @@ impl Decoder {
             );
         }
         if let (Some(keys), Some(format)) = (&mut rows.typed_keys, &self.layout.key)
-            && !push_key(keys, format, record, schemas, json)?
+            && !push_key(keys, format, record, reader)?
         {
             self.add_fault(
                 &mut fault,
@@ -246,7 +247,10 @@ impl Decoder {
             &mut many
         });
         if !json::fields(text, &self.names, slots) {
-            return self.push_invalid(columns, value, "its value is not a JSON object".to_owned());
+            return match json::replace_non_finite(text, |token| format!("\"{token}\"")) {
+                Some(repaired) => self.push_json(columns, repaired.as_bytes()),
+                None => self.push_invalid(columns, value, "its value is not a JSON object".to_owned()),
+            };
         }
         if let Some(index) = self.rest {
             slots[index] = rest.as_deref();
@@ -341,8 +345,7 @@ fn push_key(
     column: &mut Column,
     format: &KeyFormat,
     record: &RecordView<'_>,
-    schemas: &Schemas,
-    json: &mut Vec<u8>,
+    reader: &mut framed::Reader<'_>,
 ) -> Result<bool, Halt> {
     let Some(key) = record.key else { return Ok(column.push_text(None)) };
     let bits = || key.iter().fold(i64::from(key[0] as i8), |bits, byte| bits << 8 | i64::from(*byte));
@@ -353,9 +356,10 @@ fn push_key(
         (KeyFormat::Json(_), _) => {
             str::from_utf8(key).ok().filter(|it| json::is_valid(it)).map(|it| it.trim().to_owned())
         }
-        (KeyFormat::Registry(_), _) => framed::decode(record, Part::Key, Style::Exact, None, schemas, json)?
+        (KeyFormat::Registry(_), _) => reader
+            .decode(record, Part::Key, Style::Exact)?
             .ok()
-            .map(|()| String::from_utf8_lossy(json).into_owned()),
+            .map(|()| String::from_utf8_lossy(&reader.json).into_owned()),
         _ => None,
     };
     Ok(column.push_json(text.as_deref()) && text.is_some())

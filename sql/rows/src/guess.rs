@@ -35,6 +35,8 @@ pub struct Payloads {
     /// How many are neither null nor blank.
     pub count: usize,
     texts: usize,
+    /// The texts without control characters other than white space and escapes. Short binary values are often valid UTF-8.
+    printable: usize,
     objects: usize,
     framed: usize,
     /// Their schema IDs, oldest first, each with one payload.
@@ -87,8 +89,18 @@ impl Payloads {
             && !bytes.contains(&0)
         {
             self.texts += 1;
-            self.objects += usize::from(see_fields(&mut self.fields, json::without_bom(text), 0));
+            self.printable += usize::from(bytes.iter().all(|it| *it >= b' ' || b"\t\n\r\x1b".contains(it)));
+            let text = json::without_bom(text);
+            let is_object = see_fields(&mut self.fields, text, 0)
+                || json::replace_non_finite(text, |_| "0.5".to_owned())
+                    .is_some_and(|it| see_fields(&mut self.fields, &it, 0));
+            self.objects += usize::from(is_object);
         }
+    }
+
+    /// Whether they are text, apart from some in another encoding.
+    fn are_text(&self) -> bool {
+        self.texts == self.count || self.printable * 2 >= self.count
     }
 
     /// Whether most start with a schema ID.
@@ -110,10 +122,10 @@ pub fn guess(Sample { keys, values, .. }: &Sample) -> Layout {
         _ if values.objects * 2 >= values.count => {
             Layout { inferred: true, ..Layout::new(Format::Json, values.fields()) }
         }
-        _ if values.texts == values.count => Layout::new(Format::Text, Vec::new()),
+        _ if values.are_text() => Layout::new(Format::Text, Vec::new()),
         _ => Layout::new(Format::Bytes, Vec::new()),
     };
-    Layout { binary_keys: keys.texts < keys.count, ..layout }
+    Layout { binary_keys: !keys.are_text(), ..layout }
 }
 
 /// Returns false if the text is not an object.
@@ -140,7 +152,7 @@ fn string_kind(text: &str) -> Kind {
     match text.get(19..).filter(|_| parse_time(text).is_some()) {
         Some(suffix) => Kind::Instant {
             epoch: Epoch::Milliseconds,
-            zoned: suffix.bytes().any(|it| it != b'.' && !it.is_ascii_digit()),
+            zoned: suffix.bytes().any(|it| !b".,".contains(&it) && !it.is_ascii_digit()),
         },
         None => Kind::Text,
     }
@@ -236,6 +248,7 @@ mod tests {
     fn other_values_are_text_or_bytes() {
         assert_eq!(of(&[b"{}", b"hello", b"world"]).format, Format::Text);
         assert_eq!(of(&[b"\0\0\0\0\x01\x02"]).format, Format::Bytes);
-        assert_eq!(of(&[b"hello", b"\xff"]).format, Format::Bytes);
+        assert_eq!(of(&[b"hello", b"caf\xe9"]).format, Format::Text);
+        assert_eq!(of(&[b"\x08\x01", b"\x08\x02", b"\x08\xff\x01"]).format, Format::Bytes);
     }
 }

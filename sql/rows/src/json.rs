@@ -39,6 +39,28 @@ pub(crate) fn is_valid(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
+/// Replaces the bare `NaN`, `Infinity` and `-Infinity` that Python writes. `None` unless that turns the text into a JSON object.
+#[cold]
+pub(crate) fn replace_non_finite(text: &str, replacement: impl Fn(&str) -> String) -> Option<String> {
+    let (mut rest, mut repaired, mut has_changed) = (text, String::new(), false);
+    text.trim_start().strip_prefix('{')?;
+    while let Some(first) = rest.chars().next() {
+        let token = ["NaN", "Infinity", "-Infinity"].into_iter().find(|it| rest.starts_with(it));
+        let length = match (token, first) {
+            (Some(token), _) => token.len(),
+            (None, '"') => rest.len() - any_value(rest.as_bytes())?.len(),
+            (None, other) => other.len_utf8(),
+        };
+        let (part, more) = rest.split_at_checked(length)?;
+        match token {
+            Some(token) => repaired += &replacement(token),
+            None => repaired += part,
+        }
+        (rest, has_changed) = (more, has_changed || token.is_some());
+    }
+    (has_changed && object(&repaired, |_, _, _| {}).is_some()).then_some(repaired)
+}
+
 /// Removes the byte order mark that the first line of a file may have.
 pub(crate) fn without_bom(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)

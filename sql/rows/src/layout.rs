@@ -91,6 +91,9 @@ pub struct Field {
     /// The JSON value for records that lack the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
+    /// The names that it has in other versions of an Avro schema.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub aliases: Vec<String>,
 }
 
 /// The encoding of a key that is neither text nor bytes.
@@ -156,12 +159,34 @@ pub struct Layout {
     /// Whether the fields come from a sample, so that records may have others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inferred: bool,
+    /// Whether the time types of Kafka Connect and Debezium are times. Older declarations and jobs read the stored numbers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub converts_times: bool,
+    /// With a declared Avro schema: whether values start with a schema ID, if the sample showed that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_schema_ids: Option<bool>,
 }
 
 impl Layout {
     /// A layout with text keys and exactly these fields.
     pub fn new(format: Format, fields: Vec<Field>) -> Layout {
-        Layout { format, fields, binary_keys: false, key: None, inferred: false }
+        Layout {
+            format,
+            fields,
+            binary_keys: false,
+            key: None,
+            inferred: false,
+            converts_times: false,
+            has_schema_ids: None,
+        }
+    }
+
+    /// Whether Zoolog 0.2.0 would ignore a part of it, and so read records differently.
+    pub fn is_extended(&self) -> bool {
+        self.converts_times
+            || self.has_schema_ids == Some(false)
+            || self.fields.iter().any(Field::has_aliases)
+            || self.key.as_ref().is_some_and(|it| it.kind().has_aliases())
     }
 
     /// Whether values are bytes, not text.
@@ -200,7 +225,16 @@ pub(crate) fn header_fields() -> Fields {
 impl Field {
     /// A field without a default.
     pub fn new(name: &str, kind: Kind) -> Field {
-        Field { name: name.to_owned(), kind, default: None }
+        Field { name: name.to_owned(), kind, default: None, aliases: Vec::new() }
+    }
+
+    fn has_aliases(&self) -> bool {
+        !self.aliases.is_empty() || self.kind.has_aliases()
+    }
+
+    /// Whether the two are the same field, possibly renamed.
+    pub fn corresponds_to(&self, other: &Field) -> bool {
+        self.name == other.name || self.aliases.contains(&other.name) || other.aliases.contains(&self.name)
     }
 
     pub(crate) fn column(&self) -> datatypes::Field {
@@ -219,6 +253,15 @@ pub(crate) fn map_entry(value: DataType) -> Fields {
 }
 
 impl Kind {
+    /// Whether a field within it has aliases.
+    pub fn has_aliases(&self) -> bool {
+        match self {
+            Kind::Array(item) | Kind::Map(item) => item.has_aliases(),
+            Kind::Object(fields) | Kind::Struct(fields) => fields.iter().any(Field::has_aliases),
+            _ => false,
+        }
+    }
+
     /// The type of its columns.
     pub fn data_type(&self) -> DataType {
         match self {

@@ -18,6 +18,7 @@ mod number;
 mod objects;
 mod origin;
 mod outbox;
+mod resolution;
 mod sink;
 pub mod state;
 pub mod variant;

@@ -42,7 +42,12 @@ impl ExprPlanner for Coercion {
         };
         let mut expr = expr.clone();
         match name {
-            syntax::AS_ARRAY => scope.expect(&mut expr, Kind::Array(Kind::Json.into())),
+            syntax::AS_ARRAY => {
+                if type_of(&expr, schema) == DataType::Utf8 {
+                    expr = json::document(expr, schema, Mismatch::Warn);
+                }
+                scope.expect(&mut expr, Kind::Array(Kind::Json.into()));
+            }
             syntax::AS_NUMBER => scope.expect(&mut expr, Kind::Double),
             syntax::AS_BOOLEAN => scope.expect(&mut expr, Kind::Boolean),
             _ => scope.coerce(&mut expr)?,

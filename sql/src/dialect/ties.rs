@@ -1,4 +1,4 @@
-//! Makes `first_value`, `last_value` and `row_number` deterministic.
+//! Makes `first_value`, `last_value`, `row_number`, `lag` and `lead` deterministic.
 //!
 //! Rows that are equal in ORDER BY are ordered by offset and partition, or by their group keys, in the direction of the last sort key.
 use super::relations::columns;
@@ -33,18 +33,33 @@ pub(crate) fn break_ties(plan: LogicalPlan) -> Result<LogicalPlan> {
                 LogicalPlan::Aggregate(Aggregate::try_new(input, it.group_expr.clone(), calls)?)
             }
             _ => {
-                // The calls of one node must have the same order, so each gets its own.
-                let add = |input, call| {
-                    Window::try_new(vec![call], input).map(|it| Arc::new(LogicalPlan::Window(it)))
-                };
+                // The calls of one node must have the same window.
+                let mut nodes: Vec<Vec<Expr>> = Vec::new();
+                for call in calls {
+                    match nodes.iter_mut().find(|it| window_of(&it[0]) == window_of(&call)) {
+                        Some(node) => node.push(call),
+                        None => nodes.push(vec![call]),
+                    }
+                }
+                let add =
+                    |input, calls| Window::try_new(calls, input).map(|it| Arc::new(LogicalPlan::Window(it)));
                 LogicalPlan::Projection(Projection::try_new(
                     columns(&node),
-                    calls.into_iter().try_fold(input, add)?,
+                    nodes.into_iter().try_fold(input, add)?,
                 )?)
             }
         }))
     });
     Ok(rewritten?.data)
+}
+
+/// The PARTITION BY and ORDER BY of a window function.
+pub(crate) fn window_of(call: &Expr) -> Option<(&[Expr], &[SortExpr])> {
+    match call {
+        Expr::Alias(it) => window_of(&it.expr),
+        Expr::WindowFunction(it) => Some((&it.params.partition_by, &it.params.order_by)),
+        _ => None,
+    }
 }
 
 fn order_of(call: &mut Expr) -> Option<&mut Vec<SortExpr>> {
@@ -53,7 +68,9 @@ fn order_of(call: &mut Expr) -> Option<&mut Vec<SortExpr>> {
         Expr::AggregateFunction(it) if matches!(it.func.name(), "first_value" | "last_value") => {
             &mut it.params.order_by
         }
-        Expr::WindowFunction(it) if it.fun.name() == "row_number" => &mut it.params.order_by,
+        Expr::WindowFunction(it) if matches!(it.fun.name(), "row_number" | "lag" | "lead") => {
+            &mut it.params.order_by
+        }
         _ => return None,
     };
     Some(order).filter(|it| !it.is_empty())

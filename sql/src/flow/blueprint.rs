@@ -1,5 +1,5 @@
 //! The logical plan of a continuous query.
-use super::unsupported;
+use super::{rewritable, unsupported};
 use crate::catalog::Catalog;
 use crate::inference::{self, Tables};
 use crate::planner::Planner;
@@ -80,17 +80,21 @@ fn check_expressions(plan: &LogicalPlan) -> Result<()> {
     let mut check = |part: &Expr| {
         match part {
             Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
-                found = Some(format!("{}(), which is not deterministic", call.name()));
+                found = Some(unsupported(format!("{}(), which is not deterministic", call.name())));
             }
-            Expr::ScalarSubquery(_) | Expr::InSubquery(_) | Expr::Exists(_) | Expr::SetComparison(_) => {
-                found = Some("a subquery outside FROM".to_owned());
+            Expr::InSubquery(_) | Expr::Exists(_) => {
+                let advice = "write a JOIN, or for NOT EXISTS a LEFT JOIN with WHERE ... IS NULL; a join of streams needs a time bound";
+                found = Some(rewritable("EXISTS or IN with a subquery", advice));
+            }
+            Expr::ScalarSubquery(_) | Expr::SetComparison(_) => {
+                found = Some(unsupported("a subquery outside FROM"))
             }
             _ => {}
         }
         Ok(TreeNodeRecursion::Continue)
     };
     plan.apply(|node| node.apply_expressions(|expr| expr.apply(&mut check)))?;
-    found.map_or(Ok(()), |construct| Err(unsupported(construct)))
+    found.map_or(Ok(()), Err)
 }
 
 /// Moves conditions toward the scans, but not below an aggregation, where HAVING would affect the watermark and split sessions.

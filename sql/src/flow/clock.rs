@@ -133,7 +133,9 @@ impl Clock {
             }
         }
         let time = self.progress.values().map(Progress::time).min().unwrap_or(i64::MIN);
-        let forced = last_deadline.filter(|_| is_quiet && self.settings.closes_when_idle).unwrap_or(i64::MIN);
+        let forced = last_deadline
+            .filter(|_| is_quiet && self.settings.closes_when_idle == Some(true))
+            .unwrap_or(i64::MIN);
         self.state.watermark =
             self.state.watermark.max(time.saturating_sub(self.settings.delay_ms)).max(forced);
         let has_changed = std::mem::replace(&mut self.stored, self.state) != self.state;
@@ -146,22 +148,22 @@ impl Clock {
         active.min_by_key(|(_, it)| it.time()).map(|((partition, _), _)| *partition)
     }
 
-    /// What the job needs for its watermark to reach a deadline.
-    pub(super) fn awaited(&self, deadline: i64, feed: &Feed, now: i64) -> String {
+    /// What the job needs for its watermark to reach a deadline. `purpose` is what happens then.
+    pub(super) fn awaited(&self, deadline: i64, feed: &Feed, now: i64, purpose: &str) -> String {
         let needed =
             format!("a record at {} or later", format(deadline.saturating_add(self.settings.delay_ms)));
         let Some(partition) = self.slowest() else {
-            return format!("{needed} to close a window; all partitions are idle");
+            return format!("{needed} to {purpose}; all partitions are idle");
         };
         let name = feed.name(partition);
         if feed.positions()[&partition] < feed.high_watermark(partition) {
             format!("an open transaction or unread records in {name}")
         } else if !feed.is_healthy() || now < self.state.recovering_until {
             format!(
-                "{needed} in {name}, whose producers may be retrying after a broker failure, to close a window"
+                "{needed} in {name}, whose producers may be retrying after a broker failure, to {purpose}"
             )
         } else {
-            format!("{needed} in {name}, or its idle timeout, to close a window")
+            format!("{needed} in {name}, or its idle timeout, to {purpose}")
         }
     }
 }

@@ -1,9 +1,10 @@
-//! Compiles a logical plan to an operator tree. `grouping`, `ranking` and `joining` add the stateful operators.
+//! Compiles a logical plan to an operator tree. `grouping`, `ordering`, `ranking` and `joining` add the stateful operators.
 //!
 //! Invariant: a construct that a flow cannot execute is refused by name.
 use super::node::{Node, Operator, Scan, Source, Stateful};
+use super::ordering::Ordering;
 use super::steps::{Expression, Step};
-use super::{Blueprint, Settings, unsupported};
+use super::{Blueprint, Settings, rewritable, unsupported};
 use crate::dialect::time;
 use crate::query::Emit;
 use crate::table::Keeps;
@@ -25,6 +26,8 @@ pub(super) enum Lineage {
     Key,
     /// A time that is never below the watermark plus this offset.
     Time(i64),
+    /// The sort key by which the rows were held until the watermark passed them.
+    SortKey,
     /// A bound of a window that ends `rest_ms` later. No row follows once the watermark plus the offset has reached that end.
     Window {
         rest_ms: i64,
@@ -70,8 +73,14 @@ pub(crate) struct Properties {
     pub(crate) selects_own_key: bool,
     /// Whether an output row can depend on several records, so that a tombstone cannot be passed on.
     pub(crate) combines_records: bool,
-    /// Whether it deduplicates.
-    pub(crate) deduplicates: bool,
+    /// Whether it deduplicates or has `lag`, so that it remembers keys for `state_ttl`.
+    pub(crate) remembers_keys: bool,
+    /// Whether it aggregates a table.
+    pub(crate) aggregates_table: bool,
+    /// Whether it has windows or a join of streams.
+    pub(super) has_windows: bool,
+    /// Whether it has an operator that jobs have only since version 3.
+    pub(crate) needs_version_3: bool,
     /// Whether it unnests arrays.
     pub(crate) unnests: bool,
     /// The scans that advance the watermark.
@@ -86,10 +95,22 @@ pub(super) struct Compiler<'a> {
     pub(super) limits: HashMap<String, i64>,
     /// Whether the consumer of the current part takes updates.
     pub(super) takes_updates: bool,
+    pub(super) ordering: Ordering,
     scan_count: usize,
 }
 
+/// Uses the first way of ordering rows that the other operators of the query can work with.
 pub(super) fn compile(blueprint: &Blueprint, settings: &Settings) -> Result<(Node, Properties)> {
+    let mut preferred = [Ordering::SortKey, Ordering::EventTime].into_iter().filter(|_| settings.reorders);
+    let compiled = preferred.find_map(|ordering| compile_with(blueprint, settings, ordering).ok());
+    compiled.map_or_else(|| compile_with(blueprint, settings, Ordering::Arrival), Ok)
+}
+
+fn compile_with(
+    blueprint: &Blueprint,
+    settings: &Settings,
+    ordering: Ordering,
+) -> Result<(Node, Properties)> {
     let (properties, limits) = Default::default();
     let mut compiler = Compiler {
         blueprint,
@@ -97,14 +118,16 @@ pub(super) fn compile(blueprint: &Blueprint, settings: &Settings) -> Result<(Nod
         properties,
         limits,
         takes_updates: settings.takes_updates,
+        ordering,
         scan_count: 0,
     };
     let mut root = compiler.branch(&blueprint.plan)?;
     if let Some(scan) =
         root.node.stages().into_iter().filter_map(|it| it.0).find(|it| it.table.keeps == Keeps::Table)
+        && !compiler.properties.aggregates_table
     {
         return Err(unsupported(format!(
-            "reading the table on {}, except on the right of a JOIN with a stream",
+            "reading the table on {}, except in an aggregation or on the right of a JOIN with a stream",
             scan.table.topic
         )));
     }
@@ -138,8 +161,21 @@ pub(super) fn plain_time<'a>(expr: &'a Expr, schema: &DFSchema) -> &'a Expr {
 }
 
 impl Branch {
+    /// Whether its rows come from a table, through stateless steps only.
+    pub(super) fn is_table(&self) -> bool {
+        matches!(&self.node.source, Source::Scan(it) if it.table.keeps == Keeps::Table)
+    }
+
     pub(super) fn is_updating(&self) -> bool {
         matches!(&self.node.source, Source::Stateful(it) if it.is_updating)
+    }
+
+    /// The offset of the watermark of an expression in milliseconds, if it is an event time of the rows already.
+    pub(super) fn time_offset(&self, time: &Expr, schema: &DFSchema) -> Option<i64> {
+        // A column that holds times as numbers or text is converted in the same way wherever it is used as a time.
+        let mut columns = time.column_refs().into_iter().map(|it| Expr::Column(it.clone()));
+        let converted = columns.find(|it| time::millis(it.clone(), schema).is_ok_and(|it| it == *time));
+        self.lineage_of(converted.as_ref().unwrap_or(plain_time(time, schema)), schema).time_offset()
     }
 
     pub(super) fn lineage_of(&self, expr: &Expr, schema: &DFSchema) -> Lineage {
@@ -184,6 +220,9 @@ impl Compiler<'_> {
             LogicalPlan::Projection(it) => return self.projection(it),
             LogicalPlan::Aggregate(it) => return self.aggregate(it),
             LogicalPlan::Join(it) => return self.join(it),
+            LogicalPlan::Window(it) if it.window_expr.iter().all(super::ordering::is_lag) => {
+                return self.lag(it);
+            }
             LogicalPlan::Window(it) => return self.rank(it),
             LogicalPlan::Distinct(Distinct::All(input)) => return self.distinct(input),
             LogicalPlan::Filter(it) => {
@@ -227,8 +266,9 @@ impl Compiler<'_> {
         self.takes_updates = outer;
         ensure!(
             !branch.is_updating(),
-            unsupported(
-                "joining, unnesting or regrouping aggregates, except those of windows with EMIT FINAL"
+            rewritable(
+                "joining, unnesting or regrouping aggregates, except those of windows with EMIT FINAL",
+                "store the inner query with CREATE TABLE, then aggregate that table or join a stream with it"
             )
         );
         Ok(branch)
@@ -252,7 +292,7 @@ impl Compiler<'_> {
             .iter()
             .map(|it| if it.name() == rows::KEY { Lineage::Key } else { Lineage::Unknown })
             .collect();
-        let source = Source::Scan(Scan { id, table, decoder, pending: Vec::new() }.into());
+        let source = Source::Scan(Scan { id, table, decoder, pending: Vec::new(), records: None }.into());
         Ok(Branch { node: Node { source, steps: Vec::new(), timed_scan: None }, lineage, scan: Some(id) })
     }
 
@@ -316,7 +356,7 @@ impl Compiler<'_> {
 
     /// Makes an expression in milliseconds the event time of a branch, and returns the offset of its watermark.
     pub(super) fn event_time(&self, time: &Expr, branch: &mut Branch, schema: &DFSchema) -> Result<i64> {
-        if let Some(offset_ms) = branch.lineage_of(plain_time(time, schema), schema).time_offset() {
+        if let Some(offset_ms) = branch.time_offset(time, schema) {
             return Ok(offset_ms);
         }
         ensure!(
@@ -355,7 +395,17 @@ impl Compiler<'_> {
         } else {
             format!("{}:", self.properties.state_types.len())
         };
-        let mode = if matches!(operator, Operator::Deduplicate(_)) { "first " } else { "" };
+        let (mode, is_version_3) = match operator {
+            Operator::Deduplicate(_) => ("first ", false),
+            Operator::TableGroups(_) => ("table ", true),
+            Operator::Reorder(_) => ("held ", true),
+            Operator::Lag(_) => ("lag ", true),
+            Operator::Groups(_) | Operator::Sessions(_) | Operator::TopN(_) | Operator::Join(..) => {
+                ("", false)
+            }
+        };
+        self.properties.needs_version_3 |= is_version_3;
+        self.properties.has_windows |= offset_ms.is_some() && !matches!(operator, Operator::Reorder(_));
         self.properties.state_types.push(format!("{prefix} {mode}{}", kinds.join(", ")));
         let connect = |(Branch { mut node, scan, .. }, columns)| {
             node.steps.push(Step::Project(columns));

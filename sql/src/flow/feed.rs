@@ -55,6 +55,8 @@ pub(crate) struct Feed {
     is_healthy: bool,
     gathered: Instant,
     looked: Option<Instant>,
+    /// The wall-clock time before `stable_offsets` were requested.
+    looked_ms: Option<i64>,
 }
 
 impl Feed {
@@ -70,6 +72,7 @@ impl Feed {
             is_healthy: true,
             gathered: Instant::now(),
             looked: None,
+            looked_ms: None,
         }
     }
 
@@ -125,7 +128,8 @@ impl Feed {
         let started = Instant::now();
         if self.looked.is_none_or(|looked| looked.elapsed() >= IDLE) {
             self.refresh_metadata(has_watermark).await?;
-            self.stable_offsets = self.ends(Isolation::Committed).await?;
+            let now = super::now_ms();
+            (self.stable_offsets, self.looked_ms) = (self.ends(Isolation::Committed).await?, Some(now));
             self.looked = Some(Instant::now());
         }
         if has_watermark {
@@ -184,6 +188,11 @@ impl Feed {
     /// Whether everything that was committed at the last refresh is processed.
     pub(crate) fn is_at_end(&self) -> bool {
         self.stable_offsets.iter().all(|(partition, end)| self.positions.get(partition) >= Some(end))
+    }
+
+    /// A wall-clock time such that the records that were committed before it in any partition are processed, if one is known.
+    pub(super) fn complete_until(&self) -> Option<i64> {
+        self.looked_ms.filter(|_| self.is_at_end())
     }
 
     /// How many committed offsets of a partition are unprocessed.

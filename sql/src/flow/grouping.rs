@@ -10,7 +10,7 @@ use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{Aggregate, Expr, ExprSchemable as _, lit};
 use datafusion::sql::sqlparser::ast::NullTreatment as Written;
 use rows::Kind;
-use rows::state::{Function, Groups, Order, Sessions};
+use rows::state::{Function, Groups, Order, Sessions, TableGroups};
 
 impl Compiler<'_> {
     pub(super) fn aggregate(&mut self, plan: &Aggregate) -> Result<Branch> {
@@ -33,7 +33,7 @@ impl Compiler<'_> {
         let key_lineage =
             |key: &Expr| match (key.try_as_col().map(|it| &*it.name), input.lineage_of(key, schema)) {
                 (Some(rows::KEY), _) if keys.len() == 1 => Lineage::Key,
-                (_, Lineage::Key | Lineage::Time(_)) => Lineage::Unknown,
+                (_, Lineage::Key | Lineage::Time(_) | Lineage::SortKey) => Lineage::Unknown,
                 // Version 1 jobs recognize windows by their column names.
                 (name, _) if is_legacy && !matches!(name, Some(WINDOW_START | WINDOW_END)) => {
                     Lineage::Unknown
@@ -50,6 +50,11 @@ impl Compiler<'_> {
         }
         let (window, offset_ms) = self.window(&lineage).unzip();
         let (operator, offset_ms) = match session {
+            // The windows of a table never close, because any row can change.
+            None if input.is_table() => {
+                self.properties.aggregates_table = true;
+                (Operator::TableGroups(TableGroups::new(functions, types.clone())), None)
+            }
             Some((gap_ms, offset_ms)) => {
                 (Operator::Sessions(Sessions::new(functions, types.clone(), edges, gap_ms)), Some(offset_ms))
             }

@@ -3,7 +3,7 @@ use super::compiler::{Branch, Compiler, Lineage, columns, plain_time, types};
 use super::lookup::Lookup;
 use super::node::{Node, Operator, Source};
 use super::steps::Step;
-use super::{OnError, unsupported};
+use super::{OnError, rewritable, unsupported};
 use crate::dialect::time;
 use crate::table::Keeps;
 use anyhow::{Result, ensure};
@@ -78,9 +78,14 @@ impl Compiler<'_> {
         );
         let (mut left, right) = (self.input(&join.left)?, self.input(&join.right)?);
         let (left_keys, right_keys): (Vec<_>, Vec<_>) = join.on.iter().cloned().unzip();
-        let is_table =
-            |node: &Node| matches!(&node.source, Source::Scan(it) if it.table.keeps == Keeps::Table);
-        ensure!(!is_table(&left.node), unsupported("a join with a table on the left (put the stream first)"));
+        ensure!(
+            !(left.is_table() && right.is_table()),
+            rewritable(
+                "a join of two tables",
+                "declare the left topic as a stream to join each of its changes, or use Flink"
+            )
+        );
+        ensure!(!left.is_table(), rewritable("a join with a table on the left", "put the stream first"));
         let (table, mut steps) = match right.node {
             Node { source: Source::Scan(scan), steps, .. } if scan.table.keeps == Keeps::Table => {
                 (scan, steps)

@@ -58,7 +58,11 @@ impl Lookup {
         while let Some(Fetched { partition, offsets, batches }) = reader.next().await? {
             let decoded = registry.decode(&self.decoder, &self.topic, partition, &batches, &offsets).await?;
             self.update(partition, decoded)?;
+            if unread.len() == 1 {
+                self.index.prune();
+            }
         }
+        self.index.prune();
         self.progress = Some((id, unread));
         Ok(())
     }

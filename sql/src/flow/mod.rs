@@ -10,11 +10,12 @@ mod grouping;
 mod joining;
 mod lookup;
 mod node;
+mod ordering;
 mod ranking;
 mod steps;
 
 use crate::registry::Registry;
-use crate::table::Table;
+use crate::table::{Keeps, Table};
 use crate::topic;
 use anyhow::{Result, anyhow, bail};
 use base::{Clock as _, SystemClock};
@@ -25,7 +26,7 @@ pub(crate) use compiler::Properties;
 use feed::Feed;
 use node::{Node, Pass, Scan};
 use rows::state::Changelog;
-use rows::{Fault, Origins, Rows};
+use rows::{Fault, Origins, Rows, Scope};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use steps::{Evaluated, Step};
@@ -69,7 +70,10 @@ pub(crate) struct Settings {
     pub(crate) takes_updates: bool,
     pub(crate) delay_ms: i64,
     pub(crate) idle_timeout: Duration,
-    pub(crate) closes_when_idle: bool,
+    /// By default, only if the query has no windows and no join of streams.
+    pub(crate) closes_when_idle: Option<bool>,
+    /// Whether deduplication waits for the watermark. Jobs before version 3 take the first row that arrives.
+    pub(crate) reorders: bool,
     pub(crate) max_clock_skew_ms: i64,
     pub(crate) state_ttl_ms: i64,
 }
@@ -84,7 +88,8 @@ impl Default for Settings {
             delay_ms: 5000,
             // Twice the default request.timeout.ms of producers.
             idle_timeout: Duration::from_secs(60),
-            closes_when_idle: false,
+            closes_when_idle: None,
+            reorders: true,
             max_clock_skew_ms: 600_000,
             state_ttl_ms: 7 * 86_400_000,
         }
@@ -93,6 +98,11 @@ impl Default for Settings {
 
 fn unsupported(construct: impl std::fmt::Display) -> anyhow::Error {
     anyhow!("a continuous query does not support {construct}; use Flink for this query")
+}
+
+/// The error for a construct that can be written in another way.
+fn rewritable(construct: &str, advice: &str) -> anyhow::Error {
+    anyhow!("a continuous query does not support {construct}; {advice}")
 }
 
 pub(crate) fn now_ms() -> i64 {
@@ -125,7 +135,7 @@ impl Rejected {
 #[derive(Default)]
 pub(crate) struct Output {
     pub(crate) rows: Vec<Rows>,
-    /// The keys of changed groups that have no row, because HAVING rejects it or it cannot be computed.
+    /// The keys of changed groups that have no row, because they are empty, HAVING rejects it or it cannot be computed.
     pub(crate) deleted: Vec<Vec<u8>>,
     pub(crate) records: u64,
     pub(crate) bad: Rejected,
@@ -172,6 +182,10 @@ impl Flow {
         if properties.combines_records && settings.tombstones == Tombstones::Keep {
             settings.tombstones = Tombstones::Row;
         }
+        if properties.aggregates_table {
+            settings.tombstones = Tombstones::Skip;
+        }
+        settings.closes_when_idle.get_or_insert(!properties.has_windows);
         let (mut inputs, mut timed) = (Vec::<Table>::new(), BTreeMap::new());
         for scan in root.stages().into_iter().filter_map(|it| it.0) {
             let input = inputs.iter().position(|it| it.topic == scan.table.topic).unwrap_or(inputs.len());
@@ -239,9 +253,14 @@ impl Flow {
             let (mut output, mut times, end) = (Output::default(), Vec::new(), offsets.end);
             for (scan, steps) in self.root.stages() {
                 let Some(scan) = scan.filter(|it| it.table.topic == *name) else { continue };
-                let decoded =
+                let mut decoded =
                     self.registry.decode(&scan.decoder, name, partition, &fetched.batches, &offsets).await?;
                 let rows = Rows::new(decoded.rows, decoded.origins);
+                if scan.table.keeps == Keeps::Table {
+                    // A znode without data is a row of NULLs.
+                    decoded.faults.retain(|it| it.scope != Scope::Blank);
+                    scan.records = Some((partition, rows.origins.clone()));
+                }
                 let result = evaluate(scan, steps, &rows, &decoded.faults, settings)?;
                 for (id, failure) in result.failures {
                     let offset = rows.origins.offsets[id as usize];
@@ -267,7 +286,8 @@ impl Flow {
             }
         };
         let (now, watermark) = (now_ms(), self.watermark());
-        let mut pass = Pass { settings, now, watermark, flush: None, times, output: &mut output };
+        let mut pass =
+            Pass { settings, now, watermark, flush: None, settled: i64::MIN, times, output: &mut output };
         pass.output.rows = self.root.pull(&mut pass)?;
         if let Some(clock) = &mut self.clock {
             pass.times.iter().for_each(|(scan, times)| clock.observe((input, partition), *scan, times, now));
@@ -293,18 +313,30 @@ impl Flow {
             changelog(CLOCK_KEY, Some(&state));
         }
         let flush = Some((self.watermark(), changelog));
-        let mut pass =
-            Pass { settings: &self.settings, now, watermark, flush, times: Vec::new(), output: &mut output };
+        let settled = match feed.positions().len() {
+            1 => now,
+            _ => feed.complete_until().map_or(i64::MIN, |time| time.saturating_sub(self.settings.delay_ms)),
+        };
+        let mut pass = Pass {
+            settings: &self.settings,
+            now,
+            watermark,
+            flush,
+            settled,
+            times: Vec::new(),
+            output: &mut output,
+        };
         output.rows = self.root.pull(&mut pass)?;
         Ok(output)
     }
 
-    /// What its first open window waits for.
+    /// What its first open window or held row waits for.
     pub(crate) fn awaited(&self, feed: &Feed) -> Option<String> {
         Some(self.clock.as_ref()?.awaited(
             self.root.pending(i64::MIN).deadlines.into_iter().min()?,
             feed,
             now_ms(),
+            if self.properties.has_windows { "close a window" } else { "release the rows that it holds" },
         ))
     }
 }

@@ -6,9 +6,12 @@ use super::{Output, Settings};
 use crate::table::Table;
 use anyhow::Result;
 use datafusion::arrow::array::ArrayRef;
-use rows::state::{Changelog, Deduplicate, Groups, JoinBuffer, Pending, Sessions, TopN};
-use rows::{Decoder, Rows};
+use rows::state::{
+    Changelog, Deduplicate, Groups, JoinBuffer, Lag, Pending, Reorder, Sessions, TableGroups, TopN,
+};
+use rows::{Decoder, Origins, Rows};
 use std::collections::HashSet;
+use std::rc::Rc;
 
 /// How many rows an operator takes at a time.
 const CHUNK_ROWS: usize = 2048;
@@ -31,6 +34,8 @@ pub(super) struct Scan {
     pub(super) decoder: Decoder,
     /// The rows of the current fetch, after the node's steps.
     pub(super) pending: Vec<Rows>,
+    /// For a table, the partition and all records of the current fetch. One without rows deletes those of its key.
+    pub(super) records: Option<(i32, Rc<Origins>)>,
 }
 
 pub(super) struct Stateful {
@@ -49,6 +54,9 @@ pub(super) enum Operator {
     Sessions(Sessions),
     TopN(TopN),
     Deduplicate(Deduplicate),
+    TableGroups(TableGroups),
+    Reorder(Reorder),
+    Lag(Lag),
     /// With the filters of the join condition.
     Join(JoinBuffer, Vec<Step>),
 }
@@ -60,6 +68,8 @@ pub(super) struct Pass<'a, 'b> {
     pub(super) watermark: i64,
     /// In a flush, the new watermark and the receiver of the changed state.
     pub(super) flush: Option<(i64, &'a mut Changelog<'b>)>,
+    /// A wall-clock time. No partition has an unread record that is older than a tombstone which was read before it.
+    pub(super) settled: i64,
     /// The event times that were seen, by scan.
     pub(super) times: Vec<(usize, ArrayRef)>,
     pub(super) output: &'a mut Output,
@@ -87,6 +97,9 @@ impl Node {
             Operator::Sessions(it) => it.restore(key, value),
             Operator::TopN(it) => it.restore(key, value),
             Operator::Deduplicate(it) => it.restore(key, value),
+            Operator::TableGroups(it) => it.restore(key, value),
+            Operator::Reorder(it) => it.restore(key, value),
+            Operator::Lag(it) => it.restore(key, value),
             Operator::Join(it, _) => it.restore(key, value),
         })
     }
@@ -100,7 +113,8 @@ impl Node {
             Operator::Sessions(it) => it.pending(own_limit),
             Operator::TopN(it) => it.pending(own_limit),
             Operator::Join(it, _) => it.pending(own_limit),
-            Operator::Deduplicate(_) => Pending::default(),
+            Operator::Reorder(it) => it.pending(own_limit),
+            Operator::Deduplicate(_) | Operator::TableGroups(_) | Operator::Lag(_) => Pending::default(),
         };
         all.deadlines.iter_mut().for_each(|time| *time = time.saturating_sub(it.offset_ms));
         for input in it.inputs.iter().map(|input| input.pending(limit)) {
@@ -138,7 +152,16 @@ impl Stateful {
     fn pull(&mut self, pass: &mut Pass<'_, '_>) -> Result<Vec<Rows>> {
         let mut results = Vec::new();
         for side in 0..self.inputs.len() {
-            for rows in self.inputs[side].pull(pass)? {
+            let batches = self.inputs[side].pull(pass)?;
+            if let (Operator::TableGroups(groups), Source::Scan(scan)) =
+                (&mut self.operator, &mut self.inputs[side].source)
+            {
+                if let Some((partition, records)) = scan.records.take() {
+                    groups.update(partition, &records, &batches, pass.now)?;
+                }
+                continue;
+            }
+            for rows in batches {
                 for start in (0..rows.count()).step_by(CHUNK_ROWS) {
                     let chunk = rows.slice(start..rows.count().min(start + CHUNK_ROWS));
                     for row in self.add(side, &chunk, pass, &mut results)? {
@@ -162,6 +185,13 @@ impl Stateful {
             Operator::TopN(it) => results.push(it.flush(watermark, changelog)?),
             Operator::Join(it, _) => results.push(it.flush(watermark, changelog)?),
             Operator::Deduplicate(it) => it.flush(pass.now - pass.settings.state_ttl_ms, changelog),
+            Operator::Lag(it) => it.flush(pass.now - pass.settings.state_ttl_ms, changelog),
+            Operator::Reorder(it) => results.push(it.flush(watermark, changelog)?),
+            Operator::TableGroups(it) => {
+                let (changed, emptied) = it.flush(pass.settled, pass.now, changelog)?;
+                results.push(changed);
+                pass.output.deleted.extend(emptied);
+            }
         }
         Ok(results)
     }
@@ -175,13 +205,23 @@ impl Stateful {
         results: &mut Vec<Rows>,
     ) -> Result<Vec<u32>> {
         let watermark = pass.watermark.saturating_add(self.offset_ms);
+        let passes_tombstones = pass.settings.tombstones == super::Tombstones::Keep;
         Ok(match &mut self.operator {
             Operator::Groups(it) => it.add(rows, watermark)?,
             Operator::Sessions(it) => it.add(rows, watermark)?,
             Operator::TopN(it) => it.add(rows, watermark)?,
+            Operator::TableGroups(_) => unreachable!("its input is the scan of a table"),
+            Operator::Reorder(it) => {
+                results.push(it.add(rows, watermark, passes_tombstones)?);
+                Vec::new()
+            }
             Operator::Deduplicate(it) => {
-                let (passed, late) =
-                    it.add(rows, pass.now, pass.settings.tombstones == super::Tombstones::Keep)?;
+                let (passed, late) = it.add(rows, pass.now, passes_tombstones)?;
+                results.push(passed);
+                late
+            }
+            Operator::Lag(it) => {
+                let (passed, late) = it.add(rows, pass.now)?;
                 results.push(passed);
                 late
             }

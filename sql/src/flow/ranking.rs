@@ -1,6 +1,7 @@
 //! Compiles DISTINCT, and `row_number()` with an upper bound.
 use super::compiler::{Branch, Compiler, Lineage, columns, types};
 use super::node::Operator;
+use super::ordering::Ordering;
 use super::steps::Step;
 use super::unsupported;
 use anyhow::{Result, ensure};
@@ -20,11 +21,11 @@ pub(super) fn limit(condition: &Expr) -> Option<(String, i64)> {
     matches!(it.op, Eq | Lt | LtEq).then(|| (column.name.clone(), bound.saturating_sub((it.op == Lt).into())))
 }
 
-fn directions(order: &[SortExpr]) -> Vec<Order> {
+pub(super) fn directions(order: &[SortExpr]) -> Vec<Order> {
     order.iter().map(|it| Order { ascends: it.asc, nulls_first: it.nulls_first }).collect()
 }
 
-fn arguments(keys: &[Expr], order: &[SortExpr], schema: &DFSchema) -> Vec<Expr> {
+pub(super) fn arguments(keys: &[Expr], order: &[SortExpr], schema: &DFSchema) -> Vec<Expr> {
     keys.iter().chain(order.iter().map(|it| &it.expr)).cloned().chain(columns(schema)).collect()
 }
 
@@ -45,14 +46,14 @@ impl Compiler<'_> {
         let (lineage, scan, arguments) =
             (input.lineage.clone(), input.scan, self.stored(&arguments(keys, order, schema), schema)?);
         let operator = Operator::Deduplicate(Deduplicate::new(keys.len(), directions(order)));
-        self.properties.deduplicates = true;
+        self.properties.remembers_keys = true;
         Ok(Branch { node: self.stateful(operator, vec![(input, arguments)], None, false), lineage, scan })
     }
 
     pub(super) fn rank(&mut self, plan: &Window) -> Result<Branch> {
         let refusal = || {
             unsupported(format!(
-                "OVER, except for one row_number() that a condition limits to at most {RANKS_MAX}"
+                "OVER, except for lag() and one row_number() that a condition limits to at most {RANKS_MAX}"
             ))
         };
         let [expr] = &plan.window_expr[..] else { return Err(refusal()) };
@@ -72,6 +73,10 @@ impl Compiler<'_> {
                     "keeping the last or the top rows, except as the result of CREATE TABLE or per window with EMIT FINAL"
                 )
             );
+            let input = match self.ordering {
+                Ordering::Arrival => input,
+                _ => self.reorder(input, keys, order, schema)?.unwrap_or_else(|unordered| unordered),
+            };
             let mut branch = self.deduplicate(input, keys, order, schema)?;
             branch
                 .node

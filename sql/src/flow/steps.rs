@@ -28,6 +28,8 @@ pub(super) enum Step {
     Project(Vec<Expression>),
     /// Sets the event time of the rows.
     Time(Expression),
+    /// Sets it from a sort key, which need not be a time.
+    SortTime(Expression),
     /// Replaces array columns with their elements.
     Unnest(Vec<usize>, UnnestOptions),
     Lookup(Box<Lookup>),
@@ -67,6 +69,10 @@ impl Step {
             Step::Filter(condition) => Ok(rows.filter(&condition.mask(rows)?)?),
             Step::Project(expressions) => project(expressions, rows),
             Step::Time(time) => Ok(Rows { times: Some(time.evaluate(rows)?), ..rows.clone() }),
+            Step::SortTime(key) => {
+                let times = rows::state::sort_times(&key.evaluate(rows)?, rows, super::now_ms())?;
+                Ok(Rows { times: Some(times), ..rows.clone() })
+            }
             Step::Unnest(arrays, options) => {
                 unnest(rows, arrays, options.preserve_nulls(), options.expand_empty_as_null())
             }
@@ -91,7 +97,7 @@ impl Step {
             Step::Filter(it) => {
                 Ok(attempt(rows, it.reads(unknown), || self.apply(rows))?.unwrap_or_else(|| rows.clone()))
             }
-            Step::Time(_) => Ok(rows.clone()),
+            Step::Time(_) | Step::SortTime(_) => Ok(rows.clone()),
             Step::Project(expressions) => {
                 let (inputs, mut columns) = (std::mem::take(unknown), Vec::new());
                 for (index, it) in expressions.iter().enumerate() {
@@ -244,7 +250,7 @@ pub(super) fn select(rows: &Rows, is_selected: impl Fn(u32) -> bool) -> Result<R
     Ok(rows.filter(&BooleanArray::from_unary(&rows.ids, is_selected))?)
 }
 
-/// Combines batches of the same records in the order of those records. Event times are dropped.
+/// Combines batches of the same records in the order of those records.
 pub(super) fn merge(batches: Vec<Rows>) -> Result<Vec<Rows>> {
     let [first, _, ..] = &batches[..] else { return Ok(batches) };
     let column = |index| concat(&batches.iter().map(|it| &**it.data.column(index)).collect::<Vec<_>>());
@@ -253,5 +259,10 @@ pub(super) fn merge(batches: Vec<Rows>) -> Result<Vec<Rows>> {
         rows::nameless((0..first.data.num_columns()).map(column).collect::<Result<_, _>>()?, ids.len())?;
     let mut order: Vec<u32> = (0..ids.len() as u32).collect();
     order.sort_by_key(|row| ids.value(*row as usize));
-    Ok(vec![Rows { data, ids, origins: first.origins.clone(), times: None }.take(order)?])
+    let times = batches.iter().find_map(|it| it.times.as_ref()).map(|any| {
+        let of_batch =
+            |it: &Rows| it.times.clone().unwrap_or_else(|| new_null_array(any.data_type(), it.count()));
+        concat(&batches.iter().map(of_batch).collect::<Vec<_>>().iter().map(|it| &**it).collect::<Vec<_>>())
+    });
+    Ok(vec![Rows { data, ids, origins: first.origins.clone(), times: times.transpose()? }.take(order)?])
 }

@@ -39,21 +39,33 @@ pub(crate) struct Job {
     output: Option<Output>,
 }
 
-/// The version of new jobs. A job keeps its version, and so the format of its output and state.
-const VERSION: u32 = 2;
+/// The highest job version. A job keeps its version, and so the format of its output and state. A new job gets version 2 if it needs
+/// nothing newer, so that older workers can run it.
+const VERSION: u32 = 3;
 
-/// The output of a planned job. A worker that knows only version 1 cannot parse the versioned form, so it never runs such a job.
+/// The output of a planned job. Older programs cannot parse the form of a newer version, so they neither run nor rewrite such a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 enum Output {
-    Versioned { version: u32, table: Table },
+    Current { version: u32, relation: Table },
+    Second { version: u32, table: Table },
     Legacy(Table),
 }
 
 impl Job {
     /// How its output topic is read, once it has been planned.
     pub(crate) fn output(&self) -> Option<&Table> {
-        self.output.as_ref().map(|(Output::Versioned { table, .. } | Output::Legacy(table))| table)
+        let (Output::Current { relation: table, .. } | Output::Second { table, .. } | Output::Legacy(table)) =
+            self.output.as_ref()?;
+        Some(table)
+    }
+
+    /// Its version, once it has been planned.
+    fn version(&self) -> Option<u32> {
+        Some(match self.output.as_ref()? {
+            Output::Current { version, .. } | Output::Second { version, .. } => *version,
+            Output::Legacy(_) => 1,
+        })
     }
 
     /// Prepares to replace another job. With an unchanged SELECT it keeps that job's version, and the inferred types on which its
@@ -68,11 +80,17 @@ impl Job {
             Ok(Statement::Create(Creation { query: Some(query), .. })) => Some(query.wording),
             _ => None,
         };
-        if wording(self) == wording(former)
-            && (is_stateful || matches!(former.output, Some(Output::Legacy(_))))
-        {
+        if wording(self) != wording(former) {
+            return Ok(());
+        }
+        let keeps_version = is_stateful || former.version() == Some(1);
+        if keeps_version {
             self.output.clone_from(&former.output);
-            for (name, table) in &former.tables {
+        }
+        for (name, table) in &former.tables {
+            let writes_numbers =
+                matches!(table.layout.format, rows::Format::Framed { .. }) && !table.layout.converts_times;
+            if keeps_version || (writes_numbers && catalog.table(name).await?.layout.converts_times) {
                 self.tables
                     .insert(name.clone(), catalog.declared(name).await?.unwrap_or_else(|| table.clone()));
             }
@@ -121,11 +139,10 @@ impl Plan {
             bail!("a job is CREATE STREAM {name} AS SELECT ..., or the same with TABLE");
         };
         ensure!(named == name, "the statement creates {named}, but its znode is {name}; use the same name");
-        if let Some(Output::Versioned { version, .. }) = job.output {
-            ensure!(version == VERSION, "the job has version {version}; upgrade zoolog-sql");
-        }
-        let is_legacy = matches!(job.output, Some(Output::Legacy(_)));
-        let options = JobOptions::new(options, keeps, is_legacy)?;
+        let version = job.version().unwrap_or(VERSION);
+        ensure!(version <= VERSION, "the job has version {version}; upgrade zoolog-sql");
+        let is_legacy = version == 1;
+        let options = JobOptions::new(options, keeps, version)?;
         let star = match query.star() {
             Star::Alone
                 if options.is_csv || options.key.as_deref().is_some_and(|it| !OF_RECORD.contains(&it)) =>
@@ -162,10 +179,11 @@ impl Plan {
             output.topic
         );
         let table = output.clone();
-        job.output = Some(if is_legacy {
-            Output::Legacy(table)
-        } else {
-            Output::Versioned { version: VERSION, table }
+        let is_extended = properties.needs_version_3 || job.tables.values().any(|it| it.layout.is_extended());
+        job.output = Some(match job.version().unwrap_or(if is_extended { VERSION } else { 2 }) {
+            1 => Output::Legacy(table),
+            2 => Output::Second { version: 2, table },
+            version => Output::Current { version, relation: table },
         });
         let inputs: Vec<_> = flow.inputs.iter().map(|it| it.topic.clone()).collect();
         let is_stateful = !properties.state_types.is_empty();

@@ -21,7 +21,7 @@ pub(super) struct JobOptions {
 }
 
 impl JobOptions {
-    pub(super) fn new(mut options: Options, keeps: Keeps, is_legacy: bool) -> Result<JobOptions> {
+    pub(super) fn new(mut options: Options, keeps: Keeps, version: u32) -> Result<JobOptions> {
         let (written, defaults) = (options.clone(), Settings::default());
         let on_error = [
             ("stop", OnError::Stop),
@@ -38,14 +38,13 @@ impl JobOptions {
             max_clock_skew_ms: span("max_clock_skew")?.unwrap_or(defaults.max_clock_skew_ms),
             state_ttl_ms: span("state_ttl")?.unwrap_or(defaults.state_ttl_ms),
             on_error: options.choice("on_error", &on_error)?.unwrap_or(OnError::Stop),
-            tombstones: options.choice("tombstones", &tombstones)?.unwrap_or(if is_legacy {
+            tombstones: options.choice("tombstones", &tombstones)?.unwrap_or(if version == 1 {
                 Tombstones::Row
             } else {
                 Tombstones::Keep
             }),
-            closes_when_idle: options
-                .choice("on_idle", &[("wait", false), ("close", true)])?
-                .unwrap_or(false),
+            closes_when_idle: options.choice("on_idle", &[("wait", false), ("close", true)])?,
+            reorders: version >= 3,
             takes_updates: keeps == Keeps::Table,
         };
         ensure!(
@@ -72,13 +71,19 @@ impl JobOptions {
     pub(super) fn check(&self, flow: &Flow) -> Result<()> {
         for key in self.written.0.keys() {
             match &**key {
-                "on_late" | "state_ttl" if flow.properties.deduplicates => {}
+                "on_late" | "state_ttl" if flow.properties.remembers_keys => {}
+                "delay" if flow.properties.aggregates_table => {}
+                "tombstones" if flow.properties.aggregates_table => {
+                    bail!("a tombstone deletes a row of a table; omit the tombstones option")
+                }
                 "delay" | "idle_timeout" | "on_idle" | "on_late" | "max_clock_skew"
                     if !flow.has_watermark() =>
                 {
-                    bail!("{key} is for windows with GROUP BY window_start, and for joins of two streams")
+                    bail!(
+                        "{key} is for windows with GROUP BY window_start, joins of two streams, ordered deduplication and lag"
+                    )
                 }
-                "state_ttl" => bail!("state_ttl is for DISTINCT and deduplication"),
+                "state_ttl" => bail!("state_ttl is for DISTINCT, deduplication and lag"),
                 "tombstones" if flow.settings.tombstones != self.flow.tombstones => {
                     bail!("a job that combines records cannot keep tombstones; choose skip or row")
                 }

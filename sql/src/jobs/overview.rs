@@ -73,8 +73,14 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
 
 /// The offsets that a job has yet to read, and its counts.
 async fn progress(kafka: &Kafka, name: &str, job: &Job) -> Result<Option<(i64, Counts)>> {
-    let inputs: BTreeSet<_> =
-        job.tables.values().filter(|it| it.keeps == Keeps::Stream).map(|it| &it.topic).collect();
+    // A table has offsets only if it is aggregated, and then the job reads no stream.
+    let has_stream = job.tables.values().any(|it| it.keeps == Keeps::Stream);
+    let inputs: BTreeSet<_> = job
+        .tables
+        .values()
+        .filter(|it| it.keeps == Keeps::Stream || !has_stream)
+        .map(|it| &it.topic)
+        .collect();
     let committed = kafka
         .committed(&resources::group(name))
         .await

@@ -260,7 +260,7 @@ async fn restore(kafka: &Kafka, plan: &Plan, flow: &mut Flow) -> Result<bool> {
     for (partition, end) in kafka.offsets(&name, &[0], OffsetSpec::End, Isolation::Uncommitted).await? {
         spans.entry(partition).and_modify(|span| span.end = end);
     }
-    let (mut latest, mut identity) = (Latest::default(), None);
+    let (mut latest, mut identity) = (Latest::new(spans.len()), None);
     topic::read_latest(kafka, &name, &spans, &mut latest).await?;
     let restored = latest.each(|key, value| {
         if key == IDENTITY_KEY {

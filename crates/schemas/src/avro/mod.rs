@@ -8,12 +8,15 @@ mod print;
 
 use crate::json::Json;
 use crate::types::Expansion;
-use crate::{Error, Type};
+use crate::{Error, TimeEncoding, Type};
+use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(crate) struct Avro {
     nodes: Vec<Node>,
     root: usize,
+    /// The types that an annotation marks as times, by index.
+    times: BTreeMap<usize, TimeEncoding>,
     /// The index of the first type that is not from a dependency.
     first_own: usize,
     source: Json,
@@ -126,6 +129,7 @@ impl Avro {
                 Node::Boolean => Type::Boolean,
                 Node::Int { is_date: true } => Type::Date,
                 Node::Long { per_millisecond: Some(_) } => Type::Timestamp,
+                _ if self.times.contains_key(&node) => Type::Encoded(self.times[&node]),
                 Node::Int { .. } | Node::Long { .. } => Type::Integer,
                 Node::Float | Node::Double => Type::Double,
                 Node::String | Node::Enum { .. } => Type::String,
@@ -142,6 +146,7 @@ impl Avro {
                             name: it.name.clone(),
                             kind: inner(&it.node),
                             default: self.default_json(it),
+                            aliases: it.aliases.clone(),
                         })
                         .collect(),
                 ),

@@ -3,13 +3,14 @@ use super::{Avro, Decimal, Field, Name, Node, declared_name, full_name, split_na
 use crate::decimal::DIGITS_MAX;
 use crate::json::Json;
 use crate::limits::NAME_BYTES_MAX;
-use crate::{Dependency, Error, Result, ensure, error};
-use std::collections::{HashMap, HashSet};
+use crate::{Dependency, Error, Result, TimeEncoding, ensure, error};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 #[derive(Default)]
 struct Parser {
     nodes: Vec<Node>,
     named: HashMap<String, usize>,
+    times: BTreeMap<usize, TimeEncoding>,
     /// The index of the first type of the current document. Documents may repeat each other's types.
     first_own: usize,
     invalid_name: Option<Error>,
@@ -24,8 +25,8 @@ impl Avro {
         }
         let source = Json::parse(text)?;
         let root = parser.add(&source, "")?;
-        let Parser { nodes, first_own, invalid_name, .. } = parser;
-        Ok(Avro { nodes, root, first_own, source, invalid_name })
+        let Parser { nodes, times, first_own, invalid_name, .. } = parser;
+        Ok(Avro { nodes, root, times, first_own, source, invalid_name })
     }
 }
 
@@ -52,6 +53,10 @@ impl Parser {
                 ));
             }
         };
+        let time = ["connect.name", "logicalType"]
+            .into_iter()
+            .find_map(|key| TimeEncoding::named(json[key].as_str()?));
+        self.times.extend(time.map(|it| (self.nodes.len(), it)));
         self.nodes.push(node);
         Ok(self.nodes.len() - 1)
     }

@@ -168,6 +168,10 @@ impl<'a> Node<'a> {
     fn describe_own(self, expansion: &mut Expansion<*const Json>) -> Type {
         let json = self.json;
         let properties = json["properties"].ordered(false);
+        // Kafka Connect's converter writes the name of a semantic type as the title.
+        if let Some(encoding) = json["title"].as_str().and_then(crate::TimeEncoding::named) {
+            return Type::Encoded(encoding);
+        }
         match keywords::types(json) & !NULL {
             BOOLEAN => Type::Boolean,
             INTEGER => Type::Integer,
@@ -183,6 +187,7 @@ impl<'a> Node<'a> {
                             name: it.key.to_string(),
                             kind: self.with(&it.value).describe(expansion),
                             default: None,
+                            aliases: Vec::new(),
                         })
                         .collect(),
                 )

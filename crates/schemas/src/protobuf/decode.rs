@@ -248,6 +248,7 @@ fn describe_message(kind: &MessageDescriptor, expansion: &mut Expansion<String>)
                     name: it.name().to_owned(),
                     kind: describe_field(&it, expansion),
                     default: None,
+                    aliases: Vec::new(),
                 })
                 .collect(),
         ),

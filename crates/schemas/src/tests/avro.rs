@@ -156,7 +156,12 @@ fn values_survive_a_round_trip_through_apache_avro() {
         assert_eq!(decode(&schema, &written, Style::Columns), Ok(wrap(column.unwrap_or(value))));
         assert_eq!(
             schema.describe(None),
-            Type::Record(vec![crate::Field { name: "a".into(), kind: described, default: None }])
+            Type::Record(vec![crate::Field {
+                name: "a".into(),
+                kind: described,
+                default: None,
+                aliases: Vec::new()
+            }])
         );
     }
 }
@@ -173,4 +178,12 @@ fn encoding_applies_defaults_and_loses_nothing() {
     for (kind, value) in [("'int'", "{'a':2147483648}"), (decimal, "{'a':0.001}"), (decimal, "{'a':10}")] {
         assert!(encode(kind, value).expect_err(value).starts_with("a: expected"));
     }
+}
+
+#[test]
+fn aliases_and_annotated_times_are_described() {
+    let kind = "['null',{'type':'long','connect.name':'io.debezium.time.MicroTimestamp'}],'aliases':['b']";
+    let Type::Record(fields) = parse(Avro, &field(kind)).describe(None) else { panic!("not a record") };
+    assert_eq!(fields[0].kind, Type::Encoded(crate::TimeEncoding::SinceEpoch(1_000_000)));
+    assert_eq!(fields[0].aliases, ["b"]);
 }

@@ -154,7 +154,12 @@ fn values_encoded_by_prost_are_decoded() {
         assert_eq!(decode(&schema, &encoded, Style::Columns), Ok(wrap(column.unwrap_or(value))));
         assert_eq!(
             schema.describe(None),
-            Type::Record(vec![crate::Field { name: "a".into(), kind: described, default: None }])
+            Type::Record(vec![crate::Field {
+                name: "a".into(),
+                kind: described,
+                default: None,
+                aliases: Vec::new()
+            }])
         );
     }
 }

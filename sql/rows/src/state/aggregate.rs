@@ -1,6 +1,6 @@
 //! Aggregate functions and their accumulators.
 use super::cell::Cell;
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 
 /// An aggregate function. Its input columns are a condition, a value, and one column for each [`Order`].
 #[derive(Clone, Debug)]
@@ -105,4 +105,23 @@ pub(super) fn compare(order: &[Order], one: &[Cell], other: &[Cell]) -> Ordering
         if ascends { one.cmp(other) } else { other.cmp(one) }
     });
     by_column.find(|it| it.is_ne()).unwrap_or(Ordering::Equal)
+}
+
+/// The value of one sort column, ordered as [`compare`] orders it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Sorted {
+    NullFirst,
+    Ascending(Cell),
+    Descending(Reverse<Cell>),
+    NullLast,
+}
+
+pub(super) fn sort_key(order: &[Order], position: &[Cell]) -> Vec<Sorted> {
+    let sorted = |(order, cell): (&Order, &Cell)| match cell {
+        Cell::Null if order.nulls_first => Sorted::NullFirst,
+        Cell::Null => Sorted::NullLast,
+        _ if order.ascends => Sorted::Ascending(cell.clone()),
+        _ => Sorted::Descending(Reverse(cell.clone())),
+    };
+    order.iter().zip(position).map(sorted).collect()
 }

@@ -123,6 +123,11 @@ impl Cell {
         small().or_else(double).or_else(wide).unwrap_or(Cell::Null)
     }
 
+    /// The negative of an integer or a decimal.
+    pub(super) fn negated(&self) -> Cell {
+        self.as_wide().and_then(i256::checked_neg).map_or(Cell::Null, Cell::wide)
+    }
+
     /// The values of a column.
     pub(super) fn all_of(array: &dyn Array) -> Result<Vec<Cell>, ArrowError> {
         fn cells<T>(values: impl IntoIterator<Item = Option<T>>, make: impl Fn(T) -> Cell) -> Vec<Cell> {

@@ -3,11 +3,12 @@
 //! Invariants: a change costs time for that record only; a NULL key matches nothing.
 use super::cell::Cell;
 use super::store::{FastMap, Key};
+use crate::latest::Versions;
 use crate::{Origins, Rows};
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The join key, and a number that distinguishes the rows with that key.
 type RowId = (Key, u64);
@@ -17,8 +18,12 @@ pub struct Index {
     types: Vec<DataType>,
     /// A row, or the reason why its record is invalid.
     rows: BTreeMap<RowId, Result<Vec<Cell>, String>>,
-    /// The rows of each partition and record key.
-    records: FastMap<(i32, Box<[u8]>), Vec<RowId>>,
+    /// The rows of each record key.
+    records: FastMap<Box<[u8]>, Versions<Vec<RowId>>>,
+    /// The numbers of the rows whose key has a later record in another partition.
+    superseded: BTreeSet<u64>,
+    /// The keys that may have no rows any more.
+    changed: Vec<Box<[u8]>>,
     next_id: u64,
 }
 
@@ -35,7 +40,14 @@ pub struct Matches {
 impl Index {
     /// An empty table with columns of these types.
     pub fn new(types: Vec<DataType>) -> Index {
-        Index { types, rows: BTreeMap::new(), records: FastMap::default(), next_id: 0 }
+        Index {
+            types,
+            rows: BTreeMap::new(),
+            records: FastMap::default(),
+            superseded: BTreeSet::new(),
+            changed: Vec::new(),
+            next_id: 0,
+        }
     }
 
     /// The types of the columns.
@@ -52,14 +64,42 @@ impl Index {
                 crate::latest::warn_of_missing_key();
                 continue;
             };
-            for row in self.records.remove(&(partition, key.into())).unwrap_or_default() {
+            latest.insert(key, id);
+        }
+        let mut ids = Vec::new();
+        for (key, id) in latest {
+            let (record, versions) = (records.get(id), self.records.entry(key.into()).or_default());
+            for row in versions.put(key, partition, record.timestamp, Vec::new()).unwrap_or_default() {
+                self.superseded.remove(&row.1);
                 self.rows.remove(&row);
             }
-            latest.insert(key, (!record.is_tombstone).then_some(id));
+            for (age, (_, rows)) in versions.iter().rev().enumerate() {
+                for (_, number) in rows {
+                    match age {
+                        0 => self.superseded.remove(number),
+                        _ => self.superseded.insert(*number),
+                    };
+                }
+            }
+            self.changed.push(key.into());
+            ids.extend((!record.is_tombstone).then_some(id));
         }
-        let mut ids: Vec<u32> = latest.into_values().flatten().collect();
         ids.sort_unstable();
         ids
+    }
+
+    /// Forgets the keys without current rows. Until all partitions have been read, such a key may have to hide an older record.
+    pub fn prune(&mut self) {
+        for key in std::mem::take(&mut self.changed) {
+            if self.records.get(&key).and_then(Versions::current).is_some_and(|(_, rows)| rows.is_empty())
+                && let Some(versions) = self.records.remove(&key)
+            {
+                for row in versions.iter().flat_map(|(_, rows)| rows) {
+                    self.superseded.remove(&row.1);
+                    self.rows.remove(row);
+                }
+            }
+        }
     }
 
     /// Adds rows: the join keys, then the columns. With `fault`, a stream row that matches one of them fails for that reason.
@@ -69,14 +109,16 @@ impl Index {
     pub fn insert(&mut self, partition: i32, rows: &Rows, fault: Option<&str>) -> Result<(), ArrowError> {
         Cell::each_row(&rows.data, |row, cells| {
             let (key, cells) = cells.split_at(cells.len() - self.types.len());
-            if let Some(record) =
-                rows.origins.get(rows.ids.value(row)).key.filter(|_| !key.contains(&Cell::Null))
-            {
+            let record = rows.origins.get(rows.ids.value(row)).key.filter(|_| !key.contains(&Cell::Null));
+            if let Some(versions) = record.and_then(|it| self.records.get_mut(it)) {
                 let id = (Key::from(key), self.next_id);
-                self.records
-                    .entry((partition, record.into()))
-                    .or_insert_with(|| Vec::with_capacity(1))
-                    .push(id.clone());
+                if versions.current().is_some_and(|(current, _)| current != partition) {
+                    self.superseded.insert(id.1);
+                }
+                if let Some(ids) = versions.get_mut(partition) {
+                    ids.reserve_exact(usize::from(ids.is_empty()));
+                    ids.push(id.clone());
+                }
                 self.rows
                     .insert(id, fault.map_or_else(|| Ok(cells.to_vec()), |reason| Err(reason.to_owned())));
                 self.next_id += 1;
@@ -92,7 +134,8 @@ impl Index {
         let (mut indices, mut found) = (Vec::new(), Vec::new());
         Cell::each_row(keys, |index, key| {
             let key = Key::from(&*key);
-            for (_, row) in self.rows.range((key.clone(), 0)..).take_while(|(id, _)| id.0 == key) {
+            let rows = self.rows.range((key.clone(), 0)..).take_while(|(id, _)| id.0 == key);
+            for (_, row) in rows.filter(|(id, _)| !self.superseded.contains(&id.1)) {
                 indices.push(index as u32);
                 found.push(row.as_ref());
             }

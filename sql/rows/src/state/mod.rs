@@ -7,18 +7,25 @@ mod cell;
 mod groups;
 mod index;
 mod join;
+mod lag;
 mod rank;
+mod reorder;
+mod retraction;
 mod sessions;
 mod store;
+mod table_groups;
 
 pub use aggregate::{Function, Order};
 pub use cell::is_storable;
 pub use groups::Groups;
 pub use index::{Index, Matches};
 pub use join::{JoinBuffer, JoinSide};
+pub use lag::{Lag, LagCall};
 pub use rank::{Deduplicate, TopN};
+pub use reorder::{Reorder, sort_times};
 pub use sessions::Sessions;
 pub use store::{Changelog, Pending};
+pub use table_groups::TableGroups;
 
 use crate::{Objects, Origin, Origins, Rows, json, nameless, variant};
 use arrow::array::ArrayRef;

@@ -93,6 +93,24 @@ impl<V: Serialize + DeserializeOwned> Store<V> {
         change(&mut slot.value)
     }
 
+    pub(super) fn remove(&mut self, key: &[Cell]) -> Option<V> {
+        let slot = self.slots.remove(key)?;
+        self.deleted.extend(slot.is_saved.then_some(slot.key));
+        Some(slot.value)
+    }
+
+    /// Gives the entries that are due at `time` the deadline that their current value has, which may be later.
+    pub(super) fn postpone(&mut self, time: i64, deadline: impl Fn(&V) -> i64) {
+        let due: Vec<Key> = self.timers.range(..=time).flat_map(|(_, keys)| keys).cloned().collect();
+        for key in due {
+            let Some(slot) = self.slots.get_mut(&key).filter(|it| it.deadline <= time) else { continue };
+            slot.deadline = deadline(&slot.value);
+            if time < slot.deadline && slot.deadline < NEVER {
+                self.timers.entry(slot.deadline).or_default().push(key);
+            }
+        }
+    }
+
     /// The entries that changed since the last checkpoint.
     pub(super) fn changed(&self) -> impl Iterator<Item = (&Key, &V)> {
         self.changed.iter().filter_map(|key| Some((key, self.get(key)?)))
