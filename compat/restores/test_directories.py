@@ -51,10 +51,10 @@ def test_the_new_timeline_wins_if_other_nodes_start_first(site, order):
 @pytest.mark.parametrize("order", orders(fast=(1, 2, 3)))
 def test_a_restore_without_a_new_timeline_converges_and_reports_what_it_loses(site, order):
     back_up_in_turn(site)
-    site.start_in_order(order, majority, lambda: site.write("after"))
+    site.start_in_order(order, majority, lambda: site.write_znode("after"))
     site.converge()
     assert site.znodes() >= {"first", "before-1", "after"}
-    assert site.records()[-2:] == ["after", "last"]
+    assert site.records()[-1] == "last"
     if order[-1] == 3:
         assert "before-3" not in site.znodes()
         assert (3, *SET_ASIDE) in site.problems()

@@ -126,7 +126,7 @@ def save_snapshot(site):
     file, admin = site.backups / "tree.snapshot", ("--admin", f"127.0.0.1:{port}")
     saved = site.zoolog(1).json("snapshot", "save", file, *admin)
     site.write("second")
-    return file, saved["last_zxid"], admin
+    return file, saved["zxid"], admin
 
 
 @pytest.mark.long
@@ -148,10 +148,10 @@ def test_the_cluster_starts_from_a_snapshot_file(site, order):
     for node in site.cluster.nodes.values():
         node.settings["dataDir"] = node.folder / "znodes"
         shutil.rmtree(node.data / "__znodes-0")
-    directory = site.cluster.nodes[order[0]].folder / "znodes/version-2"
-    directory.mkdir(parents=True)
-    shutil.copy(file, directory / f"snapshot.{zxid.removeprefix('0x')}")
+        (node.folder / "znodes/version-2").mkdir(parents=True)
+        shutil.copy(file, node.folder / f"znodes/version-2/snapshot.{zxid.removeprefix('0x')}")
     site.start_in_order(order, lambda running: len(running) == 3, lambda: site.write_znode("after"))
     site.converge()
     assert (site.znodes(), site.records()) == ({"first", "after", "last"}, ["first", "second", "last"])
     assert_advanced(used, site.numbers())
+    site.zoolog()("status", "--wait")
