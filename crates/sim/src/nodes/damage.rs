@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 pub(super) const ZNODES: &str = "__znodes-0";
 /// Where a node notes what it has flushed.
 const FLUSHED_MARK: &str = ".zoolog_flushed";
+/// Where it notes what is committed.
+pub(super) const COMMITTED_MARK: &str = ".zoolog_committed";
 /// That a node lost what it had flushed.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
 /// The parts of a batch: base offset, its lowest byte, length, leader epoch, the rest of the header, records. The CRC omits the first four.
@@ -25,9 +27,10 @@ pub(super) struct Place {
     pub(super) end_offset: i64,
 }
 
-/// The files of a folder with this ending.
-fn files<'a>(medium: &'a Medium, folder: &str, ending: &str) -> Vec<(PathBuf, &'a [u8])> {
-    let listed = medium.list(&Path::new(DATA).join(folder)).into_iter();
+/// The files of a directory with this extension, without those in its subdirectories.
+pub(super) fn files<'a>(medium: &'a Medium, folder: &str, ending: &str) -> Vec<(PathBuf, &'a [u8])> {
+    let dir = Path::new(DATA).join(folder);
+    let listed = medium.list(&dir).into_iter().filter(|(path, _)| path.parent() == Some(&dir));
     listed.filter(|(path, _)| path.extension().is_some_and(|found| found == ending)).collect()
 }
 
@@ -49,6 +52,12 @@ pub(super) fn batches(path: &Path, content: &[u8]) -> (Vec<Place>, bool) {
 pub(super) fn noted(medium: &Medium) -> i64 {
     let mark = Path::new(DATA).join(ZNODES).join(FLUSHED_MARK);
     std::str::from_utf8(medium.flushed(&mark)).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+}
+
+/// Up to where a node has noted that its znode log is committed.
+pub(super) fn committed_end(medium: &Medium) -> i64 {
+    let note = medium.list(&Path::new(DATA).join(ZNODES).join(COMMITTED_MARK)).pop();
+    note.and_then(|(_, note)| std::str::from_utf8(note).ok()?.split_once(' ')?.0.parse().ok()).unwrap_or(0)
 }
 
 /// Whether a node knows that it lost something of its znode log, and has not got it again.
@@ -75,7 +84,7 @@ pub(super) fn agreed_end(one: &Medium, other: &Medium, folder: &str) -> i64 {
 }
 
 /// What the log in a folder would consist of if the power went now, by base offset.
-fn flushed_batches(medium: &Medium, folder: &str) -> BTreeMap<i64, Batch> {
+pub(super) fn flushed_batches(medium: &Medium, folder: &str) -> BTreeMap<i64, Batch> {
     let files = files(medium, folder, "log").into_iter();
     let batches = files.flat_map(|(path, _)| {
         let flushed = Bytes::copy_from_slice(medium.flushed(&path));

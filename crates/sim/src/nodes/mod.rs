@@ -22,6 +22,7 @@ mod remote_history;
 mod run;
 mod scenario;
 mod trace;
+mod writer;
 mod zk;
 
 pub use mutant::Mutant;

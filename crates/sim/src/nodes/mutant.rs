@@ -2,17 +2,20 @@
 //! production; a bug is something that another one does beside it in its process ([`Mutant::haunt`], [`Mutant::haunt_broker`]), or a
 //! change of what passes between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
 //! [`Mutant::twist_response`], [`Tamper`]) or its bucket.
+use super::damage::{COMMITTED_MARK, ZNODES};
 use super::kafka::{ACCEPT, RELEASE, twist_verdicts};
 use super::network::Packet;
+use super::node::DATA;
 use super::scenario::Scenario;
 use super::zk::{Body, ServerMessage};
-use base::Mutex;
+use base::{Disk, Mutex};
 use bytes::Bytes;
 use controller::{ClusterLevel, Controller, IsrChange, Lease};
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use kafka_wire::{ErrorCode, Request, Response};
 use remote::{SegmentMetadata, decode_document, encode_document};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 /// How often what was planted beside a node acts.
@@ -77,11 +80,15 @@ pub enum Mutant {
     DeletionByBaseOffset,
     /// The objects of failed uploads are never deleted.
     NoSweep,
+    /// Znode logs are compared only by epoch and offset.
+    ForkUnnoticed,
+    /// A restart forgets which entries of the znode log were committed.
+    CommittedOffsetForgotten,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 28] = [
+    pub const ALL: [Mutant; 30] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -110,6 +117,8 @@ impl Mutant {
         Mutant::OutOfRangeWhenBucketFails,
         Mutant::DeletionByBaseOffset,
         Mutant::NoSweep,
+        Mutant::ForkUnnoticed,
+        Mutant::CommittedOffsetForgotten,
     ];
 
     /// Its name on the command line.
@@ -143,6 +152,8 @@ impl Mutant {
             Mutant::OutOfRangeWhenBucketFails => "out-of-range-when-bucket-fails",
             Mutant::DeletionByBaseOffset => "deletion-by-base-offset",
             Mutant::NoSweep => "no-sweep",
+            Mutant::ForkUnnoticed => "fork-unnoticed",
+            Mutant::CommittedOffsetForgotten => "committed-offset-forgotten",
         }
     }
 
@@ -179,6 +190,7 @@ impl Mutant {
             | Mutant::OutOfRangeWhenBucketFails
             | Mutant::DeletionByBaseOffset
             | Mutant::NoSweep => Scenario::BucketOutage,
+            Mutant::ForkUnnoticed | Mutant::CommittedOffsetForgotten => Scenario::Rollback,
             _ => Scenario::Mixed,
         }
     }
@@ -237,6 +249,21 @@ impl Mutant {
             _ => return None,
         }
         encode_document(key, &metadata, &producers).ok()
+    }
+
+    /// Changes a node's files before it starts.
+    pub(super) fn change_files(self, disk: &dyn Disk) {
+        if self == Mutant::CommittedOffsetForgotten {
+            // A new node does not have the file.
+            let _removed = disk.remove_file(&Path::new(DATA).join(ZNODES).join(COMMITTED_MARK));
+        }
+    }
+
+    /// Changes a request to another node.
+    pub(super) fn change_peer_request(self, request: &mut Request) {
+        if let (Mutant::ForkUnnoticed, Request::Fetch(fetch)) = (self, request) {
+            (fetch.znode_epochs, fetch.last_znode_batch_crc) = (Vec::new(), -1);
+        }
     }
 
     /// Changes what a client of Kafka asks.

@@ -484,9 +484,12 @@ impl Transport for SimPeers {
         to: &Address,
         lane: Lane,
         version: i16,
-        request: Request,
+        mut request: Request,
         timeout: Duration,
     ) -> PendingCall {
+        if let Some(mutant) = self.network.mutant() {
+            mutant.change_peer_request(&mut request);
+        }
         let to = to.clone();
         let lost = |reason: &str| CallError::Lost { to: to.clone(), reason: reason.to_owned() };
         let api = request.api();

@@ -9,7 +9,7 @@ use controller::{ClusterLevel, Controller};
 use ensemble::{ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig};
 use kafka::InProcess;
 use net::Peers;
-use node::{Network, Node};
+use node::{Network, Node, Recovery, TimelineCause};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -37,6 +37,8 @@ pub(super) struct Parts {
     /// Whether the node has a broker.
     pub(super) has_broker: bool,
     pub(super) level: ClusterLevel,
+    /// Whether `zoolog recover --restored` runs first.
+    pub(super) begins_timeline: bool,
     pub(super) broker_runtime: Option<Handle>,
     /// The bug that is planted.
     pub(super) mutant: Option<Mutant>,
@@ -54,6 +56,8 @@ pub(super) struct Report {
     pub(super) zookeeper: Option<zookeeper::InProcess>,
     /// Whether clients are served.
     pub(super) serving: bool,
+    /// Whether it has begun a timeline.
+    pub(super) has_recovered: bool,
     /// Why it ended by itself.
     pub(super) failure: Option<String>,
     /// Whether a clean stop has ended.
@@ -72,6 +76,15 @@ pub(super) async fn live(parts: Parts, report: Arc<Mutex<Report>>, stop: Arc<Not
 
 async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), String> {
     let (settings, mutant) = (settings(&parts), parts.mutant);
+    if let Some(mutant) = mutant {
+        mutant.change_files(&*parts.world.disk);
+    }
+    if parts.begins_timeline {
+        let recovery = Recovery::open(parts.world.clone(), &settings);
+        let begun = recovery.and_then(|it| it.found_quorum(TimelineCause::RestoredDirectories));
+        begun.map_err(|error| error.to_string())?;
+        report.lock().has_recovered = true;
+    }
     let opened = Node::open(parts.world, Network::Carried(parts.peers), settings).await;
     let mut node = opened.map_err(|error| error.to_string())?;
     if let Some(mutant) = mutant {

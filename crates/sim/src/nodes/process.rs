@@ -64,6 +64,7 @@ pub(super) struct Start<'a> {
     pub(super) bucket: &'a SimBucket,
     pub(super) has_broker: bool,
     pub(super) level: ClusterLevel,
+    pub(super) begins_timeline: bool,
     pub(super) mutant: Option<Mutant>,
     pub(super) dice: SeededRandom,
     pub(super) now_ms: u64,
@@ -98,6 +99,7 @@ impl Process {
             bucket: start.bucket.clone(),
             has_broker: start.has_broker,
             level: start.level,
+            begins_timeline: start.begins_timeline,
             broker_runtime: executors.get(1).map(|executor| executor.handle().clone()),
             mutant: start.mutant,
         };
@@ -207,6 +209,21 @@ impl Process {
     /// Whether clients are served.
     pub(super) fn serves(&self) -> bool {
         self.report.lock().serving
+    }
+
+    /// Whether it has begun a timeline.
+    pub(super) fn has_recovered(&self) -> bool {
+        self.report.lock().has_recovered
+    }
+
+    /// The Kafka front end, once it is there.
+    pub(super) fn kafka(&self) -> Option<kafka::InProcess> {
+        self.report.lock().frontend.clone()
+    }
+
+    /// Runs a task in the process, until that ends.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.look(|| drop(tokio::spawn(task)));
     }
 
     /// Moves the wall clock.

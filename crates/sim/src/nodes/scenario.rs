@@ -30,12 +30,15 @@ pub enum Scenario {
     UncleanElection,
     /// Retention, DeleteRecords, disabling of tiered storage and topic deletion
     RemoteDeletion,
+    /// Any subset of the nodes returns to an earlier state, with or without a new timeline
+    Rollback,
 }
 
 impl Scenario {
-    /// Consecutive seeds take turns. Seeds 0 to 8 and 29 to 31 cover every scenario.
+    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 31, and 42 cover every scenario.
     pub(super) fn of_seed(seed: u64) -> Scenario {
         match seed % 16 {
+            10 | 11 if seed % 64 >= 32 => Scenario::Rollback,
             1 | 9 => Scenario::FullStop,
             2 => Scenario::CutOff,
             3 => Scenario::FullDisk,
@@ -49,6 +52,11 @@ impl Scenario {
             15 if is_tiered_seed(seed) => Scenario::RemoteDeletion,
             _ => Scenario::Mixed,
         }
+    }
+
+    /// Whether committed entries of the znode log are never replaced.
+    pub(super) fn has_one_history(self) -> bool {
+        self != Scenario::Rollback
     }
 
     pub(super) fn needs_tiering(self) -> bool {
@@ -66,6 +74,9 @@ impl Scenario {
             Scenario::Upgrade => (&[Fault::Upgrade, Fault::Upgrade, Fault::Kill, Fault::FullStop], 3_000),
             Scenario::SlowDisks => (&[Fault::DiskStalls], 2_000),
             Scenario::PowerOutage => (&[Fault::PowerOutage], 3_000),
+            Scenario::Rollback => {
+                (&[Fault::Kill, Fault::Power, Fault::Stop, Fault::Pause, Fault::Isolate, Fault::Voters], 0)
+            }
             Scenario::Balancing
             | Scenario::BucketOutage
             | Scenario::UncleanElection
@@ -116,6 +127,12 @@ impl Scenario {
                 plan.settings.election_ms = 300;
             }
             Scenario::PowerOutage => plan.settings.flushes_topic = dice.chance(500),
+            Scenario::Rollback => {
+                (plan.clients, plan.settings.durable) = (0, true);
+                // Timelines take their numbers from the clock only after 2024.
+                let years_ms = if dice.chance(800) { 100_000_000_000 } else { 0 };
+                plan.settings.wall_skew_ms.iter_mut().for_each(|skew_ms| *skew_ms += years_ms);
+            }
             Scenario::Balancing => {
                 plan.settings.voters = if nodes > 5 { 5 } else { 3 };
                 plan.settings.balancer_throttle = Some(*dice.pick(&[20_000, 50_000, 1_000_000]));

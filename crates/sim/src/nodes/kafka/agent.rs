@@ -73,7 +73,8 @@ pub(in crate::nodes) struct Agent {
 impl Agent {
     /// The Kafka clients of a run.
     pub(in crate::nodes) fn all(plan: &Plan, network: &Arc<Network>, dice: &mut SeededRandom) -> Vec<Agent> {
-        let Some((producers, consumers)) = plan.agents else { return Vec::new() };
+        let agents = plan.agents.filter(|_| plan.scenario.has_one_history());
+        let Some((producers, consumers)) = agents else { return Vec::new() };
         let mut roles: Vec<Role> = (0..producers).map(|id| Role::Producer(Producer::new(id))).collect();
         roles.extend((0..=consumers).map(|index| Role::Consumer(Consumer::new(index == consumers))));
         roles.push(Role::Committer(Committer::new(roles.len())));
@@ -387,7 +388,7 @@ pub(in crate::nodes) fn topic_config(nodes: usize, durable: bool) -> Vec<(&'stat
     config
 }
 
-fn create(nodes: usize, durable: bool) -> VersionedRequest {
+pub(in crate::nodes) fn create(nodes: usize, durable: bool) -> VersionedRequest {
     let replicas = nodes.min(3);
     let config = |(name, value): (&str, &str)| CreatableTopicConfig {
         name: Str::from(name),

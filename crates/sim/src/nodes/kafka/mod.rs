@@ -13,7 +13,7 @@ mod tally;
 mod transactions;
 mod transactor;
 
-pub(super) use agent::{Agent, FIRST_CLIENT, topic_config};
+pub(super) use agent::{Agent, FIRST_CLIENT, create as create_topic, topic_config};
 pub(super) use checker::judge;
 pub(super) use prober::{PROBER, Prober};
 pub(super) use share_consumer::{ACCEPT, RELEASE, twist_verdicts};

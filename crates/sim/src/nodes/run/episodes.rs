@@ -47,7 +47,7 @@ impl Simulation {
         self.wait(ms, |_| false).map(drop)
     }
 
-    fn shuffled_nodes(&mut self) -> Vec<usize> {
+    pub(super) fn shuffled_nodes(&mut self) -> Vec<usize> {
         let mut nodes: Vec<usize> = (0..self.machines.len()).collect();
         nodes.sort_by_cached_key(|_| self.dice.next());
         nodes

@@ -7,6 +7,7 @@ mod data_loss;
 mod episodes;
 mod faults;
 mod repair;
+mod rollback;
 mod scaling;
 mod tiered_scenarios;
 mod tiering;
@@ -99,6 +100,8 @@ struct Machine {
     directory: Option<Uuid>,
     /// What happens to the disk once the process has ended.
     harm_at_end: Option<DiskFault>,
+    /// Whether `zoolog recover --restored` runs before the next start.
+    begins_timeline: bool,
     /// Whether no process starts, whatever `starts_at_ms` says.
     stays_down: bool,
     /// Whether a process has served clients from this disk.
@@ -175,7 +178,10 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let scenario = options.scenario.or(options.mutant.map(Mutant::scenario)).or(without_brokers);
     let mut plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut dice.fork(), options.nodes, brokers);
     let is_tiered = options.tiered.unwrap_or(is_tiered_seed(seed) && options.mutant.is_none());
-    if plan.agents.is_some() && (is_tiered || plan.scenario.needs_tiering()) {
+    if plan.agents.is_some()
+        && plan.scenario.has_one_history()
+        && (is_tiered || plan.scenario.needs_tiering())
+    {
         plan.settings.tiering = Some(TieringSettings::of(&mut dice, plan.scenario));
     }
     let network = Network::new(dice.fork(), plan.foul.clone(), options.mutant, Trace::new(options.loud));
@@ -186,10 +192,13 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
         Scenario::BucketOutage => simulation.run_bucket_outage()?,
         Scenario::UncleanElection => simulation.run_unclean_election()?,
         Scenario::RemoteDeletion => simulation.run_remote_deletion()?,
+        Scenario::Rollback => simulation.run_rollback()?,
         _ => simulation.trouble()?,
     }
-    simulation.peace()?;
-    simulation.judge()?;
+    if simulation.plan.scenario.has_one_history() {
+        simulation.peace()?;
+        simulation.judge()?;
+    }
     let (trace, events) = network.trace();
     Ok(Clean { trace, events, writes: simulation.writes })
 }
@@ -486,8 +495,11 @@ impl Simulation {
             self.prober.tick(self.now_ms, &self.tally, self.expired);
         }
         self.check_levels()?;
-        self.operate();
         self.note_leader();
+        if !self.plan.scenario.has_one_history() {
+            return Ok(());
+        }
+        self.operate();
         if self.now_ms.is_multiple_of(COMPARE_MS) {
             self.compare_trees()?;
             if self.trouble && self.dice.chance(300) {
@@ -587,11 +599,15 @@ impl Simulation {
         process.advance(self.now_ms);
         let serves = process.serves();
         machine.has_served |= serves;
+        machine.begins_timeline &= !process.has_recovered();
         machine.directory = process.directory().or(machine.directory);
         if let Some(panic) = super::panics::taken() {
             return Err(format!("node {node} panicked: {panic}"));
         }
         if let Some(reason) = process.ended() {
+            // A node restarts after it has lost committed entries, which is an error in all other scenarios.
+            let restarts = process.ensemble().is_some_and(|it| it.must_restart());
+            let reason = reason.filter(|_| !restarts || self.plan.scenario.has_one_history());
             self.follow(node)?;
             let machine = &mut self.machines[node];
             self.network.note(format_args!("node {node} ended: {reason:?}"));
@@ -612,7 +628,9 @@ impl Simulation {
     fn follow(&mut self, node: usize) -> Result<(), String> {
         let machine = &mut self.machines[node];
         let Some(process) = &mut machine.process else { return Ok(()) };
-        let Some(topic) = process.topic() else { return Ok(()) };
+        let Some(topic) = process.topic().filter(|_| self.plan.scenario.has_one_history()) else {
+            return Ok(());
+        };
         if process.followed.is_some_and(|followed| followed >= topic.high_watermark()) {
             return Ok(());
         }
@@ -693,6 +711,7 @@ impl Simulation {
             bucket: &self.tiering.bucket,
             has_broker: self.plan.agents.is_some(),
             level: machine.level,
+            begins_timeline: machine.begins_timeline,
             mutant: self.mutant,
             dice: self.dice.fork(),
             now_ms: self.now_ms - STEP_MS,

@@ -1,0 +1,317 @@
+//! Any subset of the nodes returns to an earlier state or to an empty disk, with or without a new timeline, while the voters change.
+//!
+//! Acknowledged writes can be lost here, so the ledger and the usual clients do not apply. Invariants, once all nodes run again:
+//! they converge to equal trees and logs without an operator; an acknowledged write that was still on a disk is in the tree or in a
+//! file that was set aside; and its loss is reported if that disk showed it as committed.
+use super::super::damage::{self, ZNODES};
+use super::super::disk::Medium;
+use super::super::kafka::PARTITIONS;
+use super::super::node::DATA;
+use super::super::process::Process;
+use super::super::writer::{self, Acknowledged, DIGITS, RECORD, ZNODE};
+use super::{Simulation, TIMEOUT_MS, log_of};
+use base::Mutex;
+use log::Notice;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The time between two writes.
+const WRITE_INTERVAL_MS: u64 = 30;
+
+/// The state of the scenario.
+#[derive(Default)]
+struct Rollback {
+    acknowledged: Arc<Mutex<Acknowledged>>,
+    /// How many writes were sent.
+    sent: u64,
+    /// Copies of all disks, oldest first.
+    backups: Vec<Vec<Medium>>,
+}
+
+/// What the disks contained after a revert.
+struct Evidence {
+    /// The acknowledged znodes that were on a disk.
+    stored: BTreeSet<String>,
+    /// Those that a disk showed as committed.
+    committed: BTreeSet<String>,
+    /// How many znodes and records had been acknowledged.
+    counts: (usize, usize),
+}
+
+impl Simulation {
+    pub(super) fn run_rollback(&mut self) -> Result<(), String> {
+        let mut run = Rollback::default();
+        self.next_fault_ms = u64::MAX;
+        self.converge(&mut run)?;
+        for _ in 0..self.dice.between(1, 2) {
+            self.make_history(&mut run)?;
+            self.stop_all()?;
+            let first = self.revert_disks(&run);
+            let evidence = self.evidence(&run);
+            self.start_after_revert(&mut run, first)?;
+            self.converge(&mut run)?;
+            self.check_losses(&run, &evidence)?;
+            self.acknowledge_losses()?;
+        }
+        self.writes = run.acknowledged.lock().znodes.len() as u64;
+        Ok(())
+    }
+
+    /// Writes and changes the voters for this long.
+    fn work(&mut self, run: &mut Rollback, ms: u64) -> Result<(), String> {
+        for _ in 0..ms.div_ceil(WRITE_INTERVAL_MS) {
+            let node = self.dice.index(self.machines.len());
+            run.sent += 1;
+            let machine = &self.machines[node];
+            if let Some(process) =
+                machine.process.as_ref().filter(|it| it.serves() && machine.paused_until_ms.is_none())
+                && let Some((ensemble, frontend)) = process.ensemble().zip(process.kafka())
+            {
+                process.spawn(writer::create_znode(ensemble.clone(), run.sent, run.acknowledged.clone()));
+                process.spawn(writer::produce(frontend, self.plan.nodes, run.sent, run.acknowledged.clone()));
+                let directories = |node: usize| self.machines[node].directory;
+                let voters = ensemble
+                    .voter_ids()
+                    .into_iter()
+                    .map(|id| (id, directories(id as usize).unwrap_or_default()));
+                self.operator.tick(self.now_ms, &[voters.collect::<BTreeMap<_, _>>()], true, directories);
+            }
+            self.wait(WRITE_INTERVAL_MS, |_| false)?;
+        }
+        Ok(())
+    }
+
+    /// Writes and takes backups, with or without the plan's faults.
+    fn make_history(&mut self, run: &mut Rollback) -> Result<(), String> {
+        if self.dice.chance(700) {
+            self.schedule_fault();
+        }
+        for _ in 0..3 {
+            run.backups.push(self.machines.iter().map(|machine| machine.medium.lock().clone()).collect());
+            // Elections make it likely that both histories use the same epoch.
+            if let Some((_, Some(leader))) = self.reigns.last().copied().filter(|_| self.dice.chance(500)) {
+                self.end(leader, false);
+            }
+            let ms = self.dice.between(100, 1_000);
+            self.work(run, ms)?;
+        }
+        self.next_fault_ms = u64::MAX;
+        Ok(())
+    }
+
+    fn stop_all(&mut self) -> Result<(), String> {
+        let is_clean = self.dice.chance(500);
+        for machine in &mut self.machines {
+            machine.stays_down = true;
+            machine.process.iter().filter(|_| is_clean).for_each(Process::stop);
+        }
+        self.wait(if is_clean { 2_000 } else { 0 }, |it| it.machines.iter().all(|it| it.process.is_none()))?;
+        (0..self.machines.len()).for_each(|node| self.end(node, false));
+        self.network.heal();
+        self.cuts.clear();
+        Ok(())
+    }
+
+    /// Reverts or empties disks. Returns the node on which a timeline begins, if any.
+    fn revert_disks(&mut self, run: &Rollback) -> Option<usize> {
+        let (nodes, common) = (self.machines.len(), self.dice.index(run.backups.len()));
+        // One of the first voters keeps some data.
+        let survivor = self.dice.index(self.plan.settings.voters);
+        for node in 0..nodes {
+            let age = if self.dice.chance(600) { common } else { self.dice.index(run.backups.len()) };
+            let (machine, backup) = (&mut self.machines[node], &run.backups[age][node]);
+            let mut medium = machine.medium.lock();
+            let what = match self.dice.below(10) {
+                0..5 => {
+                    medium.become_again(backup.clone());
+                    "an older disk"
+                }
+                5 if is_same_disk(&medium, backup) => {
+                    medium.copy_directory(backup, &znodes_dir());
+                    "an older znode log"
+                }
+                6 if node != survivor => {
+                    medium.replace();
+                    "an empty disk"
+                }
+                _ => "its current disk",
+            };
+            *medium.trouble() = Default::default();
+            (machine.directory, machine.dies_with_power) = (None, false);
+            self.network.note(format_args!("node {node} gets {what}; backup {age}"));
+        }
+        let announced = self.dice.chance(400).then_some(survivor);
+        announced.inspect(|node| self.machines[*node].begins_timeline = true)
+    }
+
+    fn evidence(&self, run: &Rollback) -> Evidence {
+        let acknowledged = run.acknowledged.lock();
+        let counts = (acknowledged.znodes.len(), acknowledged.records.len());
+        let mut evidence = Evidence { stored: BTreeSet::new(), committed: BTreeSet::new(), counts };
+        for machine in &self.machines {
+            let medium = machine.medium.lock();
+            let committed_end = damage::committed_end(&medium).max(damage::snapshot_end(&medium));
+            let files = damage::files(&medium, ZNODES, "log").into_iter().chain(damage::files(
+                &medium,
+                ZNODES,
+                "checkpoint",
+            ));
+            let stored = names_in(files.map(|(_, content)| content), ZNODE);
+            for (path, zxid) in acknowledged.znodes.iter().filter(|(path, _)| stored.contains(path)) {
+                evidence.stored.insert(path.clone());
+                evidence.committed.extend((*zxid < committed_end).then(|| path.clone()));
+            }
+        }
+        evidence
+    }
+
+    /// Starts the nodes in any order. Some crash in the middle of a disk operation soon after.
+    fn start_after_revert(&mut self, run: &mut Rollback, first: Option<usize>) -> Result<(), String> {
+        let mut order = self.shuffled_nodes();
+        if self.dice.chance(700) {
+            order.sort_by_key(|node| Some(*node) != first);
+        }
+        for node in order {
+            let machine = &mut self.machines[node];
+            (machine.stays_down, machine.starts_at_ms) = (false, self.now_ms);
+            machine.medium.lock().trouble().dies_after = self.dice.chance(300).then(|| self.dice.below(80));
+            if self.dice.chance(300) {
+                self.operator.wish();
+            }
+            let ms = *self.dice.pick(&[10, 400, 2_000]);
+            self.work(run, ms)?;
+        }
+        Ok(())
+    }
+
+    /// Requires that znodes and all partitions accept writes, and that all replicas then become equal.
+    fn converge(&mut self, run: &mut Rollback) -> Result<(), String> {
+        let deadline_ms = self.now_ms + TIMEOUT_MS;
+        let records = run.acknowledged.lock().records.len();
+        let accepts_writes = |run: &Rollback| {
+            let written: BTreeSet<i32> =
+                run.acknowledged.lock().records[records..].iter().map(|it| it.1).collect();
+            written.len() == PARTITIONS as usize
+        };
+        while !accepts_writes(run)
+            || !self.machines.iter().all(|it| it.process.as_ref().is_some_and(Process::serves))
+        {
+            if self.now_ms > deadline_ms {
+                return Err(format!(
+                    "the cluster does not accept writes on all nodes after a revert: {}",
+                    self.state()
+                ));
+            }
+            self.work(run, 100)?;
+        }
+        let deadline_ms = self.now_ms + TIMEOUT_MS;
+        loop {
+            self.wait(200, |_| false)?;
+            match self.difference() {
+                None => return Ok(()),
+                Some(what) if self.now_ms > deadline_ms => {
+                    return Err(format!("{what} after a revert: {}", self.state()));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    /// What differs between the nodes.
+    fn difference(&self) -> Option<&'static str> {
+        let tree = |node: usize| {
+            let ensemble = self.machines[node].process.as_ref().filter(|it| it.serves())?.ensemble()?;
+            Some(ensemble.read(|view| (view.last_zxid(), view.tree().digest())))
+        };
+        if tree(0).is_none() || (1..self.machines.len()).any(|node| tree(node) != tree(0)) {
+            return Some("the trees differ");
+        }
+        let mut batches = BTreeMap::new();
+        for machine in &self.machines {
+            for (offset, batch) in damage::flushed_batches(&machine.medium.lock(), ZNODES) {
+                if *batches.entry(offset).or_insert_with(|| batch.clone()) != batch {
+                    return Some("the znode logs differ");
+                }
+            }
+        }
+        self.ends_of_partitions().is_none().then_some("the replicas of a partition differ")
+    }
+
+    fn check_losses(&self, run: &Rollback, evidence: &Evidence) -> Result<(), String> {
+        let acknowledged = run.acknowledged.lock();
+        let on_disks = |prefix: &str| -> BTreeSet<String> {
+            let names =
+                |medium: &Medium| names_in(medium.list(Path::new(DATA)).into_iter().map(|it| it.1), prefix);
+            self.machines.iter().flat_map(|machine| names(&machine.medium.lock())).collect()
+        };
+        let ensemble = self.ensemble(0).ok_or("node 0 is down")?;
+        let is_lost = |path: &&String| ensemble.read(|view| view.tree().get(path).is_none());
+        let later = acknowledged.znodes[evidence.counts.0..].iter().map(|(path, _)| path);
+        let kept = on_disks(ZNODE);
+        if let Some(path) = evidence.stored.iter().chain(later).filter(is_lost).find(|it| !kept.contains(*it))
+        {
+            return Err(format!("the acknowledged znode {path} was discarded without being set aside"));
+        }
+        let is_reported =
+            self.notices().iter().any(|(_, path)| *path == Notice::RecordsSetAside.path(&znodes_dir()));
+        if let Some(path) = evidence.committed.iter().find(is_lost).filter(|_| !is_reported) {
+            return Err(format!("the committed znode {path} is lost, and no node reports it"));
+        }
+        let log = |partition| self.machines.iter().find_map(|it| log_of(&it.medium.lock(), partition));
+        let logs: Vec<Vec<u8>> = (0..PARTITIONS).filter_map(log).collect();
+        let kept = match self.notices().is_empty() {
+            true => names_in(logs.iter().map(Vec::as_slice), RECORD),
+            false => on_disks(RECORD),
+        };
+        match acknowledged.records[evidence.counts.1..].iter().find(|(value, _)| !kept.contains(value)) {
+            Some((value, _)) => {
+                Err(format!("{value} was acknowledged after the revert, and is lost silently"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The node and the file of each loss that is reported.
+    fn notices(&self) -> Vec<(usize, PathBuf)> {
+        let problems =
+            |node: usize| self.ensemble(node).into_iter().flat_map(|it| it.world().problems.list());
+        let losses = (0..self.machines.len()).flat_map(|node| problems(node).map(move |it| (node, it)));
+        let losses = losses.filter(|(_, it)| it.kind.starts_with("records_"));
+        losses.map(|(node, it)| (node, Path::new(&it.subject).join(format!("{}.txt", it.kind)))).collect()
+    }
+
+    fn acknowledge_losses(&mut self) -> Result<(), String> {
+        self.machines.iter().for_each(|machine| machine.medium.lock().trouble().dies_after = None);
+        for (node, path) in self.notices() {
+            let ensemble = self.ensemble(node).ok_or("a node is down")?;
+            ensemble
+                .world()
+                .disk
+                .remove_file(&path)
+                .map_err(|error| format!("{}: {error}", path.display()))?;
+        }
+        self.until(self.now_ms, "the acknowledged losses are no longer reported", |it| {
+            it.notices().is_empty()
+        })
+    }
+}
+
+/// Whether a backup has the same directory ID as a disk.
+fn is_same_disk(medium: &Medium, backup: &Medium) -> bool {
+    let identity = Path::new(DATA).join("meta.properties");
+    medium.list(&identity) == backup.list(&identity)
+}
+
+fn znodes_dir() -> PathBuf {
+    Path::new(DATA).join(ZNODES)
+}
+
+/// The names of the writes in these files.
+fn names_in<'a>(files: impl IntoIterator<Item = &'a [u8]>, prefix: &str) -> BTreeSet<String> {
+    let length = prefix.len() + DIGITS;
+    let windows = files.into_iter().flat_map(|content| content.windows(length));
+    let names =
+        windows.filter(|window| window[0] == prefix.as_bytes()[0] && window.starts_with(prefix.as_bytes()));
+    names.map(|name| String::from_utf8_lossy(name).into_owned()).collect()
+}
