@@ -28,7 +28,7 @@ QUERIES = {
     ),
     "lags": (
         "STREAM",
-        "SELECT id, lag(id) OVER (PARTITION BY customer ORDER BY _timestamp, id) AS before FROM {} QUALIFY id >= 0",
+        "SELECT id, lag(id) OVER (PARTITION BY customer ORDER BY _timestamp, id) AS before FROM {} QUALIFY before >= 0",
         "",
     ),
 }
