@@ -116,31 +116,49 @@ impl Log {
     }
 
     /// How many of the oldest segments are too old or exceed the size.
-    pub(crate) fn beyond(&self, retention: Retention) -> Result<usize, LogError> {
-        Ok(self.expired(retention.ms)?.max(self.oversized(retention.bytes)))
+    fn beyond(&self, retention: Retention) -> Result<usize, LogError> {
+        Ok(self
+            .expired(retention.ms, |it| self.retention_timestamp(it))?
+            .max(self.oversized(retention.bytes)))
+    }
+
+    /// The same for `local.retention.*`, which loses no records. A segment with a timestamp in the future ages from its last
+    /// write, so that it does not keep itself and all later ones on the disk (KAFKA-20609).
+    pub(crate) fn beyond_local(&self, retention: Retention) -> Result<usize, LogError> {
+        let timestamp = |segment: &Segment| match self.retention_timestamp(segment)? {
+            future if future > self.world.clock.wall_ms() => self.modified_ms(segment),
+            timestamp => Ok(timestamp),
+        };
+        Ok(self.expired(retention.ms, timestamp)?.max(self.oversized(retention.bytes)))
+    }
+
+    fn modified_ms(&self, segment: &Segment) -> Result<i64, LogError> {
+        let modified = self.world.disk.modified_ms(segment.path());
+        let modified_ms = modified.map_err(|error| segment.io("reading", error))?;
+        // A machine clock that is behind must not make the segment older.
+        Ok(modified_ms.saturating_add(self.world.clock.correction_ms().max(0)))
     }
 
     /// The time from which a segment's age counts: its largest timestamp, or without one its last write.
     pub(crate) fn retention_timestamp(&self, segment: &Segment) -> Result<i64, LogError> {
         match segment.max_timestamp()?.timestamp {
-            ..0 => {
-                let modified = self.world.disk.modified_ms(segment.path());
-                let modified_ms = modified.map_err(|error| segment.io("reading", error))?;
-                // A machine clock that is behind must not make the segment older.
-                Ok(modified_ms.saturating_add(self.world.clock.correction_ms().max(0)))
-            }
+            ..0 => self.modified_ms(segment),
             newest => Ok(newest),
         }
     }
 
-    fn expired(&self, retention_ms: i64) -> Result<usize, LogError> {
+    fn expired(
+        &self,
+        retention_ms: i64,
+        timestamp: impl Fn(&Segment) -> Result<i64, LogError>,
+    ) -> Result<usize, LogError> {
         if retention_ms < 0 {
             return Ok(0);
         }
         let now = self.world.clock.expiry_ms();
         let mut count = 0;
         for (segment, _) in self.removable() {
-            if now.saturating_sub(self.retention_timestamp(&segment)?) <= retention_ms {
+            if now.saturating_sub(timestamp(&segment)?) <= retention_ms {
                 break;
             }
             count += 1;

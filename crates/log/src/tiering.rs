@@ -137,7 +137,7 @@ impl Log {
         let mut writer = self.writer.lock();
         self.check_open()?;
         let due = match config.local_retention {
-            Some(retention) => self.beyond(retention)?.max(self.is_disk_full().into()),
+            Some(retention) => self.beyond_local(retention)?.max(self.is_disk_full().into()),
             None => 0,
         };
         let uploaded = self.removable().iter().take_while(|(_, end)| *end <= uploaded_end).count();

@@ -1,6 +1,7 @@
 //! Local retention, and the producer state of records that are no longer on the disk.
-use crate::common::{Bench, sequenced};
+use crate::common::{Bench, NOW, batch_at, sequenced};
 use log::{AppendOrigin, Log, Retention};
+use std::time::{Duration, UNIX_EPOCH};
 
 fn tiered() -> Bench {
     let mut bench = Bench::new();
@@ -111,4 +112,22 @@ fn a_torn_producer_snapshot_is_rebuilt_before_its_records_are_removed() {
     assert_eq!(log.enforce_local_retention(3).unwrap(), 3);
     drop(log);
     assert!(append(&bench.open(), 2));
+}
+
+#[test]
+fn a_segment_with_a_future_timestamp_leaves_the_disk_by_the_age_of_its_last_write() {
+    let mut bench = Bench::new();
+    bench.config.local_retention = Some(Retention { ms: 1_000, bytes: -1 });
+    let log = bench.open();
+    for timestamp in [NOW + 3_000_000, NOW - 2_000, NOW] {
+        log.append(batch_at(timestamp, &["value"]), 0, AppendOrigin::Client).unwrap();
+        log.roll().unwrap();
+    }
+    log.advance_high_watermark(3);
+    let file = std::fs::File::open(bench.log_path().join("00000000000000000000.log")).unwrap();
+    for (age_ms, start) in [(500, 0), (2_000, 2)] {
+        file.set_modified(UNIX_EPOCH + Duration::from_millis((NOW - age_ms).unsigned_abs())).unwrap();
+        log.enforce_local_retention(3).unwrap();
+        assert_eq!(log.log_start_offset(), start);
+    }
 }
