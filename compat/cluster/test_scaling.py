@@ -118,7 +118,7 @@ def test_three_nodes_grow_to_four_and_shrink_again(secured: RollingCluster) -> N
 
         zoolog("node", "safe-to-stop", 4, "--wait", WAIT)
         assert secured.terminate(4) == 0
-        wait_until(lambda: zoolog.json("node", "remove", 4, "--yes")["removed"], WAIT)
+        assert zoolog.json("node", "remove", 4, "--yes")["removed"]
         wait_until(lambda: [node["node"] for node in status(zoolog)["nodes"]] == [1, 2, 3], WAIT)
         secured.wait_for_commits()
     assert zoolog("read", "bulk").encode() == RECORDS * 4

@@ -69,7 +69,8 @@ def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken
             return {row["node"]: row["role"] for row in zoolog.json("node", "list")}
 
         assert "--join" in zoolog.fails(3, "node", "add", 4)
-        new_node({"node.id": 4}, files=["--join", cluster.address(1, "kafka")]).start()
+        joined = new_node({"node.id": 4}, files=["--join", cluster.address(1, "kafka")])
+        joined.start()
         wait_until(lambda: roles().get(4) == "observer", what="node 4 to follow")
         zoolog("node", "add", 4)
         assert roles()[4] == "voter"
@@ -77,6 +78,10 @@ def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken
         assert zoolog.json("node", "remove", 3, "-y")["removed"]
         assert not zoolog.json("node", "remove", 4, "-y")["removed"]
         wait_until(lambda: [one for one, role in roles().items() if role in ("leader", "voter")] == [1, 2], what="two voters")
+        assert "node 4 is still running" in zoolog.fails(1, "node", "remove", 4, "-y")
+        # Its registration outlives the process.
+        joined.kill()
+        assert zoolog.json("node", "remove", 4, "-y")["removed"]
 
 
 def test_both_doors_are_entered_with_tls_and_logins(new_node, tmp_path):

@@ -1,14 +1,22 @@
 //! `node`: who belongs to the cluster, and who votes.
 use crate::failure::Failure;
 use crate::node_state::NodeStateCommand;
-use crate::output::Output;
+use crate::output::{Output, note};
 use crate::target::Context;
 use crate::terminal::Confirmation;
 use crate::voters;
-use client::kafka::{Kafka, Quorum};
+use client::kafka::{Cluster, Kafka, Quorum};
 use net::Address;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long `remove` waits for a running node, which may be shutting down.
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(10);
+/// How long it waits for the session of a node that was killed.
+const SESSION_WAIT: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The arguments of `node`.
 #[derive(Clone, Debug, clap::Args)]
@@ -115,9 +123,41 @@ async fn add(kafka: &Kafka, id: i32, address: Option<Address>) -> Result<(), Fai
     Ok(kafka.add_voter(node, quorum.listener.as_deref().unwrap_or("CONTROLLER"), &address).await?)
 }
 
-/// True if the node is gone for good.
+/// Waits until a node is unregistered or has shown that it is a running voter. A node stays registered for a while after
+/// it has stopped, and a running observer cannot be removed.
+async fn until_removable(kafka: &Kafka, id: i32) -> Result<(Quorum, Cluster), Failure> {
+    let (started, mut has_told) = (Instant::now(), false);
+    loop {
+        let (quorum, cluster) = (quorum(kafka).await?, kafka.cluster_with(&[]).await?);
+        if cluster.address_of(id).is_none() {
+            return Ok((quorum, cluster));
+        }
+        let replica = quorum.replicas.iter().find(|replica| replica.id == id);
+        let is_running = match replica {
+            Some(replica) => voters::is_fetching(kafka, replica).await?,
+            None => {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                false
+            }
+        };
+        if is_running && replica.is_some_and(|it| it.is_voter) {
+            return Ok((quorum, cluster));
+        }
+        if started.elapsed() >= if is_running { SHUTDOWN_WAIT } else { SESSION_WAIT } {
+            let state = if is_running { "running" } else { "registered" };
+            return Err(Failure::Failed(format!(
+                "node {id} is still {state}; stop it and run this command again"
+            )));
+        }
+        if !std::mem::replace(&mut has_told, true) {
+            note(&format!("waiting for node {id} to stop and for its session to end"));
+        }
+    }
+}
+
+/// True if the node is gone for good, false if a running voter has become an observer.
 async fn remove(kafka: &Kafka, id: i32, consent: Confirmation) -> Result<bool, Failure> {
-    let (quorum, cluster) = (quorum(kafka).await?, kafka.cluster_with(&[]).await?);
+    let (quorum, cluster) = until_removable(kafka, id).await?;
     let voter = quorum.replicas.iter().find(|replica| replica.id == id && replica.is_voter);
     let is_stopped = cluster.address_of(id).is_none();
     if let Some(voter) = voter {

@@ -41,11 +41,12 @@ pub(crate) async fn check_removal(kafka: &Kafka, cluster: &Cluster, voter: &Repl
     Ok(())
 }
 
-async fn is_fetching(kafka: &Kafka, voter: &Replica) -> Result<bool, Failure> {
+/// Whether a voter or an observer is running.
+pub(crate) async fn is_fetching(kafka: &Kafka, voter: &Replica) -> Result<bool, Failure> {
     tokio::time::sleep(FETCH_INTERVAL).await;
     let has_fetched = |it: &Replica| {
         it.id == voter.id
-            && it.is_voter
+            && it.is_voter == voter.is_voter
             && it.last_fetch_ms > voter.last_fetch_ms.map(|ms| ms + CLOCK_JITTER_MS)
     };
     Ok(kafka
