@@ -1,4 +1,5 @@
 //! The operations of an object store. Keys are relative to the configured prefix.
+use crate::progress::Stalled;
 use bytes::Bytes;
 use std::ops::Range;
 use std::pin::Pin;
@@ -21,6 +22,15 @@ pub enum RemoteError {
     /// The request failed. A write may still have taken effect, or take effect later.
     #[error("the bucket is unavailable: {0}")]
     Unavailable(String),
+    /// A backup cannot be read or written without a key. The objects are not damaged.
+    #[error("{0}")]
+    Encryption(String),
+}
+
+impl From<Stalled> for RemoteError {
+    fn from(stalled: Stalled) -> RemoteError {
+        RemoteError::Unavailable(stalled.to_string())
+    }
 }
 
 impl RemoteError {
@@ -53,13 +63,13 @@ pub struct Part {
 /// The result of a request.
 pub type BucketFuture<T> = Pin<Box<dyn Future<Output = Result<T, RemoteError>> + Send>>;
 
-/// An object store. A successful write is atomic and durable.
+/// An object store. A successful write is atomic and durable. A request that makes no progress fails after a timeout.
 pub trait Bucket: std::fmt::Debug + Send + Sync + 'static {
     /// Writes or replaces an object. If the channel closes before the last part, nothing is written.
     fn put(&self, key: String, parts: mpsc::Receiver<Part>) -> BucketFuture<()>;
     /// Writes an object unless it exists, which is not an error.
     fn put_if_absent(&self, key: String, data: Bytes) -> BucketFuture<()>;
-    /// Reads a range, which may extend beyond the end of the object.
+    /// Reads the part of a range that the object has, which may be nothing.
     fn get(&self, key: String, range: Range<u64>) -> BucketFuture<Bytes>;
     /// Reads consecutive pieces of these sizes from `start` on with one request, and sends each that is complete.
     fn get_pieces(

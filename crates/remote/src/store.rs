@@ -1,36 +1,41 @@
-//! A bucket with timeouts, sorted listings and streaming writes.
+//! A bucket with sorted listings and streaming writes.
+use crate::backup::BackupKeys;
 use crate::bucket::{Bucket, ObjectInfo, Part, RemoteError};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// The limit for one request or part, including its retries.
-const TIMEOUT: Duration = Duration::from_secs(120);
 /// The size of all parts but the last. S3 requires at least 5 MiB, and some servers require equal sizes.
-const PART_BYTES: usize = 8 << 20;
+pub(crate) const PART_BYTES: usize = 8 << 20;
 /// S3's limit for one DeleteObjects request.
 const DELETIONS_MAX: usize = 1_000;
 
 /// The cluster's bucket. On a node that has none, every operation fails with an error that says so.
 #[derive(Clone, Debug)]
-pub struct Store(Option<Arc<dyn Bucket>>);
+pub struct Store {
+    bucket: Option<Arc<dyn Bucket>>,
+    pub(crate) backup_keys: Option<Arc<BackupKeys>>,
+}
 
 impl Store {
     /// Wraps a bucket.
     pub fn new(bucket: Option<Arc<dyn Bucket>>) -> Store {
-        Store(bucket)
+        Store { bucket, backup_keys: None }
+    }
+
+    pub(crate) fn with_backup_keys(self, keys: Option<BackupKeys>) -> Store {
+        Store { backup_keys: keys.map(Arc::new), ..self }
     }
 
     /// Whether this node has a bucket.
     pub fn is_configured(&self) -> bool {
-        self.0.is_some()
+        self.bucket.is_some()
     }
 
     fn bucket(&self) -> Result<&dyn Bucket, RemoteError> {
-        self.0.as_deref().ok_or_else(|| {
+        self.bucket.as_deref().ok_or_else(|| {
             RemoteError::Unavailable("remote.log.storage.url is not set on this node".to_owned())
         })
     }
@@ -51,12 +56,12 @@ impl Store {
     }
 
     pub(crate) async fn put_if_absent(&self, key: &str, data: Bytes) -> Result<(), RemoteError> {
-        in_time(self.bucket()?.put_if_absent(key.to_owned(), data)).await?
+        self.bucket()?.put_if_absent(key.to_owned(), data).await
     }
 
     /// Reads a range, which may extend beyond the end of the object. The caller verifies the content.
     pub async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, RemoteError> {
-        in_time(self.bucket()?.get(key.to_owned(), range)).await?
+        self.bucket()?.get(key.to_owned(), range).await
     }
 
     pub(crate) async fn get_pieces(
@@ -66,12 +71,12 @@ impl Store {
         sizes: Vec<u32>,
         pieces: mpsc::Sender<Bytes>,
     ) -> Result<(), RemoteError> {
-        in_time(self.bucket()?.get_pieces(key.to_owned(), start, sizes, pieces)).await?
+        self.bucket()?.get_pieces(key.to_owned(), start, sizes, pieces).await
     }
 
     /// The objects below `directory`, ordered by key.
     pub async fn list(&self, directory: &str) -> Result<Vec<ObjectInfo>, RemoteError> {
-        let mut objects = in_time(self.bucket()?.list(directory.to_owned())).await??;
+        let mut objects = self.bucket()?.list(directory.to_owned()).await?;
         objects.sort_unstable_by(|left, right| left.key.cmp(&right.key));
         Ok(objects)
     }
@@ -79,15 +84,10 @@ impl Store {
     /// Deletes objects. A missing one is not an error.
     pub async fn delete(&self, keys: &[String]) -> Result<(), RemoteError> {
         for keys in keys.chunks(DELETIONS_MAX) {
-            in_time(self.bucket()?.delete(keys.to_vec())).await??;
+            self.bucket()?.delete(keys.to_vec()).await?;
         }
         Ok(())
     }
-}
-
-async fn in_time<T>(request: impl Future<Output = T>) -> Result<T, RemoteError> {
-    let result = tokio::time::timeout(TIMEOUT, request).await;
-    result.map_err(|_| RemoteError::Unavailable(format!("no response within {} s", TIMEOUT.as_secs())))
 }
 
 /// An object that is being written, in bounded memory. Dropping it aborts the upload.
@@ -115,20 +115,18 @@ impl ObjectWriter {
     /// Completes the object.
     pub async fn finish(mut self) -> Result<(), RemoteError> {
         self.send(true).await?;
-        self.result().await
+        self.request.join_next().await.and_then(Result::ok).ok_or_else(cancelled)?
     }
 
     async fn send(&mut self, is_last: bool) -> Result<(), RemoteError> {
         self.buffered = 0;
         let part = Part { data: std::mem::take(&mut self.buffer), is_last };
-        match in_time(self.parts.send(part)).await? {
-            Ok(()) => Ok(()),
-            Err(_) => self.result().await.and(Err(cancelled())),
+        tokio::select! {
+            biased;
+            Ok(()) = self.parts.send(part) => Ok(()),
+            // After a timeout, a hanging thread can still hold the receiver.
+            ended = self.request.join_next() => ended.and_then(Result::ok).ok_or_else(cancelled)?.and(Err(cancelled())),
         }
-    }
-
-    async fn result(&mut self) -> Result<(), RemoteError> {
-        in_time(self.request.join_next()).await?.and_then(Result::ok).ok_or_else(cancelled)?
     }
 }
 

@@ -27,16 +27,24 @@ pub(super) fn check_broker(broker: &BrokerConfig) -> Result<(), ConfigError> {
          remove the key. Java storage plug-ins cannot be loaded",
     )?;
     require(
-        remote.url.as_deref().is_none_or(|url| is_plain_url(url, ["s3://", "file:///"])),
-        "remote.log.storage.url must be s3://BUCKET/PREFIX or file:///PATH, without credentials or a query",
+        remote.url.as_deref().is_none_or(|url| is_plain_url(url, &["s3://", "gs://", "az://", "file:///"])),
+        "remote.log.storage.url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, \
+         without credentials or a query",
     )?;
-    require(
-        remote.s3_endpoint.as_deref().is_none_or(|url| is_plain_url(url, ["https://", "http://"])),
-        "remote.log.storage.s3.endpoint must be an https:// or http:// URL without credentials or a query",
-    )
+    for (provider, endpoint) in
+        [("s3", &remote.s3_endpoint), ("gcs", &remote.gcs_endpoint), ("azure", &remote.azure_endpoint)]
+    {
+        require(
+            endpoint.as_deref().is_none_or(|url| is_plain_url(url, &["https://", "http://"])),
+            &format!(
+                "remote.log.storage.{provider}.endpoint must be an https:// or http:// URL without credentials or a query"
+            ),
+        )?;
+    }
+    Ok(())
 }
 
-fn is_plain_url(url: &str, schemes: [&str; 2]) -> bool {
+fn is_plain_url(url: &str, schemes: &[&str]) -> bool {
     let rest = schemes.iter().find_map(|scheme| url.strip_prefix(scheme)).unwrap_or_default();
     !rest.is_empty() && !rest.starts_with('/') && !rest.contains(['@', '?', '#'])
 }
@@ -111,7 +119,7 @@ mod tests {
         for url in [
             "s3://key:hunter2@bucket/a",
             "s3://bucket?secret=hunter2",
-            "gs://hunter2",
+            "ftp://hunter2",
             "file://hunter2",
             "s3:///hunter2",
         ] {

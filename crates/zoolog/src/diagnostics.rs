@@ -74,7 +74,15 @@ fn logger_names() -> impl Iterator<Item = &'static str> {
 }
 
 fn with_aliases(filter: &Targets) -> Targets {
-    filter.clone().with_targets(loggers::with_aliases(filter.iter()))
+    without_bucket_retries(filter.clone().with_targets(loggers::with_aliases(filter.iter())))
+}
+
+/// The client of the bucket logs each retry at INFO. The broker logs the failures itself, at a limited rate.
+fn without_bucket_retries(filter: Targets) -> Targets {
+    match filter.default_level() {
+        Some(LevelFilter::INFO) => filter.with_target("object_store", LevelFilter::WARN),
+        _ => filter,
+    }
 }
 
 /// Starts logging.
@@ -150,7 +158,9 @@ fn levels_of(filter: &Targets) -> Levels {
 
 fn filter_of(levels: &Levels) -> Targets {
     let own = levels.by_target().into_iter().map(|(target, level)| (target, filter_level(level)));
-    Targets::new().with_default(levels.root.map_or(LevelFilter::OFF, filter_level)).with_targets(own)
+    without_bucket_retries(
+        Targets::new().with_default(levels.root.map_or(LevelFilter::OFF, filter_level)).with_targets(own),
+    )
 }
 
 fn level_of(filter: LevelFilter) -> Option<Level> {
@@ -216,6 +226,20 @@ mod tests {
             }
             assert_eq!(filter.would_enable("kafka.authorizer.logger", &tracing::Level::DEBUG), debugs);
             assert!(!filter.would_enable("kafka", &tracing::Level::INFO));
+        }
+    }
+
+    #[test]
+    fn retries_of_the_bucket_are_logged_only_at_debug() {
+        for (text, is_logged) in [("info", false), ("debug", true), ("error", false)] {
+            let targets: Targets = text.parse().expect("a valid filter");
+            for filter in [with_aliases(&targets), filter_of(&levels_of(&targets))] {
+                assert_eq!(
+                    filter.would_enable("object_store::client::retry", &tracing::Level::INFO),
+                    is_logged,
+                    "{text}"
+                );
+            }
         }
     }
 

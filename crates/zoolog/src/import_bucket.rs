@@ -4,6 +4,7 @@ use clap::Args;
 use controller::config::BrokerConfig;
 use std::error::Error;
 use std::process::ExitCode;
+use std::sync::Arc;
 use takeover::BucketRestore;
 
 const URL_KEY: &str = "remote.log.storage.url";
@@ -42,7 +43,8 @@ pub(crate) async fn run(
 ) -> Result<ExitCode, Box<dyn Error>> {
     if BrokerConfig::from_file([(URL_KEY, url)]).is_err() {
         return Err(
-            "--from-bucket must be s3://BUCKET/PREFIX or file:///PATH, without credentials or a query".into(),
+            "--from-bucket must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH, \
+             without credentials or a query".into(),
         );
     }
     let configured = settings.broker.remote.url.replace(url.to_owned());
@@ -53,13 +55,23 @@ pub(crate) async fn run(
             format!("the restored node needs this bucket; set {URL_KEY}={url} in its configuration").into()
         );
     }
-    let store = settings.store()?;
+    let store =
+        remote::open_for_restore(&settings.broker, Arc::new(|message| eprintln!("zoolog: {message}")))?;
+    let warn_if_unencrypted = || {
+        if store.has_read_unencrypted_backup() {
+            eprintln!(
+                "zoolog: warning: some of these backups are not encrypted, so the key does not authenticate them"
+            );
+        }
+    };
     let restore = BucketRestore { world, store: &store, broker: &settings.broker, until_ms: options.at };
     if options.take_over {
         print!("{}", restore.take_over(&node::folders_of(&settings), options.allow_missing).await?);
+        warn_if_unencrypted();
         return Ok(ExitCode::SUCCESS);
     }
     let report = restore.dry_run().await?;
+    warn_if_unencrypted();
     println!("{report}this was a dry run; nothing was changed");
     match options.allow_missing || report.damage.is_empty() {
         true => Ok(ExitCode::SUCCESS),

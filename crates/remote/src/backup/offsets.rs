@@ -3,7 +3,6 @@ use super::chain::ChainId;
 use crate::bucket::RemoteError;
 use crate::document::{decode_document, encode_document};
 use crate::store::Store;
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -50,9 +49,7 @@ impl Store {
     pub async fn broker_offsets(&self) -> Result<Vec<Result<BrokerOffsets, RemoteError>>, RemoteError> {
         let mut all = Vec::new();
         for object in self.list(DIRECTORY).await? {
-            // Stores reject a range request for an empty object.
-            let content =
-                if object.bytes == 0 { Bytes::new() } else { self.get(&object.key, 0..BYTES_MAX).await? };
+            let content = self.get(&object.key, 0..BYTES_MAX).await?;
             all.push(decode_document(&object.key, &content).map(|(offsets, _)| offsets));
         }
         Ok(all)

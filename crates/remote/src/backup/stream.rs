@@ -1,9 +1,11 @@
 //! A backup object is a series of documents. Each has a chunk of the log's batches as its attachment, and the last has none.
 //!
 //! The document's CRC also covers the offsets and epochs of those batches. Its value detects a renamed or truncated object.
+//! With a key, each attachment is encrypted, including the empty one at the end.
 use super::chain::BackupObject;
+use super::encryption::{Cipher, Encryption};
 use crate::bucket::RemoteError;
-use crate::document::{decode_document, encode_document};
+use crate::document::{decode_document, encode_document, encode_encrypted_document};
 use crate::store::{ObjectWriter, Store};
 use bytes::{Bytes, BytesMut};
 use log::BatchHeader;
@@ -18,19 +20,28 @@ const DOCUMENT_BYTES_MAX: usize = 512 << 20;
 struct Position {
     key: String,
     index: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    encryption: Option<Encryption>,
 }
 
 /// Writes a backup object in bounded memory. Dropping it aborts the upload.
 pub struct BackupWriter {
     object: ObjectWriter,
     next: Position,
+    cipher: Option<Cipher>,
     bytes: u64,
 }
 
 impl BackupWriter {
     /// Starts the upload.
     pub fn new(store: &Store, key: String) -> Result<BackupWriter, RemoteError> {
-        Ok(BackupWriter { object: store.writer(&key)?, next: Position { key, index: 0 }, bytes: 0 })
+        let (encryption, cipher) = store.backup_keys.as_deref().map(Cipher::create).transpose()?.unzip();
+        Ok(BackupWriter {
+            object: store.writer(&key)?,
+            next: Position { key, index: 0, encryption },
+            cipher,
+            bytes: 0,
+        })
     }
 
     /// Appends whole batches.
@@ -46,7 +57,13 @@ impl BackupWriter {
     }
 
     async fn append(&mut self, attachment: &[u8]) -> Result<(), RemoteError> {
-        let document = encode_document(&self.next.key, &self.next, attachment)?;
+        let Position { key, index, .. } = &self.next;
+        let document = match &self.cipher {
+            Some(cipher) => {
+                encode_encrypted_document(key, &self.next, &cipher.encrypt(key, *index, attachment)?)?
+            }
+            None => encode_document(key, &self.next, attachment)?,
+        };
         self.next.index += 1;
         self.bytes += document.len() as u64;
         self.object.write(document).await
@@ -57,6 +74,7 @@ impl BackupWriter {
 pub struct BackupReader<'a> {
     store: &'a Store,
     next: Position,
+    cipher: Option<Cipher>,
     unread: std::ops::Range<u64>,
     buffer: BytesMut,
 }
@@ -64,8 +82,8 @@ pub struct BackupReader<'a> {
 impl<'a> BackupReader<'a> {
     /// Sends no request yet.
     pub fn new(store: &'a Store, object: &BackupObject) -> BackupReader<'a> {
-        let next = Position { key: object.key.clone(), index: 0 };
-        BackupReader { store, next, unread: 0..object.bytes, buffer: BytesMut::new() }
+        let next = Position { key: object.key.clone(), index: 0, encryption: None };
+        BackupReader { store, next, cipher: None, unread: 0..object.bytes, buffer: BytesMut::new() }
     }
 
     /// The next whole batches; none at the end.
@@ -76,13 +94,31 @@ impl<'a> BackupReader<'a> {
             return Err(self.corrupt("a batch has an invalid length"));
         }
         self.fill(size).await?;
-        let (position, batches): (Position, _) =
+        let (position, mut batches): (Position, _) =
             decode_document(&self.next.key, &self.buffer.split_to(size).freeze())?;
+        if self.next.index == 0 {
+            self.begin(position.encryption.clone())?;
+        }
         if position != self.next {
             return Err(self.corrupt(format!("it contains chunk {} of {}", position.index, position.key)));
         }
+        if let Some(cipher) = &self.cipher {
+            batches = cipher.decrypt(&position.key, position.index, batches)?;
+        }
         self.next.index += 1;
         Ok((!batches.is_empty()).then(|| batches.into()))
+    }
+
+    /// All chunks must have the encryption of the first.
+    fn begin(&mut self, encryption: Option<Encryption>) -> Result<(), RemoteError> {
+        let keys = self.store.backup_keys.as_deref();
+        match (&encryption, keys) {
+            (Some(encryption), _) => self.cipher = Some(Cipher::find(keys, encryption, &self.next.key)?),
+            (None, Some(keys)) => keys.note_unencrypted_read(),
+            (None, None) => {}
+        }
+        self.next.encryption = encryption;
+        Ok(())
     }
 
     async fn fill(&mut self, bytes: usize) -> Result<(), RemoteError> {

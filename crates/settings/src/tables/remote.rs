@@ -77,30 +77,60 @@ server_rows! { REMOTE_INTERNAL, Kafka, WhenSet, Nothing(BUILT_IN_TIERING);
 }
 
 server_rows! { BUCKET, Zoolog, WhenSet, Acts;
+    "remote.backup.encryption.key.file", String, None, Any, ReadOnly,
+        "A file with keys of 32 bytes in Base64, one per line. The first encrypts this node's backups, and a restore \
+         uses any of them.";
     "remote.backup.interval.ms", Long, Some("60000"), AtLeast(0), ReadOnly,
         "How often znodes, groups and schemas are backed up to the bucket, in milliseconds; 0 disables backups. They \
          contain all znodes, including credentials.";
     "remote.backup.retention.ms", Long, Some("86400000"), AtLeast(0), ReadOnly,
         "How long a backup is kept after a newer full backup has replaced it, in milliseconds.";
+    "remote.backup.unencrypted.allow", Boolean, Some("false"), Any, ClusterWide,
+        "Whether a node without remote.backup.encryption.key.file writes backups although the cluster has encrypted ones.";
     "remote.log.delete.delay.ms", Long, Some("900000"), AtLeast(0), ReadOnly,
         "How long the objects of deleted records stay in the bucket, in milliseconds.";
     "remote.log.reader.cache.bytes", Long, Some("268435456"), AtLeast(1), ReadOnly,
         "The memory for records and indexes that are read from the bucket, in bytes.";
     "remote.log.roll.ms", Long, Some("3600000"), AtLeast(1), ReadOnly,
         "The age at which the active segment of a tiered topic is closed for upload, in milliseconds.";
+    "remote.log.storage.azure.account.key", Password, None, Any, ReadOnly,
+        "The access key of the storage account. It overrides the credentials in the environment.";
+    "remote.log.storage.azure.account.name", String, None, Any, ReadOnly,
+        "The storage account of an `az://` URL. It overrides `AZURE_STORAGE_ACCOUNT_NAME`.";
+    "remote.log.storage.azure.endpoint", String, None, Any, ReadOnly,
+        "The URL of the account's Blob service, if it is not in Azure's public cloud. It overrides `AZURE_STORAGE_ENDPOINT`.";
+    "remote.log.storage.azure.instance.credentials.enable", Boolean, Some("false"), Any, ReadOnly,
+        "Whether a node without other credentials uses the managed identity of its Azure instance.";
+    "remote.log.storage.azure.sas.token", Password, None, Any, ReadOnly,
+        "A shared access signature for the container. It overrides the credentials in the environment.";
+    "remote.log.storage.gcs.credentials.file", String, None, Any, ReadOnly,
+        "The JSON key file of a service account, for a `gs://` URL. It overrides `GOOGLE_APPLICATION_CREDENTIALS`.";
+    "remote.log.storage.gcs.endpoint", String, None, Any, ReadOnly,
+        "The URL of a private or regional endpoint of Google Cloud Storage.";
+    "remote.log.storage.gcs.instance.credentials.enable", Boolean, Some("false"), Any, ReadOnly,
+        "Whether a node without a key file uses the gcloud login of its user, or else the service account of its instance.";
+    "remote.log.storage.idle.timeout.ms", Int, Some("30000"), AtLeast(100), ReadOnly,
+        "How long a request to the bucket may make no progress, in milliseconds. Its duration is not limited.";
     "remote.log.storage.s3.access.key.id", Password, None, Any, ReadOnly,
         "The access key ID. It overrides the credentials in the environment.";
+    "remote.log.storage.s3.checksum.algorithm", String, Some("SHA256"),
+        OneOfIgnoringCase(&["SHA256", "CRC64NVME", "NONE"]), ReadOnly,
+        "The checksum that is sent with uploads. Object Lock requires one; use NONE for a server that rejects them.";
     "remote.log.storage.s3.endpoint", String, None, Any, ReadOnly,
         "The URL of an S3-compatible server. It overrides `AWS_ENDPOINT_URL`.";
     "remote.log.storage.s3.instance.credentials.enable", Boolean, Some("false"), Any, ReadOnly,
         "Whether a node without other credentials requests them from the instance metadata service.";
+    "remote.log.storage.s3.path.style.access.enable", Boolean, Some("true"), Any, ReadOnly,
+        "Whether requests name the bucket in the path. If false, they name it in the host (virtual-hosted addressing).";
     "remote.log.storage.s3.region", String, None, Any, ReadOnly,
         "The region of the bucket. It overrides `AWS_REGION`.";
     "remote.log.storage.s3.secret.access.key", Password, None, Any, ReadOnly,
         "The secret of the access key.";
+    "remote.log.storage.ssl.truststore.location", String, None, Any, ReadOnly,
+        "A PEM file with the CA certificates of the bucket's endpoint, which are trusted in addition to the system's.";
     "remote.log.storage.url", String, None, Any, ReadOnly,
-        "The bucket for tiered storage and backups: `s3://BUCKET/PREFIX`, or `file:///PATH` for a directory that all \
-         nodes share.";
+        "The bucket for tiered storage and backups: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, \
+         `az://CONTAINER/PREFIX`, or `file:///PATH` for a directory that all nodes share.";
     "remote.log.sweep.interval.ms", Long, Some("86400000"), AtLeast(1), ReadOnly,
         "How often the bucket is searched for objects of failed uploads, and their minimum age, in milliseconds.";
 }

@@ -18,6 +18,8 @@ use tokio::sync::mpsc;
 pub(super) const SEGMENTS: &str = "topics/";
 /// How long after its failure a write may take effect.
 const LATE_MS_MAX: u64 = 1_500;
+/// After this time, a request that hangs fails.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How the bucket treats requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,6 +153,14 @@ impl SimBucket {
 
     /// `handle` is told whether the outcome is [`Outcome::Anomaly`].
     async fn request<T>(
+        self,
+        name: String,
+        handle: impl FnOnce(&mut State, bool) -> Result<T, RemoteError>,
+    ) -> Result<T, RemoteError> {
+        tokio::time::timeout(TIMEOUT, self.exchange(name, handle)).await.map_err(|_| unavailable())?
+    }
+
+    async fn exchange<T>(
         self,
         name: String,
         handle: impl FnOnce(&mut State, bool) -> Result<T, RemoteError>,

@@ -93,13 +93,13 @@ impl BucketRestore<'_> {
     }
 }
 
-/// Adds a missing or corrupt object to `damage`. An unavailable bucket remains an error.
+/// Adds a missing or corrupt object to `damage`. An unavailable bucket or a missing key remains an error.
 fn unless_damaged<T>(
     result: std::result::Result<T, RemoteError>,
     damage: &mut Vec<String>,
 ) -> Result<Option<T>> {
     match result {
-        Err(error @ RemoteError::Unavailable(_)) => Err(error.into()),
+        Err(error @ (RemoteError::Unavailable(_) | RemoteError::Encryption(_))) => Err(error.into()),
         result => Ok(result.inspect_err(|error| damage.push(error.to_string())).ok()),
     }
 }

@@ -1,0 +1,81 @@
+//! Repeats requests that fail for a temporary reason, after the library's own immediate retries.
+//!
+//! Each attempt is signed again. A node mostly makes one attempt, because its callers retry and report each failure. A
+//! restore would have to start again, so it retries for a long time.
+use super::errors::{describe, is_transient};
+use super::link::Link;
+use crate::runner::Reporter;
+use object_store::Error;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const BACKOFF_FIRST: Duration = Duration::from_millis(250);
+const BACKOFF_MAX: Duration = Duration::from_secs(15);
+/// For how long a restore repeats one request.
+const RESTORE_RETRY_TIME: Duration = Duration::from_secs(15 * 60);
+
+pub(super) struct Retry {
+    pub(super) link: Arc<Link>,
+    /// Removed from error messages.
+    pub(super) secrets: Vec<String>,
+    /// Set for a restore.
+    pub(super) reporter: Option<Reporter>,
+}
+
+impl Retry {
+    /// `attempts` is the limit on a node.
+    pub(super) async fn run<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        mut attempts: u32,
+        request: impl Fn() -> F,
+    ) -> Result<T, Error> {
+        let (mut backoff, mut first_failure) = (BACKOFF_FIRST, None);
+        loop {
+            let error = match request().await {
+                Err(error) if is_transient(&error, self.link.has_responded.load(Ordering::Relaxed)) => error,
+                result => return result,
+            };
+            attempts = attempts.saturating_sub(1);
+            let failing = first_failure.get_or_insert_with(Instant::now).elapsed();
+            match (&self.reporter, RESTORE_RETRY_TIME.checked_sub(failing)) {
+                (Some(reporter), Some(left)) => reporter(&format!(
+                    "{}; retrying for another {} s",
+                    describe(&error, &self.secrets),
+                    left.as_secs()
+                )),
+                (None, _) if attempts > 0 => {}
+                _ => return Err(error),
+            }
+            // Requests that wait for a permit wait as long as this one is retried.
+            self.link.progress.add(0);
+            tokio::time::sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a request succeeds although the server responds with `status` for the first minutes.
+    async fn survives(reporter: Option<Reporter>, status: u16, minutes: u64) -> bool {
+        let link = Arc::new(Link::new(Duration::from_secs(30), Arc::default()));
+        let end = Instant::now() + Duration::from_secs(minutes * 60);
+        let request = || async {
+            let source = format!("Server returned non-2xx status code: {status} Text").into();
+            if Instant::now() < end { Err(Error::Generic { store: "test", source }) } else { Ok(()) }
+        };
+        Retry { link, secrets: Vec::new(), reporter }.run(1, request).await.is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_restore_retries_for_minutes_and_only_temporary_errors() {
+        let restore = || Some(Arc::new(|_: &str| ()) as Reporter);
+        assert!(survives(restore(), 503, 14).await && survives(restore(), 429, 14).await);
+        assert!(!survives(restore(), 503, 17).await);
+        assert!(!survives(restore(), 403, 1).await && !survives(None, 503, 1).await);
+    }
+}

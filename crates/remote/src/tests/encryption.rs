@@ -1,0 +1,113 @@
+//! Encrypted backups.
+use super::*;
+use crate::backup::{BackupObject, BackupReader, BackupWriter};
+use crate::{decode_document, encode_document};
+use log::Batch;
+use serde_json::Value;
+
+const OLD: &str = "b2xkIGtleSBvbGQga2V5IG9sZCBrZXkgb2xkIGtleSE=";
+const NEW: &str = "bmV3IGtleSBuZXcga2V5IG5ldyBrZXkgbmV3IGtleSE=";
+const CHUNKS: [&str; 2] = ["the first password", "the second password"];
+
+fn with_keys(root: &Path, text: &str) -> Result<Store, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    directory(root, &[("remote.backup.encryption.key.file", file.path().to_str().unwrap())])
+}
+
+/// Returns the batches of the object.
+async fn write(store: &Store, key: &str) -> Vec<Bytes> {
+    let mut writer = BackupWriter::new(store, key.to_owned()).unwrap();
+    for chunk in CHUNKS {
+        writer.write(chunk.as_bytes()).await.unwrap();
+    }
+    let bytes = writer.finish().await.unwrap();
+    let batches = Batch::iter(store.get(key, 0..bytes).await.unwrap()).map(Result::unwrap);
+    batches.inspect(|batch| assert!(batch.crc_is_valid())).map(|batch| batch.to_bytes()).collect()
+}
+
+async fn read(store: &Store, key: &str) -> Result<Vec<Bytes>, RemoteError> {
+    let bytes = store.get(key, 0..1 << 20).await?.len() as u64;
+    let object = BackupObject { key: key.to_owned(), bytes, base_offset: None, end_offset: 1, time_ms: 0 };
+    let (mut reader, mut chunks) = (BackupReader::new(store, &object), Vec::new());
+    while let Some(chunk) = reader.read().await? {
+        chunks.push(chunk);
+    }
+    Ok(chunks)
+}
+
+#[tokio::test]
+async fn a_backup_is_record_batches_that_only_its_key_decrypts() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, rotated, new] = [OLD, &format!("# current\n{NEW}\n\n{OLD}\r\n"), NEW]
+        .map(|text| with_keys(root.path(), text).unwrap());
+    let none = directory(root.path(), &[]).unwrap();
+    let has_password = |batches: &[Bytes]| String::from_utf8_lossy(&batches.concat()).contains("password");
+    assert!(has_password(&write(&none, "none").await));
+    let batches = write(&old, "old").await;
+    assert!(batches.len() == 3 && !has_password(&batches));
+    assert_ne!(write(&old, "old").await[0], batches[0], "a repeated name must get another key");
+    write(&rotated, "new").await;
+
+    for (store, key) in [(&old, "old"), (&rotated, "old"), (&rotated, "new"), (&new, "new"), (&old, "none")] {
+        assert_eq!(read(store, key).await.unwrap(), CHUNKS);
+    }
+    assert!(old.has_read_unencrypted_backup() && !rotated.has_read_unencrypted_backup());
+    for (store, advice) in [(&none, "set remote.backup.encryption.key.file"), (&new, "add that key")] {
+        let result = read(store, "old").await;
+        assert!(matches!(&result, Err(RemoteError::Encryption(text)) if text.contains(advice)), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn changes_with_a_correct_crc_are_detected() {
+    let root = tempfile::tempdir().unwrap();
+    let store = with_keys(root.path(), OLD).unwrap();
+    let (earlier, batches) = (write(&store, "key").await, write(&store, "key").await);
+    let edited = |index: usize, edit: &dyn Fn(&mut Value, &mut Vec<u8>)| {
+        let (mut value, mut attachment) = decode_document("key", &batches[index]).unwrap();
+        edit(&mut value, &mut attachment);
+        encode_document("key", &value, &attachment).unwrap()
+    };
+    let [first, second, end] = [0, 1, 2].map(|index| batches[index].clone());
+    let unencrypted_end = edited(1, &|value, data| {
+        value["encryption"] = Value::Null;
+        data.clear();
+    });
+    for (key, changed) in [
+        ("key", vec![edited(0, &|_, data| data[0] ^= 1), second.clone(), end.clone()]),
+        ("key", vec![first.clone(), edited(2, &|value, _| value["index"] = 1.into())]),
+        ("key", vec![first.clone(), edited(1, &|_, data| data.clear())]),
+        ("key", vec![first.clone(), unencrypted_end]),
+        ("key", vec![first.clone(), earlier[1].clone(), end]),
+        ("key", vec![first, second]),
+        ("moved", (0..3).map(|index| edited(index, &|value, _| value["key"] = "moved".into())).collect()),
+    ] {
+        store.put(key, changed.concat().into()).await.unwrap();
+        let result = read(&store, key).await;
+        assert!(matches!(result, Err(RemoteError::Corrupt { .. })), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_without_a_key_writes_no_backups_after_another_has_had_one() {
+    let root = tempfile::tempdir().unwrap();
+    let (with_key, without) = (with_keys(root.path(), OLD).unwrap(), directory(root.path(), &[]).unwrap());
+    assert_eq!(without.check_backup_encryption(false).await, Ok(()));
+    assert_eq!(with_key.check_backup_encryption(true).await, Ok(()));
+    assert!(matches!(without.check_backup_encryption(false).await, Err(RemoteError::Encryption(_))));
+    assert_eq!(without.check_backup_encryption(true).await, Ok(()));
+}
+
+#[test]
+fn an_unusable_key_file_is_an_error_that_does_not_show_its_content() {
+    let root = tempfile::tempdir().unwrap();
+    for (text, reason) in [("# none\n", "has no key"), (&*format!("{OLD}\nc2VjcmV0"), "in line 2")] {
+        let error = with_keys(root.path(), text).unwrap_err();
+        assert!(error.contains(reason) && !error.contains("c2VjcmV0"), "{error}");
+    }
+    for path in ["", "/nonexistent/key"] {
+        let error = directory(root.path(), &[("remote.backup.encryption.key.file", path)]).unwrap_err();
+        assert!(error.contains("cannot be read"), "{error}");
+    }
+}
