@@ -122,11 +122,11 @@ def s3_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[s3.S3Server]
 def bucket(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Bucket]:
-    """An empty bucket. Nodes do not inherit the developer's AWS or proxy variables."""
+    """An empty bucket. Nodes do not inherit the developer's cloud or proxy variables."""
     if from_environment():
         pytest.skip("starts its own nodes")
     for name in list(os.environ):
-        if name.startswith("AWS_") or name.lower().endswith("_proxy"):
+        if name.startswith(("AWS_", "AZURE_", "GOOGLE_")) or name.lower().endswith("_proxy"):
             monkeypatch.delenv(name)
     if os.environ.get("ZOOLOG_BUCKET") == "s3":
         yield S3Bucket(request.getfixturevalue("s3_server"))

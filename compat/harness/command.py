@@ -32,12 +32,12 @@ class Zoolog:
     def __init__(self, **variables: str) -> None:
         self.variables = variables
 
-    def run(self, *words: object, stdin: bytes = b"", code: int = 0) -> subprocess.CompletedProcess[bytes]:
-        """A command that ends with `code`."""
+    def run(self, *words: object, stdin: bytes = b"", code: int | None = 0) -> subprocess.CompletedProcess[bytes]:
+        """A command that ends with `code`, or with any code if that is None."""
         done = subprocess.run(
             [server_binary(), *map(str, words)], input=stdin, env=environment(self.variables), capture_output=True,
             timeout=SECONDS, check=False)
-        assert done.returncode == code, (words, done.returncode, done.stdout[-2000:], done.stderr)
+        assert code in (None, done.returncode), (words, done.returncode, done.stdout[-2000:], done.stderr)
         return done
 
     def __call__(self, *words: object, stdin: bytes = b"") -> str:

@@ -69,19 +69,24 @@ class S3Server:
             self.process.wait()
             self.process = None
 
-    def request(self, method: str, key: str, body: bytes = b"", query: Mapping[str, str] | None = None) -> bytes:
+    def request(
+        self, method: str, key: str, body: bytes = b"", query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> bytes:
         """The body of a response."""
-        with self.open(method, key, body, query) as response:
+        with self.open(method, key, body, query, headers) as response:
             return response.read()
 
     @contextmanager
     def open(
-        self, method: str, key: str, body: bytes = b"", query: Mapping[str, str] | None = None
+        self, method: str, key: str, body: bytes = b"", query: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> Iterator[http.client.HTTPResponse]:
         """Sends a request with Signature Version 4. An error status raises OSError."""
         path, parameters = quote(f"/{BUCKET}/{key}".rstrip("/")), urlencode(sorted((query or {}).items()), quote_via=quote)
         now, digest = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
-        headers = {"host": self.address, "x-amz-content-sha256": digest, "x-amz-date": now}
+        own = {"host": self.address, "x-amz-content-sha256": digest, "x-amz-date": now}
+        headers = dict(sorted({**own, **(headers or {})}.items()))
         names, scope = ";".join(headers), f"{now[:8]}/{REGION}/s3/aws4_request"
         canonical = "\n".join([method, path, parameters, *map(":".join, headers.items()), "", names, digest])
         signature = f"AWS4{SECRET}".encode()

@@ -41,6 +41,6 @@ pub use requests::{
 };
 pub use source::Source;
 pub use tiering::backup::BackupMetrics;
-pub use tiering::{OperationMetrics, RemoteLogStatus, RemoteMetrics, Tiering};
+pub use tiering::{BucketStatus, OperationMetrics, RemoteLogStatus, RemoteMetrics, Tiering};
 pub use traffic::{PartitionMetrics, TrafficMetrics};
 pub use waiters::{Waiter, Waiters};

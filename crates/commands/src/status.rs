@@ -136,9 +136,14 @@ async fn look_at_kafka(
     let mut unhealthy: Vec<_> = all.filter(|(_, it)| Health::UNHEALTHY.matches(it)).collect();
     unhealthy.sort_by_key(|(topic, it)| (it.leader >= 0, topic.starts_with("__")));
     problems.extend(replica_problems(&cluster, &unhealthy));
-    let (members, (disks, of_disks)) =
+    let (members, (disks, of_disks, backup_ages)) =
         tokio::join!(look_at_members(kafka, &cluster, facts), look_at_disks(kafka, &cluster, reported));
     problems.extend(members.into_iter().chain(of_disks));
+    if !backup_ages.is_empty() {
+        // Each broker backs up a part of the cluster, so the oldest part counts.
+        let ages: Option<Vec<u64>> = backup_ages.into_iter().collect();
+        facts["backup_age_seconds"] = json!(ages.and_then(|ages| ages.into_iter().max()));
+    }
     facts["disks"] = disks.into();
     facts["unhealthy_partitions"] = unhealthy.iter().map(|(topic, it)| partition::row(topic, it)).collect();
     Ok(())
@@ -172,13 +177,13 @@ fn replica_problems(cluster: &Cluster, unhealthy: &[(&str, &Partition)]) -> Vec<
 }
 
 /// Returns a row for each disk, and a problem for each full disk and each broker that does not respond. Adds the brokers'
-/// own problems to `reported`.
+/// own problems to `reported`. Also returns the age in seconds of each broker's last backup, if it has had one since its start.
 async fn look_at_disks(
     kafka: &Kafka,
     cluster: &Cluster,
     reported: &mut NodeProblems,
-) -> (Vec<Value>, Vec<String>) {
-    let (mut rows, mut problems) = (Vec::new(), Vec::new());
+) -> (Vec<Value>, Vec<String>, Vec<Option<u64>>) {
+    let (mut rows, mut problems, mut backup_ages) = (Vec::new(), Vec::new(), Vec::new());
     let responses =
         join_all(cluster.brokers.iter().map(|broker| kafka.storage_health(&broker.address))).await;
     for (broker, response) in cluster.brokers.iter().zip(responses) {
@@ -186,6 +191,9 @@ async fn look_at_disks(
             problems.push(format!("node {} does not respond: {error}", broker.id));
         }
         let response = response.unwrap_or_default();
+        backup_ages.extend(
+            response.has_backups.then(|| u64::try_from(response.backup_age_ms).ok().map(|ms| ms / 1000)),
+        );
         reported.add_details(broker.id, response.problems);
         for dir in response.data_directories {
             let (node, path) = (broker.id, &*dir.path);
@@ -203,7 +211,7 @@ async fn look_at_disks(
             }));
         }
     }
-    (rows, problems)
+    (rows, problems, backup_ages)
 }
 
 /// The problem that a leader's `mntr` shows if voters are missing. Without `mntr` in `4lw.commands.whitelist` it shows nothing.

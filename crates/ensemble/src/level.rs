@@ -26,6 +26,8 @@ impl ClusterLevel {
     pub const TIERED_STORAGE: ClusterLevel = ClusterLevel(3);
     /// Version 0.3.0: timelines, which keep restored and copied data apart from the history that it left.
     pub const TIMELINES: ClusterLevel = ClusterLevel(4);
+    /// Version 0.3.0: encrypted backups.
+    pub const ENCRYPTED_BACKUPS: ClusterLevel = ClusterLevel(4);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::TIMELINES;
 

@@ -42,11 +42,12 @@ pub(crate) fn start(
 }
 
 async fn local_usage(broker: Arc<Broker>, workers: Workers, with_sizes: bool) -> Option<BrokerUsage> {
+    let broker::BucketStatus { error: bucket_error, bootstrap_error, .. } = broker.bucket_status();
     let dirs = workers.blocking(move || broker.describe_log_dirs(&|_, _| with_sizes)).await.ok()?;
     let disk = disk_usage(dirs.iter().map(|dir| (dir.total_bytes, dir.usable_bytes)));
     let replicas = dirs.into_iter().flat_map(|dir| dir.replicas).filter(|replica| !replica.is_future);
     let replicas = replicas.filter_map(|it| Some(((it.topic, it.partition), it.size.try_into().ok()?)));
-    Some(BrokerUsage { disk, replicas: replicas.collect() })
+    Some(BrokerUsage { disk, replicas: replicas.collect(), bucket_error, bootstrap_error })
 }
 
 async fn remote_usage(
@@ -57,20 +58,22 @@ async fn remote_usage(
 ) -> Option<BrokerUsage> {
     let peers = peers?;
     for address in broker.places_of(id) {
-        let request = DescribeLogDirsRequest { topics: (!with_sizes).then(Vec::new), ..Default::default() };
-        let dirs = match peers
+        let request = DescribeLogDirsRequest {
+            topics: (!with_sizes).then(Vec::new),
+            include_bucket: true,
+            ..Default::default()
+        };
+        let response = match peers
             .call(&address, Lane::Broker, DESCRIBE_LOG_DIRS_VERSION, request.into(), PROBE_TIMEOUT)
             .await
         {
-            Ok(Response::DescribeLogDirs(response)) if response.error_code == ErrorCode::NONE => {
-                response.results
-            }
+            Ok(Response::DescribeLogDirs(response)) if response.error_code == ErrorCode::NONE => response,
             result => {
                 tracing::debug!(broker = id, ?result, "cannot measure the disk use of a broker");
                 continue;
             }
         };
-        let mut replicas = Vec::new();
+        let (dirs, mut replicas) = (&response.results, Vec::new());
         for topic in dirs.iter().flat_map(|dir| &dir.topics) {
             let name: Arc<str> = Arc::from(&*topic.name);
             let current = topic.partitions.iter().filter(|it| !it.is_future_key);
@@ -79,7 +82,9 @@ async fn remote_usage(
             }));
         }
         let disk = disk_usage(dirs.iter().map(|dir| (dir.total_bytes, dir.usable_bytes)));
-        return Some(BrokerUsage { disk, replicas });
+        let [bucket_error, bootstrap_error] = [&response.bucket_error, &response.bootstrap_error]
+            .map(|it| (!it.is_empty()).then(|| it.to_string()));
+        return Some(BrokerUsage { disk, replicas, bucket_error, bootstrap_error });
     }
     None
 }

@@ -1,7 +1,8 @@
 //! Counters and sizes of tiered storage, for monitoring.
+use super::health::Failure;
 use super::{Tier, Tiering};
 use crate::partitions::Partitions;
-use base::Counter;
+use base::{Counter, Mutex};
 use controller::tiering::RemoteLog;
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ pub(super) struct Counters {
     pub(super) requests: Counter,
     pub(super) errors: Counter,
     pub(super) bytes: Counter,
+    pub(super) failure: Mutex<Option<Failure>>,
 }
 
 impl Counters {

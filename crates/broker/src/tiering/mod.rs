@@ -2,7 +2,7 @@
 //!
 //! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache` and `loading`, and `bootstrap` restarts one
 //! that lacks uploaded records. The controller's node runs `deletion`. `partition/tiered.rs` joins the two tiers.
-//! `backup` copies the tree, groups and schemas to the same bucket.
+//! `backup` copies the tree, groups and schemas to the same bucket. `health` reports the failures of all of them.
 //!
 //! Invariants: a segment leaves the disk only after the view shows that its offsets are uploaded or deleted. No lock is
 //! held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
@@ -10,12 +10,14 @@ pub(crate) mod backup;
 mod bootstrap;
 mod cache;
 mod deletion;
+mod health;
 mod loading;
 mod metrics;
 mod reading;
 mod retention;
 mod upload;
 
+pub use health::BucketStatus;
 pub use metrics::{OperationMetrics, RemoteLogStatus, RemoteMetrics};
 pub(crate) use retention::delete_records;
 
@@ -30,6 +32,7 @@ use controller::config::RemoteSettings;
 use controller::tiering::znodes::PartitionZnode;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
 use controller::{ClusterView, Controller};
+use health::{Failure, Health};
 use metrics::{Counters, UploadLag};
 use reading::LoadedChunk;
 use remote::{SegmentIndex, Store};
@@ -64,6 +67,7 @@ pub struct Tiering {
     owner_valid_until_ms: tokio::sync::Mutex<u64>,
     next_warning_ms: Mutex<BTreeMap<&'static str, u64>>,
     deletions: Counters,
+    health: Mutex<Health>,
 }
 
 /// The state of a replica that is or was tiered.
@@ -114,6 +118,7 @@ impl Tiering {
             owner_valid_until_ms: tokio::sync::Mutex::new(0),
             next_warning_ms: Mutex::default(),
             deletions: Counters::default(),
+            health: Mutex::default(),
         })
     }
 
@@ -137,7 +142,9 @@ impl Tiering {
             self.run_retention(&partitions),
             self.run_uploads(&partitions),
             self.run_deletion(),
-            self.run_sweeps()
+            self.run_sweeps(),
+            self.run_probes(),
+            self.run_reports(&partitions)
         );
     }
 
@@ -189,9 +196,11 @@ impl Tiering {
     ) -> Option<T> {
         counters.requests.add(1);
         match &result {
-            Ok(_) | Err(TieringError::Outdated) => {}
+            Ok(_) => counters.note_success(),
+            Err(TieringError::Outdated) => {}
             Err(error) => {
                 counters.errors.add(1);
+                *counters.failure.lock() = Failure::of(error, self.now_ms());
                 self.warn(action, subject, error);
             }
         }

@@ -15,6 +15,7 @@ impl Kafka {
             topics: Some(Vec::new()),
             include_data_directories: true,
             include_remote_logs: true,
+            include_bucket: true,
             include_problems: true,
         };
         self.call(broker, &request).await

@@ -34,11 +34,19 @@ impl Controller {
         topic: &str,
         indexes: Range<i32>,
         replication_factor: i16,
+        is_tiered: bool,
     ) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
         let disks = self.shared.balancer.disks.lock().clone();
         let pending = self.shared.balancer.pending.lock().clone();
         let seed = self.shared.options.world.random.u64();
-        placement::assign(view, &disks, &pending, &NewPartitions { topic, indexes, replication_factor, seed })
+        let without_bucket =
+            self.shared.balancer.bucket_errors.lock().keys().copied().filter(|_| is_tiered).collect();
+        placement::assign(
+            view,
+            &disks,
+            &pending,
+            &NewPartitions { topic, indexes, replication_factor, without_bucket, seed },
+        )
     }
 
     pub(super) fn count_pending(&self, partitions: &BTreeMap<i32, Vec<i32>>) -> PendingAssignment<'_> {
@@ -114,7 +122,13 @@ mod tests {
         seed: u64,
     ) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
         let view = ClusterView { brokers: brokers.clone(), ..ClusterView::default() };
-        let new = NewPartitions { topic: "t", indexes: first..first + count, replication_factor, seed };
+        let new = NewPartitions {
+            topic: "t",
+            indexes: first..first + count,
+            replication_factor,
+            without_bucket: Vec::new(),
+            seed,
+        };
         placement::assign(&view, &BTreeMap::new(), &PlacementView::default(), &new)
     }
 

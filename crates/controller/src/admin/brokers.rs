@@ -4,7 +4,7 @@ use crate::controller::Controller;
 use crate::election::{ElectionContext, NextState};
 use crate::fenced_writes::{Done, FencedSession};
 use crate::layout;
-use crate::placement::{DiskUsage, Goal, Move, PlanInput, Usage, plan};
+use crate::placement::{Goal, Move, PlanInput, Usage, plan};
 use crate::view::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,8 +60,10 @@ impl Controller {
     /// Replaces a broker where other replicas have its partitions, and takes it out of the assignment of the znode log.
     pub(super) async fn forget_broker(&self, id: i32, timeout_ms: u64) -> Result<(), AdminError> {
         self.check_gone(id)?;
-        let disks = self.shared.balancer.disks.lock().clone();
-        let wanted = replacements(self.view(), disks, id);
+        let mut usage = Usage::default();
+        usage.disks = self.shared.balancer.disks.lock().clone();
+        usage.bucket_errors = self.shared.balancer.bucket_errors.lock().clone();
+        let wanted = replacements(self.view(), usage, id);
         for moved in self.alter_partition_reassignments(wanted, false, timeout_ms).await? {
             moved.result?;
         }
@@ -113,13 +115,7 @@ fn states_without(view: &ClusterView, gone: i32) -> Vec<NextState> {
 }
 
 /// The reassignments that replace a broker. A partition is left unchanged if it has no other in-sync replica or no spare broker.
-fn replacements(
-    view: Arc<ClusterView>,
-    disks: BTreeMap<i32, DiskUsage>,
-    gone: i32,
-) -> Vec<WantedReassignment> {
-    let mut usage = Usage::default();
-    usage.disks = disks;
+fn replacements(view: Arc<ClusterView>, usage: Usage, gone: i32) -> Vec<WantedReassignment> {
     let input = PlanInput {
         view,
         usage,

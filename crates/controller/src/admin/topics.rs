@@ -3,7 +3,7 @@ use super::AdminError;
 use super::assignment::check;
 use super::configs::tell_of_idle;
 use super::names::{collide, validate_topic_name};
-use crate::config::{AlteredResource, ConfigMap, validate_topic_config};
+use crate::config::{AlteredResource, ConfigMap, TopicConfig, validate_topic_config};
 use crate::controller::Controller;
 use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::reconcile::{assignment_data, create};
@@ -65,7 +65,7 @@ impl Controller {
     ) -> Result<CreatedTopic, AdminError> {
         let view = self.view();
         let overrides = check_new(&view, topic)?;
-        let partitions = self.assignment_of(&view, topic)?;
+        let partitions = self.assignment_of(&view, topic, &overrides)?;
         let id = random_id(&*self.shared.options.world.random);
         let created = CreatedTopic {
             name: topic.name.clone(),
@@ -170,7 +170,7 @@ impl Controller {
         }
         let factor = topic.partitions.first().map_or(1, |partition| partition.target_replicas().len());
         let added = match assignments {
-            None => self.assign(&view, name, present..count, factor as i16)?,
+            None => self.assign(&view, name, present..count, factor as i16, view.is_tiered(topic))?,
             Some(given) if given.len() as i32 != count - present => {
                 return Err(AdminError::InvalidReplicaAssignment(format!(
                     "Attempted to add {} additional partition(s), but only {} assignment(s) were specified.",
@@ -221,6 +221,7 @@ impl Controller {
         &self,
         view: &ClusterView,
         topic: &NewTopic,
+        overrides: &ConfigMap,
     ) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
         if !topic.assignments.is_empty() {
             if topic.partitions != -1 || topic.replication_factor != -1 {
@@ -251,7 +252,8 @@ impl Controller {
             true => self.factor_of_internal_topic(view, &topic.name, factor)?,
             false => factor,
         };
-        self.assign(view, &topic.name, 0..count, factor)
+        let is_tiered = TopicConfig::effective(&view.broker_config, overrides).0.remote_storage_enable;
+        self.assign(view, &topic.name, 0..count, factor, is_tiered)
     }
 
     /// The replication factor of an internal topic. It is lowered to the size of a smaller cluster. Brokers that are expected but not

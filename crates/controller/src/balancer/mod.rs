@@ -54,6 +54,8 @@ struct Query {
 pub(crate) struct BalancerShared {
     /// The last measured disk use.
     pub(crate) disks: Mutex<BTreeMap<i32, DiskUsage>>,
+    /// Why brokers could not use the bucket at the same time.
+    pub(crate) bucket_errors: Mutex<BTreeMap<i32, String>>,
     /// The replica counts of topics that this node is creating.
     pub(crate) pending: Mutex<PlacementView>,
     progress: Mutex<Progress>,
@@ -265,6 +267,8 @@ impl Balancer {
         }
         *self.controller.shared.balancer.disks.lock() =
             reports.iter().map(|(id, report)| (*id, report.disk)).collect();
+        *self.controller.shared.balancer.bucket_errors.lock() =
+            reports.iter().filter_map(|(id, report)| Some((*id, report.bucket_error.clone()?))).collect();
         reports
     }
 }

@@ -1,6 +1,6 @@
 //! The balancer's report for the CLI, the console and metrics. The field names are the JSON that clients receive.
 use super::tracker::Tracker;
-use crate::placement::{Goal, MoveReason, PartitionId, Plan, PlanInput, StuckReason};
+use crate::placement::{Goal, MoveReason, NodeState, PartitionId, Plan, PlanInput, StuckReason};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -85,8 +85,15 @@ impl BalanceReport {
     pub(super) fn new(input: &PlanInput, plan: &Plan, tracker: &Tracker, now_ms: u64) -> BalanceReport {
         let view = &input.view;
         let stalled = tracker.running.iter().filter_map(|(id, running)| {
+            let waits_for_bucket = |to: &i32| {
+                input.usage.waits_for_bucket(view, id, *to)
+                    || (running.is_stalled(now_ms)
+                        && input.usage.bootstrap_errors.contains_key(to)
+                        && view.topic(&id.0).is_some_and(|topic| view.is_tiered(topic)))
+            };
             let reason = match view.partition(&id.0, id.1)?.leader {
                 ..0 => StuckReason::NoLeader,
+                _ if running.adding.iter().any(waits_for_bucket) => StuckReason::NoBucket,
                 _ => running.is_stalled(now_ms).then_some(StuckReason::NotCatchingUp)?,
             };
             Some((id, running.removing.first().copied(), reason))
@@ -102,7 +109,10 @@ impl BalanceReport {
             topic: id.0.to_string(),
             partition: id.1,
             node,
-            reason: reason.to_string(),
+            reason: match bucket_error(input, id).filter(|_| reason == StuckReason::NoBucket) {
+                Some((node, error)) => format!("{reason}; node {node}: {error}"),
+                None => reason.to_string(),
+            },
         };
         BalanceReport {
             continuous: view.broker_config.balancer.enable,
@@ -118,7 +128,7 @@ impl BalanceReport {
                 seconds_left: (bytes_per_second > 0).then(|| bytes_left.div_ceil(bytes_per_second)),
                 paused: plan.pause.as_ref().map(ToString::to_string),
             },
-            warnings: disk_warnings(input),
+            warnings: [disk_warnings(input), bucket_warnings(input)].concat(),
             nodes: nodes(input),
             moves: moves(plan, tracker),
             stuck: stuck.take(LISTED_MAX).map(stuck_report).collect(),
@@ -182,6 +192,28 @@ fn nodes(PlanInput { view, usage, .. }: &PlanInput) -> Vec<NodeReport> {
         disk_percent: usage.disks.get(&id).and_then(|disk| disk.used.checked_div(disk.share(1))),
     };
     view.broker_ids().into_iter().map(node).collect()
+}
+
+/// The error of the node that is adding a replica of the partition, or else of an active one that could.
+fn bucket_error<'a>(
+    PlanInput { view, usage, .. }: &'a PlanInput,
+    id: &PartitionId,
+) -> Option<(i32, &'a String)> {
+    let partition = view.partition(&id.0, id.1)?;
+    let mut errors =
+        usage.bucket_errors.iter().chain(&usage.bootstrap_errors).map(|(node, error)| (*node, error));
+    let adding = errors.clone().find(|(node, _)| partition.adding.contains(node));
+    adding.or_else(|| {
+        errors.find(|(node, _)| {
+            !partition.replicas.contains(node) && view.node_state(*node) != NodeState::Draining
+        })
+    })
+}
+
+fn bucket_warnings(PlanInput { view, usage, .. }: &PlanInput) -> Vec<String> {
+    let is_needed = !usage.bucket_errors.is_empty() && view.has_tiered_topics();
+    let errors = usage.bucket_errors.iter().filter(|_| is_needed);
+    errors.map(|(id, error)| format!("replicas of tiered topics avoid node {id}: {error}")).collect()
 }
 
 /// Explains why counts can stay uneven although no move is planned.

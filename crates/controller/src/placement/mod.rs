@@ -123,6 +123,8 @@ pub enum StuckReason {
     NoSpace,
     #[error("the nodes that would keep the replicas in separate racks are unavailable or full")]
     NoRack,
+    #[error("the topic is tiered, and the new replica's node cannot use the bucket")]
+    NoBucket,
     #[error("the partition has no leader to copy from; start a node of its last ISR")]
     NoLeader,
     #[error("the leader has not reported the partition's size")]
@@ -146,6 +148,7 @@ impl StuckReason {
             StuckReason::NoTarget => "no-target",
             StuckReason::NoSpace => "no-space",
             StuckReason::NoRack => "no-rack",
+            StuckReason::NoBucket => "no-bucket",
             StuckReason::NoLeader => "no-leader",
             StuckReason::UnknownSize => "unknown-size",
             StuckReason::Pinned => "pinned",

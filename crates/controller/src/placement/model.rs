@@ -27,6 +27,7 @@ pub(super) struct Node {
     pub(super) rack: usize,
     pub(super) status: Status,
     pub(super) is_reachable: bool,
+    pub(super) has_bucket: bool,
     pub(super) replicas: u32,
     /// The bytes in use if all incoming replicas arrive before any outgoing one is deleted.
     peak_bytes: u64,
@@ -61,6 +62,7 @@ impl Node {
             rack,
             status,
             is_reachable,
+            has_bucket: !input.usage.bucket_errors.contains_key(&id),
             replicas: 0,
             peak_bytes: used,
             final_bytes: used.saturating_sub(input.usage.pending_deletion.get(&id).copied().unwrap_or(0)),
@@ -109,6 +111,7 @@ pub(super) struct Partition<'a> {
     pub(super) topic: usize,
     pub(super) slots: Range<usize>,
     pub(super) bytes: u64,
+    pub(super) is_tiered: bool,
     /// Why it cannot move at all.
     pub(super) obstacle: Option<StuckReason>,
     /// Whether it may move off a full disk.
@@ -162,7 +165,7 @@ impl<'a> Model<'a> {
     fn add_topic(&mut self, topic: &'a TopicView, ids: &[i32]) {
         let (first_partition, first_slot) = (self.partitions.len(), self.slots.len());
         let sizes = self.input.usage.sizes.get(&topic.name).map_or(&[][..], Vec::as_slice);
-        let mut id = (topic.name.clone(), 0);
+        let (mut id, is_tiered) = ((topic.name.clone(), 0), self.input.view.is_tiered(topic));
         for (index, view) in topic.partitions.iter().enumerate() {
             id.1 = index as i32;
             let (size, cooldown) = (sizes.get(index).copied().flatten(), self.input.cooldowns.get(&id));
@@ -203,6 +206,7 @@ impl<'a> Model<'a> {
                 topic,
                 slots,
                 bytes,
+                is_tiered,
                 obstacle,
                 is_movable,
                 is_balanceable,
@@ -244,6 +248,11 @@ impl<'a> Model<'a> {
     /// Whether a node has been down for `balancer.node.timeout.ms`.
     pub(super) fn is_lost(&self, node: usize) -> bool {
         self.input.lost.contains(&self.nodes[node].id)
+    }
+
+    /// Whether a node can use the bucket, or the partition does not need it.
+    pub(super) fn can_serve(&self, partition: usize, node: usize) -> bool {
+        self.nodes[node].has_bucket || !self.partitions[partition].is_tiered
     }
 
     pub(super) fn replicas(&self, partition: usize) -> &[usize] {

@@ -17,6 +17,8 @@ pub(crate) struct NewPartitions<'a> {
     pub(crate) topic: &'a str,
     pub(crate) indexes: Range<i32>,
     pub(crate) replication_factor: i16,
+    /// For a tiered topic, the brokers that cannot use the bucket.
+    pub(crate) without_bucket: Vec<i32>,
     /// Breaks ties, so that the partitions of a failed broker fail over to many others.
     pub(crate) seed: u64,
 }
@@ -25,6 +27,7 @@ pub(crate) struct NewPartitions<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Tier {
     Running,
+    WithoutBucket,
     Down,
     /// It may have left permanently.
     DownAndEmpty,
@@ -56,7 +59,7 @@ pub(crate) fn assign(
     pending: &PlacementView,
     new: &NewPartitions<'_>,
 ) -> Result<BTreeMap<i32, Vec<i32>>, AdminError> {
-    let candidates = candidates(view, disks, pending, new.topic);
+    let candidates = candidates(view, disks, pending, new);
     let factor = check_factor(view, &candidates, new.replication_factor)?;
     let mut partitions = Vec::new();
     for attempt in 0..ATTEMPTS_MAX {
@@ -137,7 +140,7 @@ fn candidates(
     view: &ClusterView,
     disks: &BTreeMap<i32, DiskUsage>,
     pending: &PlacementView,
-    topic: &str,
+    NewPartitions { topic, without_bucket, .. }: &NewPartitions<'_>,
 ) -> Vec<Candidate> {
     let mut existing = PlacementView::default();
     if let Some(topic) = view.topic(topic) {
@@ -147,6 +150,7 @@ fn candidates(
     let candidate = |(&id, rack)| {
         let (load, pending, existing) = (view.placement.load(id), pending.load(id), existing.load(id));
         let tier = match (view.brokers.contains_key(&id), view.node_state(id) == NodeState::Draining) {
+            (true, false) if without_bucket.contains(&id) => Tier::WithoutBucket,
             (true, false) => Tier::Running,
             (true, true) if is_internal => Tier::Draining,
             (false, false) if !is_internal && view.knows_broker(id) => match load.replicas {

@@ -28,10 +28,19 @@ impl Model<'_> {
     fn replacement(&self, partition: usize, from: usize) -> Result<usize, StuckReason> {
         self.partitions[partition].obstacle.map_or(Ok(()), Err)?;
         let (replicas, bytes) = (self.replicas(partition), self.partitions[partition].bytes);
-        let Some(to) = self.best_target(partition, from, |to| self.nodes[to].has_space_to_repair(bytes))
-        else {
-            let has_candidate = self.available.iter().any(|node| !replicas.contains(node));
-            return Err(if has_candidate { StuckReason::NoSpace } else { StuckReason::NoTarget });
+        let candidates = self.available.iter().copied().filter(|node| !replicas.contains(node));
+        let has_bucket = candidates.clone().any(|node| self.can_serve(partition, node));
+        // A lost replica is replaced even so: the new one may find all records on the leader's disk.
+        let is_urgent = !has_bucket && self.nodes[from].status == Status::Leaving(MoveReason::LostNode);
+        let accepts = |to: usize| {
+            self.nodes[to].has_space_to_repair(bytes) && (is_urgent || self.can_serve(partition, to))
+        };
+        let Some(to) = self.best_target(partition, from, accepts) else {
+            return Err(match candidates.count() {
+                0 => StuckReason::NoTarget,
+                _ if has_bucket || is_urgent => StuckReason::NoSpace,
+                _ => StuckReason::NoBucket,
+            });
         };
         // A working replica can wait for a node in the right rack. A missing one cannot.
         let is_better = |node: usize| {
@@ -43,7 +52,13 @@ impl Model<'_> {
         let waits = self.nodes[from].is_reachable
             && !self.keeps_racks(partition, from, to)
             && (0..self.nodes.len()).any(is_better);
-        if waits { Err(StuckReason::NoRack) } else { Ok(to) }
+        match waits {
+            false => Ok(to),
+            true if (0..self.nodes.len()).any(|it| is_better(it) && self.can_serve(partition, it)) => {
+                Err(StuckReason::NoRack)
+            }
+            true => Err(StuckReason::NoBucket),
+        }
     }
 
     /// Moves replicas that share a rack to racks without one.
@@ -59,6 +74,7 @@ impl Model<'_> {
             let Some(from) = sources.max_by_key(load) else { continue };
             let accepts = |to: usize| {
                 !self.uses_rack(partition, from, self.nodes[to].rack)
+                    && self.can_serve(partition, to)
                     && self.nodes[to].has_space_to_repair(self.partitions[partition].bytes)
             };
             match self.best_target(partition, from, accepts) {
@@ -87,7 +103,9 @@ impl Model<'_> {
         candidates.sort_unstable();
         for (_, Reverse(bytes), partition, from) in candidates {
             let accepts = |to: usize| {
-                self.nodes[to].has_space_to_balance(bytes) && self.keeps_racks(partition, from, to)
+                self.nodes[to].has_space_to_balance(bytes)
+                    && self.keeps_racks(partition, from, to)
+                    && self.can_serve(partition, to)
             };
             if self.nodes[from].status == Status::Available
                 && self.nodes[from].is_above_threshold()

@@ -78,7 +78,10 @@ pub(crate) fn cancellations(input: &PlanInput, plan: &Plan) -> Vec<PartitionId> 
         return Vec::new();
     }
     let cancelled = running_moves(&input.view).filter(|running| {
-        running.is_reversible() && (running.has_unusable_target(input) || running.is_obsolete(input))
+        running.is_reversible()
+            && (running.has_unusable_target(input)
+                || running.has_better_target(input)
+                || running.is_obsolete(input))
     });
     cancelled.map(|running| running.id).collect()
 }
@@ -94,6 +97,17 @@ impl RunningMove<'_> {
         !view.brokers.contains_key(&self.to)
             || view.node_state(self.to) != NodeState::Active
             || usage.disks.get(&self.to).is_some_and(|disk| disk.exceeds(view.disk_limits().repair))
+    }
+
+    /// Whether the new replica waits for the bucket, and another node can use it. If none can, the move waits.
+    fn has_better_target(&self, PlanInput { view, usage, .. }: &PlanInput) -> bool {
+        let is_better = |id: &i32| {
+            view.node_state(*id) == NodeState::Active
+                && usage.disks.contains_key(id)
+                && !usage.bucket_errors.contains_key(id)
+                && !self.partition.replicas.contains(id)
+        };
+        usage.waits_for_bucket(view, &self.id, self.to) && view.brokers.keys().any(is_better)
     }
 
     fn is_obsolete(&self, PlanInput { view, usage, goal, .. }: &PlanInput) -> bool {

@@ -98,6 +98,7 @@ impl Model<'_> {
                     let replicas = self.replicas(partition);
                     if replicas.contains(&from)
                         && !replicas.contains(&to)
+                        && self.can_serve(partition, to)
                         && self.topic_replicas(partition, from) > self.topic_replicas(partition, to)
                         && self.keeps_racks(partition, from, to)
                     {
@@ -143,7 +144,10 @@ impl Model<'_> {
         let Some((leader, followers)) = self.slots[partition.slots.clone()].split_first_mut() else {
             return false;
         };
-        let eligible = followers.iter_mut().filter(|node| self.nodes[**node].status == Status::Available);
+        let eligible = followers.iter_mut().filter(|node| {
+            let node = &self.nodes[**node];
+            node.status == Status::Available && (node.has_bucket || !partition.is_tiered)
+        });
         let Some(best) = eligible.min_by_key(|node| (counts[**node], totals[**node])) else { return false };
         let improves = partition.is_balanceable
             && (counts[*best] + 1, totals[*best] + 1) < (counts[*leader], totals[*leader]);

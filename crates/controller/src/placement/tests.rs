@@ -1,4 +1,5 @@
 //! Tests of the planner, on a cluster whose moves complete instantly.
+mod bucket;
 mod properties;
 
 use super::*;
@@ -21,6 +22,7 @@ pub(crate) struct Cluster {
     /// Nodes that are not listed have ample space.
     capacities: BTreeMap<i32, u64>,
     lost: BTreeSet<i32>,
+    without_bucket: Vec<i32>,
 }
 
 fn healthy(replicas: Vec<i32>) -> PartitionView {
@@ -41,6 +43,7 @@ impl Cluster {
             sizes: BTreeMap::new(),
             capacities: BTreeMap::new(),
             lost: BTreeSet::new(),
+            without_bucket: Vec::new(),
         };
         (0..).zip(racks.chars()).for_each(|(id, rack)| cluster.add_node(id, rack));
         cluster
@@ -73,7 +76,13 @@ impl Cluster {
     }
 
     fn assign(&self, topic: &str, count: i32, replication_factor: i16, seed: u64) -> Option<Vec<Vec<i32>>> {
-        let new = NewPartitions { topic, indexes: 0..count, replication_factor, seed };
+        let new = NewPartitions {
+            topic,
+            indexes: 0..count,
+            replication_factor,
+            without_bucket: self.without_bucket.clone(),
+            seed,
+        };
         let assigned =
             assign(&self.view, &self.input(Goal::Drain).usage.disks, &PlacementView::default(), &new);
         Some(assigned.ok()?.into_values().collect())
@@ -121,6 +130,7 @@ impl Cluster {
         let mut usage = Usage::default();
         for (id, mut report) in reports {
             report.disk.total = self.capacities.get(&id).copied().unwrap_or(1 << 60);
+            report.bucket_error = self.without_bucket.contains(&id).then(|| "no URL".to_owned());
             usage.add(&self.view, id, report);
         }
         PlanInput {

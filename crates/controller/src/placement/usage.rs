@@ -2,7 +2,7 @@
 //!
 //! Invariant: a size that was not reported is unknown, not zero.
 use super::PartitionId;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, TopicView};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -44,6 +44,21 @@ pub(crate) struct DiskLimits {
 }
 
 impl ClusterView {
+    /// Whether the replicas of a topic need the bucket.
+    pub(crate) fn is_tiered(&self, topic: &TopicView) -> bool {
+        let partition = |index| remote::PartitionId { topic_id: topic.id, index };
+        topic.config.remote_storage_enable
+            || (0..).take(topic.partitions.len()).any(|index| {
+                self.remote.logs.get(&partition(index)).is_some_and(|it| !it.segments.is_empty())
+            })
+    }
+
+    /// Whether the replicas of any topic need the bucket.
+    pub fn has_tiered_topics(&self) -> bool {
+        self.topics.values().any(|topic| topic.config.remote_storage_enable)
+            || self.remote.logs.values().any(|it| !it.segments.is_empty())
+    }
+
     pub(crate) fn disk_limits(&self) -> DiskLimits {
         let threshold = u64::from(self.broker_config.balancer.disk_threshold_percent.unsigned_abs());
         // At 100 no replica ever moves for disk space, so none can move back.
@@ -59,12 +74,19 @@ pub struct BrokerUsage {
     pub disk: DiskUsage,
     /// The size of each replica, in bytes.
     pub replicas: Vec<(PartitionId, u64)>,
+    /// Why it cannot use the bucket of tiered storage.
+    pub bucket_error: Option<String>,
+    /// Why one of its new replicas cannot load its first state from the bucket.
+    pub bootstrap_error: Option<String>,
 }
 
 /// The reports of all brokers that responded.
 #[derive(Clone, Debug, Default)]
 pub struct Usage {
     pub(crate) disks: BTreeMap<i32, DiskUsage>,
+    /// Only brokers that have the error are listed.
+    pub(crate) bucket_errors: BTreeMap<i32, String>,
+    pub(crate) bootstrap_errors: BTreeMap<i32, String>,
     /// The bytes of removed replicas that each broker has yet to delete.
     pub(crate) pending_deletion: BTreeMap<i32, u64>,
     /// The size of each partition's largest in-sync replica.
@@ -77,6 +99,8 @@ impl Usage {
     /// Adds a broker's report. Partitions that are not in the view are ignored.
     pub fn add(&mut self, view: &ClusterView, broker: i32, report: BrokerUsage) {
         self.disks.insert(broker, report.disk);
+        self.bucket_errors.extend(report.bucket_error.map(|error| (broker, error)));
+        self.bootstrap_errors.extend(report.bootstrap_error.map(|error| (broker, error)));
         for ((name, index), bytes) in report.replicas {
             let Some(topic) = view.topic(&name) else { continue };
             let Some(partition) = topic.partition(index) else { continue };
@@ -94,6 +118,13 @@ impl Usage {
     /// The size of a partition.
     pub(crate) fn size(&self, (topic, index): &PartitionId) -> Option<u64> {
         *self.sizes.get(topic)?.get(usize::try_from(*index).ok()?)?
+    }
+
+    /// Whether a new replica has copied nothing, on a broker that cannot use the bucket.
+    pub(crate) fn waits_for_bucket(&self, view: &ClusterView, partition: &PartitionId, broker: i32) -> bool {
+        self.bucket_errors.contains_key(&broker)
+            && view.topic(&partition.0).is_some_and(|topic| view.is_tiered(topic))
+            && self.copied.get(&(partition.clone(), broker)).is_none_or(|bytes| *bytes == 0)
     }
 
     /// The bytes that a new replica still has to copy.

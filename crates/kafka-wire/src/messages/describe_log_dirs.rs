@@ -1,7 +1,8 @@
 //! DescribeLogDirs, key 35: the tables of its request and its response. Kafka lacks `data_directories`, which also covers the
 //! directory of the znode log and says where writes have stopped for lack of space. It is sent only to a client that asks for it.
 //! So is `remote_logs`: the tiered partitions that the broker leads, if they are requested or their uploads are stalled. So is
-//! `problems`: the conditions on the node that need an operator's attention.
+//! `problems`: the conditions on the node that need an operator's attention. So are the state of the node's bucket and its backups,
+//! with `include_bucket`; an empty error means none.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};
@@ -12,6 +13,7 @@ messages! {
         include_data_directories: bool [4+] tag 10000 [4+], ignorable;
         include_remote_logs: bool [4+] tag 10001 [4+], ignorable;
         include_problems: bool [4+] tag 10002 [4+], ignorable;
+        include_bucket: bool [4+] tag 10010 [4+], ignorable;
     }
 
     DescribableLogDirTopic {
@@ -26,6 +28,10 @@ messages! {
         data_directories: Vec<DataDirectory> [4+] tag 10000 [4+], ignorable;
         remote_logs: Vec<RemoteLog> [4+] tag 10001 [4+], ignorable;
         problems: Vec<NodeProblem> [4+] tag 10002 [4+], ignorable;
+        bucket_error: Str [4+] tag 10010 [4+], ignorable;
+        bootstrap_error: Str [4+] tag 10011 [4+], ignorable;
+        has_backups: bool [4+] tag 10012 [4+], ignorable;
+        backup_age_ms: i64 [4+] tag 10013 [4+] = -1, ignorable;
     }
 
     NodeProblem {

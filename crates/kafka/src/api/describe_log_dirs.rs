@@ -29,7 +29,13 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> 
     remote_logs.retain(|it| it.metrics.is_stalled || is_wanted(&it.topic, it.log.partition.index));
     let problems =
         if request.include_problems { call.frontend.node.world.problems.list() } else { Vec::new() };
+    let bucket =
+        if request.include_bucket { call.frontend.node.broker.bucket_status() } else { Default::default() };
     DescribeLogDirsResponse {
+        bucket_error: Str::from(bucket.error.unwrap_or_default()),
+        bootstrap_error: Str::from(bucket.bootstrap_error.unwrap_or_default()),
+        has_backups: bucket.has_backups,
+        backup_age_ms: bucket.backup_age_ms.and_then(|ms| ms.try_into().ok()).unwrap_or(-1),
         problems: problems.iter().map(node_problem).collect(),
         remote_logs: remote_logs.iter().map(remote_log).collect(),
         results: folders.into_iter().map(to_wire).collect(),

@@ -107,7 +107,15 @@ impl Backup {
         let cutoff_ms = self.tiering.world.clock.wall_ms().saturating_sub(retention_ms);
         for chain in expired_chains(&chains, &own.id, cutoff_ms) {
             let keys: Vec<String> = chain.objects.iter().rev().map(|object| object.key.clone()).collect();
-            self.tiering.owned_store().await?.delete(&keys).await?;
+            // A bucket that denies deletions still has a complete backup.
+            let deleted = self.tiering.owned_store().await?.delete(&keys).await.map_err(Into::into);
+            if self
+                .tiering
+                .record(&self.tiering.deletions, "delete old backups of", &source.name, deleted)
+                .is_none()
+            {
+                break;
+            }
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ mod chain;
 mod source;
 
 use super::Tiering;
+use super::health::{BackupHealth, Failure};
 use super::metrics::Counters;
 use crate::broker::Broker;
 use crate::partitions::{Partitions, millis};
@@ -19,6 +20,7 @@ use ensemble::Ensemble;
 use futures_util::future::join_all;
 use log::TopicPartition;
 use log::id::format_id;
+use remote::RemoteError;
 use remote::backup::{BrokerOffsets, ReplicaOffsets};
 use source::Source;
 use std::collections::BTreeMap;
@@ -51,7 +53,8 @@ pub(crate) struct Backup {
     ensemble: Ensemble,
     interval_ms: i64,
     counters: Counters,
-    complete_ms: Mutex<u64>,
+    /// The first step that has failed in the current round.
+    failure: Mutex<Option<(String, Failure)>>,
 }
 
 /// What this process has written.
@@ -66,8 +69,14 @@ impl Broker {
     pub fn start_backups(&self, tiering: Arc<Tiering>, ensemble: &Ensemble) {
         let interval_ms = tiering.setting(|it| it.backup_interval_ms);
         if interval_ms > 0 && tiering.store.is_configured() {
+            tiering.health.lock().backup = Some(BackupHealth {
+                interval_ms: interval_ms.unsigned_abs(),
+                started_ms: tiering.now_ms(),
+                complete_ms: None,
+                failure: None,
+            });
             let backup = Backup {
-                complete_ms: Mutex::new(tiering.now_ms()),
+                failure: Mutex::new(None),
                 tiering,
                 partitions: self.partitions().clone(),
                 ensemble: ensemble.clone(),
@@ -82,7 +91,13 @@ impl Broker {
     pub fn backup_metrics(&self) -> BackupMetrics {
         self.backup.get().map_or_else(BackupMetrics::default, |backup| BackupMetrics {
             interval_ms: backup.interval_ms.unsigned_abs(),
-            age_ms: backup.tiering.now_ms().saturating_sub(*backup.complete_ms.lock()),
+            age_ms: backup
+                .tiering
+                .health
+                .lock()
+                .backup
+                .as_ref()
+                .map_or(0, |it| it.age_ms(backup.tiering.now_ms())),
             errors: backup.counters.errors.count(),
             bytes: backup.counters.bytes.count(),
         })
@@ -95,10 +110,11 @@ impl Backup {
         tokio::time::sleep(millis(self.interval_ms.min(FIRST_BACKUP_MS))).await;
         for round in 1u64.. {
             let (begun_ms, interval) = (self.tiering.now_ms(), tokio::time::sleep(millis(self.interval_ms)));
-            if self.partitions.view().level >= ClusterLevel::TIERED_STORAGE
-                && self.back_up_all(&mut written, round % CHECK_INTERVALS == 0).await
-            {
-                *self.complete_ms.lock() = begun_ms;
+            let is_complete = self.partitions.view().level >= ClusterLevel::TIERED_STORAGE
+                && self.back_up_all(&mut written, round % CHECK_INTERVALS == 0).await;
+            if let Some(health) = &mut self.tiering.health.lock().backup {
+                health.complete_ms = is_complete.then_some(begun_ms).or(health.complete_ms);
+                health.failure = self.failure.lock().take();
             }
             interval.await;
         }
@@ -107,7 +123,7 @@ impl Backup {
     /// Whether every step succeeded.
     async fn back_up_all(&self, written: &mut Written, is_check_due: bool) -> bool {
         // Otherwise each log would wait for its own timeout while the bucket is down.
-        if !self.record("the cluster", self.tiering.owned_store().await.map(drop)) {
+        if !self.record("the cluster", self.check_bucket().await) {
             return false;
         }
         let (mut previous, mut is_complete) = (std::mem::take(&mut written.chains), true);
@@ -125,7 +141,26 @@ impl Backup {
         self.record("the partition offsets", self.put_offsets(written, is_check_due).await) && is_complete
     }
 
+    /// Whether this node may write backups now.
+    async fn check_bucket(&self) -> Result<(), TieringError> {
+        let store = self.tiering.owned_store().await?;
+        if store.encrypts_backups() {
+            // Older nodes would continue to write unencrypted backups, and could not restore the others.
+            self.partitions
+                .view()
+                .level
+                .require(ClusterLevel::ENCRYPTED_BACKUPS, "Encrypted backups")
+                .map_err(RemoteError::Encryption)?;
+        }
+        Ok(store.check_backup_encryption(self.tiering.setting(|it| it.allows_unencrypted_backups)).await?)
+    }
+
     fn record(&self, subject: &str, result: Result<(), TieringError>) -> bool {
+        if let Some(failure) =
+            result.as_ref().err().and_then(|error| Failure::of(error, self.tiering.now_ms()))
+        {
+            self.failure.lock().get_or_insert((subject.to_owned(), failure));
+        }
         self.tiering.record(&self.counters, "back up", &subject, result).is_some()
     }
 

@@ -1,0 +1,72 @@
+"""Encrypted backups: turning them on in a rolling restart, rotating the key, and restoring."""
+
+import base64
+import os
+from pathlib import Path
+
+import pytest
+
+from harness.bucket import Bucket
+from harness.command import Zoolog
+from harness.waiting import wait_until
+from tiered.nodes import WAIT, TieredCluster
+from tiered.test_problems import wait_problem
+from tiered.test_restore import INTERVAL, contents, destroy, restore, wait_backup
+
+KEY_FILE = "remote.backup.encryption.key.file"
+
+
+def key_file(path: Path, *older: Path) -> Path:
+    path.write_text("\n".join([base64.b64encode(os.urandom(32)).decode(), *(it.read_text() for it in older)]))
+    return path
+
+
+def restart(cluster: TieredCluster, number: int, keys: Path) -> None:
+    cluster.terminate(number)
+    cluster.nodes[number].settings[KEY_FILE] = keys
+    cluster.start_node(number)
+
+
+def write_secret(cluster: TieredCluster, bucket: Bucket, path: str) -> None:
+    Zoolog(ZOOLOG_ZK=cluster.zk)("create", path, f"password of {path}")
+    wait_backup(cluster)
+    assert not any(f"password of {path}".encode() in data for data in contents(bucket).values())
+
+
+def test_a_restore_needs_the_right_key_even_with_allow_missing(bucket: Bucket, tmp_path: Path) -> None:
+    old = key_file(tmp_path / "old")
+    with TieredCluster(bucket, 1, {INTERVAL: 100}) as cluster:
+        node = cluster.nodes[1]
+        wait_backup(cluster)
+        restart(cluster, 1, old)
+        write_secret(cluster, bucket, "/first")
+        rotated = key_file(tmp_path / "rotated", old)
+        restart(cluster, 1, rotated)
+        write_secret(cluster, bucket, "/second")
+        destroy(cluster)
+        for keys, expected in (None, f"set {KEY_FILE}"), (old, "add that key"), (tmp_path / "none", "cannot be read"):
+            node.settings[KEY_FILE] = keys
+            assert expected in restore(node, "--take-over", "--allow-missing", code=1)
+        node.settings[KEY_FILE] = rotated
+        assert "not encrypted" not in restore(node, "--take-over")
+        cluster.start()
+        assert Zoolog(ZOOLOG_ZK=cluster.zk)("get", "/second").strip() == "password of /second"
+
+
+@pytest.mark.long
+def test_a_rolling_restart_turns_encryption_on(bucket: Bucket, tmp_path: Path) -> None:
+    keys = key_file(tmp_path / "keys")
+    with TieredCluster(bucket, settings={INTERVAL: 100}) as cluster:
+        wait_backup(cluster)
+        restart(cluster, 1, keys)
+        wait_problem(cluster, "node 2: cannot back up .* this node has no key")
+        wait_problem(cluster, "node 3: cannot back up .* this node has no key")
+        cluster.zoolog("config", "set", "remote.backup.unencrypted.allow=true")
+        for number in 2, 3:
+            cluster.zoolog("status", "--wait")
+            wait_backup(cluster)
+            restart(cluster, number, keys)
+        cluster.zoolog("config", "set", "--unset", "remote.backup.unencrypted.allow")
+        wait_until(cluster.leader, WAIT)
+        write_secret(cluster, bucket, "/secret")
+        cluster.zoolog("status", "--wait")
