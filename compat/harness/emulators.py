@@ -28,6 +28,8 @@ ACCOUNT = "zoologtest"
 ACCOUNT_KEY = base64.b64encode(b"zoolog-test-account-key").decode()
 BUCKET = "zoolog"
 PREFIX = "cluster"
+SAS_EXPIRY = "2100-01-01T00:00:00Z"
+SAS_VERSION = "2019-12-12"
 START_SECONDS = 120
 
 
@@ -75,12 +77,19 @@ def _server(command: list[object], port: int, directory: Path, variables: Mappin
         process.wait()
 
 
+def _signed(fields: Mapping[str, str], text: list[str]) -> str:
+    signature = hmac.digest(base64.b64decode(ACCOUNT_KEY), "\n".join(text).encode(), "sha256")
+    return urlencode({**fields, "se": SAS_EXPIRY, "sv": SAS_VERSION, "sig": base64.b64encode(signature).decode()})
+
+
+def _account_sas() -> str:
+    return _signed({"sp": "rwlc", "ss": "b", "srt": "co"}, [ACCOUNT, "rwlc", "b", "co", "", SAS_EXPIRY, "", "", SAS_VERSION, ""])
+
+
 def sas_token() -> str:
-    """A shared access signature for the Blob service of the account."""
-    fields = {"sp": "rwdlc", "ss": "b", "srt": "co", "st": "", "se": "2100-01-01T00:00:00Z", "sip": "", "spr": "https,http",
-              "sv": "2019-12-12"}
-    signature = hmac.digest(base64.b64decode(ACCOUNT_KEY), "\n".join([ACCOUNT, *fields.values(), ""]).encode(), "sha256")
-    return urlencode({name: value for name, value in fields.items() if value} | {"sig": base64.b64encode(signature).decode()})
+    """A shared access signature for the container. Azurite cannot authorize a batch of deletions with one for the account."""
+    text = ["rwdl", "", SAS_EXPIRY, f"/blob/{ACCOUNT}/{BUCKET}", "", "", "", SAS_VERSION, "c", *[""] * 6]
+    return _signed({"sp": "rwdl", "sr": "c"}, text)
 
 
 @contextmanager
@@ -93,7 +102,7 @@ def azure(directory: Path) -> Iterator[EmulatedBucket]:
     command = [program, "--blobHost", "127.0.0.1", "--blobPort", port, "--inMemoryPersistence", "--disableTelemetry",
                "--skipApiVersionCheck"]
     with _server(command, port, directory, {"AZURITE_ACCOUNTS": f"{ACCOUNT}:{ACCOUNT_KEY}"}):
-        address, container = f"127.0.0.1:{port}", f"/{ACCOUNT}/{BUCKET}?restype=container&{sas_token()}"
+        address, container = f"127.0.0.1:{port}", f"/{ACCOUNT}/{BUCKET}?restype=container&{_account_sas()}"
         _request(address, "PUT", container)
         settings = {
             "remote.log.storage.url": f"az://{BUCKET}/{PREFIX}",
