@@ -126,23 +126,27 @@ async fn a_lease_belongs_to_one_registration_and_a_single_broker_needs_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kip_115_a_configured_replication_factor_of_an_internal_topic_is_not_lowered() {
-    let cluster = Cluster::start().await;
-    let first = cluster.candidate(0, &[("offsets.topic.replication.factor", "2")]);
-    first.controller.ready().await;
-    let create = async |name: &str, replication_factor: i16| {
-        let topic =
-            NewTopic { name: name.to_owned(), partitions: 1, replication_factor, ..NewTopic::default() };
-        first.controller.create_topic(&topic, false, TIMEOUT_MS).await?;
-        Ok(first.until_partition(name, |_| true).await.replicas.len())
+async fn an_internal_topic_waits_only_for_brokers_that_are_expected() {
+    let create = async |broker: &Broker| {
+        let name = "__consumer_offsets".to_owned();
+        let topic = NewTopic { name, partitions: 1, replication_factor: 3, ..NewTopic::default() };
+        broker.controller.ready().await;
+        broker.controller.create_topic(&topic, false, TIMEOUT_MS).await?;
+        Ok(broker.until_partition(&topic.name, |_| true).await.replicas.len())
     };
-    let Err(AdminError::InvalidReplicationFactor(reason)) = create("__consumer_offsets", 2).await else {
-        panic!("one broker is not enough")
+    let factor = ("offsets.topic.replication.factor", "3");
+    let standalone = Cluster::start().await;
+    assert_eq!(create(&standalone.candidate(0, &[factor])).await, Ok(1));
+    standalone.stop().await;
+
+    let cluster = Cluster::start().await;
+    let first = cluster.candidate(0, &[factor, ("controller.quorum.voters", "0@localhost:1,1@localhost:2")]);
+    let Err(AdminError::InvalidReplicationFactor(reason)) = create(&first).await else {
+        panic!("a second broker is expected")
     };
     assert!(reason.contains("offsets.topic.replication.factor"), "{reason}");
-    assert_eq!(create("__transaction_state", 3).await, Ok(1), "the default fits the cluster");
     let _second = cluster.broker(1).await;
     first.until(|view| view.brokers.len() == 2).await;
-    assert_eq!(create("__consumer_offsets", 2).await, Ok(2));
+    assert_eq!(create(&first).await, Ok(2));
     cluster.stop().await;
 }
