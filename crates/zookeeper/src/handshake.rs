@@ -163,6 +163,10 @@ async fn first(connection: &Connection, stream: &Stream, frames: &mut Frames) ->
 async fn connect(connection: &Arc<Connection>, request: ConnectRequest) -> Option<Session> {
     let frontend = connection.frontend();
     frontend.stats.connection_requests.fetch_add(1, Relaxed);
+    if request.read_only == Some(true) && frontend.config.read_only_mode && frontend.ensemble.keeps_sessions()
+    {
+        crate::readonly::confirm_quorum(connection).await;
+    }
     let reads_only = !frontend.is_serving();
     if reads_only && !(request.read_only == Some(true) && frontend.read_only.admits(connection)) {
         connection.drop_now();

@@ -2,7 +2,7 @@
 //!
 //! Invariants: nothing is shown that isn't committed, as [`ensemble::Ensemble::recall`] promises; who came to read is let go as soon as the server
 //! serves everybody, which may know nothing of his session, and nobody comes in behind that.
-use crate::connection::Connection;
+use crate::connection::{Connection, Ending};
 use crate::frontend::Frontend;
 use base::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// How often the server looks whether it has a quorum.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How often a new client checks whether the quorum has been confirmed.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(10);
 /// How long it must have been without one, unless a tick is longer: most elections are over by then.
 const TIMEOUT_MS: u64 = 2_000;
 
@@ -61,6 +63,23 @@ impl ReadOnly {
             }
             !is_silent
         });
+    }
+}
+
+/// Waits until the server has been in contact with a quorum since this call, or no longer serves. Opening a local
+/// session needs no quorum, so a client that has just lost it would otherwise get a session whose writes fail.
+pub(crate) async fn confirm_quorum(connection: &Connection) {
+    let frontend = connection.frontend();
+    let arrived_ms = frontend.now_ms();
+    while frontend.is_serving()
+        && connection.ending() == Ending::Open
+        && frontend.cut_off_for_ms() > frontend.now_ms() - arrived_ms
+    {
+        tokio::time::sleep(CONFIRM_INTERVAL).await;
+    }
+    // The mode starts with the next poll.
+    if !frontend.is_serving() && !frontend.read_only.is_on() && frontend.now_ms() > arrived_ms {
+        tokio::time::sleep(2 * POLL_INTERVAL).await;
     }
 }
 
