@@ -96,9 +96,9 @@ def test_requests_larger_than_jute_maxbuffer(ensemble: Cluster, tmp_path: Path) 
     with clickhouse(tmp_path, follower(ensemble)) as sql:
         fill_map(sql, 12_000)
         assert sql("SELECT sum(value) FROM map SETTINGS max_threads = 1") == "12000"
-        with pytest.raises(AssertionError, match="Bad arguments.*KEEPER_EXCEPTION"):
-            sql("INSERT INTO map SELECT hex(SHA256(toString(number))), 1 FROM numbers(20000, 9000)")
-        assert sql("SELECT count() FROM map") == "12000"
+        sql("CREATE TABLE m (key UInt64, value String) ENGINE = KeeperMap('/m') PRIMARY KEY key")
+        sql("INSERT INTO m SELECT number, 'v' FROM numbers(20000)")
+        assert sql("SELECT count() FROM m") == "20000"
         assert events(sql, "ZooKeeperInit") == 1
 
 

@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -190,14 +191,53 @@ def test_invalid_requests_change_nothing(client: Keeper, base: str) -> None:
     assert client(k.remove_recursive(base)) is None and not client.events
 
 
-def test_only_a_multi_read_may_exceed_jute_maxbuffer(client: Keeper, base: str) -> None:
+def test_the_announced_request_size_is_accepted(client: Keeper, base: str) -> None:
     path = f"{base}/{'a' * 100_000}"
-    assert client(k.multi(*[k.try_remove(path)] * 11)) == [Error.BAD_ARGUMENTS, *[Error.RUNTIME_INCONSISTENCY] * 10]
-    assert client((1, raw.create_body(path, bytes(1 << 20)), k.Reader.text)) == Error.BAD_ARGUMENTS
+    assert client(k.multi(*[k.try_remove(path)] * 11)) == [None] * 11
+    assert client((1, raw.create_body(f"{base}/large", bytes(2 << 20)), k.Reader.text)) == f"{base}/large"
+    assert client(k.try_remove(f"{base}/large")) is None
     assert client(k.multi_read(*[k.exists(path)] * 11)) == [Error.NO_NODE] * 11
     assert client(k.get("/keeper/max_request_size")) == b"%d" % (16 << 20)
     client.socket.sendall(struct.pack(">i", (16 << 20) + 1))
     assert raw.is_closed(client.socket)
+
+
+def test_large_multis_pass_through_a_follower_one_after_the_other() -> None:
+    with k.zookeeper_only() as ensemble:
+        address = ensemble.address(ensemble.wait_leader() % 3 + 1, "zk")
+        wait_until(lambda: k.has_flags(address))
+
+        def insert(name: str) -> list[str]:
+            with closing(Keeper(address)) as client:
+                client.socket.settimeout(120)
+                return client(k.multi(*(k.create_if_not_exists(f"/{name}{row}", bytes(90_000)) for row in range(100))))
+
+        with closing(Keeper(address)) as stalled, closing(Keeper(address)) as small, ThreadPoolExecutor(2) as pool:
+            # While one client holds the whole budget, small requests continue and large ones wait.
+            stalled.socket.sendall(struct.pack(">i", 16 << 20))
+            assert small(k.create_if_not_exists("/small")) == "/small"
+            inserts = [pool.submit(insert, name) for name in "ab"]
+            assert small(k.exists("/a0")) == Error.NO_NODE
+            stalled.close()
+            assert [len(set(it.result())) for it in inserts] == [100, 100]
+        with closing(raw.Session(address)) as ordinary:
+            ordinary.socket.sendall(struct.pack(">i", 1 << 20))
+            assert raw.is_closed(ordinary.socket)
+
+
+@pytest.mark.long
+def test_the_number_of_operations_in_a_large_multi_is_limited() -> None:
+    # An unoptimized build needs seconds for these requests.
+    timeouts = {f"controller.quorum.{name}.timeout.ms": 20_000 for name in ("fetch", "request")} | {"tickTime": 20_000}
+    with Cluster(3, {"listeners": "", "advertised.listeners": None, **timeouts}, replicated=False) as ensemble:
+        address = ensemble.address(ensemble.wait_leader() % 3 + 1, "zk")
+        wait_until(lambda: k.has_flags(address))
+        with closing(Keeper(address)) as client:
+            client.socket.settimeout(120)
+            assert client(k.multi(*[k.try_remove("/a")] * 250_000)) == [None] * 250_000
+            # The leader must be able to decode the shortest operations too, or the follower would resend them forever.
+            assert client(k.multi(*[k.try_remove("")] * 250_000))[0] == Error.BAD_ARGUMENTS
+            assert client(k.multi(*[k.try_remove("/a")] * 250_001))[:2] == [Error.BAD_ARGUMENTS, Error.RUNTIME_INCONSISTENCY]
 
 
 def test_flags_and_writes_survive_a_crash_while_a_member_stays_down() -> None:

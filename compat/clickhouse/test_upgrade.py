@@ -60,3 +60,21 @@ def test_an_old_observer_counts_until_it_has_left() -> None:
         with Node({"node.id": 4, "controller.quorum.voters": voters}, binary=old):
             wait_until(lambda: not k.has_flags(address))
         wait_until(lambda: k.has_flags(address), 60, every=0.5)
+
+
+@pytest.mark.long
+def test_nodes_of_version_0_2_replicate_large_requests_and_keep_their_levels() -> None:
+    with k.zookeeper_only(release("1a9473b6")) as ensemble:
+        upgraded = ensemble.wait_leader() % 3 + 1
+        ensemble.terminate(upgraded)
+        ensemble.nodes[upgraded].binary = None
+        ensemble.start_node(upgraded)
+        with closing(Keeper(ensemble.address(upgraded, "zk"))) as client:
+            client.socket.settimeout(120)
+            assert client(k.filtered_list("/zookeeper", 0)) == (["config", "quota"], 2)
+            assert b'"level":3' in client(k.get("/zookeeper/levels"))
+            rows = [f"/row{number}" for number in range(20_000)]
+            assert client(k.multi(*(k.create_if_not_exists(row, bytes(400)) for row in rows))) == rows
+        for number in ensemble.ids:
+            with closing(Keeper(ensemble.address(number, "zk"))) as client:
+                wait_until(lambda it=client: it(k.get(rows[-1])) == bytes(400))

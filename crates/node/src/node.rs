@@ -223,7 +223,10 @@ impl Node {
         settings.ensemble.supported_level = settings.supported_level;
         settings.ensemble.timeline_changes = Some(takeover::timeline_changes);
         settings.ensemble.tree.protection = Some(crate::protected_znodes::is_protected);
-        if let Some(config) = &settings.zookeeper {
+        if let Some(config) = &mut settings.zookeeper {
+            // A follower forwards a write in one Kafka request, which can be up to four times as large.
+            let forwardable = settings.broker.network.socket_request_max_bytes.unsigned_abs() / 4;
+            config.keeper_request_bytes_max = config.keeper_request_bytes_max.min(forwardable);
             settings.ensemble.client_policy = config.client_policy(ports.zookeeper.as_ref());
         }
         let startup_listener = match (ports.zookeeper, &settings.zookeeper) {
@@ -317,7 +320,7 @@ impl Node {
             // Clients who take the port of the other nodes for a broker's needn't wait.
             false => self.kafka.serve_without_broker(),
         }
-        self.ensemble().until_membership_applied().await;
+        self.until_failure(self.ensemble().until_membership_applied()).await?;
         if let Some(frontend) = &self.zookeeper {
             self.ensemble().until_levels_recorded().await;
             frontend.serve();

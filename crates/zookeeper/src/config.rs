@@ -37,6 +37,8 @@ pub struct ZooKeeperConfig {
     pub max_cnxns: u32,
     /// `jute.maxbuffer`: the longest request; a longer one closes its connection.
     pub jute_max_buffer: u32,
+    /// The same for connections that use ClickHouse Keeper's extensions, unless `jute.maxbuffer` is higher.
+    pub keeper_request_bytes_max: u32,
     /// `globalOutstandingLimit`: unanswered requests of all connections beyond which a connection that has one is read no
     /// further. Several voters share it.
     pub global_outstanding_limit: u32,
@@ -102,6 +104,13 @@ pub struct QuorumView {
     pub membership: String,
 }
 
+impl ZooKeeperConfig {
+    /// The size limit of a request on any connection.
+    pub(crate) fn largest_request(&self) -> u32 {
+        self.jute_max_buffer.max(self.keeper_request_bytes_max)
+    }
+}
+
 impl Default for ZooKeeperConfig {
     fn default() -> Self {
         ZooKeeperConfig {
@@ -116,6 +125,7 @@ impl Default for ZooKeeperConfig {
             max_client_cnxns: 60,
             max_cnxns: 0,
             jute_max_buffer: 0xf_ffff,
+            keeper_request_bytes_max: 16 << 20,
             global_outstanding_limit: 1000,
             request_throttle_max: 0,
             request_throttle_stall_ms: 100,

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tree::AuthId;
 
@@ -93,6 +93,8 @@ pub(crate) struct Frontend {
     left: Notify,
     outstanding: AtomicUsize,
     request_bytes: AtomicUsize,
+    /// The bytes that are available to requests above `jute.maxbuffer`.
+    pub(crate) large_request_bytes: Arc<Semaphore>,
     /// How many requests may be unanswered.
     outstanding_max: AtomicUsize,
 }
@@ -185,6 +187,7 @@ fn start(
             ensemble.keeps_sessions(),
             world.clock.monotonic_ms(),
         ),
+        large_request_bytes: Arc::new(Semaphore::new(config.largest_request() as usize)),
         config,
         world,
         ensemble,

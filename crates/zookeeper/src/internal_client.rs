@@ -229,9 +229,9 @@ impl InternalClient {
         InternalClient { identities: Arc::new(identities), ..self }
     }
 
-    /// How many bytes the operations of one [write](InternalClient::write) may have.
+    /// How many bytes the operations of one [`InternalClient::write_restored`] may have.
     pub fn write_bytes_max(&self) -> usize {
-        self.frontend.config.jute_max_buffer as usize
+        self.frontend.config.largest_request() as usize
     }
 
     /// Whether the words are open to everybody that tell where clients are and what they watch.
@@ -252,7 +252,19 @@ impl InternalClient {
     /// # Errors
     /// Why none of them was made, or nobody knows.
     pub async fn write(&self, ops: Vec<Op>) -> Result<Vec<OpResult>, WriteError> {
-        let (bytes, most) = (ops.iter().map(Op::size).sum(), self.frontend.config.jute_max_buffer);
+        self.write_within(ops, self.frontend.config.jute_max_buffer).await
+    }
+
+    /// The same for a snapshot restore, whose znodes may have been written through Keeper's extensions.
+    ///
+    /// # Errors
+    /// As for [`InternalClient::write`].
+    pub async fn write_restored(&self, ops: Vec<Op>) -> Result<Vec<OpResult>, WriteError> {
+        self.write_within(ops, self.frontend.config.largest_request()).await
+    }
+
+    async fn write_within(&self, ops: Vec<Op>, most: u32) -> Result<Vec<OpResult>, WriteError> {
+        let bytes = ops.iter().filter(|op| !matches!(op, Op::RaiseCounters { .. })).map(Op::size).sum();
         if bytes > most as usize {
             return Err(WriteError::TooLarge { bytes, most });
         }

@@ -125,7 +125,7 @@ pub(crate) enum Body {
     None,
     /// An empty multi response (reference 3.2).
     EmptyMulti,
-    /// The results of a multi of this many operations that exceeds `jute.maxbuffer`.
+    /// The results of a multi that is rejected because it has this many operations.
     OversizedMulti(usize),
     /// What a login by SASL says to the client; a failed one says null.
     Token(Option<Bytes>),
@@ -227,9 +227,6 @@ pub(crate) fn parse(
     }
     let action = match op {
         None => Action::Read(Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE)),
-        Some(op) if uses_keeper && keeper::is_oversized(connection, op, bytes) => {
-            Action::Read(keeper::reject_oversized(connection, op, frame))
-        }
         Some(op) if is_extended => keeper::action(connection, op, frame),
         Some(op) => match jute::Request::decode(op.code(), &mut frame) {
             Ok(request) => action(request, gate, connection),

@@ -5,9 +5,9 @@
 //! idle one holds no buffer, and after a while its task ends until something arrives for it.
 use crate::authentication::Authentication;
 use crate::connection::{Connection, Ending};
-use crate::frames::Frames;
+use crate::frames::{BadLength, Frames};
 use crate::handshake;
-use crate::keeper;
+use crate::keeper::{self, large::LargeRequest};
 use crate::reads::{self, Reader};
 use crate::reconfig;
 use crate::reply::Shape;
@@ -234,6 +234,7 @@ struct Serving {
     stalled: bool,
     unwritten: BytesMut,
     throttled: bool,
+    large: Option<Box<LargeRequest>>,
 }
 
 /// Whether there is more to do at once.
@@ -278,6 +279,7 @@ impl Serving {
             stalled: false,
             unwritten: BytesMut::new(),
             throttled: false,
+            large: None,
         }
     }
 
@@ -301,8 +303,25 @@ impl Serving {
             {
                 return Ok(Pause::Rest);
             }
-            self.wait().await?;
+            match self.large {
+                None => self.wait().await?,
+                Some(_) => Box::pin(self.wait_with_large_request()).await?,
+            }
         }
+    }
+
+    /// Like [`Serving::wait`], but also lets the large request advance.
+    async fn wait_with_large_request(&mut self) -> io::Result<()> {
+        let (reads, connection) = (self.has_room(), self.connection.clone());
+        let Some(large) = &mut self.large else { return Ok(()) };
+        let is_readable = tokio::select! {
+            biased;
+            waited = large.wait(&connection) => waited.map(|()| false)?,
+            ready = self.reader.ready(Interest::READABLE), if reads => ready?.is_readable(),
+            ready = self.reader.ready(Interest::WRITABLE), if !self.unwritten.is_empty() => ready.map(|_| false)?,
+            () = connection.woken(false) => false,
+        };
+        if is_readable { self.fill() } else { Ok(()) }
     }
 
     /// Whether the door can watch the socket: a TLS session has to be kept where it is used.
@@ -316,6 +335,7 @@ impl Serving {
             && self.calls.is_empty()
             && self.unwritten.is_empty()
             && !self.said_last
+            && self.large.is_none()
             && self.gate.is_settled()
     }
 
@@ -370,11 +390,17 @@ impl Serving {
     }
 
     fn has_room_for_calls(&self) -> bool {
-        !self.said_last && self.calls.len() < CALLS_MAX && self.call_bytes < CALL_BYTES_MAX
+        !self.said_last
+            && self.calls.len() < CALLS_MAX
+            && self.call_bytes < CALL_BYTES_MAX
+            && self.large.as_deref().is_none_or(LargeRequest::is_receiving)
     }
 
     /// Parses the frames that have arrived, and notes them all at once.
     fn parse(&mut self) -> io::Result<Progress> {
+        self.large.take_if(|large| {
+            matches!(**large, LargeRequest::Running { .. }) && self.connection.outstanding() == 0
+        });
         if self.frames.buffered().is_empty() || !self.has_room() {
             return Ok(Progress::None);
         }
@@ -393,8 +419,28 @@ impl Serving {
     fn parse_calls(&mut self) -> io::Result<()> {
         let (frontend, calls, bytes) = (self.connection.frontend(), self.calls.len(), self.call_bytes);
         let now_ms = frontend.now_ms();
-        self.frames.set_max(keeper::frame_limit(&self.connection));
-        while let Some(frame) = self.frames.next_frame().map_err(invalid)? {
+        // A longer frame first needs to be admitted.
+        let config = &frontend.config;
+        self.frames.set_max(if self.large.is_some() {
+            config.largest_request()
+        } else {
+            config.jute_max_buffer
+        });
+        loop {
+            let frame = match self.frames.next_frame() {
+                Ok(Some(frame)) => frame,
+                Ok(None) => break,
+                Err(bad) => {
+                    let limit = keeper::frame_limit(&self.connection);
+                    let bytes = u32::try_from(bad.length).ok().filter(|bytes| *bytes <= limit);
+                    let bytes = bytes.ok_or_else(|| invalid(BadLength { max: limit, ..bad }))?;
+                    self.large = Some(Box::new(LargeRequest::new(&self.connection, bytes)));
+                    break;
+                }
+            };
+            if let Some(large) = self.large.take() {
+                self.large = Some(Box::new(large.decoded()));
+            }
             let call = request::parse(frame, &mut self.gate, &self.connection, now_ms).map_err(invalid)?;
             self.call_bytes += call.asked.bytes;
             let call = if self.reads_only { call.without_writes() } else { call };

@@ -1,7 +1,9 @@
-//! ClickHouse Keeper's protocol extensions: feature discovery and request decoding. `reads` executes the reads.
+//! ClickHouse Keeper's protocol extensions: feature discovery and request decoding. `reads` executes the reads, and `large`
+//! admits requests above `jute.maxbuffer`.
 //!
 //! Invariants: a connection can use the extensions only after it has read the feature flags, so other clients get
 //! ZooKeeper's responses. The flags are announced, and the writes accepted, only while every member supports them.
+pub(crate) mod large;
 pub(crate) mod reads;
 
 use crate::connection::Connection;
@@ -21,34 +23,34 @@ const FEATURE_FLAGS: [u8; 2] = [0b1111_1110, 0b0111_0100];
 /// Announces filtered lists and multi reads to clients that predate the flags.
 const API_VERSION: &[u8] = b"2";
 
-/// The size limit of a multiRead, unless `jute.maxbuffer` is higher. ClickHouse puts any number of reads into one.
-const MULTI_READ_REQUEST_BYTES_MAX: u32 = 16 << 20;
+/// How many operations a multi above `jute.maxbuffer` may have. Each needs about 1 KiB of memory on the leader, and
+/// other writes wait while they are validated. A KeeperMap INSERT reaches the size limit first.
+const MULTI_OPS_MAX: usize = 250_000;
 
-/// The longest frame that is read from a connection. Only a multiRead may exceed `jute.maxbuffer`.
+/// The longest frame that is read from a connection.
 pub(crate) fn frame_limit(connection: &Connection) -> u32 {
-    let limit = connection.frontend().config.jute_max_buffer;
-    if connection.uses_keeper.load(Relaxed) { limit.max(MULTI_READ_REQUEST_BYTES_MAX) } else { limit }
-}
-
-/// Whether a request is within [`frame_limit`] but too large for its opcode.
-pub(crate) fn is_oversized(connection: &Connection, op: OpCode, bytes: usize) -> bool {
-    bytes > connection.frontend().config.jute_max_buffer as usize && op != OpCode::MultiRead
-}
-
-/// Rejects such a request. A multi fails at its first operation, because ClickHouse expects a result for each.
-#[cold]
-pub(crate) fn reject_oversized(connection: &Connection, op: OpCode, mut body: Bytes) -> Read {
-    tracing::warn!(remote = %connection.remote(), op = op.name(), bytes = body.len(), "rejected a request that exceeds jute.maxbuffer");
-    let ops = std::iter::from_fn(|| KeeperOp::decode_next(&mut body).ok().flatten());
-    match (op == OpCode::Multi).then(|| ops.count()) {
-        Some(count @ 1..) => Read::Refused(Refused {
-            err: ErrorCode::Ok,
-            zxid: None,
-            body: Body::OversizedMulti(count),
-            then_close: false,
-        }),
-        _ => Refused::with(ErrorCode::BadArguments),
+    let frontend = connection.frontend();
+    if connection.uses_keeper.load(Relaxed) {
+        frontend.config.largest_request()
+    } else {
+        frontend.config.jute_max_buffer
     }
+}
+
+/// Rejects a multi with too many operations. It fails at the first one, because ClickHouse expects a result for each.
+#[cold]
+fn reject_long_multi(connection: &Connection, mut body: Bytes) -> Option<Read> {
+    let count = std::iter::from_fn(|| KeeperOp::decode_next(&mut body).ok().flatten()).count();
+    if count <= MULTI_OPS_MAX {
+        return None;
+    }
+    tracing::warn!(remote = %connection.remote(), count, limit = MULTI_OPS_MAX, "rejected a multi with too many operations");
+    Some(Read::Refused(Refused {
+        err: ErrorCode::Ok,
+        zxid: None,
+        body: Body::OversizedMulti(count),
+        then_close: false,
+    }))
 }
 
 fn is_supported(connection: &Connection) -> bool {
@@ -81,6 +83,12 @@ pub(crate) fn extends(op: OpCode) -> bool {
 /// Decodes a request that Keeper [`extends`].
 #[inline(never)]
 pub(crate) fn action(connection: &Connection, op: OpCode, body: Bytes) -> Action {
+    if op == OpCode::Multi
+        && body.len() > connection.frontend().config.jute_max_buffer as usize
+        && let Some(rejection) = reject_long_multi(connection, body.clone())
+    {
+        return Action::Read(rejection);
+    }
     match decode(op, body) {
         // The level has fallen. ClickHouse retries after a connection loss, and reads the flags again first.
         Ok(Action::Write(Write::Change(request, _)))
