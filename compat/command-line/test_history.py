@@ -1,5 +1,10 @@
 """The commands that read and restore earlier states of the tree."""
 
+import json
+import os
+import re
+import subprocess
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -59,6 +64,33 @@ def test_kafka_metadata_is_not_restored(zoolog: Zoolog) -> None:
     zxid = zoolog.json("set", "/", "")["mzxid"]
     zoolog("create", "/brokers/topics/orders", '{"version":1,"partitions":{"0":[0]}}')
     assert "Kafka metadata" in zoolog.fails(1, "restore", "/brokers/topics", "--at", zxid, "--yes")
-    result = zoolog.json("restore", "/", "--at", zxid, "--yes")
-    assert result["changes"] == 0
-    assert {"change": "skip", "path": "/brokers", "detail": "Kafka metadata"} in result["znodes"]
+    result = json.loads(zoolog.run("restore", "/", "--at", zxid, "--yes", "-o", "json", code=1).stdout)
+    assert result["changes"] == 0 and result["skipped"] > 0
+    assert {"change": "skip", "path": "/brokers/topics", "detail": "Kafka metadata"} in result["znodes"]
+
+
+@pytest.mark.parametrize("root", ["/config", "/admin", "/cluster"])
+def test_applications_below_kafkas_roots_are_restored(zoolog: Zoolog, root: str) -> None:
+    zoolog("create", "-p", f"{root}/shop/timeout", "30")
+    zxid = zoolog.json("get", f"{root}/shop/timeout")["mzxid"]
+    zoolog("set", f"{root}/shop/timeout", "3")
+    zoolog("restore", f"{root}/shop", "--at", zxid, "--yes")
+    zoolog("rm", "-r", "--yes", f"{root}/shop")
+    zoolog("undo", f"{root}/shop", "--last", "delete", "--yes")
+    assert zoolog("get", f"{root}/shop/timeout") == "30\n"
+
+
+def test_times_are_accepted_as_date_prints_them_unless_they_are_ahead(zoolog: Zoolog) -> None:
+    zoolog("create", "/dated", "old")
+    second = int(time.time()) + 1
+    wait_until(lambda: time.time() > second + 0.01)
+    zoolog("set", "/dated", "new")
+    for zone, *options in [("UTC",), ("CET-1",), ("CST-8",), ("EST5", "-R"), ("IST-5:30", "-Iseconds"), ("UTC", "+%s")]:
+        command = ["date", f"--date=@{second}", *options]
+        text = subprocess.check_output(command, env={**os.environ, "TZ": zone, "LC_ALL": "C"}, text=True)
+        assert Zoolog(**zoolog.variables, TZ=zone)("get", "/dated", "--at", text.strip()) == "old\n", text
+    for ahead in (time.strftime("%F %T", time.gmtime(second + 3600)), second + 3600):
+        assert "in the future" in zoolog.fails(1, "restore", "/dated", "--at", ahead, "--yes")
+    preview = zoolog.run("restore", "/dated", "--at", f"@{second}", "--dry-run")
+    assert re.match(rb"zoolog: State to restore: \S+\.000Z \(.*s ago\), zxid 0x\w+, session 0x", preview.stderr)
+    assert preview.stdout.startswith(b"CHANGE")

@@ -2,7 +2,7 @@
 import { call } from "./api.js";
 import { ask, details, field, form } from "./dialogs.js";
 import { h, link } from "./dom.js";
-import { bytes, count, number } from "./format.js";
+import { bytes, count, number, span, time } from "./format.js";
 import { action, badge, card, empty, header, notice, problem, table } from "./widgets.js";
 
 const TONES = { create: "good", update: "info", delete: "bad", conflict: "warn", denied: "warn" };
@@ -38,10 +38,22 @@ function parsePoint(input) {
   if (/^(0x[\da-f]+|\d[\d,]*)$/i.test(text)) return { zxid: Number(text.replaceAll(",", "")) };
   const [, amount, unit] = text.match(/^(\d+) ?(s|sec|seconds?|m|min|minutes?|h|hours?|d|days?)( ago)?$/) ?? [];
   if (unit) return { time: Date.now() - amount * UNIT_MS[unit[0]] };
-  const [, day, clock = "00:00"] = text.match(/^(\d{4}-\d\d-\d\d)(?:[ T](.+))?$/) ?? [];
-  const time = day ? Date.parse(`${day}T${clock}`) : NaN;
-  if (Number.isNaN(time)) throw new Error(`${text} is not a time or a zxid.`);
-  return { time };
+  const ms = /^@\d{10}(\.\d+)?$/.test(text) ? Math.floor(text.slice(1) * 1000) : parseDate(text);
+  if (Number.isNaN(ms)) throw new Error(`${text} is not a time or a zxid. Write a time like 2026-03-01 08:30 or 2026-03-01T08:30+01:00.`);
+  return { time: ms };
+}
+
+/** Rewrites the timestamps of common logs into forms that browsers parse. A time without a zone is local. */
+function parseDate(input) {
+  const text = input
+    .replace(/^\[(.*)\]$/, "$1")
+    .replace(/(:\d\d),(\d)/, "$1.$2")
+    .replace(/^(\d\d?)\/(\w{3})\/(\d{4}):/, "$1 $2 $3 ")
+    .replace(/^(\d{4})[/.](\d\d)[/.](\d\d)/, "$1-$2-$3")
+    .replace(/^([A-Z][a-z]{2} +\d\d?) (\d\d:[\d:.]+)$/, `$1 ${new Date().getFullYear()} $2`);
+  const [, day, clock = "00:00", zone = ""] = text.match(/^(\d{4}-\d\d-\d\d)(?:[ T]([\d:.]+) ?(Z|UTC|GMT|[+-]\d\d(?::?\d\d)?)?(?:(?<=\d{4}) [A-Z]+)?)?$/) ?? [];
+  if (day) return Date.parse(`${day}T${clock}${zone.replace(/UTC|GMT/, "Z").replace(/^([+-]\d\d):?(\d\d)?$/, (_, hours, minutes = "00") => `${hours}:${minutes}`)}`);
+  return /\b(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)/i.test(text) && /\b20\d\d\b/.test(text) ? Date.parse(text) : NaN;
 }
 
 const kind = (row) => badge(row.change, TONES[row.change]);
@@ -90,10 +102,12 @@ async function confirmRestore(signal, path, zxid, refresh) {
   const preview = await call("history/preview", { path, zxid }).catch((error) => details(title, problem(error)));
   if (!preview || signal.aborted) return;
   const summary = h("p", `This changes ${count(preview.changes, "znode")}. Watching clients are notified immediately.`);
-  ask(title, "Restore", [summary, plan(preview)], async () => {
+  const { point } = preview;
+  const written = h("p", "This state was written at ", time(point.time), ` (${span(point.age_ms)} ago), at zxid ${number(zxid)}`, point.session ? `, by session ${point.session}.` : ".");
+  ask(title, "Restore", [written, summary, plan(preview)], async () => {
     const result = await call("history/restore", { path, zxid, current_zxid: preview.current_zxid });
     refresh();
-    if (result.failures) details(`${count(result.failures, "znode")} could not be restored`, plan(result));
+    if (result.failures + result.skipped) details(`${count(result.failures + result.skipped, "znode")} could not be restored`, plan(result));
     return `Changed ${count(result.changes, "znode")}. The previous state is at zxid ${number(result.current_zxid)}.`;
   }, "danger");
 }

@@ -60,7 +60,7 @@ pub use output::printable;
 pub use subcommand::ClientCommand;
 pub use target::{ClusterConnections, Target};
 pub use terminal::{agrees, wants_colour};
-pub use time::parse as parse_time;
+pub use time::parse_past as parse_past_time;
 
 use failure::Failure;
 use std::process::ExitCode;

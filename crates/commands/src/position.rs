@@ -24,10 +24,7 @@ impl Position {
             ("end" | "latest", _) => Some(Position::BeforeEnd(0)),
             (_, Ok(count)) if text.starts_with('-') => count.checked_neg().map(Position::BeforeEnd),
             (_, Ok(offset)) => Some(Position::Offset(offset)),
-            _ => text
-                .strip_prefix('@')
-                .and_then(|at| time::parse(at, SystemClock::new().wall_ms()))
-                .map(Position::Time),
+            _ => text.strip_prefix('@').map(parse_time).transpose()?.map(Position::Time),
         };
         if let Some(Position::Time(ms @ 1..)) = parsed
             && text == format!("@{ms}")
@@ -69,6 +66,16 @@ impl Position {
         };
         Ok(ends.into_iter().filter_map(range).collect())
     }
+}
+
+/// A time in the future is valid, as the end of a range that is followed.
+fn parse_time(text: &str) -> Result<i64, String> {
+    let now_ms = SystemClock::new().wall_ms();
+    let ms = time::parse(text, now_ms)?;
+    if let Err(warning) = time::check_past(ms, now_ms) {
+        warn(warning);
+    }
+    Ok(ms)
 }
 
 /// The partitions that were chosen, or else all that the topic has.

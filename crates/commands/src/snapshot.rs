@@ -83,7 +83,16 @@ impl Snapshots {
                     ));
                 }
                 let changes = result["changes"].as_u64().map(|it| format!(" with {}", counted(it, "change")));
-                out.done(&format!("Restored {name}{}.", changes.unwrap_or_default()), &result)
+                out.done(&format!("Restored {name}{}.", changes.unwrap_or_default()), &result)?;
+                out.flush()?;
+                result["warning"].as_str().into_iter().for_each(crate::output::warn);
+                match result["conflicts"].as_array().filter(|paths| !paths.is_empty()) {
+                    Some(paths) => Err(Failure::Failed(format!(
+                        "ephemeral znodes prevent the restore of {}; stop their clients and repeat the command",
+                        listed(paths.iter().filter_map(Value::as_str))
+                    ))),
+                    None => Ok(()),
+                }
             }
         }
     }

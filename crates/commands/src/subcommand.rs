@@ -59,7 +59,7 @@ pub(crate) enum Known {
     Diff(WithTarget<crate::history::Diff>),
     /// Restores a subtree to its state at a zxid or time
     Restore(WithTarget<crate::history::Restore>),
-    /// Reverts the znode changes of one session
+    /// Reverts the last deletion or update of a znode, or the changes of one session
     Undo(WithTarget<crate::history::Undo>),
     /// Spreads replicas over the nodes, and shows the progress of moves
     Balance(WithTarget<Balance>),

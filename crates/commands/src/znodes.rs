@@ -47,7 +47,7 @@ pub(crate) struct Ls {
     pub(crate) long: bool,
     /// Reads the state at a zxid or time, such as '10m ago'
     #[arg(long, value_name = "POINT", allow_hyphen_values = true, value_parser = crate::history::parse_point)]
-    at: Option<jute::history::Point>,
+    at: Option<crate::history::PointArgument>,
 }
 
 impl Ls {
@@ -136,7 +136,7 @@ pub(crate) struct Get {
     raw: bool,
     /// Reads the state at a zxid or time, such as '10m ago'
     #[arg(long, value_name = "POINT", allow_hyphen_values = true, value_parser = crate::history::parse_point)]
-    at: Option<jute::history::Point>,
+    at: Option<crate::history::PointArgument>,
 }
 
 impl Get {

@@ -60,6 +60,19 @@ pub const CLOSED_ROOTS: [&str; 15] = [
     "/log_dir_event_notification",
 ];
 
+/// The roots below which applications may have znodes too, with the children that belong to Kafka. Restore and undo
+/// never change those children, so every new one must be added here.
+pub const SHARED_ROOTS: [(&str, &[&str]); 5] = [
+    (
+        "/admin",
+        &["balance", "delete_topics", "node_states", "preferred_replica_election", "reassign_partitions"],
+    ),
+    ("/brokers", &["ids", "remote", "seqid", "topics"]),
+    ("/cluster", &["id", "incarnations", "level"]),
+    ("/config", &["brokers", "changes", "client-metrics", "clients", "groups", "ips", "topics", "users"]),
+    (FEATURES, &[]),
+];
+
 /// The parents of ACLs and tokens, top first. Where Kafka's znodes are protected, they are created at startup.
 pub fn closed_parents() -> impl Iterator<Item = String> {
     let above = ["/kafka-acl-extended", "/kafka-acl-extended/prefixed", "/delegation_token/tokens"];

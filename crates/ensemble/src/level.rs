@@ -28,6 +28,8 @@ impl ClusterLevel {
     pub const TIMELINES: ClusterLevel = ClusterLevel(4);
     /// Version 0.3.0: encrypted backups.
     pub const ENCRYPTED_BACKUPS: ClusterLevel = ClusterLevel(4);
+    /// Version 0.3.0: a restore can raise counters without the ADMIN permission, and can raise the ACL version.
+    pub const RESTORED_COUNTERS: ClusterLevel = ClusterLevel(4);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::TIMELINES;
 

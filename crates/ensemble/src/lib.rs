@@ -69,7 +69,7 @@ pub use members::{Member, MemberList, Members, Membership, MembershipWatch, Reco
 pub use metrics::Metrics;
 pub use offline::{Head, stored_tree};
 pub use replica::{OtherVoter, Presence};
-pub use retained_log::{HistoryStatus, RetainedLog};
+pub use retained_log::{HistoryStatus, RetainedLog, TxnInfo};
 pub use start::{RunningEnsemble, StartError};
 pub use state::{
     Closed, Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Recipient, Refusal, Subscriber,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use log::{Batch, Scratch};
 use std::io;
 use std::ops::Range;
-use tree::{NodeImage, Txn, Zxid};
+use tree::{Change, Image, NodeImage, SessionId, Txn, Zxid};
 
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -25,6 +25,28 @@ pub struct HistoryStatus {
     pub oldest_time_ms: i64,
     /// The size of the files that are kept only as history.
     pub archived_bytes: u64,
+}
+
+/// When a transaction happened, and for which session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TxnInfo {
+    /// The transaction.
+    pub zxid: Zxid,
+    /// Its time in milliseconds since 1970.
+    pub time_ms: i64,
+    /// The session that requested it, or that it opens or closes.
+    pub session: Option<SessionId>,
+}
+
+impl From<&Txn> for TxnInfo {
+    fn from(txn: &Txn) -> TxnInfo {
+        let subject = |change: &Change| match change {
+            Change::OpenSession { id, .. } | Change::CloseSession { id } => Some(*id),
+            _ => None,
+        };
+        let session = txn.session.or_else(|| txn.changes.iter().find_map(subject));
+        TxnInfo { zxid: txn.zxid, time_ms: txn.time_ms, session }
+    }
 }
 
 /// The retained log, up to the last transaction that was applied when it was opened.
@@ -127,6 +149,46 @@ impl<'a> RetainedLog<'a> {
         Ok((time_ms >= self.oldest_time_ms()?).then(|| self.oldest_zxid()))
     }
 
+    /// The last transaction at or before a zxid. Its session is unknown if only a snapshot has it.
+    pub fn transaction_at(&self, zxid: Zxid) -> io::Result<TxnInfo> {
+        let (base, mut found) = (self.base(zxid), None);
+        // The zxid is usually that of a transaction, which needs no scan.
+        for start in [zxid.0.max(base.end), base.end] {
+            self.read_batches::<io::Error>(start..self.end.min(zxid.0.saturating_add(1)), |batch| {
+                if !batch.header().is_control() {
+                    found = Some(batch.clone());
+                }
+                Ok(())
+            })?;
+            if let Some(batch) = &found
+                && let Some(entry) = decode_txn(batch, &mut DecodeMemory::default()).map_err(invalid)?
+            {
+                return Ok(TxnInfo::from(&entry.txn));
+            }
+        }
+        let time_ms = if base.path.is_some() { base.time_ms } else { self.time_of(0)? };
+        Ok(TxnInfo { zxid: base.last_zxid, time_ms, session: None })
+    }
+
+    /// Whether all clients may read every change after a zxid, including its ACL.
+    pub fn is_public_after(&self, zxid: Zxid) -> bool {
+        self.core.state.read().is_public_from(zxid.0 + 1)
+    }
+
+    /// Whether a session was already open at the start of the history.
+    pub fn predates_history(&self, session: SessionId) -> io::Result<bool> {
+        let mut is_open = false;
+        self.read_images::<io::Error>(
+            self.oldest_zxid(),
+            |key| path_of(key).is_none(),
+            |image| {
+                is_open |= matches!(image, Image::Session(open) if open.id == session);
+                Ok(())
+            },
+        )?;
+        Ok(is_open)
+    }
+
     fn base(&self, zxid: Zxid) -> &Base {
         let bases = &self.catalog.bases;
         &bases[bases.partition_point(|base| base.last_zxid <= zxid).saturating_sub(1)]
@@ -143,6 +205,19 @@ impl<'a> RetainedLog<'a> {
         zxid: Zxid,
         selects: impl Fn(&str) -> bool,
         mut visit: impl FnMut(NodeImage) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.read_images(
+            zxid,
+            |key| path_of(key).is_some_and(&selects),
+            |image| if let Image::Node(node) = image { visit(node) } else { Ok(()) },
+        )
+    }
+
+    fn read_images<E: From<io::Error>>(
+        &self,
+        zxid: Zxid,
+        selects_key: impl Fn(Option<&[u8]>) -> bool,
+        mut visit: impl FnMut(Image) -> Result<(), E>,
     ) -> Result<(), E> {
         let (base, disk) = (self.base(zxid), &self.core.world.disk);
         let Some(path) = &base.path else { return Ok(()) };
@@ -167,11 +242,8 @@ impl<'a> RetainedLog<'a> {
                 for record in batch.records(&mut scratch).map_err(|fault| corrupt(&fault))? {
                     let record = record.map_err(|fault| corrupt(&fault))?;
                     found += 1;
-                    if path_of(record.key).is_some_and(&selects)
-                        && let tree::Image::Node(node) =
-                            decode_snapshot_record(&record, None).map_err(|fault| corrupt(&fault))?
-                    {
-                        visit(node)?;
+                    if selects_key(record.key) {
+                        visit(decode_snapshot_record(&record, None).map_err(|fault| corrupt(&fault))?)?;
                     }
                 }
             }

@@ -119,7 +119,19 @@ impl ZnodeTopic {
         let failed = |fault: crate::log::RecordFault| ZnodeReadError::Failed(fault.to_string());
         let mut view = View::new(&read.chunks, auth, options, told_from);
         // The tree is held for one batch at a time.
-        while view.advance(&core.state.read().tree).map_err(failed)? {}
+        while let Some(batch) = view.next_batch().map_err(failed)? {
+            let (living, restricted_below) = {
+                let shared = core.state.read();
+                (view.look_up(&batch, &shared.tree).map_err(failed)?, shared.secrecy.secret_below)
+            };
+            // The index now covers each deletion that the tree has shown.
+            let mut last_acls = core.state.last_acls.lock();
+            let is_covered = last_acls.extend(&core.log, restricted_below);
+            if !is_covered.map_err(|error| ZnodeReadError::Failed(error.to_string()))? {
+                break;
+            }
+            view.advance(&batch, &living, &last_acls).map_err(failed)?;
+        }
         if let Some(shown) = view.finish().map_err(failed)? {
             read.chunks = shown;
         }

@@ -1,30 +1,37 @@
 //! Executes a plan as ordinary transactions, with the client's own permissions.
 //!
-//! Invariants: all writes to one znode are in one transaction, so old data never appears under the wrong ACL, and
-//! a recreated parent never repeats a sequence number. A znode that was modified after the plan becomes a conflict.
+//! Invariants: all writes to one znode are in one transaction, so old data never appears under the wrong ACL. The
+//! transaction that restores a child also raises the sequence counter of its parent, so no committed state has a
+//! child whose name the parent would issue. A znode that was modified after the plan becomes a conflict.
 use crate::access::Access;
+use crate::counters::Counters;
 use crate::error::Error;
-use crate::plan::needs_counters;
+use crate::plan::{self, COUNTERS, Plan};
 use crate::replay::Node;
 use crate::response::Item;
+use crate::znodes::parent_of;
 use ensemble::{ClusterLevel, Refusal};
-use tree::{Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath, Zxid};
+use std::collections::{HashMap, HashSet};
+use tree::{
+    AclList, Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath, Zxid,
+};
 
 /// The znodes and bytes after which a transaction ends. Other writes wait while it is validated and applied.
 const BATCH_ZNODES: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
 const MODIFIED: &str = "modified by another client in the meantime";
+const JAMS_PARENT: &str = "the sequence counter of the parent cannot be raised without ADMIN permission";
 
 /// Items whose write is rejected become conflicts.
 pub(crate) async fn apply<F: Future<Output = Result<(), Refusal>>>(
     access: &Access,
-    items: &mut [Item],
+    Plan { items, counters }: &mut Plan,
     write: impl Fn(Vec<Op>) -> F,
     is_cancelled: impl Fn() -> bool,
 ) -> Result<(), Error> {
     let (mut next, mut size) = (0, BATCH_ZNODES);
     while next < items.len() {
-        let (count, batch) = next_batch(access, &mut items[next..], size);
+        let (count, batch) = next_batch(access, counters, &mut items[next..], size);
         let (owners, ops): (Vec<usize>, Vec<Op>) = batch.into_iter().unzip();
         let result = match ops.is_empty() {
             _ if is_cancelled() => Err(Refusal::SessionMoved),
@@ -39,6 +46,8 @@ pub(crate) async fn apply<F: Future<Output = Result<(), Refusal>>>(
             {
                 let item = &mut items[next + owners[index]];
                 match error {
+                    // Only the counters of this conflict were to be raised. They are left alone now.
+                    _ if !item.kind.is_change() => item.after = None,
                     TreeError::BadVersion | TreeError::NodeExists => item.set_conflict(MODIFIED),
                     error => item.set_conflict(error),
                 }
@@ -58,25 +67,44 @@ pub(crate) async fn apply<F: Future<Output = Result<(), Refusal>>>(
 }
 
 /// The number of items that the next transaction covers, and its operations with the indexes of their items.
-fn next_batch(access: &Access, items: &mut [Item], size: usize) -> (usize, Vec<(usize, Op)>) {
-    let (mut ops, mut counters, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
+fn next_batch(
+    access: &Access,
+    counters: &Counters,
+    items: &mut [Item],
+    size: usize,
+) -> (usize, Vec<(usize, Op)>) {
+    let (mut ops, mut raises, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
+    // The ACLs that the transaction gives to znodes, and the parents whose counters it raises.
+    let (mut acls, mut parents) = (HashMap::<Box<str>, AclList>::new(), HashSet::<Box<str>>::new());
     let level = access.ensemble.ensemble_level();
     for (index, item) in items.iter_mut().enumerate() {
         count += 1;
-        if item.kind.is_change() && is_modified(access, item) {
+        let writes_content = |item: &Item| item.kind.is_change() && item.detail != COUNTERS;
+        if writes_content(item) && is_modified(access, item) {
             item.set_conflict(MODIFIED);
         }
-        if item.kind.is_change() {
+        if item.kind.is_change()
+            && item.before.is_none()
+            && let Some(parent) = parent_of(&item.path).filter(|parent| !parents.contains(*parent))
+        {
+            match raise_parent(access, counters, parent, acls.get(parent)) {
+                Ok(op) => {
+                    raises.extend(op.map(|op| (index, op)));
+                    parents.insert(parent.into());
+                }
+                Err(reason) => item.set_conflict(reason),
+            }
+        }
+        if writes_content(item) {
             bytes += item.memory();
             ops.extend(item.before.as_ref().map(|current| (index, precondition(&item.path, current, level))));
             ops.extend(operations(access, item).into_iter().map(|op| (index, op)));
-            if let Some(wanted) = &item.after
-                && needs_counters(item.before.as_deref(), wanted)
-                && access.permits(&wanted.acl, Perms::ADMIN)
-            {
-                let RawStat { version, cversion, .. } = wanted.stat;
-                counters.push((index, Op::RaiseCounters { path: (*item.path).into(), version, cversion }));
-            }
+            acls.extend(item.after.as_ref().map(|wanted| (item.path.clone(), wanted.acl.clone())));
+        }
+        if let Some((op, true)) = plan::raise(access, counters, item) {
+            bytes += if writes_content(item) { 0 } else { item.memory() };
+            raises.push((index, op));
+            parents.insert(item.path.clone());
         }
         // A container or TTL znode gets its first child in the same transaction, so that it cannot expire first.
         let awaits_child =
@@ -90,8 +118,27 @@ fn next_batch(access: &Access, items: &mut [Item], size: usize) -> (usize, Vec<(
         }
     }
     // Last, because creating children raises the counter too.
-    ops.append(&mut counters);
+    ops.append(&mut raises);
     (count, ops)
+}
+
+/// The operation for the parent of a restored child. It is sent even if the counter is high enough now, because another
+/// client may recreate the parent meanwhile. `new_acl` is set if the transaction writes the parent.
+fn raise_parent(
+    access: &Access,
+    counters: &Counters,
+    path: &str,
+    new_acl: Option<&AclList>,
+) -> Result<Option<Op>, &'static str> {
+    let Some(highest) = counters.get(path) else { return Ok(None) };
+    let live = access
+        .ensemble
+        .read(|view| view.tree().get(path).map(|it| (it.raw_stat().cversion, it.acl().clone())));
+    let acl = new_acl.or(live.as_ref().map(|(_, acl)| acl));
+    if acl.is_none_or(|acl| access.may_raise_counters(acl, false)) {
+        return Ok(Some(highest.raise_parent(path)));
+    }
+    if live.map_or(0, |(cversion, _)| cversion) < highest.cversion { Err(JAMS_PARENT) } else { Ok(None) }
 }
 
 /// Makes the leader reject the transaction if the znode has changed. Older leaders can compare only the version.

@@ -11,15 +11,23 @@ use crate::response::{Item, ResponseBuilder};
 use jute::history::EntryKind;
 use std::collections::{BTreeSet, VecDeque};
 use std::slice::from_ref;
-use tree::{Change, Txn, Zxid};
+use tree::{Change, Perms, Txn, Zxid};
 
 /// Bounds the changes in the first window and in any window. A window grows while changes are unreadable.
 const WINDOW_CHANGES: (usize, usize) = (64, 50_000);
 
 impl Query<'_> {
-    /// The paths in the scope that a transaction changes, if it is of the selected session.
+    /// Whether a transaction is of the selected session or series.
+    pub(crate) fn selects(&self, txn: &Txn) -> bool {
+        match &self.series {
+            Some(series) => series.contains(txn),
+            None => self.session.is_none() || self.session == txn.session,
+        }
+    }
+
+    /// The paths in the scope that a transaction changes, if it is selected.
     pub(crate) fn selected_paths<'t>(&self, txn: &'t Txn) -> BTreeSet<&'t str> {
-        let is_selected = self.session.is_none() || self.session == txn.session;
+        let is_selected = self.selects(txn);
         let changes =
             txn.changes.iter().filter(|change| is_selected && !matches!(change, Change::SetUsage { .. }));
         changes
@@ -40,7 +48,9 @@ pub(crate) fn list(query: &Query<'_>, out: &mut ResponseBuilder) -> Result<(), E
         }
         to = after;
     }
-    Ok(())
+    let is_denied =
+        out.response.entries.is_empty() && !query.access.permits_since(query.root, Zxid(0), Perms::READ);
+    if is_denied { Err(Error::NoAuth) } else { Ok(()) }
 }
 
 /// The zxid after which the last `size` changes up to `to` start, or that of the previous snapshot, and their paths.
@@ -79,6 +89,7 @@ fn list_window(
     out: &mut ResponseBuilder,
 ) -> Result<(), Error> {
     let mut state = State::at(&query.log, scope, after, out.data_bytes_max)?;
+    query.access.read_last_acls(&query.log, &state, after, scope.paths())?;
     let (mut found, mut budget) = (VecDeque::new(), Budget::default());
     let is_readable = |state: &State<'_>, path: &str| {
         query.log.check().map(|()| query.access.first_denied(from_ref(state), query.root, path).is_none())

@@ -13,7 +13,9 @@ pub(crate) enum Error {
     TooOld { zxid: Zxid, time_ms: i64 },
     #[error("the znode did not exist at zxid {0}")]
     NoNode(Zxid),
-    #[error("permission denied; reading history requires READ both at that point and now")]
+    #[error(
+        "permission denied; reading history requires READ at that point and now; a deleted znode keeps its last ACL"
+    )]
     NoAuth,
     #[error("the znodes need more than {} MiB of memory; select a smaller subtree or a shorter period", STATE_BYTES_MAX >> 20)]
     TooLarge,

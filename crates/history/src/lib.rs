@@ -2,18 +2,23 @@
 //!
 //! [`History`] serves point-in-time requests. `query` resolves their points, and `replay` rebuilds a part of the
 //! tree from a snapshot and the log. `reads` and `changes` answer the read-only requests. `plan` and `undo` compute
-//! the writes of a restore or an undo, and `apply` executes them. `access` has the permission rules.
+//! the writes of a restore or an undo, and `apply` executes them. `accident` finds the transactions
+//! of the last deletion or update, `counters` keeps versions and sequence numbers unique, and `reserved` names what is
+//! never written. `access` has the permission rules.
 //!
 //! [`Znodes`] is a copy of a whole tree, independent of any file format. [`Restore`] computes the writes that turn
 //! the tree of a running cluster into such a copy.
 mod access;
+mod accident;
 mod apply;
 mod changes;
+mod counters;
 mod error;
 mod plan;
 mod query;
 mod reads;
 mod replay;
+mod reserved;
 mod response;
 mod restore;
 mod service;

@@ -5,99 +5,130 @@
 //! Invariants: a plan never changes ephemeral znodes, Kafka's metadata or the server's own znodes. A znode that
 //! already has the state to restore needs no write, so an interrupted request can be repeated.
 use crate::access::Access;
+use crate::counters::{Counters, Write};
 use crate::error::Error;
 use crate::query::Query;
-use crate::replay::{Node, State, is_within};
+use crate::replay::{Budget, State, is_within};
+use crate::reserved::Reserved;
 use crate::response::Item;
-use crate::znodes::{QUOTA, QUOTA_STATS, ROOT, ZOOKEEPER, parent_of};
-use controller::layout;
-use ensemble::{Chroot, ZNODES_TOPIC};
-use jute::history::EntryKind;
+use crate::znodes::{QUOTA, QUOTA_STATS, ROOT, parent_of};
+use jute::history::{EPHEMERAL, EntryKind};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tree::{AclList, Perms};
+use tree::{AclList, Op, Perms, RawStat, Zxid};
 
-/// The subtrees that are never restored.
-pub(crate) struct Reserved(Vec<String>);
+/// The detail of an update that only raises counters.
+pub(crate) const COUNTERS: &str = "counters";
 
-impl Reserved {
-    /// Fails if the request is for one of them.
-    pub(crate) fn check(query: &Query<'_>) -> Result<Reserved, Error> {
-        let roots = query.access.ensemble.read(|view| {
-            let tree = view.tree();
-            let chroot = match tree.get(&layout::topic_path(ZNODES_TOPIC)) {
-                Some(_) => Some(Chroot::default()),
-                None => tree
-                    .get(&format!("{ZOOKEEPER}/kafka"))
-                    .and_then(|node| Chroot::parse(str::from_utf8(node.data()?).ok()?)),
-            };
-            chroot
-                .iter()
-                .flat_map(|chroot| layout::CLOSED_ROOTS.map(|root| chroot.full(root).into_owned()))
-                .collect()
-        });
-        let reserved = Reserved(roots);
-        match reserved.find(query.root) {
-            Some((root, reason)) => Err(Error::Invalid(format!("{root} is {reason} and cannot be restored"))),
-            None => Ok(reserved),
-        }
-    }
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// In the order of execution.
+    pub(crate) items: Vec<Item>,
+    /// For each znode to restore, and the parent of each one to create.
+    pub(crate) counters: Counters,
+}
 
-    /// The root of the subtree that contains `path`, and what it is.
-    fn find<'p>(&self, path: &'p str) -> Option<(&'p str, &'static str)> {
-        if let Some(root) = self.0.iter().find(|root| is_within(path, root)) {
-            return Some((&path[..root.len()], "Kafka metadata"));
-        }
-        (is_within(path, ZOOKEEPER) && !is_within(path, QUOTA)).then_some((path, "maintained by the server"))
+/// The znodes that are never restored. Fails if the request covers nothing else.
+pub(crate) fn reserved(query: &Query<'_>) -> Result<Reserved, Error> {
+    let reserved = query.access.ensemble.read(|view| Reserved::of(view.tree()));
+    match reserved.find(query.root).filter(|(root, _)| reserved.shared.iter().all(|it| it != root)) {
+        Some((root, reason)) => Err(Error::Invalid(format!("{root} is {reason} and cannot be restored"))),
+        None => Ok(reserved),
     }
 }
 
-pub(crate) fn restore(query: &Query<'_>) -> Result<Vec<Item>, Error> {
-    let reserved = Reserved::check(query)?;
+pub(crate) fn restore(query: &Query<'_>) -> Result<Plan, Error> {
+    let reserved = reserved(query)?;
     let states = State::at_both(&query.log, &query.scope, query.from, query.to)?;
     let [wanted, current] = &states;
     // Deleting the whole subtree is more likely a mistyped point than the intent.
     wanted.get(query.root).ok_or(Error::NoNode(query.from))?;
     let mut items = Vec::new();
-    let describe = |path: &str| Item::change(path, current.get(path), wanted.get(path)).and_then(needed);
-    query.walk(&states, describe, |item| items.push(item))?;
-    Ok(finish(query.access, &reserved, items))
+    let describe =
+        |path: &str| Item::change(path, current.get(path), wanted.get(path)).filter(may_need_write);
+    query.walk(&states, &[query.from, query.to], describe, |item| items.push(item))?;
+    finish(query, &reserved, query.from.min(query.to), items)
 }
 
-/// Whether restoring `wanted` must raise the version or the sequence counter. They restart when a znode is recreated.
-pub(crate) fn needs_counters(current: Option<&Node>, wanted: &Node) -> bool {
-    let current = current.filter(|node| node.owner == wanted.owner || node.children > 0);
-    let stat = current.map(|node| node.stat).unwrap_or_default();
-    stat.czxid != wanted.stat.czxid
-        && (wanted.stat.version > stat.version || wanted.stat.cversion > stat.cversion)
+/// False if the znode has the state to restore and has not been recreated, or if the server maintains its data.
+pub(crate) fn may_need_write(item: &Item) -> bool {
+    let (Some(current), Some(wanted)) = (&item.before, &item.after) else { return true };
+    let is_usage = is_within(&item.path, QUOTA) && item.path.ends_with(QUOTA_STATS);
+    !is_usage && (!item.is_unchanged() || current.stat.czxid != wanted.stat.czxid)
 }
 
-/// The item, unless the znode already has the state to restore.
-pub(crate) fn needed(mut item: Item) -> Option<Item> {
-    let (Some(current), Some(wanted)) = (&item.before, &item.after) else { return Some(item) };
-    if is_within(&item.path, QUOTA) && item.path.ends_with(QUOTA_STATS) {
-        return None;
-    }
-    if item.is_unchanged() && needs_counters(Some(current), wanted) {
-        item.detail = "counters".to_owned();
-    }
-    (!item.is_unchanged()).then_some(item)
+/// The operation that gives an item's znode high enough counters, also if the item is a conflict, and whether the
+/// client may execute it.
+pub(crate) fn raise(access: &Access, counters: &Counters, item: &Item) -> Option<(Op, bool)> {
+    let (wanted, mut highest) = (item.after.as_ref()?, *counters.get(&item.path)?);
+    let live = access.ensemble.read(|view| {
+        let node = view.tree().get(&item.path).filter(|node| !node.owner().is_ephemeral())?;
+        Some((node.raw_stat(), node.acl().clone()))
+    });
+    live.iter().for_each(|(stat, _)| highest.observe(stat));
+    let (write, acl) = match &item.before {
+        _ if !item.kind.is_change() || item.detail == COUNTERS => {
+            let (stat, acl) = live?;
+            (Write { kept: Some(stat), restored: None, sets_data: false, sets_acl: false }, acl)
+        }
+        current => {
+            let kept =
+                current.as_ref().filter(|current| current.owner == wanted.owner || current.children > 0);
+            let write = Write {
+                kept: kept.and(live.map(|(stat, _)| stat)),
+                restored: Some(wanted.stat),
+                sets_data: kept.is_some_and(|current| current.data != wanted.data),
+                sets_acl: kept.is_some_and(|current| current.acl != wanted.acl),
+            };
+            (write, wanted.acl.clone())
+        }
+    };
+    Some((highest.raise(&item.path, write)?, access.may_raise_counters(&acl, write.kept.is_none())))
 }
 
 /// Takes items in depth-first order, and returns them in the order of execution, with the predictable conflicts.
-pub(crate) fn finish(access: &Access, reserved: &Reserved, mut items: Vec<Item>) -> Vec<Item> {
+/// The repair covers the period after `from`.
+pub(crate) fn finish(
+    query: &Query<'_>,
+    reserved: &Reserved,
+    from: Zxid,
+    mut items: Vec<Item>,
+) -> Result<Plan, Error> {
+    let access = query.access;
+    items.retain(|item| !item.is_unchanged() || reserved.find(&item.path).is_none());
     for item in &mut items {
         if let Some((root, reason)) = reserved.find(&item.path) {
             *item = Item::note(EntryKind::Skip, root, reason);
         } else if item.after.as_ref().or(item.before.as_ref()).is_some_and(|node| node.owner.is_ephemeral()) {
-            *item = Item::note(EntryKind::Skip, &item.path, "ephemeral");
+            *item = Item::note(EntryKind::Skip, &item.path, EPHEMERAL);
         }
     }
     items.dedup_by(|one, other| one.path == other.path);
+    let restored = items.iter().filter(|item| item.after.is_some());
+    let parents =
+        restored.clone().filter(|item| item.before.is_none()).filter_map(|item| parent_of(&item.path));
+    let paths = restored.map(|item| &*item.path).chain(parents);
+    let has_lived_throughout = |_: &str, live: &RawStat| live.czxid <= from;
+    let counters = Counters::read(
+        &access.ensemble,
+        &query.log,
+        from,
+        paths,
+        has_lived_throughout,
+        Some(Budget::default()),
+    )?;
+    items.retain_mut(|item| {
+        if !item.is_unchanged() {
+            return true;
+        }
+        item.detail = COUNTERS.to_owned();
+        raise(access, &counters, item).is_some()
+    });
     let (mut plan, mut others): (Vec<Item>, Vec<Item>) =
         items.into_iter().partition(|item| item.kind == EntryKind::Delete);
     plan.reverse();
-    let mut planner = Planner { access, deleted_children: HashMap::new(), acls: HashMap::new() };
+    let mut planner =
+        Planner { access, counters: &counters, deleted_children: HashMap::new(), acls: HashMap::new() };
     plan.append(&mut others);
     let mut notes = Vec::new();
     for item in plan.iter_mut().filter(|item| item.kind.is_change()) {
@@ -108,19 +139,28 @@ pub(crate) fn finish(access: &Access, reserved: &Reserved, mut items: Vec<Item>)
         }
         match planner.check(item) {
             Ok(None) => {}
-            Ok(Some(remainder)) if !matches!(&*item.detail, "type" | "counters") => {
+            Ok(Some(remainder)) if !matches!(&*item.detail, "type" | COUNTERS) => {
                 notes.push(Item::note(EntryKind::Conflict, &item.path, remainder))
             }
             Ok(Some(reason)) | Err(reason) => item.set_conflict(reason),
         }
     }
-    plan.append(&mut notes);
-    plan
+    let mut items = Vec::with_capacity(plan.len());
+    for item in plan {
+        // The content of a conflict stays, but its counters are raised.
+        if item.kind == EntryKind::Conflict && matches!(raise(access, &counters, &item), Some((_, true))) {
+            items.push(Item { kind: EntryKind::Update, detail: COUNTERS.to_owned(), ..item.clone() });
+        }
+        items.push(item);
+    }
+    items.append(&mut notes);
+    Ok(Plan { items, counters })
 }
 
 /// Tracks the effects of earlier writes of the plan. The quorum leader checks every write again.
 struct Planner<'a> {
     access: &'a Access,
+    counters: &'a Counters,
     deleted_children: HashMap<Box<str>, usize>,
     /// The ACLs that the plan gives to znodes.
     acls: HashMap<Box<str>, AclList>,
@@ -163,11 +203,9 @@ impl Planner<'_> {
         }
         if let Some(wanted) = &item.after {
             self.acls.insert(item.path.clone(), wanted.acl.clone());
-            if needs_counters(item.before.as_deref(), wanted)
-                && !self.access.permits(&wanted.acl, Perms::ADMIN)
-            {
+            if raise(self.access, self.counters, item).is_some_and(|(_, is_permitted)| !is_permitted) {
                 remainder =
-                    Some("the version and sequence counter are not restored without ADMIN permission");
+                    Some("the versions and the sequence counter are not restored without ADMIN permission");
             }
         }
         Ok(remainder)

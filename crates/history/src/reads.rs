@@ -11,7 +11,7 @@ pub(crate) fn read(query: &Query<'_>, out: &mut ResponseBuilder) -> Result<(), E
     let describe = |path: &str| {
         Some(Item { after: states[0].get(path).cloned(), ..Item::note(EntryKind::Present, path, "") })
     };
-    query.walk(&states, describe, |item| {
+    query.walk(&states, &[query.to], describe, |item| {
         out.push(&item);
     })
 }
@@ -23,7 +23,7 @@ pub(crate) fn diff(query: &Query<'_>, out: &mut ResponseBuilder) -> Result<(), E
     let describe = |path: &str| {
         Item::change(path, before.get(path), after.get(path)).filter(|item| !item.is_unchanged())
     };
-    query.walk(&states, describe, |item| {
+    query.walk(&states, &[query.from, query.to], describe, |item| {
         out.push(&item);
     })
 }

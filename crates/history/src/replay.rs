@@ -13,7 +13,7 @@ use tree::{AclList, Change, Owner, RawStat, Txn, Zxid};
 /// The memory limit of one state. A request holds at most two.
 pub(crate) const STATE_BYTES_MAX: usize = 128 << 20;
 /// The estimated memory of a znode without its path, data and ACL.
-const NODE_BYTES: usize = 256;
+pub(crate) const NODE_BYTES: usize = 256;
 /// The same for an ACL entry, or a path in a set.
 const ITEM_BYTES: usize = 64;
 
@@ -42,6 +42,10 @@ pub(crate) fn ancestry(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| parent_of(path))
 }
 
+fn is_unlisted(path: &str) -> bool {
+    tree::unlisted_root(path) == Some(path)
+}
+
 /// A set of paths that includes their ancestors.
 #[derive(Default)]
 pub(crate) struct PathSet {
@@ -50,6 +54,10 @@ pub(crate) struct PathSet {
 }
 
 impl PathSet {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.paths.iter().map(|path| &**path)
+    }
+
     pub(crate) fn insert(&mut self, path: &str) -> Result<(), Error> {
         for path in ancestry(path) {
             if !self.paths.insert(path.into()) {
@@ -72,6 +80,12 @@ pub(crate) enum Scope<'a> {
 }
 
 impl Scope<'_> {
+    /// The paths of a set.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &str> {
+        let set = if let Scope::Paths(set) = self { Some(set) } else { None };
+        set.into_iter().flat_map(PathSet::iter)
+    }
+
     pub(crate) fn contains(&self, path: &str) -> bool {
         match self {
             Scope::Subtree { root, depth } => {
@@ -102,6 +116,8 @@ pub(crate) struct Node {
     pub(crate) owner: Owner,
     pub(crate) stat: RawStat,
     pub(crate) children: usize,
+    /// How many of the children are not listed; see [`tree::unlisted_root`].
+    pub(crate) unlisted: usize,
 }
 
 impl Node {
@@ -146,10 +162,12 @@ impl<'a> State<'a> {
         let mut state = State { scope, nodes: BTreeMap::new(), data_bytes_max, budget: Budget::default() };
         // A snapshot may have a child before its parent.
         let (mut children, mut budget) = (HashMap::<Box<str>, usize>::new(), Budget::default());
+        let mut unlisted = 0;
         log.read_snapshot(
             zxid,
             |path| scope.is_affected_by(path),
             |image| {
+                unlisted += usize::from(is_unlisted(&image.path));
                 if let Some(parent) = parent_of(&image.path).filter(|parent| scope.contains(parent)) {
                     if let Some(count) = children.get_mut(parent) {
                         *count += 1;
@@ -164,6 +182,7 @@ impl<'a> State<'a> {
         for (path, count) in children {
             state.update(&path, |node| node.children = count)?;
         }
+        state.update(ZOOKEEPER, |node| node.unlisted = unlisted)?;
         state.replay(log, log.snapshot_zxid(zxid), zxid)?;
         Ok(state)
     }
@@ -223,6 +242,7 @@ impl<'a> State<'a> {
                     let is_counted = !matches!(&**path, ZOOKEEPER | QUOTA | tree::CONFIG);
                     self.update(parent_of(path).unwrap_or_default(), |parent| {
                         parent.children += 1;
+                        parent.unlisted += usize::from(is_unlisted(path));
                         parent.stat.pzxid = zxid;
                         parent.stat.cversion = parent.stat.cversion.wrapping_add(is_counted.into());
                     })?;
@@ -233,6 +253,7 @@ impl<'a> State<'a> {
                     }
                     self.update(parent_of(path).unwrap_or_default(), |parent| {
                         parent.children = parent.children.saturating_sub(1);
+                        parent.unlisted = parent.unlisted.saturating_sub(is_unlisted(path).into());
                         parent.stat.pzxid = zxid;
                     })?;
                 }
@@ -264,7 +285,8 @@ impl<'a> State<'a> {
         stat: RawStat,
     ) -> Result<(), Error> {
         if self.scope.contains(path) {
-            let mut node = Node { data: None, data_length: 0, acl: acl.clone(), owner, stat, children: 0 };
+            let mut node =
+                Node { data: None, data_length: 0, acl: acl.clone(), owner, stat, children: 0, unlisted: 0 };
             node.set_data(data, self.data_bytes_max);
             self.budget.add(node.memory(path))?;
             self.nodes.insert(path.into(), Arc::new(node));

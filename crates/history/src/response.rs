@@ -1,7 +1,7 @@
 //! Builds a response of bounded size.
 use crate::access::Access;
 use crate::replay::Node;
-use jute::history::{Entry, EntryKind, HistoryRequest, HistoryResponse, ZnodeState};
+use jute::history::{EPHEMERAL, Entry, EntryKind, HistoryRequest, HistoryResponse, ZnodeState};
 use std::sync::Arc;
 use tree::Zxid;
 
@@ -42,6 +42,11 @@ impl Item {
 
     pub(crate) fn denied(path: &str) -> Item {
         Item::note(EntryKind::Denied, path, "no READ permission")
+    }
+
+    /// Whether it leaves a persistent znode unrepaired without being a conflict.
+    pub(crate) fn skips_persistent_znode(&self) -> bool {
+        self.kind == EntryKind::Skip && self.detail != EPHEMERAL
     }
 
     pub(crate) fn set_conflict(&mut self, reason: impl ToString) {
@@ -108,7 +113,8 @@ impl ResponseBuilder {
             acl.push(jute::Acl { perms: entry.perms.0, id });
         }
         acl.shrink_to_fit();
-        let stat = node.stat.for_client(node.owner, node.data_length, node.children);
+        let stat =
+            node.stat.for_client(node.owner, node.data_length, node.children).without_children(node.unlisted);
         let stat = jute::Stat {
             czxid: stat.czxid.0,
             mzxid: stat.mzxid.0,

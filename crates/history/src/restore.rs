@@ -2,13 +2,17 @@
 //! every node, watch and consumer of `__znodes` sees them.
 //!
 //! Invariants: they change neither the cluster's Kafka metadata, nor its membership, nor ephemeral znodes. No
-//! counter decreases. A tree that equals the snapshot needs no operations, so a restore can be repeated.
+//! counter decreases, and each transaction raises those of the znodes that it restores and of their parents. A tree that
+//! equals the snapshot needs no operations, so a restore can be repeated.
+use crate::counters::{Counters, Write};
+use crate::replay::{ancestry, is_within};
+use crate::reserved::Reserved;
 use crate::znodes::{QUOTA, QUOTA_STATS, ROOT, ZOOKEEPER, Znode, Znodes, parent_of};
 use bytes::Bytes;
 use controller::layout;
-use ensemble::{Chroot, ZNODES_TOPIC};
-use std::collections::BTreeSet;
-use tree::{ANY_VERSION, AclList, Create, CreateMode, Op, Owner};
+use ensemble::{Chroot, Ensemble, ZNODES_TOPIC};
+use std::collections::{BTreeMap, BTreeSet};
+use tree::{ANY_VERSION, AclList, Create, CreateMode, Op, Owner, RawStat, Zxid};
 
 /// The way from a tree to a snapshot's.
 pub struct Restore {
@@ -17,6 +21,8 @@ pub struct Restore {
     /// The znodes of the tree that have to go, some of them to come back as another kind.
     doomed: BTreeSet<Box<str>>,
     left_out: Vec<String>,
+    conflicts: Vec<String>,
+    counters: Counters,
 }
 
 impl Restore {
@@ -24,17 +30,35 @@ impl Restore {
     pub fn new(mut live: Znodes, kafka: Option<&Chroot>, mut wanted: Znodes) -> Restore {
         // The Kafka of another Zoolog would pass for this one's.
         let foreign = wanted.nodes.contains_key(&*layout::topic_path(ZNODES_TOPIC)).then(Chroot::default);
-        let of_kafka = kafka
-            .into_iter()
-            .chain(&foreign)
-            .flat_map(|place| layout::CLOSED_ROOTS.map(|root| place.full(root).into_owned()));
+        let Reserved { subtrees: mut of_kafka, shared } = Reserved::below(kafka.into_iter().chain(&foreign));
+        for root in shared {
+            let is_of_application = |rest: &str| {
+                let child = format!("{root}/{}", rest.split('/').next().unwrap_or_default());
+                !of_kafka.contains(&child)
+            };
+            if ![&live, &wanted]
+                .iter()
+                .any(|znodes| znodes.below(&root).any(|(rest, _)| is_of_application(rest)))
+            {
+                of_kafka.retain(|subtree| parent_of(subtree) != Some(&root));
+                of_kafka.push(root);
+            } else if let Some(node) = live.nodes.get(&*root) {
+                // It stays as it is, and so its ancestors must stay.
+                for (path, node) in ancestry(&root).filter_map(|path| live.nodes.get_key_value(path)) {
+                    wanted.nodes.entry(path.clone()).or_insert_with(|| node.clone());
+                }
+                wanted.nodes.insert(root.into(), node.clone());
+            }
+        }
         let of_servers = [&live, &wanted].into_iter().flat_map(|znodes| znodes.below(ZOOKEEPER));
         let of_servers =
             of_servers.filter(|(rest, _)| !rest.contains('/')).map(|(rest, _)| format!("{ZOOKEEPER}/{rest}"));
         let ephemerals =
             live.nodes.iter().filter(|(_, node)| node.session().is_some()).map(|(path, _)| path.to_string());
-        let untouched: BTreeSet<String> =
-            of_kafka.chain(of_servers.filter(|path| path != QUOTA)).chain(ephemerals).collect();
+        let ephemerals: BTreeSet<String> = ephemerals.collect();
+        let reserved: BTreeSet<String> =
+            of_kafka.into_iter().chain(of_servers.filter(|path| path != QUOTA)).collect();
+        let untouched = &reserved | &ephemerals;
 
         wanted.nodes.retain(|_, node| node.session().is_none());
         for (path, node) in Znodes::new_tree().nodes {
@@ -62,7 +86,49 @@ impl Restore {
                 false => drop(doomed.insert(path.clone())),
             }
         }
-        Restore { live, wanted, doomed, left_out }
+        let is_reserved =
+            |path: &str| reserved.iter().any(|root| is_within(path, root) || is_within(root, path));
+        let conflicts = left_out.iter().filter(|path| !is_reserved(path)).cloned().collect();
+        let mut restore =
+            Restore { live, wanted, doomed, left_out, conflicts, counters: Counters::default() };
+        restore.observe_both_trees();
+        restore
+    }
+
+    fn observe_both_trees(&mut self) {
+        for (path, wanted) in &self.wanted.nodes {
+            self.counters.observe(path, &wanted.stat);
+            self.live.nodes.get(path).into_iter().for_each(|live| self.counters.observe(path, &live.stat));
+        }
+    }
+
+    /// Finds in the node's history the counters of the znodes that have been deleted since the snapshot. It blocks.
+    /// Returns the start of the history if that is after the snapshot and such znodes exist.
+    ///
+    /// # Errors
+    /// The history cannot be read.
+    pub fn read_history(&mut self, ensemble: &Ensemble) -> Result<Option<Zxid>, String> {
+        let log = ensemble.retained_log(&|| Ok(())).map_err(|error| error.to_string())?;
+        let is_same = |path: &str, live: &RawStat| {
+            let wanted = self.wanted.nodes.get(path).map(|node| node.stat);
+            path == ROOT || wanted.is_some_and(|it| (it.czxid, it.ctime_ms) == (live.czxid, live.ctime_ms))
+        };
+        // The zxids in a snapshot of another cluster mean nothing here, so the whole history is read.
+        let paths = self.wanted.nodes.keys().map(|path| &**path);
+        let counters = Counters::read(ensemble, &log, log.oldest_zxid(), paths, is_same, None);
+        let has_deletions = self
+            .wanted
+            .nodes
+            .keys()
+            .any(|path| self.live.nodes.get(path).is_none_or(|live| !is_same(path, &live.stat)));
+        self.counters = counters.map_err(|error| error.to_string())?;
+        self.observe_both_trees();
+        Ok(Some(log.oldest_zxid()).filter(|oldest| has_deletions && *oldest > self.wanted.highest_zxid()))
+    }
+
+    /// The znodes of applications among [`Restore::left_out`]. Ephemeral znodes are in their place or below them.
+    pub fn conflicts(&self) -> &[String] {
+        &self.conflicts
     }
 
     /// The paths at which the tree stays other than the snapshot.
@@ -75,22 +141,65 @@ impl Restore {
         self.live.nodes.values().map(|node| acl_of(node))
     }
 
-    /// The operations in their order: children go before their parents, come after them, and are counted last.
+    /// The changes in their order. Children are deleted before their parents, and created after them.
     pub fn operations(&self) -> impl Iterator<Item = Op> + Send {
         let deletions = self.doomed.iter().rev().map(|path| Op::Remove { path: (&**path).into() });
-        let pairs = || {
-            let staying = |path: &str| {
-                self.live.nodes.get(path).filter(|_| !self.doomed.contains(path)).map(|node| &**node)
+        let contents = self.wanted.nodes.iter().flat_map(|(path, wanted)| {
+            let [first, second] = match self.staying(path) {
+                None => [Some(creation(path, wanted)), None],
+                Some(live) => changes(path, live, wanted),
             };
-            self.wanted.nodes.iter().map(move |(path, wanted)| (&**path, staying(path), &**wanted))
-        };
-        let contents = pairs().flat_map(|(path, live, wanted)| match live {
-            None => [Some(creation(path, wanted)), None],
-            Some(live) => changes(path, live, wanted),
+            [first, second, self.raise(path)]
         });
-        deletions
-            .chain(contents.flatten())
-            .chain(pairs().filter_map(|(path, live, wanted)| counters(path, live, wanted)))
+        deletions.chain(contents.flatten())
+    }
+
+    /// The operations as transactions of limited size, each with its number of changes.
+    pub fn transactions(
+        &self,
+        ops_max: usize,
+        bytes_max: usize,
+    ) -> impl Iterator<Item = (Vec<Op>, usize)> + Send {
+        let mut operations = self.operations().peekable();
+        std::iter::from_fn(move || {
+            let (mut ops, mut raises, mut bytes, mut count) = (Vec::new(), BTreeMap::new(), 0, 0);
+            // A raise is never separated from the write before it.
+            while let Some(op) = operations.next_if(|op| {
+                count == 0
+                    || matches!(op, Op::RaiseCounters { .. })
+                    || (count < ops_max && bytes + op.size() <= bytes_max)
+            }) {
+                count += 1;
+                if let Op::Create(Create { path, .. }) = &op
+                    && let Some(parent) = parent_of(path)
+                    && let Some(highest) = self.counters.get(parent)
+                {
+                    raises.entry(parent.to_owned()).or_insert_with(|| highest.raise_parent(parent));
+                }
+                if let Op::RaiseCounters { path, .. } = &op {
+                    raises.insert(path.to_string(), op);
+                } else {
+                    bytes += op.size();
+                    ops.push(op);
+                }
+            }
+            // Last, because creating children raises the counter too.
+            ops.extend(raises.into_values());
+            (count > 0).then_some((ops, count))
+        })
+    }
+
+    fn staying(&self, path: &str) -> Option<&Znode> {
+        self.live.nodes.get(path).filter(|_| !self.doomed.contains(path)).map(|node| &**node)
+    }
+
+    fn raise(&self, path: &str) -> Option<Op> {
+        let (live, wanted) = (self.staying(path), self.wanted.nodes.get(path)?);
+        let [sets_data, sets_acl] =
+            live.map_or([false; 2], |live| changes(path, live, wanted).map(|op| op.is_some()));
+        let write =
+            Write { kept: live.map(|live| live.stat), restored: Some(wanted.stat), sets_data, sets_acl };
+        self.counters.get(path)?.raise(path, write)
     }
 }
 
@@ -130,16 +239,6 @@ fn changes(path: &str, live: &Znode, wanted: &Znode) -> [Option<Op>; 2] {
     ]
 }
 
-fn counters(path: &str, live: Option<&Znode>, wanted: &Znode) -> Option<Op> {
-    let (had, (version, cversion)) =
-        (live.map(|live| live.stat).unwrap_or_default(), (wanted.stat.version, wanted.stat.cversion));
-    (version > had.version || cversion > had.cversion).then(|| Op::RaiseCounters {
-        path: path.into(),
-        version,
-        cversion,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -160,7 +259,9 @@ mod tests {
             options: &options,
         };
         let prepared = tree::prepare(tree, &mut Pending::new(), &context, request);
-        prepared.is_ok_and(|prepared| tree.apply(&prepared.txn, &mut Applied::default()).is_ok())
+        prepared.is_ok_and(|prepared| {
+            prepared.txn.changes.is_empty() || tree.apply(&prepared.txn, &mut Applied::default()).is_ok()
+        })
     }
 
     fn tree_of(ops: Vec<Op>) -> Tree {
@@ -190,7 +291,14 @@ mod tests {
 
     fn restore(tree: &mut Tree, kafka: Option<&Chroot>, snapshot: &Tree) -> Vec<String> {
         let restore = Restore::new(Znodes::of(tree), kafka, Znodes::of(snapshot));
-        restore.operations().for_each(|op| assert!(write(tree, &Request::Op(op.clone())), "{op:?}"));
+        for (ops, _) in restore.transactions(3, usize::MAX) {
+            assert!(write(tree, &Request::Multi(ops.clone())), "{ops:?}");
+            // An interruption at this point must leave no parent with a lower counter.
+            for parent in ops.iter().filter_map(|op| parent_of(&op.as_create()?.path)) {
+                let counter = |tree: &Tree| tree.get(parent).map(|node| node.raw_stat().cversion);
+                assert!(counter(tree) >= counter(snapshot), "{ops:?}");
+            }
+        }
         assert_eq!(Restore::new(Znodes::of(tree), kafka, Znodes::of(snapshot)).operations().next(), None);
         restore.left_out
     }
@@ -222,6 +330,19 @@ mod tests {
                 prop_assert!(got.stat.version >= wanted.stat.version && got.stat.cversion >= wanted.stat.cversion);
             }
         }
+    }
+
+    #[test]
+    fn applications_below_kafkas_roots_are_restored() {
+        let tree_with = |paths: &str| {
+            tree_of(paths.split(' ').map(|path| create(path, CreateMode::Persistent)).collect())
+        };
+        let mut tree = tree_with("/admin /admin/later /config /config/topics /config/topics/new");
+        let snapshot = tree_with("/config /config/shop /config/topics /config/topics/old");
+        assert_eq!(restore(&mut tree, Some(&Chroot::default()), &snapshot), ["/config/topics", tree::CONFIG]);
+        let paths: Vec<_> =
+            Znodes::of(&tree).nodes.into_keys().filter(|path| !path.starts_with(ZOOKEEPER)).collect();
+        assert_eq!(paths.join(" "), "/ /admin /config /config/shop /config/topics /config/topics/new");
     }
 
     #[test]

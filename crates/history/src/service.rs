@@ -4,14 +4,15 @@
 //! write that was acknowledged before it. Its queue, memory and read time are limited.
 use crate::access::Access;
 use crate::error::Error;
+use crate::plan::Plan;
 use crate::query::Query;
 use crate::response::{Item, ResponseBuilder};
-use crate::{apply, changes, plan, reads, undo};
-use ensemble::{ClusterLevel, Ensemble, Identities, Refusal};
-use jute::history::{HistoryRequest, HistoryResponse, Operation};
+use crate::{accident, apply, changes, plan, reads, undo};
+use ensemble::{ClusterLevel, Ensemble, Identities, Refusal, TxnInfo};
+use jute::history::{EntryKind, HistoryRequest, HistoryResponse, Operation, Point, Summary};
 use std::io;
 use tokio::sync::Semaphore;
-use tree::{ANY_VERSION, AuthId, Op, Perms, Request};
+use tree::{ANY_VERSION, AuthId, Op, Perms, Request, Zxid};
 
 /// How many requests may run or wait.
 const REQUESTS_MAX: usize = 32;
@@ -40,7 +41,7 @@ impl History {
         write: impl Fn(Vec<Op>) -> F,
         is_cancelled: impl Fn() -> bool + Clone + Send + 'static,
     ) -> HistoryResponse {
-        let access = Access { ensemble: self.ensemble.clone(), identities };
+        let access = Access::new(self.ensemble.clone(), identities);
         self.run(access, request, write, is_cancelled).await.unwrap_or_else(HistoryResponse::from)
     }
 
@@ -56,7 +57,8 @@ impl History {
         if !tree::is_valid_path(&path) {
             return Err(Error::Invalid("invalid znode path".to_owned()));
         }
-        let writes = request.apply && matches!(operation, Operation::Restore | Operation::Undo);
+        let writes =
+            request.apply && matches!(operation, Operation::Restore | Operation::Undo | Operation::UndoLast);
         if writes {
             self.ensemble
                 .cluster_level()
@@ -70,14 +72,15 @@ impl History {
             return Err(Error::NoAuth);
         }
         let (reader, cancelled) = (access.clone(), is_cancelled.clone());
-        let (mut out, mut items) =
+        let (mut out, mut plan) =
             world.workers.blocking(move || read(&reader, &request, now_ms, &cancelled)).await??;
         if writes {
-            let (operation, zxid) = (operation.name(), tree::Zxid(out.response.to_zxid));
+            let (operation, zxid) = (operation.name(), Zxid(out.response.to_zxid));
             tracing::info!(operation, path = &*path, previous_state = %zxid, "restoring znodes from history");
-            apply::apply(&access, &mut items, write, is_cancelled).await?;
+            apply::apply(&access, &mut plan, write, is_cancelled).await?;
         }
         let respond = move || {
+            let mut items = plan.items;
             // A truncated response still lists the conflicts.
             items.sort_by_key(|item| !item.kind.is_failure());
             for item in &items {
@@ -104,7 +107,7 @@ fn read(
     request: &HistoryRequest,
     now_ms: i64,
     is_cancelled: &dyn Fn() -> bool,
-) -> Result<(ResponseBuilder, Vec<Item>), Error> {
+) -> Result<(ResponseBuilder, Plan), Error> {
     let clock = &access.ensemble.world().clock;
     let deadline_ms = clock.monotonic_ms() + READ_SECONDS_MAX * 1_000;
     let check = || match clock.monotonic_ms() > deadline_ms {
@@ -114,14 +117,51 @@ fn read(
         false if is_cancelled() => Err(io::Error::other("the request was cancelled")),
         false => Ok(()),
     };
-    let query = Query::new(access.ensemble.retained_log(&check)?, access, request, now_ms)?;
-    let (mut out, mut items) = (ResponseBuilder::new(access, request, query.from, query.to), Vec::new());
-    match request.operation {
-        Operation::Read => reads::read(&query, &mut out)?,
-        Operation::Changes => changes::list(&query, &mut out)?,
-        Operation::Diff => reads::diff(&query, &mut out)?,
-        Operation::Restore => items = plan::restore(&query)?,
-        Operation::Undo => items = undo::plan(&query)?,
+    let mut query = Query::new(access.ensemble.retained_log(&check)?, access, request, now_ms)?;
+    if request.operation == Operation::UndoLast {
+        let named =
+            request.accident.as_ref().ok_or_else(|| Error::Invalid("no accident is named".to_owned()))?;
+        let series = accident::find(&query, named, request.from, now_ms)?;
+        (query.from, query.series) = (Zxid(series.first.zxid.0 - 1), Some(series));
     }
-    Ok((out, items))
+    let mut out = ResponseBuilder::new(access, request, query.from, query.to);
+    let (mut plan, point) = match request.operation {
+        Operation::Read => return reads::read(&query, &mut out).map(|()| (out, Plan::default())),
+        Operation::Changes => return changes::list(&query, &mut out).map(|()| (out, Plan::default())),
+        Operation::Diff => return reads::diff(&query, &mut out).map(|()| (out, Plan::default())),
+        Operation::Restore => {
+            let last = query.log.transaction_at(query.from)?;
+            let time_ms = match request.from {
+                Point::Time(ms) => ms,
+                Point::Ago(ms) => now_ms.saturating_sub(ms),
+                _ => last.time_ms,
+            };
+            (plan::restore(&query)?, TxnInfo { time_ms, ..last })
+        }
+        Operation::Undo if query.session.is_none() => {
+            return Err(Error::Invalid("an undo needs a session ID".to_owned()));
+        }
+        Operation::Undo | Operation::UndoLast => undo::plan(&query)?,
+    };
+    if query.series.is_some_and(|series| series.may_be_truncated) {
+        let reason =
+            "the deletion may have begun before the history of this node; repeat the undo on another node";
+        plan.items.push(Item::note(EntryKind::Conflict, query.root, reason));
+    }
+    out.response.summary = Some(Summary {
+        now_ms,
+        time_ms: point.time_ms,
+        zxid: point.zxid.0,
+        last_zxid: query.series.map_or(point, |series| series.last).zxid.0,
+        session: point.session.map_or(0, |id| id.0),
+        skipped: plan
+            .items
+            .iter()
+            .filter(|item| item.skips_persistent_znode())
+            .count()
+            .try_into()
+            .unwrap_or(i32::MAX),
+        has_earlier_deletions: query.series.is_some_and(|series| series.has_earlier_deletions),
+    });
+    Ok((out, plan))
 }

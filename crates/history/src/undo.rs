@@ -1,12 +1,13 @@
-//! Plans the writes that revert the changes of one session.
+//! Plans the writes that revert the changes of one session, or those of one accident.
 //!
-//! Invariant: no change of another client is reverted. A znode returns to its state before the session's last
-//! uninterrupted series of changes to it, and is a conflict if another client has changed it since.
+//! Invariant: no data or ACL that another client has chosen is reverted. A znode returns to its state before the last
+//! uninterrupted series of selected changes to it, and is a conflict if another client has changed it since.
 use crate::error::Error;
-use crate::plan::{self, Reserved};
+use crate::plan::{self, Plan};
 use crate::query::Query;
 use crate::replay::{Budget, Node, PathSet, Scope, State, ancestry};
 use crate::response::Item;
+use ensemble::TxnInfo;
 use jute::history::EntryKind;
 use std::collections::{BTreeSet, HashMap};
 use std::slice::from_ref;
@@ -29,9 +30,9 @@ struct Undo {
     budget: Budget,
 }
 
-pub(crate) fn plan(query: &Query<'_>) -> Result<Vec<Item>, Error> {
-    let session = query.session.ok_or_else(|| Error::Invalid("an undo needs a session ID".to_owned()))?;
-    let reserved = Reserved::check(query)?;
+/// Also returns the first transaction that is reverted.
+pub(crate) fn plan(query: &Query<'_>) -> Result<(Plan, TxnInfo), Error> {
+    let reserved = plan::reserved(query)?;
     let (mut paths, mut first) = (PathSet::default(), None);
     query.log.read_transactions(
         query.from,
@@ -39,28 +40,54 @@ pub(crate) fn plan(query: &Query<'_>) -> Result<Vec<Item>, Error> {
         |path| query.scope.contains(path),
         |txn| {
             query.selected_paths(txn).into_iter().try_for_each(|path| {
-                first.get_or_insert(txn.zxid);
+                first.get_or_insert_with(|| TxnInfo::from(txn));
                 paths.insert(path)
             })
         },
     )?;
-    let first = first
-        .ok_or_else(|| Error::Invalid(format!("session {session} changed no znode here in this period")))?;
-    let (scope, start, mut undo) = (Scope::Paths(paths), Zxid(first.0 - 1), Undo::default());
+    let first = first.ok_or_else(|| {
+        let session = query.session.unwrap_or(SessionId(0));
+        Error::Invalid(format!("session {session} changed no znode here in this period"))
+    })?;
+    let (scope, start, mut undo) = (Scope::Paths(paths), Zxid(first.zxid.0 - 1), Undo::default());
     let mut state = State::at(&query.log, &scope, start, usize::MAX)?;
+    query.access.read_last_acls(&query.log, &state, start, scope.paths())?;
     query.log.read_transactions(
         start,
         query.to,
         |path| scope.is_affected_by(path),
         |txn| {
-            if txn.session != query.session {
+            if !query.selects(txn) {
                 undo.track_other(query, &state, txn)?;
             }
             query.selected_paths(txn).into_iter().try_for_each(|path| undo.track_own(query, &state, path))?;
             state.apply(txn)
         },
     )?;
-    Ok(plan::finish(query.access, &reserved, undo.into_items(query, &state)?))
+    let items = undo.into_items(query, &state)?;
+    if items.iter().any(|item| item.kind == EntryKind::Denied && *item.path == *query.root) {
+        return Err(Error::NoAuth);
+    }
+    Ok((plan::finish(query, &reserved, start, items)?, first))
+}
+
+/// Whether a client has merely recreated a missing parent, as `ensure_path` and `creatingParentsIfNeeded` do.
+fn is_placeholder(current: &Node, wanted: &Node) -> bool {
+    current.data_length == 0
+        && current.stat.mzxid == current.stat.czxid
+        && current.stat.czxid != wanted.stat.czxid
+        && !current.owner.is_ephemeral()
+        && (current.acl.is_open() || current.acl == wanted.acl)
+        && (current.children > 0 || wanted.stat.cversion > 0)
+}
+
+/// What an undo leaves as another client has made it.
+fn remaining(item: &Item) -> String {
+    match item.kind {
+        EntryKind::Create => "it stays deleted".to_owned(),
+        EntryKind::Delete => "it is not deleted".to_owned(),
+        _ => format!("not restored: {}", item.detail),
+    }
 }
 
 impl Undo {
@@ -116,15 +143,22 @@ impl Undo {
         let (targets, mut items) = (std::mem::take(&mut self.targets), Vec::new());
         for (path, target) in &targets {
             self.is_readable(query, current, path)?;
-            let Some(item) = Item::change(path, current.get(path), target.wanted.as_ref()) else { continue };
-            let overwritten_by = target.overwritten_by.filter(|_| !item.is_unchanged());
-            let Some(mut item) = plan::needed(item) else { continue };
-            match overwritten_by {
-                Some((zxid, Some(other))) => {
-                    item.set_conflict(format!("modified by session {other} at zxid {zxid}"))
-                }
-                Some((zxid, None)) => item.set_conflict(format!("modified by another client at zxid {zxid}")),
-                None => {}
+            let Some(mut item) = Item::change(path, current.get(path), target.wanted.as_ref()) else {
+                continue;
+            };
+            let fills_placeholder = query.series.is_some()
+                && item
+                    .before
+                    .as_ref()
+                    .zip(item.after.as_ref())
+                    .is_some_and(|(current, wanted)| is_placeholder(current, wanted));
+            let overwritten_by = target.overwritten_by.filter(|_| !item.is_unchanged() && !fills_placeholder);
+            if !plan::may_need_write(&item) {
+                continue;
+            }
+            if let Some((zxid, other)) = overwritten_by {
+                let other = other.map_or("another client".to_owned(), |id| format!("session {id}"));
+                item.set_conflict(format!("modified by {other} at zxid {zxid}; {}", remaining(&item)));
             }
             if item.kind == EntryKind::Create
                 && target.wanted.as_ref().is_some_and(|node| !node.owner.is_ephemeral())

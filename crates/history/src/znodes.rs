@@ -74,7 +74,7 @@ impl Znodes {
         let mut open = vec![ROOT.to_owned()];
         while let Some(path) = open.pop() {
             let Some(node) = tree.get(&path) else { continue };
-            open.extend(node.children().map(|name| format!("{}/{name}", path.trim_end_matches('/'))));
+            open.extend(node.stored_children().map(|name| format!("{}/{name}", path.trim_end_matches('/'))));
             let (data, acl, owner, stat) = (node.data(), node.acl(), node.owner(), node.raw_stat());
             znodes.add(View::Node(NodeView { path: &path, data, acl, owner, stat, last_offset: 0 }));
         }

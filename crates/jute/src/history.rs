@@ -6,6 +6,9 @@ use crate::records::{Acl, Stat};
 use crate::text::Text;
 use crate::wire::{DecodeError, Wire, records};
 
+/// The detail of an entry that skips an ephemeral znode.
+pub const EPHEMERAL: &str = "ephemeral";
+
 /// Declares an enum that is encoded as an `i32`.
 macro_rules! wire_enum {
     ($(#[$meta:meta])* $type:ident { $($(#[$variant_meta:meta])* $variant:ident = $code:literal $name:literal,)* }) => {
@@ -55,6 +58,19 @@ wire_enum! {
         Restore = 3 "restore",
         /// Reverts the changes of `session` between `from` and `to`, inclusive.
         Undo = 4 "undo",
+        /// Reverts the changes that `accident` selects, from `from` on. Requires 0.3.0.
+        UndoLast = 5 "undo",
+    }
+}
+
+wire_enum! {
+    /// What happened to a znode.
+    AccidentKind {
+        /// It was deleted.
+        #[default]
+        Delete = 0 "deletion",
+        /// Its data or ACL was set.
+        Update = 1 "update",
     }
 }
 
@@ -155,6 +171,38 @@ records! {
         data_bytes_max: i32,
         /// Whether restore and undo write. Otherwise they return a preview.
         apply: bool,
+        /// Required for [`Operation::UndoLast`].
+        accident: Option<Accident>,
+    }
+
+    /// Selects the last deletion or update of a znode.
+    Accident {
+        /// Which of the two.
+        kind: AccidentKind,
+        /// The znode. It must be within the subtree of the request.
+        path: Text,
+        /// Whether that of a descendant counts too.
+        recursive: bool,
+        /// The last point to search.
+        until: Point,
+    }
+
+    /// What a restore or an undo has resolved its request to.
+    Summary {
+        /// The time of the server.
+        now_ms: i64,
+        /// The time of the state to restore, or of the first transaction to revert.
+        time_ms: i64,
+        /// That transaction.
+        zxid: i64,
+        /// The last transaction of an accident; otherwise the same.
+        last_zxid: i64,
+        /// Their session, or 0.
+        session: i64,
+        /// How many entries skip persistent znodes, including those that `entries` omits.
+        skipped: i32,
+        /// Whether there are deletions in the subtree shortly before a reverted deletion that are not part of it.
+        has_earlier_deletions: bool,
     }
 
     /// A znode at one point.
@@ -205,8 +253,31 @@ records! {
         truncated: bool,
         /// The result.
         entries: Vec<Entry>,
+        /// Present for a restore or an undo, from 0.3.0 on.
+        summary: Option<Summary>,
     }
 }
+
+/// Implements an optional last field of a message. Version 0.2.0 neither sends nor reads it.
+macro_rules! trailing {
+    ($($type:ty)*) => {$(
+        impl Wire for Option<$type> {
+            const SIZE_MIN: usize = 0;
+
+            fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
+                (!input.is_empty()).then(|| Wire::decode(input)).transpose()
+            }
+
+            fn encode(&self, out: &mut BytesMut) {
+                if let Some(value) = self {
+                    value.encode(out);
+                }
+            }
+        }
+    )*};
+}
+
+trailing!(Accident Summary);
 
 impl<T: Wire> Wire for Box<T> {
     const SIZE_MIN: usize = T::SIZE_MIN;

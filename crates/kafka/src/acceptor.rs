@@ -89,7 +89,7 @@ pub(crate) struct Acceptor {
     /// Who somebody is that has proven something.
     pub(crate) subjects: SubjectRules,
     /// The settings of the file, for as long as there are no others.
-    file_config: Arc<BrokerConfig>,
+    pub(crate) file_config: Arc<BrokerConfig>,
     limits: RwLock<Arc<Limits>>,
     /// How quickly connections come through all listeners for clients.
     pub(crate) pace: Mutex<ConnectionRate>,

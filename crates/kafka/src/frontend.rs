@@ -14,7 +14,7 @@ use crate::inter_node::InterNode;
 use crate::internal_client::InternalConnector;
 use crate::logins::Logins;
 use crate::meters::{Meters, RequestMetrics};
-use crate::ports::BoundListener;
+use crate::ports::{BoundListener, ExtraPorts};
 use crate::quotas::Quotas;
 use crate::rejections::Rejections;
 use base::{Mutex, World};
@@ -174,6 +174,7 @@ impl Frontend {
 pub struct RunningFrontend {
     acceptor: Arc<Acceptor>,
     accepting: Vec<JoinHandle<()>>,
+    extra_ports: ExtraPorts,
     following: JoinHandle<((), (), (), ())>,
 }
 
@@ -183,11 +184,12 @@ pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: Pe
     let (limits, quotas) = (acceptor.clone().follow_limits(), acceptor.clone().follow_quotas());
     let (keys, tls) = (acceptor.logins.clone().run(), acceptor.clone().follow_tls());
     let following = tokio::spawn(async { tokio::join!(limits, quotas, keys, tls) });
+    let extra_ports = ExtraPorts::new(acceptor.clone(), &listeners);
     let accepting = listeners
         .into_iter()
         .map(|listener| tokio::spawn(acceptor.clone().accept_until_closed(listener)))
         .collect();
-    RunningFrontend { acceptor, accepting, following }
+    RunningFrontend { acceptor, accepting, extra_ports, following }
 }
 
 impl RunningFrontend {
@@ -205,6 +207,11 @@ impl RunningFrontend {
     pub fn serve_without_broker(&self) {
         self.acceptor.has_no_broker.store(true, Relaxed);
         self.dismiss_clients();
+    }
+
+    /// The handle that adds a port to a listener, as a reconfig requires.
+    pub fn extra_ports(&self) -> ExtraPorts {
+        self.extra_ports.clone()
     }
 
     /// Another way through this door, without a socket.

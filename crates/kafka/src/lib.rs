@@ -54,5 +54,5 @@ pub use inter_node::{InterNode, NodeListener, node_login};
 pub use internal_client::{Credentials, InternalClient, InternalClientError, InternalConnector};
 pub use logins::{Logins, LoginsError, Sources as LoginSources};
 pub use meters::{QUANTILES, RequestMetrics, RequestTime};
-pub use ports::{BindError, BoundListener, bind};
+pub use ports::{BindError, BoundListener, ExtraPorts, bind};
 pub use tls::options as tls_options;

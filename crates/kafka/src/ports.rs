@@ -80,6 +80,42 @@ impl BoundListener {
     }
 }
 
+/// Opens further ports for the listeners of a running front end.
+#[derive(Clone)]
+pub struct ExtraPorts {
+    acceptor: Arc<Acceptor>,
+    greetings: Vec<(Arc<str>, TlsMode)>,
+}
+
+impl ExtraPorts {
+    pub(crate) fn new(acceptor: Arc<Acceptor>, listeners: &[BoundListener]) -> ExtraPorts {
+        ExtraPorts {
+            acceptor,
+            greetings: listeners.iter().map(|it| (it.name.clone(), it.greeting.clone())).collect(),
+        }
+    }
+
+    /// Binds `port` for the listener that is configured with `configured_port`, with the same host and security.
+    /// The returned future accepts connections until the front end closes.
+    ///
+    /// # Errors
+    /// No listener has that port, or the new one cannot be bound.
+    pub async fn open(
+        &self,
+        configured_port: u16,
+        port: u16,
+    ) -> io::Result<impl Future<Output = ()> + use<>> {
+        let config = &*self.acceptor.file_config;
+        let listener =
+            config.listeners.iter().find(|it| it.port == configured_port).ok_or(io::ErrorKind::NotFound)?;
+        let known = self.greetings.iter().find(|(name, _)| **name == *listener.name);
+        let (name, greeting) = known.cloned().ok_or(io::ErrorKind::NotFound)?;
+        let open = |address| listen(address, config);
+        let sockets = Sockets::open(listener.host.as_deref(), port, open, TcpListener::local_addr).await?;
+        Ok(self.acceptor.clone().accept_until_closed(BoundListener { name, sockets, greeting }))
+    }
+}
+
 /// Opens the ports of all `listeners`, in their order, without serving them yet.
 ///
 /// # Errors

@@ -40,9 +40,9 @@ pub use digest::Digest;
 pub use error::{Inconsistency, InconsistencyReason, Refused, RestoreError, TreeError};
 pub use ids::{SessionId, Zxid};
 pub use owner::{CreateMode, Owner, TTL_MS_MAX};
-pub use path::{CONFIG, is_valid as is_valid_path};
+pub use path::{CONFIG, is_valid as is_valid_path, unlisted_root};
 pub use pending::Pending;
-pub use prepare::{CONFIG_VERSION, REMOVED_ZNODES_MAX, prepare};
+pub use prepare::{CONFIG_VERSION, COUNTER_PERMS, REMOVED_ZNODES_MAX, prepare};
 pub use quota::{NamespaceQuota, Usage, quotas_by_namespace};
 pub use request::{
     ANY_VERSION, Context, Create, ExtensionOp, Op, Options, Plan, Planned, Prepared, Protection, Request,

@@ -11,6 +11,16 @@ pub(crate) const QUOTA: &str = "/zookeeper/quota";
 /// Where the ensemble's configuration is kept.
 pub const CONFIG: &str = "/zookeeper/config";
 
+/// The children that Zoolog adds to `/zookeeper`. They are readable by path, but neither listed nor counted,
+/// because ZooKeeper's tools expect only `config` and `quota`.
+pub(crate) const UNLISTED: [&str; 3] = ["kafka", "levels", "timeline"];
+
+/// The unlisted child of `/zookeeper` that is or contains `path`.
+pub fn unlisted_root(path: &str) -> Option<&str> {
+    let name = path.strip_prefix(ZOOKEEPER)?.strip_prefix('/')?.split('/').next()?;
+    UNLISTED.contains(&name).then(|| &path[..=ZOOKEEPER.len() + name.len()])
+}
+
 /// Whether the node is part of every tree: it can't be deleted, and its creation isn't counted by its parent.
 pub(crate) fn is_reserved(path: &str) -> bool {
     matches!(path, ROOT | ZOOKEEPER | QUOTA | CONFIG)

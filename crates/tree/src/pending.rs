@@ -52,7 +52,7 @@ impl NodeState {
             version: stat.version,
             cversion: stat.cversion,
             aversion: stat.aversion,
-            children: node.child_count(),
+            children: node.stored_children().len(),
             mtime_ms: stat.mtime_ms,
             mzxid: stat.mzxid,
             ctime_ms: stat.ctime_ms,

@@ -25,6 +25,9 @@ use crate::znode_path::ZnodePath;
 /// The version that `/zookeeper/config` has whenever the server itself has written it, as in ZooKeeper.
 pub const CONFIG_VERSION: i32 = -1;
 
+/// Each of these permissions allows [`Op::RaiseCounters`], because each allows writes that raise a counter.
+pub const COUNTER_PERMS: Perms = Perms(Perms::WRITE.0 | Perms::CREATE.0 | Perms::ADMIN.0);
+
 /// Judges a request against the tree plus what is in flight. If it is accepted, its effects are in `pending` and the
 /// transaction must be logged and applied under `context.zxid` (unless it has no changes: a multi of checks). Zxids of
 /// accepted requests must grow, by at least the number of changes.
@@ -117,7 +120,9 @@ impl Draft<'_> {
             }
             Request::CloseSession { id } => self.close_session(*id).map_err(alone),
             Request::Reap { path } => self.reap(path).map_err(alone),
-            Request::Configure { members } => self.configure(members).map_err(alone),
+            Request::Configure { members, version_min } => {
+                self.configure(members, *version_min).map_err(alone)
+            }
         }
     }
 
@@ -130,8 +135,8 @@ impl Draft<'_> {
             Op::SetData { path, data, version } => self.set_data(path, data, *version)?,
             Op::SetAcl { path, acl, version } => self.set_acl(path, acl, *version)?,
             Op::Check { path, version } => self.check(path, *version)?,
-            Op::RaiseCounters { path, version, cversion } => {
-                self.raise_counters(path, *version, *cversion)?
+            Op::RaiseCounters { path, version, cversion, aversion } => {
+                self.raise_counters(path, *version, *cversion, *aversion)?
             }
             Op::Put { path, data } => self.put(path, data)?,
             Op::Extension(extension) => self.extension(op.path(), extension)?,
@@ -329,10 +334,17 @@ impl Draft<'_> {
         Ok((set, usage))
     }
 
-    fn configure(&mut self, members: &str) -> Result<(), TreeError> {
+    fn configure(&mut self, members: &str, version_min: i64) -> Result<(), TreeError> {
         let (path, zxid) = (ZnodePath::from(path::CONFIG), self.context.zxid);
-        let data = Some(Bytes::from(format!("{members}version={:x}", zxid.0)));
         let mut node = self.node(&path)?;
+        let previous = self.data_of(&path, &node).and_then(|data| {
+            i64::from_str_radix(str::from_utf8(&data).ok()?.rsplit_once("version=")?.1, 16).ok()
+        });
+        // A version that is ahead of the zxids grows with them, so it is unique whenever they are.
+        let advanced =
+            previous.filter(|it| *it >= zxid.0).map(|it| it.saturating_add((zxid.0 - node.mzxid.0).max(1)));
+        let version = advanced.unwrap_or(zxid.0).max(version_min);
+        let data = Some(Bytes::from(format!("{members}version={version:x}")));
         let length = data.as_ref().map_or(0, Bytes::len) as i64;
         self.add_usage(&path, Usage { bytes: length - node.data_length() as i64, count: 0 });
         node.version = CONFIG_VERSION;
@@ -367,23 +379,33 @@ impl Draft<'_> {
         path: &ZnodePath,
         version: i32,
         cversion: i32,
+        aversion: i32,
     ) -> Result<Planned, TreeError> {
         self.check_session()?;
         path::validate(path)?;
         let mut node = self.node(path)?;
-        self.check_acl(&node.acl, Perms::ADMIN)?;
-        let (version, cversion) = (version.max(node.version), cversion.max(node.cversion));
-        (node.version, node.cversion) = (version, cversion);
+        let raises_counters = version > node.version || cversion > node.cversion;
+        if !raises_counters && aversion <= node.aversion {
+            return Ok(Planned::Check);
+        }
+        if node.czxid != self.context.zxid {
+            self.check_acl(&node.acl, COUNTER_PERMS)?;
+        }
         let (data, mzxid) = (self.data_of(path, &node), node.mzxid);
-        self.note_if_private(&node.acl);
+        if aversion > node.aversion {
+            node.aversion = aversion;
+            self.acls.push((self.changes.len(), node.acl.clone()));
+            let (acl, data) = (node.acl.clone(), data.clone());
+            self.push(Change::SetAcl { path: path.clone(), acl, aversion, data, mzxid });
+        }
+        if raises_counters {
+            let (version, cversion) = (version.max(node.version), cversion.max(node.cversion));
+            (node.version, node.cversion) = (version, cversion);
+            self.note_if_private(&node.acl);
+            self.push(Change::SetCounters { path: path.clone(), version, cversion, data, mzxid });
+        }
         self.pending.put_node(self.context.zxid, path.clone(), Some(node));
-        Ok(Planned::SetData(self.push(Change::SetCounters {
-            path: path.clone(),
-            version,
-            cversion,
-            data,
-            mzxid,
-        })))
+        Ok(Planned::SetData(self.changes.len() - 1))
     }
 
     /// The data that a node will have.

@@ -97,8 +97,10 @@ pub enum Request {
     },
     /// The server's own list of the ensemble's members for `/zookeeper/config`.
     Configure {
-        /// The lines `server.N`, each with its end. The transaction's id becomes the version below them.
+        /// The lines `server.N`, each with its end. The version follows them.
         members: Arc<str>,
+        /// The lowest version. The version is the transaction's id, unless this or the previous version is higher.
+        version_min: i64,
     },
 }
 
@@ -160,7 +162,8 @@ pub enum Op {
         /// The expected data version, or [`ANY_VERSION`] for mere existence.
         version: i32,
     },
-    /// Raises a node's counters to those that it had in a snapshot; higher ones stay. No client can ask for it.
+    /// Raises a node's counters for a restore or an undo; higher ones stay. No client can send it. It needs one of
+    /// [`crate::COUNTER_PERMS`], unless it changes nothing or the same transaction has created the node.
     RaiseCounters {
         /// Its path.
         path: ZnodePath,
@@ -168,6 +171,8 @@ pub enum Op {
         version: i32,
         /// The least suffix of its next sequential child.
         cversion: i32,
+        /// The least ACL version.
+        aversion: i32,
     },
     /// What a producer's record with a value means: sets the node's data, or creates it as persistent and open to all.
     /// The parent must exist.
@@ -323,6 +328,6 @@ pub enum Planned {
     SetAcl(usize),
     /// `Delete`, `DeleteContainer`, `Remove`, `Reap`.
     Delete(usize),
-    /// `Check`, or an extension that changes nothing.
+    /// `Check`, or another operation that changes nothing.
     Check,
 }

@@ -75,6 +75,14 @@ impl RawStat {
     }
 }
 
+impl Stat {
+    /// The stat as if `count` of the children had never been created.
+    pub fn without_children(self, count: usize) -> Stat {
+        let count = i32::try_from(count).unwrap_or(i32::MAX);
+        Stat { cversion: self.cversion.wrapping_sub(count), num_children: self.num_children - count, ..self }
+    }
+}
+
 /// The version after `current`. It skips -1, which as an expected version means "any" (ZOOKEEPER-4743).
 pub fn next_version(current: i32) -> i32 {
     match current.wrapping_add(1) {

@@ -93,6 +93,10 @@ pub struct Tree {
     index: HashTable<IndexEntry>,
     hasher: DefaultHashBuilder,
     pub(crate) root: Option<NodeId>,
+    /// `/zookeeper`, or `NO_NODE` before it exists.
+    zookeeper: NodeId,
+    /// Its children without those in [`path::UNLISTED`].
+    listed_in_zookeeper: Vec<NodeId>,
     /// The parent of the node that was changed last. The next change is mostly beside that one, and its way is known then.
     last_parent: Option<(ZnodePath, NodeId)>,
     pub(crate) acls: AclTable,
@@ -121,6 +125,8 @@ impl Tree {
             index: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             root: None,
+            zookeeper: NO_NODE,
+            listed_in_zookeeper: Vec::new(),
             last_parent: None,
             acls: AclTable::new(),
             sessions: DenseMap::new(),
@@ -158,13 +164,17 @@ impl Tree {
         self.acls.len()
     }
 
-    /// Number of all descendants of a node; none if it is missing.
+    /// Number of all listed descendants of a node; none if it is missing.
     pub fn all_children_count(&self, path: &str) -> Option<usize> {
         let id = self.find(path)?;
+        let unlisted = || -> usize {
+            let roots = path::UNLISTED.iter().filter_map(|name| self.child(self.zookeeper, name));
+            roots.map(|root| self.subtree(root).count()).sum()
+        };
         if Some(id) == self.root {
-            return Some(self.node_count() - 1);
+            return Some(self.node_count() - 1 - unlisted());
         }
-        Some(self.subtree(id).count() - 1)
+        Some(self.subtree(id).count() - 1 - if id == self.zookeeper { unlisted() } else { 0 })
     }
 
     /// An open session.
@@ -297,6 +307,11 @@ impl Tree {
             let hash = self.hash(parent, name);
             self.index.insert_unique(spread(hash), IndexEntry { hash, id }, |entry| spread(entry.hash));
             self.slab.link(parent, id);
+            if parent == self.zookeeper {
+                self.listed_in_zookeeper.extend((!path::UNLISTED.contains(&name)).then_some(id));
+            } else if Some(parent) == self.root && name == &path::ZOOKEEPER[1..] {
+                self.zookeeper = id;
+            }
         }
         id
     }
@@ -345,6 +360,9 @@ impl Tree {
             self.limits -= 1;
         }
         self.last_parent.take_if(|(_, last)| *last == id);
+        if parent == self.zookeeper {
+            self.listed_in_zookeeper.retain(|child| *child != id);
+        }
         self.acls.release(acl);
         self.slab.unlink(parent, id);
         self.slab.remove(id);
@@ -424,11 +442,22 @@ impl<'a> NodeRef<'a> {
 
     /// The stat as a client sees it.
     pub fn stat(&self) -> Stat {
-        self.node.raw_stat().for_client(
+        let stat = self.node.raw_stat().for_client(
             self.node.owner(),
             self.tree.slab.data_length(self.id),
             self.node.children().len(),
-        )
+        );
+        if self.id == self.tree.zookeeper { stat.without_children(self.unlisted_count()) } else { stat }
+    }
+
+    /// Number of children that are not listed. Only `/zookeeper` has any.
+    pub(crate) fn unlisted_count(&self) -> usize {
+        self.node.children().len() - self.listed().len()
+    }
+
+    #[inline]
+    fn listed(&self) -> &'a [NodeId] {
+        if self.id == self.tree.zookeeper { &self.tree.listed_in_zookeeper } else { self.node.children() }
     }
 
     /// The stat as it is stored.
@@ -446,16 +475,22 @@ impl<'a> NodeRef<'a> {
         self.node.owner()
     }
 
-    /// The names of the children in no particular order.
+    /// The names of the listed children in no particular order.
     pub fn children(&self) -> impl ExactSizeIterator<Item = &'a str> + use<'a> {
+        let tree = self.tree;
+        self.listed().iter().map(move |&id| tree.slab.name(id))
+    }
+
+    /// The same including the unlisted ones, for a complete copy of the tree.
+    pub fn stored_children(&self) -> impl ExactSizeIterator<Item = &'a str> + use<'a> {
         let tree = self.tree;
         self.node.children().iter().map(move |&id| tree.slab.name(id))
     }
 
-    /// The children in no particular order.
+    /// The listed children in no particular order.
     pub fn child_nodes(&self) -> impl Iterator<Item = NodeRef<'a>> + use<'a> {
         let tree = self.tree;
-        self.node.children().iter().map(move |&id| tree.node_ref(id))
+        self.listed().iter().map(move |&id| tree.node_ref(id))
     }
 
     /// The last segment of the path.
@@ -463,9 +498,9 @@ impl<'a> NodeRef<'a> {
         self.tree.slab.name(self.id)
     }
 
-    /// Number of children.
+    /// Number of listed children.
     pub fn child_count(&self) -> usize {
-        self.node.children().len()
+        self.listed().len()
     }
 
     /// Offset of the last record about the node.

@@ -139,6 +139,7 @@ impl NodeConfig {
             named: self.cluster.members.clone(),
             by_reconfig: self.zoo.by_reconfig,
             standalone: self.zoo.may_be_standalone,
+            first_version: self.member_files.first_version(),
         });
         if self.broker.file_value("metadata.log.segment.bytes").is_some() {
             config.segment_bytes = self.broker.quorum.segment_bytes.unsigned_abs();

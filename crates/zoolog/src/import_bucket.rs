@@ -30,9 +30,8 @@ pub(crate) struct BucketOptions {
     allow_missing: bool,
 }
 
-fn parse_time(text: &str) -> Result<i64, &'static str> {
-    commands::parse_time(text, crate::machine::world().clock.wall_ms())
-        .ok_or("expected a time such as 2026-03-01T08:30Z or -2h")
+fn parse_time(text: &str) -> Result<i64, String> {
+    commands::parse_past_time(text, crate::machine::world().clock.wall_ms())
 }
 
 pub(crate) async fn run(

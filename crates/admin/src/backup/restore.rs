@@ -19,8 +19,9 @@ use zookeeper::{InternalClient, WriteError};
 
 /// The largest snapshot: some ten million znodes.
 const BODY_BYTES_MAX: usize = 2 << 30;
-/// How many operations one transaction has at most. Other writes wait while it is judged and applied.
-const OPS_MAX: usize = 1_000;
+/// How many operations and bytes one transaction has at most. Other writes wait while it is validated and applied.
+const OPS_MAX: usize = 10_000;
+const TRANSACTION_BYTES_MAX: usize = 4 << 20;
 /// How many paths an answer names.
 const LEFT_OUT_MAX: usize = 100;
 
@@ -97,13 +98,14 @@ async fn carry_out(
     internal_client.write(vec![root.clone(), root]).await.map_err(failed)?;
     let comparing = ensemble.clone();
     let checking = tokio::task::spawn_blocking(move || {
-        let restore = compare(&comparing, &file)?;
+        let mut restore = compare(&comparing, &file)?;
+        let history_start = restore.read_history(&comparing).map_err(failed)?;
         match is_permitted(&comparing, &internal_client, &restore) {
-            true => Ok((internal_client, restore)),
+            true => Ok((internal_client, restore, history_start)),
             false => Err(not_authorized("the restore covers znodes that this client cannot change")),
         }
     });
-    let (internal_client, restore) = checking.await.map_err(failed)??;
+    let (internal_client, restore, history_start) = checking.await.map_err(failed)??;
     let changes = write(&internal_client.above_acls(), &restore).await?;
     tracing::info!(changes, "a snapshot was restored");
     let left_out = restore.left_out();
@@ -112,6 +114,12 @@ async fn carry_out(
         "changes": changes,
         "left_out_count": left_out.len(),
         "left_out": left_out.iter().take(LEFT_OUT_MAX).collect::<Vec<_>>(),
+        "conflict_count": restore.conflicts().len(),
+        "conflicts": restore.conflicts().iter().take(LEFT_OUT_MAX).collect::<Vec<_>>(),
+        "warning": history_start.map(|zxid| format!(
+            "the history of this node starts at zxid {zxid}, after the snapshot; a znode that was deleted before that zxid \
+             can repeat the versions and sequence numbers that it issued after the snapshot"
+        )),
         "command": "restore",
         "error": null,
     });
@@ -133,25 +141,14 @@ fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {
     Ok(Restore::new(live, kafka.as_ref(), wanted))
 }
 
-/// Writes the operations, as many at a time as a client could; how many there were.
+/// Executes the restore, and returns the number of changes.
 async fn write(internal_client: &InternalClient, restore: &Restore) -> Result<usize, Refusal> {
-    // No multi carries the change of an ACL.
-    let is_alone = |op: &Op| matches!(op, Op::SetAcl { .. });
-    let (mut ops, mut done) = (restore.operations().peekable(), 0);
-    while let Some(first) = ops.next() {
-        let (mut bytes, takes_more) = (first.size(), !is_alone(&first));
-        let mut batch = vec![first];
-        while takes_more && batch.len() < OPS_MAX {
-            let Some(op) =
-                ops.next_if(|op| !is_alone(op) && bytes + op.size() <= internal_client.write_bytes_max())
-            else {
-                break;
-            };
-            bytes += op.size();
-            batch.push(op);
-        }
+    let mut done = 0;
+    for (batch, changes) in
+        restore.transactions(OPS_MAX, TRANSACTION_BYTES_MAX.min(internal_client.write_bytes_max()))
+    {
         let paths: Vec<_> = batch.iter().map(|op| op.path().clone()).collect();
-        internal_client.write(batch).await.map_err(|error| {
+        internal_client.write_restored(batch).await.map_err(|error| {
             let index = match &error {
                 WriteError::Refused(ensemble::Refusal::Tree(refused)) => refused.index,
                 _ => 0,
@@ -163,7 +160,7 @@ async fn write(internal_client: &InternalClient, restore: &Restore) -> Result<us
             tracing::warn!("{text}");
             (StatusCode::INTERNAL_SERVER_ERROR, text)
         })?;
-        done += paths.len();
+        done += changes;
     }
     Ok(done)
 }

@@ -48,6 +48,7 @@ async fn execute(asker: &Asker<'_>, operation: Operation, apply: bool, selection
         // The extra byte shows that a value is truncated.
         data_bytes_max: i32::from(DATA_BYTES) + 1,
         apply,
+        accident: None,
     };
     // A read ends when the browser disconnects. A restore continues.
     let (client, waiting) = (asker.tree()?.clone(), Arc::new(()));
@@ -64,6 +65,12 @@ async fn execute(asker: &Asker<'_>, operation: Operation, apply: bool, selection
                 "current_zxid": response.to_zxid,
                 "changes": response.changes,
                 "failures": response.failures,
+                "point": response.summary.as_ref().map(|it| json!({
+                    "time": it.time_ms,
+                    "age_ms": it.now_ms.saturating_sub(it.time_ms),
+                    "session": (it.session != 0).then(|| format!("{:#x}", it.session)),
+                })),
+                "skipped": response.summary.as_ref().map_or(0, |it| it.skipped),
                 "truncated": response.truncated,
                 "rows": response.entries.iter().map(row).collect::<Value>(),
             }));

@@ -1,7 +1,7 @@
 //! The `history` request, which only Zoolog serves.
 use super::ZooKeeper;
 use crate::Error;
-use jute::history::{HistoryRequest, HistoryResponse};
+use jute::history::{Accident, HistoryRequest, HistoryResponse};
 use jute::{ErrorCode, Request, Response};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -16,8 +16,13 @@ impl ZooKeeper {
     /// The connection is lost, or the server does not support the request.
     pub async fn history(&mut self, request: &HistoryRequest) -> Result<HistoryResponse, Error> {
         let path = &*request.path;
-        let request =
-            Request::History(Box::new(HistoryRequest { path: self.outside(path), ..request.clone() }));
+        let accident = request.accident.clone().map(|it| Accident { path: self.outside(&it.path), ..it });
+        let names_accident = accident.is_some();
+        let request = Request::History(Box::new(HistoryRequest {
+            path: self.outside(path),
+            accident,
+            ..request.clone()
+        }));
         let (xid, deadline) = (self.send(&request), Instant::now() + RESPONSE_TIMEOUT.max(self.time_limit));
         let interval = self.ping_interval.min(self.time_limit / 2);
         loop {
@@ -31,6 +36,9 @@ impl ZooKeeper {
                 Ok(Ok(_)) => return Err(self.strange()),
                 Ok(Err(Error::ZooKeeper { code: ErrorCode::Unimplemented, .. })) => {
                     return Err(Error::unfit(&self.link.to, "znode history requires Zoolog 0.2.0 or later"));
+                }
+                Ok(Err(Error::ZooKeeper { code: ErrorCode::MarshallingError, .. })) if names_accident => {
+                    return Err(Error::unfit(&self.link.to, "undo --last requires Zoolog 0.3.0 or later"));
                 }
                 Ok(Err(error)) => return Err(error),
                 Err(_) if Instant::now() > deadline => {

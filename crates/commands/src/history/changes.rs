@@ -1,11 +1,11 @@
 //! `history`: the changes to a znode or a subtree.
-use super::{call, check_complete, entry_json, parse_point, parse_session, request};
+use super::{PointArgument, call, check_complete, entry_json, parse_point, parse_session, request};
 use crate::failure::Failure;
 use crate::output::{Output, note, printable};
 use crate::target::Context;
 use crate::time;
 use crate::znodes::parse_path;
-use jute::history::{Entry, HistoryRequest, Operation, Point};
+use jute::history::{Entry, HistoryRequest, Operation};
 use serde_json::{Value, json};
 
 /// How much of a value the table shows.
@@ -22,10 +22,10 @@ pub(crate) struct History {
     recursive: bool,
     /// The first zxid or time to include, such as '10m ago'
     #[arg(long, value_name = "POINT", default_value = "oldest", allow_hyphen_values = true, value_parser = parse_point)]
-    since: Point,
+    since: PointArgument,
     /// The last zxid or time to include
     #[arg(long, value_name = "POINT", default_value = "now", allow_hyphen_values = true, value_parser = parse_point)]
-    until: Point,
+    until: PointArgument,
     /// Only the changes of this session
     #[arg(long, value_name = "ID", value_parser = parse_session)]
     session: Option<i64>,
@@ -38,8 +38,8 @@ impl History {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let request = HistoryRequest {
             depth: if self.recursive { -1 } else { 0 },
-            from: self.since,
-            to: self.until,
+            from: self.since.resolve(context, &self.path).await?,
+            to: self.until.resolve(context, &self.path).await?,
             session: self.session.unwrap_or(0),
             limit: self.limit,
             data_bytes_max: if out.is_json { i32::MAX } else { TABLE_DATA_BYTES },

@@ -1,11 +1,11 @@
 //! `diff`: compares a subtree at two points, line by line.
-use super::{call, check_complete, entry_json, parse_point, request};
+use super::{PointArgument, call, check_complete, entry_json, parse_point, request};
 use crate::acl;
 use crate::failure::Failure;
 use crate::output::{Output, printable};
 use crate::target::Context;
 use crate::znodes::parse_path;
-use jute::history::{Entry, HistoryRequest, Operation, Point};
+use jute::history::{Entry, HistoryRequest, Operation};
 
 /// Limits the table of common subsequences. Beyond it, the whole range that differs is shown as replaced.
 const TABLE_CELLS_MAX: usize = 4 << 20;
@@ -18,17 +18,17 @@ pub(crate) struct Diff {
     path: String,
     /// The zxid or time of the old state, such as '10m ago'
     #[arg(long, value_name = "POINT", allow_hyphen_values = true, value_parser = parse_point)]
-    from: Point,
+    from: PointArgument,
     /// The zxid or time of the new state
     #[arg(long, value_name = "POINT", default_value = "now", allow_hyphen_values = true, value_parser = parse_point)]
-    to: Point,
+    to: PointArgument,
 }
 
 impl Diff {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let request = HistoryRequest {
-            from: self.from,
-            to: self.to,
+            from: self.from.resolve(context, &self.path).await?,
+            to: self.to.resolve(context, &self.path).await?,
             data_bytes_max: i32::MAX,
             ..request(Operation::Diff, &self.path)
         };

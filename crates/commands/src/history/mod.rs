@@ -1,6 +1,7 @@
 //! The commands that read and restore earlier states of the tree, and what they share.
 mod changes;
 mod diff;
+mod point;
 mod restore;
 
 use crate::failure::Failure;
@@ -10,44 +11,14 @@ use crate::{acl, time, znodes};
 use client::zookeeper::{child_of, four_letters};
 use client::{Access, ZooKeeperLogin};
 use jute::ErrorCode;
-use jute::history::{Entry, HistoryRequest, HistoryResponse, Operation, Point, ZnodeState};
+use jute::history::{Entry, HistoryRequest, HistoryResponse, Operation, ZnodeState};
 use net::Address;
 use serde_json::{Value, json};
 
 pub(crate) use changes::History;
 pub(crate) use diff::Diff;
+pub(crate) use point::{PointArgument, parse_point};
 pub(crate) use restore::{Restore, Undo};
-
-/// Parses a zxid or a time. A plain number is a zxid, as `get --stat` prints it.
-pub(crate) fn parse_point(text: &str) -> Result<Point, &'static str> {
-    let point = match text.strip_suffix("ago").or(text.strip_prefix('-')) {
-        Some(duration) => parse_duration(duration).map(Point::Ago),
-        None if text == "now" => Some(Point::Now),
-        None if text == "oldest" => Some(Point::Oldest),
-        None if text.contains('-') => time::parse(text, 0).map(Point::Time),
-        None => parse_number(text).map(Point::Zxid).or_else(|| parse_duration(text).map(Point::Ago)),
-    };
-    point.ok_or("expected a zxid such as 0x1a2b, or a time such as '10m ago' or 2026-03-01T08:30Z")
-}
-
-/// Parses `10m`, `1h30m` or `10 minutes` as milliseconds.
-fn parse_duration(text: &str) -> Option<i64> {
-    let (mut rest, mut total) = (text.trim(), None);
-    while !rest.is_empty() {
-        let (count, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let unit;
-        (unit, rest) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let unit = match unit.trim() {
-            "sec" | "second" | "seconds" => "s",
-            "min" | "minute" | "minutes" => "m",
-            "hour" | "hours" => "h",
-            "day" | "days" => "d",
-            unit => unit,
-        };
-        total = Some(time::parse_span(&format!("{count}{unit}"))?.checked_add(total.unwrap_or(0))?);
-    }
-    total
-}
 
 fn parse_number(text: &str) -> Option<i64> {
     match text.strip_prefix("0x") {
@@ -108,7 +79,12 @@ fn summary_json(entry: &Entry) -> Value {
 }
 
 /// `get --at`.
-pub(crate) async fn get(context: &mut Context, path: &str, to: Point) -> Result<Box<ZnodeState>, Failure> {
+pub(crate) async fn get(
+    context: &mut Context,
+    path: &str,
+    at: PointArgument,
+) -> Result<Box<ZnodeState>, Failure> {
+    let to = at.resolve(context, path).await?;
     let request = HistoryRequest { to, depth: 0, data_bytes_max: i32::MAX, ..request(Operation::Read, path) };
     let znode = call(context, &request).await?.entries.pop().and_then(|entry| entry.after);
     znode.ok_or_else(|| Failure::Failed(format!("{path}: the response contains no znode")))
@@ -117,10 +93,11 @@ pub(crate) async fn get(context: &mut Context, path: &str, to: Point) -> Result<
 /// `ls --at`.
 pub(crate) async fn ls(
     ls: &znodes::Ls,
-    to: Point,
+    at: PointArgument,
     context: &mut Context,
     out: &mut Output,
 ) -> Result<(), Failure> {
+    let to = at.resolve(context, &ls.path).await?;
     let (depth, cut) = if ls.recursive { (-1, 0) } else { (1, child_of(&ls.path, "").len()) };
     let response = call(context, &HistoryRequest { to, depth, ..request(Operation::Read, &ls.path) }).await?;
     let mut rows = response
@@ -147,22 +124,4 @@ pub(crate) async fn oldest_time(
     version.filter(|version| version.contains("zoolog"))?;
     let response = four_letters(server, access, "hist").await.ok()?;
     response.lines().find_map(|line| line.strip_prefix("oldest_time_ms: ")?.parse().ok()).map(time::format)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_point_is_a_zxid_or_a_time() {
-        for text in ["90m ago", "-90m", "90m", "1h30m ago", "1 hour 30 minutes ago"] {
-            assert_eq!(parse_point(text), Ok(Point::Ago(5_400_000)), "{text}");
-        }
-        assert_eq!(["0x1f", "31"].map(parse_point), [Ok(Point::Zxid(31)); 2]);
-        assert_eq!(parse_point("2024-03-01 02:00+02:00"), Ok(Point::Time(1_709_251_200_000)));
-        for text in ["", "ago", "10 ago", "-5", "1h30", "0x", "noon", "2 months ago", "9999999999999999d ago"]
-        {
-            assert!(parse_point(text).is_err(), "{text}");
-        }
-    }
 }

@@ -13,6 +13,7 @@ mod control;
 mod corruption;
 mod epoch_history;
 mod fetched;
+mod last_acls;
 mod lineage;
 mod origin;
 mod records;
@@ -27,6 +28,7 @@ pub(crate) use apply_queue::{ApplyQueue, Content, Logged};
 pub(crate) use archive::{Base, Catalog, segment_path};
 pub(crate) use chunks::Chunks;
 pub(crate) use epoch_history::{Divergence, EpochHistory, EpochStart, LogIdentity};
+pub(crate) use last_acls::LastAcls;
 pub(crate) use origin::Origin;
 pub(crate) use records::{
     DecodeMemory, EncodeMemory, Entry, RecordFault, decode_snapshot_record, decode_txn, encode_txn,

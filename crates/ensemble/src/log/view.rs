@@ -1,18 +1,20 @@
 //! The topic as one reader may see it: the records of which `getData` would give him the value, with their ACLs as `getACL` would show them.
 //!
 //! A record is shown if the ACL that it was written under and that of the living znode both let the reader READ: the first alone would tell
-//! everybody what was closed since, the second alone what was closed then. Who loses READ gets a tombstone.
+//! everybody what was closed since, the second alone what was closed then. Who loses READ gets a tombstone. The last ACL of a deleted znode
+//! keeps applying to the earlier records of its path.
 //!
 //! Invariants: a record that is shown keeps its bytes, unless it names digests that the reader may not see; a batch keeps its offsets, and an
 //! empty one stands for those without anything to show, so that readers move on; whoever has read up to the end has what the tree lets him
 //! read, and nothing else; nothing that the disk has damaged gets a new checksum.
+use crate::log::LastAcls;
 use crate::log::records::{AclText, Fields, RecordFault, parse_acl};
 use bytes::Bytes;
 use log::batch::ParseFault;
 use log::header::HeaderFault;
 use log::{Batch, BatchBuilder, BatchHeader, RecordHeader, RecordView, Scratch};
 use std::collections::HashMap;
-use tree::{AclList, AuthId, Options, Perms, Tree};
+use tree::{AclList, AuthId, Options, Perms, RawStat, Tree};
 
 /// What happened to a znode that a reader may not read any more.
 const HIDDEN: &[u8] = b"hidden";
@@ -32,6 +34,13 @@ impl Rights {
     fn masks(self, now: Rights) -> bool {
         self.has_digests && !(self.administers && now.administers)
     }
+}
+
+/// The znode that the path of a record has now.
+pub(crate) struct Living {
+    rights: Rights,
+    stat: RawStat,
+    last_offset: i64,
 }
 
 /// Who reads.
@@ -59,6 +68,8 @@ enum Fate {
 struct Judged<'a> {
     record: RecordView<'a>,
     fate: Fate,
+    /// What the ACLs of its path allow since then.
+    now: Rights,
     /// Whether the reader could not read the znode before the record, as far as it tells; nor can anybody what it creates.
     was_closed: bool,
     /// The same for the znode as the record left it, be it that it is gone.
@@ -110,18 +121,39 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Looks at the next batch; false if there is none. The tree may have moved on since the one before: what changed meanwhile comes with its own
-    /// record.
-    pub(crate) fn advance(&mut self, tree: &Tree) -> Result<bool, RecordFault> {
-        let batch = match Batch::parse_one(&self.source.slice(self.at..)) {
-            Ok(batch) => batch,
-            // The log may have been cut during the read.
-            Err(ParseFault::Incomplete { .. } | ParseFault::Header(HeaderFault::Truncated(_))) => {
-                return Ok(false);
-            }
-            Err(fault) => return Err(RecordFault { offset: -1, what: fault.to_string() }),
-        };
-        let shown = self.reader.look_at(&batch, tree, &mut self.scratch)?;
+    /// The batch to pass to [`View::advance`] next.
+    pub(crate) fn next_batch(&self) -> Result<Option<Batch>, RecordFault> {
+        match Batch::parse_one(&self.source.slice(self.at..)) {
+            Ok(batch) => Ok(Some(batch)),
+            // The log may have been truncated during the read.
+            Err(ParseFault::Incomplete { .. } | ParseFault::Header(HeaderFault::Truncated(_))) => Ok(None),
+            Err(fault) => Err(RecordFault { offset: -1, what: fault.to_string() }),
+        }
+    }
+
+    /// The existing znode, if any, for each record of a batch. A later change of the tree has its own record.
+    pub(crate) fn look_up(&mut self, batch: &Batch, tree: &Tree) -> Result<Vec<Option<Living>>, RecordFault> {
+        let (header, mut found) = (batch.header(), Vec::new());
+        for record in batch.records(&mut self.scratch).map_err(|error| fault(header, &error))? {
+            let key = record.map_err(|error| fault(header, &error))?.key;
+            let node = key.and_then(|key| tree.get(str::from_utf8(key).ok()?));
+            found.push(node.map(|node| Living {
+                rights: self.reader.rights_under(node.acl()),
+                stat: node.raw_stat(),
+                last_offset: node.last_offset(),
+            }));
+        }
+        Ok(found)
+    }
+
+    /// Filters the next batch. `living` is the result of [`View::look_up`].
+    pub(crate) fn advance(
+        &mut self,
+        batch: &Batch,
+        living: &[Option<Living>],
+        last_acls: &LastAcls,
+    ) -> Result<(), RecordFault> {
+        let shown = self.reader.look_at(batch, living, last_acls, &mut self.scratch)?;
         let (from, to) = (self.at, self.at + batch.size());
         self.at = to;
         match shown {
@@ -136,7 +168,7 @@ impl<'a> View<'a> {
                 self.hide(*batch.header())?;
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// What the reader gets; `None` if that is all of it, as it is.
@@ -182,15 +214,21 @@ impl<'a> View<'a> {
 }
 
 impl Reader<'_> {
-    fn look_at(&mut self, batch: &Batch, tree: &Tree, scratch: &mut Scratch) -> Result<Shown, RecordFault> {
+    fn look_at(
+        &mut self,
+        batch: &Batch,
+        living: &[Option<Living>],
+        last_acls: &LastAcls,
+        scratch: &mut Scratch,
+    ) -> Result<Shown, RecordFault> {
         let header = batch.header();
         if header.is_control() {
             return Ok(Shown::Whole);
         }
         let mut records = Vec::new();
-        for record in batch.records(scratch).map_err(|error| fault(header, &error))? {
+        for (record, living) in batch.records(scratch).map_err(|error| fault(header, &error))?.zip(living) {
             let record = record.map_err(|error| fault(header, &error))?;
-            records.push(self.judge(header.base_offset, record, tree)?);
+            records.push(self.judge(header.base_offset, record, living.as_ref(), last_acls)?);
         }
         judge_together(&mut records);
         if records.iter().all(|judged| judged.fate == Fate::Keep) {
@@ -203,10 +241,10 @@ impl Reader<'_> {
             return Ok(Shown::Nothing);
         }
         let mut builder = BatchBuilder::in_place_of(header);
-        for Judged { record, fate, .. } in &records {
+        for Judged { record, fate, now, .. } in &records {
             match fate {
                 Fate::Keep => builder.append_view(record),
-                Fate::Mask => self.append_masked(&mut builder, record, tree)?,
+                Fate::Mask => self.append_masked(&mut builder, record, *now)?,
                 Fate::Withdraw => append_tombstone(&mut builder, record),
                 Fate::Hide => Ok(()),
             }
@@ -220,15 +258,26 @@ impl Reader<'_> {
         &mut self,
         zxid: i64,
         record: RecordView<'r>,
-        tree: &Tree,
+        living: Option<&Living>,
+        last_acls: &LastAcls,
     ) -> Result<Judged<'r>, RecordFault> {
         let fields = &Fields::of(&record)?;
         if !fields.key.starts_with('/') {
             // Nothing in a session's record is secret.
-            return Ok(Judged { record, fate: Fate::Keep, was_closed: false, is_closed: false });
+            return Ok(Judged {
+                record,
+                fate: Fate::Keep,
+                now: Rights::ALL,
+                was_closed: false,
+                is_closed: false,
+            });
         }
-        let living = tree.get(fields.key);
-        let now = living.map_or(Rights::ALL, |node| self.rights_under(node.acl()));
+        let mut now = living.map_or(Rights::ALL, |node| node.rights);
+        for acl in last_acls.deleted_after(fields.key, fields.offset) {
+            let last = self.rights_by(acl, fields)?;
+            now.reads &= last.reads;
+            now.administers &= last.administers;
+        }
         let carries_acl = matches!(fields.op, "create" | "setacl" | "node");
         let then = match fields.acl {
             Some(text) => Some(self.rights_by(text, fields)?),
@@ -253,8 +302,7 @@ impl Reader<'_> {
             (_, None) if now.reads => {
                 // Nobody wrote down who could read this: the living znode tells it, if its ACL is still that of then.
                 let is_same = living.is_some_and(|node| {
-                    let stat = node.raw_stat();
-                    node.last_offset() == fields.offset || (stat.czxid.0 < zxid && stat.aversion <= 0)
+                    node.last_offset == fields.offset || (node.stat.czxid.0 < zxid && node.stat.aversion <= 0)
                 });
                 if is_same { keep } else { Fate::Hide }
             }
@@ -267,7 +315,7 @@ impl Reader<'_> {
             "node" => false,
             _ => is_closed,
         };
-        Ok(Judged { record, fate, was_closed, is_closed })
+        Ok(Judged { record, fate, now, was_closed, is_closed })
     }
 
     fn rights_under(&self, acl: &AclList) -> Rights {
@@ -296,10 +344,9 @@ impl Reader<'_> {
         &mut self,
         builder: &mut BatchBuilder,
         record: &RecordView<'_>,
-        tree: &Tree,
+        now: Rights,
     ) -> Result<Result<(), log::builder::BuildError>, RecordFault> {
         let fields = Fields::of(record)?;
-        let now = tree.get(fields.key).map_or(Rights::ALL, |node| self.rights_under(node.acl()));
         let masked = |reader: &mut Self, text: Option<&str>| match text {
             Some(text) if reader.rights_by(text, &fields)?.masks(now) => {
                 let acl = parse_acl(text).map_err(|what| fields.fault(what))?;

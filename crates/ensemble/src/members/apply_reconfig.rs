@@ -6,7 +6,7 @@
 use crate::core::Core;
 use crate::members::config_znode::{List, tell_alone};
 use crate::members::votes::{Step, Votes};
-use crate::members::{Member, Members};
+use crate::members::{Member, Members, Role};
 use crate::replica::LISTENER;
 use crate::serve::ask_quorum;
 use jute::{ErrorCode, ReconfigRequest};
@@ -33,6 +33,8 @@ pub(crate) struct ReconfigState {
     pub(crate) list: Mutex<()>,
     /// The version that this node's `MembershipWatch` has applied; `None` without one.
     pub(crate) applied: tokio::sync::watch::Sender<Option<i64>>,
+    /// Set while the node completes a reconfig that was pending at its start.
+    pub(crate) is_pending: tokio::sync::watch::Sender<bool>,
 }
 
 /// Why a reconfig was not carried out.
@@ -67,8 +69,8 @@ pub(crate) async fn change(
     let Some(membership) = core.config.membership.as_ref().filter(|membership| membership.by_reconfig) else {
         return refuse(ErrorCode::ReconfigDisabled);
     };
-    let votes = votes(core).ok_or(ReconfigError::Unknown)?;
-    if membership.standalone && votes.is_alone() {
+    let started = Millis(core.world.clock.monotonic_ms());
+    if membership.standalone && votes(core, Millis(0))?.is_alone() {
         return refuse(ErrorCode::Unimplemented);
     }
     let Ok(_only) = core.changing.reconfig.try_lock() else { return refuse(ErrorCode::ReconfigInProgress) };
@@ -91,13 +93,20 @@ pub(crate) async fn change(
         tracing::warn!("reconfig rejected: too few voters would remain");
         return refuse(ErrorCode::BadArguments);
     }
-    if !votes.have_majority(&wanted.voters()) {
+    // A client always has its address as an identity.
+    let is_internal = auth == [AuthId::superuser()];
+    let (votes, voters) = (confirmed_votes(core, started).await?, wanted.voters());
+    let observers = actual.iter().filter(|(_, it)| it.role == Role::Observer).map(|(id, _)| id).collect();
+    if !if is_internal { votes.have_majority(&voters) } else { votes.permit(&voters, &observers) } {
         return refuse(ErrorCode::NewConfigNoQuorum);
     }
     if !may_write(core, auth) {
         return refuse(ErrorCode::NoAuth);
     }
-    let changed = carry_out(core, epoch, &wanted).await;
+    // Only a pending reconfig has its own version. ZooKeeper ignores one that a client sends.
+    let text = asked.new_members.as_ref().filter(|_| is_internal);
+    let version_min = text.map_or(0, |text| Members::read(text.as_bytes()).1);
+    let changed = carry_out(core, epoch, &wanted, version_min, started).await;
     if changed.is_err() {
         // Another leader does the same, if there is one.
         tell_alone(core, epoch).await;
@@ -105,12 +114,25 @@ pub(crate) async fn change(
     changed
 }
 
-/// The quorum as this node sees it while it leads.
-fn votes(core: &Core) -> Option<Votes> {
+/// The quorum as the leader sees it. A server is present if it has caught up recently, and not before `since`.
+fn votes(core: &Core, since: Millis) -> Result<Votes, ReconfigError> {
     let now = Millis(core.world.clock.monotonic_ms());
     let described = core.replica.turn(&core.log).quorum().describe(&core.log, now);
-    let since = Millis(now.0.saturating_sub(core.config.cluster.fetch_timeout_ms));
-    (described.error == message::ErrorCode::None).then(|| Votes::new(core.replica.own(), &described, since))
+    let since = since.max(Millis(now.0.saturating_sub(core.config.cluster.fetch_timeout_ms)));
+    let is_leader = described.error == message::ErrorCode::None;
+    is_leader.then(|| Votes::new(core.replica.own(), &described, since)).ok_or(ReconfigError::Unknown)
+}
+
+/// Waits until each server has fetched since `started`, or has timed out. A server that has just stopped would
+/// otherwise count as present, and the removal of another voter could end the quorum.
+async fn confirmed_votes(core: &Core, started: Millis) -> Result<Votes, ReconfigError> {
+    loop {
+        let confirmed = votes(core, started)?;
+        if confirmed.present() == votes(core, Millis(0))?.present() {
+            return Ok(confirmed);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 fn may_write(core: &Core, auth: &[AuthId]) -> bool {
@@ -120,17 +142,23 @@ fn may_write(core: &Core, auth: &[AuthId]) -> bool {
 }
 
 /// Changes the votes one by one, and then the list.
-async fn carry_out(core: &Arc<Core>, epoch: i32, wanted: &Members) -> Result<Zxid, ReconfigError> {
+async fn carry_out(
+    core: &Arc<Core>,
+    epoch: i32,
+    wanted: &Members,
+    version_min: i64,
+    started: Millis,
+) -> Result<Zxid, ReconfigError> {
     let voters = wanted.voters();
     let deadline = core.world.clock.monotonic_ms() + TIMEOUT_MS;
     let mut listed = None;
     loop {
-        let Some(step) = votes(core).ok_or(ReconfigError::Unknown)?.next_step(&voters) else {
-            return list(core, epoch, wanted).await;
+        let Some(step) = votes(core, started)?.next_step(&voters) else {
+            return list(core, epoch, wanted, version_min).await;
         };
         // Who leads after this node can't know what is wanted, so the list has to say it before.
         if step == Step::Remove(core.replica.own()) && listed.is_none() {
-            listed = Some(list(core, epoch, wanted).await?);
+            listed = Some(list(core, epoch, wanted, version_min).await?);
         }
         let changed = match ask_quorum(core, request(step, wanted)).await {
             Some(message::Response::AddVoter(changed) | message::Response::RemoveVoter(changed)) => changed,
@@ -150,8 +178,13 @@ async fn carry_out(core: &Arc<Core>, epoch: i32, wanted: &Members) -> Result<Zxi
     }
 }
 
-async fn list(core: &Arc<Core>, epoch: i32, members: &Members) -> Result<Zxid, ReconfigError> {
-    let request = Request::Configure { members: members.to_string().into() };
+async fn list(
+    core: &Arc<Core>,
+    epoch: i32,
+    members: &Members,
+    version_min: i64,
+) -> Result<Zxid, ReconfigError> {
+    let request = Request::Configure { members: members.to_string().into(), version_min };
     core.decide(epoch, &request).await.map_err(|_| ReconfigError::Unknown)
 }
 

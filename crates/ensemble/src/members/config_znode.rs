@@ -48,9 +48,11 @@ pub(crate) async fn tell(core: &Arc<Core>, epoch: i32) -> bool {
 
 /// The same for who has the list already.
 pub(crate) async fn tell_alone(core: &Arc<Core>, epoch: i32) -> bool {
-    let Some(List { actual, .. }) = List::of(core).filter(|list| list.is_due) else { return true };
+    let Some(List { actual, version, .. }) = List::of(core).filter(|list| list.is_due) else { return true };
     let text = actual.to_string();
-    let told = core.decide(epoch, &Request::Configure { members: text.as_str().into() }).await;
+    let version_min =
+        core.config.membership.as_ref().filter(|_| version == 0).map_or(0, |it| it.first_version);
+    let told = core.decide(epoch, &Request::Configure { members: text.as_str().into(), version_min }).await;
     if told.is_ok() {
         let members = text.trim_end().replace('\n', ", ");
         tracing::info!(members, "ensemble membership changed");

@@ -33,12 +33,18 @@ impl Ensemble {
     }
 
     /// Replaces all members on the server's own behalf, if the membership still has this version.
-    pub async fn replace_members(&self, members: &Members, version: i64) -> Result<(), ReconfigError> {
+    /// The new version is at least `next_version`.
+    pub async fn replace_members(
+        &self,
+        members: &Members,
+        version: i64,
+        next_version: i64,
+    ) -> Result<(), ReconfigError> {
         // A starting broker has not read the level yet, which is no reason for a warning.
         if self.cluster_level() < ClusterLevel::TRANSACTIONS {
             return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
         }
-        let new_members = Some(members.to_string().as_str().into());
+        let new_members = Some(format!("{members}version={next_version:x}").as_str().into());
         let asked = ReconfigRequest { new_members, config_id: version, ..ReconfigRequest::default() };
         self.commit_reconfig(&[AuthId::superuser()], &asked).await
     }

@@ -42,4 +42,6 @@ pub struct Membership {
     pub by_reconfig: bool,
     /// `standaloneEnabled`: a server that has no others runs alone. Without it such a server leads an ensemble of one.
     pub standalone: bool,
+    /// The lowest version of the first `/zookeeper/config` of a new ensemble.
+    pub first_version: i64,
 }

@@ -32,7 +32,7 @@ pub(crate) async fn rejoin_after_recovery(core: Arc<Core>, last_epoch: i32) {
             Some(own) if missed_recovery && own.role == Role::Observer => own.role = Role::Participant,
             _ => return,
         }
-        match ensemble.replace_members(&members, version).await {
+        match ensemble.replace_members(&members, version, 0).await {
             Ok(()) => return tracing::info!("this node is a voter again after the recovery of the quorum"),
             Err(error) if error.is_permanent() => {
                 return tracing::warn!(%error, "this node stays an observer; promote it with reconfig -add");

@@ -44,13 +44,27 @@ impl Votes {
         self.voters.len() == 1 && self.others.is_empty()
     }
 
-    /// Whether a majority of these servers is there. A voter counts with the disk that has its vote.
+    /// Whether a majority of these servers is present.
     pub(crate) fn have_majority(&self, wanted: &BTreeSet<i32>) -> bool {
-        let is_there = |id: &&i32| match self.voter(**id) {
-            Some((_, is_synced)) => *is_synced,
-            None => self.synced_observer(**id).is_some(),
-        };
-        wanted.iter().filter(is_there).count() > wanted.len() / 2
+        wanted.intersection(&self.present()).count() > wanted.len() / 2
+    }
+
+    /// Whether a client may change to these voters. As in ZooKeeper, the members that are `observers` until now do not
+    /// count towards the majority. They do count if every new voter is present, so that a single voter can promote one.
+    pub(crate) fn permit(&self, wanted: &BTreeSet<i32>, observers: &BTreeSet<i32>) -> bool {
+        let present: BTreeSet<i32> = wanted & &self.present();
+        present == *wanted || present.difference(observers).count() > wanted.len() / 2
+    }
+
+    /// The servers that are caught up. A voter counts only with the disk that has its vote.
+    pub(crate) fn present(&self) -> BTreeSet<i32> {
+        let others = self.others.iter().filter(|(replica, _)| self.voter(replica.id).is_none());
+        self.voters
+            .iter()
+            .chain(others)
+            .filter(|(_, is_synced)| *is_synced)
+            .map(|(replica, _)| replica.id)
+            .collect()
     }
 
     /// The next step on the way to these voters. First come those after which more of the voters are there, and last the vote of the leader.
@@ -122,6 +136,15 @@ mod tests {
         way(votes(&[1, 2, 3, -4, -5], &[6]), &[1, 6, 7]);
         way(votes(&[1], &[2]), &[1, 2, 3]);
         assert!(way(votes(&[1, 2, 3], &[4]), &[1, 2, 3]).is_empty());
+    }
+
+    #[test]
+    fn a_listed_observer_does_not_replace_a_missing_voter() {
+        let (wanted, observers) = (BTreeSet::from([1, 2, 3, 4]), BTreeSet::from([4]));
+        assert!(!votes(&[1, 2, -3], &[4]).permit(&wanted, &observers));
+        assert!(votes(&[1, 2, -3], &[4]).permit(&wanted, &BTreeSet::new()));
+        assert!(votes(&[1, 2, 3], &[-4]).permit(&wanted, &observers));
+        assert!(votes(&[1], &[4]).permit(&BTreeSet::from([1, 4]), &observers));
     }
 
     #[test]

@@ -28,9 +28,11 @@ pub struct MemberList {
 }
 
 impl MemberList {
-    /// The members of a stopped node.
+    /// The members of a stopped node. The version is at most the last zxid, because Apache ZooKeeper ignores a
+    /// reconfig whose zxid is below the current version.
     pub fn stored(membership: &Membership, tree: &Tree, voters: &VoterSet) -> MemberList {
-        MemberList::new(List::new(membership, tree, voters), voters)
+        let list = List::new(membership, tree, voters);
+        MemberList::new(List { version: list.version.min(tree.last_zxid().0.max(0)), ..list }, voters)
     }
 
     fn new(list: List, voters: &VoterSet) -> MemberList {
@@ -90,6 +92,11 @@ impl MembershipWatch {
         let _ = self.changes.changed().await;
     }
 
+    /// While this is set, [`Ensemble::until_membership_applied`] waits without a time limit.
+    pub fn set_pending(&self, is_pending: bool) {
+        self.core.changing.is_pending.send_replace(is_pending);
+    }
+
     /// Releases the callers of [`Ensemble::until_membership_applied`].
     pub fn mark_applied(&self, version: i64) {
         self.core.changing.applied.send_replace(Some(version));
@@ -105,6 +112,8 @@ impl Ensemble {
 
     /// Waits for a limited time until `/zookeeper/config` lists the members and the node's watch, if any, has applied them.
     pub async fn until_membership_applied(&self) {
+        // The sender lives in `core`, so waiting cannot fail.
+        let _ = self.core.changing.is_pending.subscribe().wait_for(|is_pending| !is_pending).await;
         // A leader of level 1 gives the znode no version.
         if self.core.config.membership.is_none() || self.cluster_level() < crate::ClusterLevel::TRANSACTIONS {
             return;

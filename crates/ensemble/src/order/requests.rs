@@ -187,7 +187,7 @@ fn encode_ask(ask: &LeaderRequest, texts: &mut BytesMut) -> ForwardedWrite {
                     wire.ops.push(encode_op(&Op::DeleteContainer { path: path.clone() }, texts));
                 }
                 // The same is true of this.
-                Request::Configure { members } => {
+                Request::Configure { members, .. } => {
                     let (path, data) =
                         (tree::CONFIG.into(), Some(Bytes::copy_from_slice(members.as_bytes())));
                     wire.kind = WRITE_OP;
@@ -308,9 +308,14 @@ fn encode_op(op: &Op, texts: &mut BytesMut) -> ForwardedOp {
         Op::Check { version, .. } => ForwardedOp { kind: CHECK, version: *version, ..wire },
         Op::Put { data, .. } => ForwardedOp { kind: PUT, data: data.clone(), ..wire },
         Op::Remove { .. } => ForwardedOp { kind: REMOVE, ..wire },
-        Op::RaiseCounters { version, cversion, .. } => {
-            ForwardedOp { kind: RAISE_COUNTERS, version: *version, cversion: *cversion, ..wire }
-        }
+        // Leaders before 0.3.0 ignore the ACL version.
+        Op::RaiseCounters { version, cversion, aversion, .. } => ForwardedOp {
+            kind: RAISE_COUNTERS,
+            version: *version,
+            cversion: *cversion,
+            mode: *aversion,
+            ..wire
+        },
         Op::Extension(op) => encode_extension(op, wire, texts),
     }
 }
@@ -358,7 +363,7 @@ fn decode_op(wire: &mut ForwardedOp) -> Option<Op> {
         CHECK => Op::Check { path, version },
         PUT => Op::Put { path, data: wire.data.take() },
         REMOVE => Op::Remove { path },
-        RAISE_COUNTERS => Op::RaiseCounters { path, version, cversion: wire.cversion },
+        RAISE_COUNTERS => Op::RaiseCounters { path, version, cversion: wire.cversion, aversion: wire.mode },
         CREATE_IF_NOT_EXISTS => ExtensionOp::CreateIfNotExists(decode_create(path, wire)?).into(),
         CHECK_NOT_EXISTS => ExtensionOp::CheckNotExists { path, version }.into(),
         CHECK_STAT => {
@@ -495,7 +500,7 @@ mod tests {
             4 => Op::SetAcl { path, acl: AclList::open(), version: 4 },
             5 => Op::Check { path, version: 0 },
             6 => Op::Put { path, data: Some(Bytes::from_static(b"x")) },
-            7 => Op::RaiseCounters { path, version: 3, cversion: 9 },
+            7 => Op::RaiseCounters { path, version: 3, cversion: 9, aversion: 2 },
             _ => Op::Remove { path },
         }
     }

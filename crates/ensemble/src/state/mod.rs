@@ -32,7 +32,7 @@ pub use watches::{WatchKind, WatcherId, WatcherType, Watches, WatchesSummary};
 pub(crate) use writing::Writing;
 
 use crate::level::ClusterLevel;
-use crate::log::AclHorizon;
+use crate::log::{AclHorizon, LastAcls};
 use base::{Clock, Mutex, RwLock};
 use local::LocalSessions;
 use quorum::{LogOffset, VoterSet};
@@ -111,6 +111,8 @@ pub(crate) struct State {
     pub(crate) keeps_sessions: bool,
     /// The level of the brokers, on a node that has one.
     pub(crate) cluster_level: Mutex<ClusterLevel>,
+    /// Its holder must not wait for the tree.
+    pub(crate) last_acls: Mutex<LastAcls>,
     shared: RwLock<Shared>,
     watches: Mutex<Watches>,
     sessions: Mutex<Sessions>,
@@ -156,6 +158,7 @@ impl State {
             options: rules.options,
             keeps_sessions: rules.keeps_sessions,
             cluster_level: Mutex::new(ClusterLevel::LATEST),
+            last_acls: Mutex::default(),
             shared: RwLock::new(shared),
             watches: Mutex::new(Watches::default()),
             sessions: Mutex::new(sessions),
@@ -271,6 +274,7 @@ impl State {
         shared.applied_epoch = restored.end.epoch;
         shared.voters = restored.voters;
         shared.secrecy = restored.secrecy;
+        *self.last_acls.lock() = LastAcls::default();
         self.watches.lock().start_over();
         self.sessions.lock().reset(timeouts(&shared.tree), self.clock.monotonic_ms());
         drop(shared);

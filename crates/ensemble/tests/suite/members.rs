@@ -18,7 +18,7 @@ fn line(id: i32, role: &str) -> (i32, Member) {
 fn named(config: &mut EnsembleConfig) {
     let voters = (1..=3).map(|id| line(id, "participant"));
     let named = voters.chain([line(4, "observer")]).collect();
-    config.membership = Some(Membership { named, by_reconfig: false, standalone: true });
+    config.membership = Some(Membership { named, by_reconfig: false, standalone: true, first_version: 0 });
     config.cluster.auto_join = false;
 }
 

@@ -513,3 +513,38 @@ async fn producers_have_the_rights_of_their_address() {
     assert!(topic.produce(record(), &from([10, 1, 2, 3])).await.is_ok());
     node.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_acl_of_a_deleted_znode_hides_its_earlier_records() {
+    let dir = tempfile::tempdir().unwrap();
+    let ann = [digest_id(b"ann:1")];
+    let private = || acl(&[("digest", &ann[0].id, "cdrwa")]);
+    let values = |node: &RunningEnsemble, auth: &[AuthId]| -> Vec<String> {
+        let got = Mirror::default().read_all(&ZnodeTopic::new(node.ensemble()), auth);
+        got.into_iter()
+            .filter_map(|it| String::from_utf8(it.value?).ok())
+            .filter(|it| !it.is_empty())
+            .collect()
+    };
+    let node = start(config(dir.path())).await;
+    for op in [create("/a", "first", AclList::open()), set_acl("/a", private()), delete("/a")] {
+        assert!(run(node.ensemble(), vec![op]).await);
+    }
+    assert_eq!(values(&node, &[]), [""; 0]);
+    // The second znode is restricted from its creation, and hides the first one's records like any later ACL.
+    let later = [
+        create("/b", "second", AclList::open()),
+        delete("/b"),
+        create("/b", "third", private()),
+        delete("/b"),
+    ];
+    for op in later.into_iter().chain([create("/a", "open", AclList::open())]) {
+        assert!(run(node.ensemble(), vec![op]).await);
+    }
+    assert_eq!(values(&node, &[]), ["open"]);
+    node.stop().await.unwrap();
+    let node = start(config(dir.path())).await;
+    assert_eq!(values(&node, &[]), ["open"]);
+    assert_eq!(values(&node, &ann), ["first", "first", "second", "third", "open"]);
+    node.stop().await.unwrap();
+}

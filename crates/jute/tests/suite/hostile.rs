@@ -61,12 +61,13 @@ fn decode_bounded(decode: Decode, op: i32, bytes: &Bytes) -> bool {
 fn no_record_decodes_from_less_than_all_its_bytes() {
     for (decode, op, bytes) in corpus() {
         assert!(decode_bounded(decode, op, &bytes));
-        for length in 0..bytes.len() {
-            assert!(
-                !decode_bounded(decode, op, &bytes.slice(..length)),
-                "operation {op} cut to {length} bytes"
-            );
-        }
+        let lengths: Vec<usize> =
+            (0..bytes.len()).filter(|length| decode_bounded(decode, op, &bytes.slice(..*length))).collect();
+        // Without its optional last field, a history message is that of version 0.2.0.
+        assert!(
+            lengths.len() <= usize::from(op == OpCode::History.code()),
+            "operation {op} cut to {lengths:?} bytes"
+        );
     }
 }
 

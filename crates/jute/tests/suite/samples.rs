@@ -138,15 +138,24 @@ mod history_samples {
     use jute::history::*;
 
     sample_records! {
-        HistoryRequest { operation, path, depth, from, to, session, limit, data_bytes_max, apply }
+        HistoryRequest { operation, path, depth, from, to, session, limit, data_bytes_max, apply, accident }
+        Accident { kind, path, recursive, until }
+        Summary { now_ms, time_ms, zxid, last_zxid, session, skipped, has_earlier_deletions }
         ZnodeState { data, acl, stat }
         Entry { kind, path, detail, zxid, time_ms, session, before, after }
-        HistoryResponse { err, message, from_zxid, to_zxid, changes, failures, truncated, entries }
+        HistoryResponse { err, message, from_zxid, to_zxid, changes, failures, truncated, entries, summary }
     }
 
     impl Sample for Operation {
         fn sample(source: &mut Source) -> Operation {
-            [Self::Read, Self::Changes, Self::Diff, Self::Restore, Self::Undo][source.below(5)]
+            [Self::Read, Self::Changes, Self::Diff, Self::Restore, Self::Undo, Self::UndoLast]
+                [source.below(6)]
+        }
+    }
+
+    impl Sample for AccidentKind {
+        fn sample(source: &mut Source) -> AccidentKind {
+            [Self::Delete, Self::Update][source.below(2)]
         }
     }
 

@@ -74,7 +74,12 @@ impl Draft<'_> {
                 let node = self.node(path)?;
                 self.check_acl(&node.acl, Perms::READ)?;
                 check_version(node.version, *version)?;
-                if stat_matches(stat, &node.stat()) { Ok(Planned::Check) } else { Err(TreeError::BadVersion) }
+                let unlisted = self.tree.get(path).map_or(0, |applied| applied.unlisted_count());
+                if stat_matches(stat, &node.stat().without_children(unlisted)) {
+                    Ok(Planned::Check)
+                } else {
+                    Err(TreeError::BadVersion)
+                }
             }
             ExtensionOp::RemoveRecursive { limit, .. } => self.remove_recursive(path, *limit as usize),
         }

@@ -196,13 +196,21 @@ impl Model {
                 node.stat.aversion += 1;
                 node.last_offset = last_offset;
             }
-            Op::RaiseCounters { path, version, cversion } => {
-                permit(self.node(path)?, Perms::ADMIN)?;
-                let last_offset = self.record(asker);
-                let node = self.nodes.get_mut(&**path).expect("it is there");
-                node.stat.version = node.stat.version.max(*version);
-                node.stat.cversion = node.stat.cversion.max(*cversion);
-                node.last_offset = last_offset;
+            Op::RaiseCounters { path, version, cversion, aversion } => {
+                let stat = self.node(path)?.stat;
+                let raised =
+                    [*aversion > stat.aversion, *version > stat.version || *cversion > stat.cversion];
+                if raised.contains(&true) && stat.czxid.0 != asker.zxid {
+                    permit(self.node(path)?, tree::COUNTER_PERMS)?;
+                }
+                for _ in raised.iter().filter(|is_raised| **is_raised) {
+                    let last_offset = self.record(asker);
+                    let node = self.nodes.get_mut(&**path).expect("it is there");
+                    node.stat.version = stat.version.max(*version);
+                    node.stat.cversion = stat.cversion.max(*cversion);
+                    node.stat.aversion = stat.aversion.max(*aversion);
+                    node.last_offset = last_offset;
+                }
             }
             Op::Check { path, version } => {
                 let node = self.node(path)?;

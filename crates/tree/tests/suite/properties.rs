@@ -67,7 +67,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         1 => (any_path(), any_acl(), any_version())
             .prop_map(|(name, acl, version)| Op::SetAcl { path: path(&name), acl, version }),
         1 => (any_path(), any_version()).prop_map(|(name, version)| Op::Check { path: path(&name), version }),
-        1 => (any_path(), 0..5, 0..5).prop_map(|(name, version, cversion)| Op::RaiseCounters { path: path(&name), version, cversion }),
+        1 => (any_path(), 0..5, 0..5, 0..3).prop_map(|(name, version, cversion, aversion)| Op::RaiseCounters { path: path(&name), version, cversion, aversion }),
         2 => (any_path(), any_data()).prop_map(|(name, data)| Op::Put { path: path(&name), data }),
         1 => any_path().prop_map(|name| Op::Remove { path: path(&name) }),
         1 => any_path().prop_map(|name| Op::DeleteContainer { path: path(&name) }),

@@ -538,12 +538,47 @@ fn zk_3_32_the_servers_own_nodes_stay() {
 fn the_servers_list_of_members_ends_with_its_own_transaction() {
     let mut bench = Bench::new();
     for lines in ["server.1=a:1:2:participant\n", ""] {
-        let zxid = bench.run(Request::Configure { members: lines.into() }).expect("accepted").0.txn.zxid;
+        let zxid = bench
+            .run(Request::Configure { members: lines.into(), version_min: 0 })
+            .expect("accepted")
+            .0
+            .txn
+            .zxid;
         let text = format!("{lines}version={:x}", zxid.0);
         assert_eq!(bench.data("/zookeeper/config"), Some(text.as_bytes()));
         let stat = bench.tree.get("/zookeeper/config").expect("it is there").stat();
         assert_eq!((stat.version, stat.mzxid), (-1, zxid));
     }
+}
+
+#[test]
+fn a_config_version_that_is_ahead_of_the_zxids_keeps_growing() {
+    let mut bench = Bench::new();
+    for (version_min, expected) in [(1 << 32, "version=100000000"), (0, "version=100000001")] {
+        bench.run(Request::Configure { members: "".into(), version_min }).expect("accepted");
+        assert_eq!(bench.data("/zookeeper/config"), Some(expected.as_bytes()));
+    }
+}
+
+#[test]
+fn zoologs_own_children_of_zookeeper_are_neither_listed_nor_counted() {
+    let mut bench = Bench::new();
+    let observe = |bench: &Bench| {
+        let (tree, stat) = (&bench.tree, bench.stat("/zookeeper"));
+        let mut names: Vec<&str> = tree.get("/zookeeper").expect("it exists").children().collect();
+        names.sort_unstable();
+        let descendants = ["/", "/zookeeper"].map(|path| tree.all_children_count(path).expect("it exists"));
+        (names.join(" "), stat.num_children, stat.cversion, descendants)
+    };
+    for path in ["/zookeeper/levels", "/zookeeper/kafka", "/zookeeper/kafka/child"] {
+        bench.create(path);
+        assert!(bench.tree.get(path).is_some() && tree::unlisted_root(path).is_some());
+        assert_eq!(observe(&bench), ("config quota".to_owned(), 2, -2, [3, 2]));
+    }
+    bench.create("/zookeeper/levels2");
+    assert_eq!(observe(&bench), ("config levels2 quota".to_owned(), 3, -1, [4, 3]));
+    bench.run(Request::Op(Op::Remove { path: path("/zookeeper/levels2") })).expect("accepted");
+    assert_eq!(observe(&bench), ("config quota".to_owned(), 2, 0, [3, 2]));
 }
 
 fn set_quota(bench: &mut Bench, top: &str, limits: &str) {

@@ -11,7 +11,7 @@ async fn leader_of_one(standalone: bool) -> Node {
         config.super_digest = Some("super:D/InIHSb7yEEbrWz8b9l71RjZJU=".to_owned());
         let own = Member::parse("node:2888:3888;2181").expect("a line");
         let named = [(1, own)].into_iter().collect();
-        ensemble.membership = Some(Membership { named, by_reconfig: true, standalone });
+        ensemble.membership = Some(Membership { named, by_reconfig: true, standalone, first_version: 0 });
     })
     .await
 }

@@ -8,6 +8,9 @@ use ensemble::{Members, Role};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+/// The version of a new ensemble's configuration in ZooKeeper: the first zxid of epoch 1.
+const FIRST_VERSION: i64 = 1 << 32;
+
 /// Where the `server.N` entries come from.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberFiles {
@@ -23,6 +26,7 @@ pub(crate) struct MemberFiles {
 pub(crate) struct PendingReconfig {
     pub(crate) file: PathBuf,
     pub(crate) members: Members,
+    pub(crate) version: i64,
     previous_voters: BTreeSet<i32>,
 }
 
@@ -40,6 +44,11 @@ impl MemberFiles {
     /// Whether servers rewrite the entries after each reconfig.
     pub(super) fn is_maintained(&self, zoo: &ZooSettings) -> bool {
         zoo.by_reconfig && self.dynamic_file.is_some()
+    }
+
+    /// The version that a new ensemble starts with.
+    pub(super) fn first_version(&self) -> i64 {
+        self.version().unwrap_or(FIRST_VERSION)
     }
 
     /// The version in the name of the dynamic file. Only a running ensemble writes such a file.
@@ -109,7 +118,7 @@ impl Loading {
         for (id, member) in members.iter().filter(|(_, member)| member.role == Role::Participant) {
             zoo.members.entry(id).or_insert_with(|| member.clone()).role = Role::Participant;
         }
-        self.member_files.pending = Some(PendingReconfig { file, members, previous_voters });
+        self.member_files.pending = Some(PendingReconfig { file, members, version, previous_voters });
     }
 }
 
@@ -134,6 +143,14 @@ impl NodeConfig {
         }
         let is_maintained = self.member_files.is_maintained(&self.zoo);
         let has_run = is_maintained && self.member_files.version().is_some();
+        // ZooKeeper rejects this with data too. Here a running ensemble can reach it, by shrinking or by a recovery.
+        if self.zoo.may_be_standalone && !has_run {
+            return Err(format!(
+                "server.{} is the only participant, which makes it a standalone server that cannot have observers; \
+                 add participants, or set standaloneEnabled=false",
+                voter.id
+            ));
+        }
         if voter.id == self.node_id && has_run && self.permissions.is_empty() {
             return Err(format!(
                 "{} has no data, but this server is the only voter of an existing ensemble; run zoolog recover on an observer and \

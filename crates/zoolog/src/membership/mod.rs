@@ -1,15 +1,17 @@
-//! With `reconfigEnabled`, applies the committed membership to this server: its configuration files and its client port.
+//! With `reconfigEnabled`, applies the committed membership to this server: its configuration files and its ports.
 //!
 //! `entries` decides what the server's own copy says, and `files` writes it.
 //!
 //! Invariant: the log holds the membership. A failure here is logged and retried, and never stops the node.
 mod entries;
 mod files;
+mod quorum_port;
 
 use crate::config::{MemberFiles, NodeConfig, PortSetting};
 use ensemble::{Ensemble, MemberList, MembershipWatch};
 use entries::{ClientAddress, Entries, Resolver};
 use node::Node;
+use quorum_port::QuorumPort;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,10 +21,15 @@ use zookeeper::{ClientPort, RunningFrontend};
 /// The pause before a failed write, bind or pending reconfig is repeated.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// After how many attempts a server repeats that it waits for a pending reconfig.
+const ATTEMPTS_PER_WARNING: u32 = 10;
+
 /// This server's copy of the membership.
 pub(crate) struct LocalMembership {
     files: MemberFiles,
     resolver: Resolver,
+    /// The quorum address in the entry that the server started with.
+    quorum_address: Option<net::Address>,
     /// Where the server listens for clients; `None` if it does not.
     bound: Option<ClientAddress>,
 }
@@ -37,7 +44,8 @@ impl LocalMembership {
         let bound = (config.frontends.zookeeper != PortSetting::Closed && server.has_client_port)
             .then(|| ClientAddress { host: server.client_port_address.clone(), port: server.client_port });
         let resolver = Resolver::new(config.node_id, config.cluster.members.clone(), bound.clone());
-        Some(LocalMembership { files: config.member_files.clone(), resolver, bound })
+        let quorum_address = config.cluster.own.clone();
+        Some(LocalMembership { files: config.member_files.clone(), resolver, quorum_address, bound })
     }
 
     /// Updates the files of a stopped server. Returns the dynamic file.
@@ -49,18 +57,29 @@ impl LocalMembership {
     pub(crate) fn start(self, node: &Node) -> JoinSet<()> {
         let (ensemble, port) = (node.ensemble(), node.zookeeper().and_then(RunningFrontend::client_port));
         let mut task = JoinSet::new();
-        task.spawn(self.run(ensemble.clone(), ensemble.watch_membership(), port));
+        let quorum_port = QuorumPort::new(node.kafka().extra_ports(), self.quorum_address.clone());
+        let watch = ensemble.watch_membership();
+        // As in ZooKeeper, no client sees the old membership once a reconfig is pending.
+        watch.set_pending(self.files.pending.is_some());
+        task.spawn(self.run(ensemble.clone(), watch, port, quorum_port));
         task
     }
 
-    async fn run(mut self, ensemble: Ensemble, mut watch: MembershipWatch, port: Option<ClientPort>) {
+    async fn run(
+        mut self,
+        ensemble: Ensemble,
+        mut watch: MembershipWatch,
+        port: Option<ClientPort>,
+        mut quorum_port: QuorumPort,
+    ) {
         self.complete_pending(&ensemble, &mut watch).await;
+        watch.set_pending(false);
         let (mut previous, mut is_stored) = (None, false);
         loop {
             let list = watch.current().await;
             let entries = self.resolver.resolve(&list);
             let is_new = previous.as_ref() != Some(&entries);
-            if is_new {
+            if is_new && !quorum_port.follow(entries.own.as_ref()).await {
                 self.resolver.warn_about_own_address(&list);
             }
             if is_new || !is_stored {
@@ -134,7 +153,19 @@ impl LocalMembership {
         self.resolver.resolve(&first);
         if pending.applies_to(&first.members) {
             tracing::info!(file, "completing a pending reconfig, which needs a majority of its participants");
-            while let Err(error) = ensemble.replace_members(&pending.members, first.version).await {
+            let mut attempts = 0;
+            while let Err(error) =
+                ensemble.replace_members(&pending.members, first.version, pending.version).await
+            {
+                attempts += 1;
+                if attempts % ATTEMPTS_PER_WARNING == 0 {
+                    tracing::warn!(
+                        file,
+                        %error,
+                        "ZooKeeper clients are rejected until the pending reconfig completes; start its participants, or delete this file \
+                         on every server and restart them"
+                    );
+                }
                 tokio::time::sleep(RETRY).await;
                 if error.is_permanent() || watch.current().await.version != first.version {
                     break;

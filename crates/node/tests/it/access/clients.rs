@@ -97,6 +97,16 @@ impl Client {
         Some(response.responses[0].partitions[0].error_code)
     }
 
+    /// The batches from an offset on; nothing if the fetch is rejected.
+    pub(super) async fn records(self, node: &Node, topic: &str, fetch_offset: i64) -> Bytes {
+        let partitions =
+            vec![FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
+        let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
+        let response = self.kafka(node, FetchRequest { topics, ..Default::default() }).await;
+        let records = response.and_then(|it| it.responses[0].partitions[0].records.clone());
+        records.map(|records| records.to_bytes()).unwrap_or_default()
+    }
+
     pub(super) async fn produce(
         self,
         node: &Node,

@@ -20,6 +20,13 @@ const CONSOLE: &str = "/console/api/";
 const COMMANDS: &str = "/commands/";
 /// The GUID of the Avro schema `"int"`.
 const SCHEMA_GUID: &str = "ef524ea1-b91e-7317-3d93-8ade36c1db32";
+/// These znodes were open while they had [`SECRET`], and were then restricted and deleted. The second one exists again.
+const DELETED: [&str; 2] = ["/deleted", "/recreated"];
+const SECRET: &str = "former-secret";
+const DELETED_ROWS: [&str; 2] = [
+    "History of a restricted znode that was deleted or recreated: ZooKeeper port, console",
+    "The same in `__znodes`",
+];
 const COUNTER: &str = "/latest_producer_id_block";
 
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +37,8 @@ enum Probe {
     Delete(&'static str),
     /// Every operation of the `history` request.
     History(&'static str),
+    /// Whether the former value of a znode in [`DELETED`] is readable through `history`, the console or `__znodes`.
+    Deleted(&'static str, Route),
     Fetch(&'static str),
     Produce(&'static str),
     Quorum,
@@ -40,7 +49,14 @@ enum Probe {
     /// A path prefix, the route names below it, and the znode or topic that the requests refer to.
     Http(&'static str, &'static str, &'static str),
 }
-use Probe::{Create, Delete, Fetch, Get, History, Http, Produce, Quorum, Registry};
+
+#[derive(Clone, Copy, Debug)]
+enum Route {
+    Port,
+    Console,
+    Topic,
+}
+use Probe::{Create, Delete, Deleted, Fetch, Get, History, Http, Produce, Quorum, Registry};
 
 const ZNODE_CALLS: &str = "children znode znode/export znode/create znode/set znode/acl znode/delete \
     znode/import znode/search sessions session locks";
@@ -87,6 +103,16 @@ const ROWS: &[(&str, &[Probe])] = &[
         "History of SCRAM credentials",
         &[History("/config/users"), Http(CONSOLE, HISTORY_CALLS, "/config/users")],
     ),
+    (
+        DELETED_ROWS[0],
+        &[
+            Deleted(DELETED[0], Route::Port),
+            Deleted(DELETED[1], Route::Port),
+            Deleted(DELETED[0], Route::Console),
+            Deleted(DELETED[1], Route::Console),
+        ],
+    ),
+    (DELETED_ROWS[1], &[Deleted(DELETED[0], Route::Topic), Deleted(DELETED[1], Route::Topic)]),
     ("Snapshot", &[Http(COMMANDS, "snapshot", "")]),
     ("Restore of open znodes", &[Http(COMMANDS, "restore", "")]),
     ("Topics: Kafka port", &[Fetch("orders"), Produce("orders")]),
@@ -196,6 +222,8 @@ fn every_route_and_api_has_a_row() {
 struct Target<'a> {
     node: &'a Node,
     snapshot: &'a [u8],
+    /// The zxid at which the znodes in [`DELETED`] got their secret.
+    secret_zxid: i64,
 }
 
 impl Target<'_> {
@@ -215,6 +243,7 @@ impl Target<'_> {
             },
             Fetch(topic) => is_granted(client.fetch(node, topic).await),
             Produce(topic) => is_granted(client.produce(node, topic, "/app", Some(b"x")).await),
+            Deleted(path, route) => self.reads_secret(client, path, route).await,
             History(path) => return self.assert_history(client, path, expected).await,
             Registry { is_global } => return self.assert_registry(client, is_global, expected).await,
             Quorum => return self.assert_quorum(client, expected).await,
@@ -229,9 +258,45 @@ impl Target<'_> {
         assert_eq!(granted, expected, "{probe:?} {client:?}");
     }
 
+    async fn reads_secret(&self, client: Client, path: &str, route: Route) -> bool {
+        use jute::history::{HistoryRequest, Operation, Point};
+        let shown = match route {
+            Route::Port => {
+                let Some(mut session) = client.zookeeper(self.node).await else { return false };
+                let (from, mut shown) = (Point::Zxid(self.secret_zxid), String::new());
+                for (operation, to) in
+                    [(Operation::Read, from), (Operation::Changes, from), (Operation::Diff, Point::Now)]
+                {
+                    let request = HistoryRequest {
+                        operation,
+                        path: path.into(),
+                        from,
+                        to,
+                        limit: 9,
+                        data_bytes_max: 99,
+                        ..Default::default()
+                    };
+                    shown += &format!("{:?}", session.history(&request).await);
+                }
+                shown
+            }
+            Route::Console => {
+                let body = json!({ "path": path, "zxid": self.secret_zxid }).to_string();
+                let (_, body) =
+                    client.http(self.node, &format!("{CONSOLE}history/diff"), body.as_bytes()).await;
+                String::from_utf8_lossy(&body).into_owned()
+            }
+            Route::Topic => {
+                String::from_utf8_lossy(&client.records(self.node, ZNODES_TOPIC, self.secret_zxid).await)
+                    .into_owned()
+            }
+        };
+        shown.contains(&format!("{SECRET}{path}"))
+    }
+
     async fn assert_history(&self, client: Client, path: &str, expected: bool) {
         use jute::history::{HistoryRequest, Operation::*};
-        for operation in [Read, Changes, Diff, Restore, Undo] {
+        for operation in [Read, Changes, Diff, Restore, Undo, UndoLast] {
             let Some(mut session) = client.zookeeper(self.node).await else { return assert!(!expected) };
             let request = HistoryRequest {
                 operation,
@@ -383,6 +448,32 @@ async fn populate(nodes: &[&Node], client: Client) {
     }
 }
 
+/// Writes the history of the znodes in [`DELETED`], and returns the zxid of their creation. Only super users may read it.
+async fn delete_secrets(nodes: &[&Node]) -> i64 {
+    use tree::{ANY_VERSION, Acl, AclList, Op, Perms};
+    let write = async |ops: Vec<Op>| {
+        let written =
+            nodes[0].ensemble().write(None, &[tree::AuthId::superuser()], tree::Request::Multi(ops)).await;
+        written.expect("a write").0.0
+    };
+    let restricted =
+        AclList::from(vec![Acl::new(Perms::ALL, "digest", &tree::digest_id(b"owner:password").id)]);
+    let put = |path: &str| Op::Put { path: path.into(), data: Some(format!("{SECRET}{path}").into()) };
+    let zxid = write(DELETED.map(put).into()).await;
+    write(
+        DELETED
+            .map(|path| Op::SetAcl { path: path.into(), acl: restricted.clone(), version: ANY_VERSION })
+            .into(),
+    )
+    .await;
+    write(DELETED.map(|path| Op::Remove { path: path.into() }).into()).await;
+    let last = write(vec![Op::Put { path: DELETED[1].into(), data: None }]).await;
+    for node in nodes {
+        until(|| async { node.ensemble().status().last_zxid.0 >= last }).await;
+    }
+    zxid
+}
+
 async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
     let opened = open_ensemble(3, |settings| {
         setup.apply(settings);
@@ -392,19 +483,22 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
     let nodes: Vec<&Node> = cluster.iter().map(|running| &running.node).collect();
     let [outsider, permitted, privileged] = clients(setup);
     populate(&nodes, privileged).await;
+    let secret_zxid = delete_secrets(&nodes).await;
     let (status, snapshot) = privileged.http(nodes[0], "/commands/snapshot", b"").await;
     assert_eq!(status, 200);
     for node in nodes {
-        let target = Target { node, snapshot: &snapshot };
+        let target = Target { node, snapshot: &snapshot, secret_zxid };
         for (&(title, probes), cells) in ROWS.iter().zip(documented_rows()) {
             let outsider =
                 Client { is_remote: outsider.is_remote || title.starts_with("Remote"), ..outsider };
-            let permitted =
-                if ["SCRAM credentials", "History of SCRAM credentials", "Snapshot"].contains(&title) {
-                    privileged
-                } else {
-                    permitted
-                };
+            let permitted = if ["SCRAM credentials", "History of SCRAM credentials", "Snapshot"]
+                .contains(&title)
+                || DELETED_ROWS.contains(&title)
+            {
+                privileged
+            } else {
+                permitted
+            };
             for &probe in probes {
                 match cells[column] {
                     cell @ ("yes" | "no") => target.assert(outsider, probe, cell == "yes").await,
@@ -414,6 +508,13 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
                 let is_unsupported = setup == Setup::Certificates
                     && matches!(probe, Http(CONSOLE, ..))
                     && cells[column] == "no";
+                // Without SASL there is no super user, so only `skipACL` opens a restricted znode.
+                let is_unsupported = is_unsupported
+                    || match probe {
+                        Deleted(_, Route::Console) if setup == Setup::Certificates => true,
+                        Deleted(..) => !skip_acl && permitted.user.is_none(),
+                        _ => false,
+                    };
                 target.assert(permitted, probe, !is_unsupported).await;
                 if matches!(probe, Http(..) | Registry { .. }) && title != PUBLIC_ROW {
                     target.assert(Client { has_foreign_host: true, ..Client::default() }, probe, false).await;

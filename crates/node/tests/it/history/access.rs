@@ -77,3 +77,42 @@ async fn a_reader_can_neither_restore_nor_see_digests() {
     assert_eq!(list(reader, restore.clone()).await, ["conflict /a/new", "conflict /a", "conflict /a/old"]);
     assert_eq!(list(owner, restore).await, ["delete /a/new", "update /a", "create /a/old"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_or_recreating_a_znode_does_not_open_its_history() {
+    let node = node().await;
+    let (owner, other) = (&mut node.client().await, &mut node.client().await);
+    owner.auth("digest", "ann:secret").await;
+    create_all(owner, &["/a", "/a/db", "/a/db/child"]).await;
+    owner.set("/a/db/child", b"password").await;
+    let zxid = owner.set("/a/db", b"password").await.mzxid;
+    delete_all(owner, &["/a/db/child"]).await;
+    set_acl(owner, "/a/db", acl(Perms::ALL.0, "auth", "")).await;
+    for is_recreated in [false, true] {
+        if is_recreated {
+            create_all(other, &["/a/db"]).await;
+        } else {
+            delete_all(other, &["/a/db"]).await;
+        }
+        for operation in
+            [Operation::Read, Operation::Changes, Operation::Diff, Operation::Restore, Operation::Undo]
+        {
+            for path in ["/a", "/a/db"] {
+                let request =
+                    HistoryRequest { session: owner.session.session_id, ..request(operation, path, zxid) };
+                let response = format!("{:?}", try_call(other, request.clone()).await);
+                assert!(
+                    !response.contains("password") && !response.contains("/child"),
+                    "{request:?}: {response}"
+                );
+                let response = call(owner, HistoryRequest { apply: false, ..request.clone() }).await;
+                assert!(format!("{response:?}").contains("/a/db"), "{request:?}");
+            }
+        }
+        assert_eq!(
+            try_call(other, undo_last(AccidentKind::Delete, "/a/db")).await.err,
+            ErrorCode::NoAuth.code()
+        );
+    }
+    assert_eq!(list(other, request(Operation::Changes, "/a/db", 0)).await, ["create /a/db"]);
+}

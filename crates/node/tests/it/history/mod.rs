@@ -1,9 +1,11 @@
 //! The znode history, through the ZooKeeper port.
 mod access;
+mod accidents;
+mod concurrent;
 mod reads;
 mod restores;
 
-use jute::history::{HistoryRequest, HistoryResponse, Operation, Point};
+use jute::history::{Accident, AccidentKind, HistoryRequest, HistoryResponse, Operation, Point};
 use jute::{Acl, OpCode, Request, Response, SetAclRequest};
 use testkit::zookeeper::Client;
 
@@ -27,6 +29,21 @@ fn request(operation: Operation, path: &str, zxid: i64) -> HistoryRequest {
         limit: i32::MAX,
         data_bytes_max: i32::MAX,
         apply: true,
+        accident: None,
+    }
+}
+
+fn undo_last(kind: AccidentKind, path: &str) -> HistoryRequest {
+    let accident = Some(Accident { kind, path: path.into(), ..Accident::default() });
+    HistoryRequest { from: Point::Oldest, accident, ..request(Operation::UndoLast, path, 0) }
+}
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (self.0 >> 33) as usize % bound
     }
 }
 

@@ -124,14 +124,7 @@ fn describe(znode: &jute::history::ZnodeState) -> String {
     format!("{:?}", (znode.data.as_deref(), znode.acl[0].perms, longs, ints))
 }
 
-struct Random(u64);
-
 impl Random {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (self.0 >> 33) as usize % bound
-    }
-
     fn path(&mut self) -> String {
         (0..=self.below(3)).map(|_| ["/a", "/a-"][self.below(2)]).collect()
     }
@@ -149,7 +142,7 @@ impl Random {
                 Op::Create(Create { path, data, acl, mode, ttl_ms: mode.is_ttl().then_some(DAY_MS) })
             }
             4 => Op::SetAcl { path, acl, version: ANY_VERSION },
-            5 => Op::RaiseCounters { path, version: 5, cversion: 7 },
+            5 => Op::RaiseCounters { path, version: 5, cversion: 7, aversion: 2 },
             6..10 => Op::Remove { path },
             _ => Op::Put { path, data },
         }
@@ -272,6 +265,8 @@ async fn history_is_kept_for_seven_days_and_read_by_time() {
     for day in 2..=12 {
         zxids.insert(day, server.write_on_day(day).await);
     }
+    server.clock.0.store(13 * DAY_MS - 1, Relaxed);
+    assert!(server.read_at(14 * DAY_MS).await.message.contains("in the future"));
     for day in 5..=12 {
         assert_eq!(server.read_at(day * DAY_MS).await.to_zxid, zxids[&day]);
         assert_eq!(server.read_at((day + 1) * DAY_MS - 1).await.to_zxid, zxids[&day]);
@@ -306,7 +301,7 @@ async fn a_corrupt_archive_fails_only_history_requests() {
     for zxid in [first - 1, first, server.live().0 - 1] {
         assert!(server.call(request(Operation::Read, "/", zxid)).await.message.contains("corrupt"));
     }
-    assert_eq!(server.read_at(6 * DAY_MS).await.entries.len(), 1);
+    assert_eq!(server.read_at(5 * DAY_MS).await.entries.len(), 1);
     server.running.abandon().await;
 }
 
@@ -357,5 +352,34 @@ async fn a_znode_that_is_recreated_during_a_restore_is_a_conflict() {
     let response = service.execute(Arc::default(), restore, write_after_another_client, || false).await;
     assert_eq!((response.changes, response.failures), (0, 1));
     assert!(server.live().1.contains_key("/a"));
+    server.running.abandon().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_recursive_deletion_is_undone_across_snapshots_up_to_a_pause() {
+    let server = Server::start().await;
+    let (id, paths) = (SessionId(9), (0..60).map(|index| format!("/a/{index}")).collect::<Vec<_>>());
+    let open = tree::Request::OpenSession { id, timeout_ms: i32::MAX, password_sha256: [0; 32] };
+    server.write(None, open).await.unwrap();
+    let all = || paths.iter().map(String::as_str).chain(["/a"]);
+    server
+        .write(
+            None,
+            tree::Request::Multi(all().rev().map(|path| Op::Put { path: path.into(), data: None }).collect()),
+        )
+        .await
+        .unwrap();
+    for (index, path) in all().enumerate() {
+        server.clock.0.fetch_add(if index == 1 { 30_000 } else { 4_000 }, Relaxed);
+        server.write(Some(id), tree::Request::Op(Op::Remove { path: path.into() })).await.unwrap();
+        if index % 20 == 0 {
+            server.ensemble().write_snapshot().unwrap();
+        }
+    }
+    let response = server.call(undo_last(AccidentKind::Delete, "/a")).await;
+    let summary = response.summary.unwrap();
+    assert_eq!((response.changes, response.failures, summary.has_earlier_deletions), (60, 0, true));
+    assert_eq!((summary.session, summary.now_ms - summary.time_ms), (id.0, 59 * 4_000));
+    assert!(!server.live().1.contains_key("/a/0"));
     server.running.abandon().await;
 }
